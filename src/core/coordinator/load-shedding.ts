@@ -14,10 +14,13 @@ const busyPeriodMs = 1_000;
 const queueLengthMin = 64;
 /** Fraction of its deadline that a request may spend queued. */
 const queueTimeFractionMax = 0.5;
+const noWindow = { ms: 0, completions: 0 };
 
 export class LoadShedder {
   #windowStart: Millis | undefined;
   #completionsInWindow = 0;
+  /** The last whole window since the queue was empty. */
+  #previous = noWindow;
   #msPerRequest = 0;
   #lastTickAt: Millis | undefined;
   #busyUntil: Millis = 0;
@@ -31,6 +34,7 @@ export class LoadShedder {
   /** Restarts the throughput measurement when the queue empties, to exclude idle time. */
   onIdle(): void {
     this.#windowStart = undefined;
+    this.#previous = noWindow;
   }
 
   recordCompletion(now: Millis): void {
@@ -41,8 +45,12 @@ export class LoadShedder {
     }
     this.#completionsInWindow += 1;
     const ms = now - this.#windowStart;
+    // After a slow sync, a window ends with the first request of a burst. The others must count too.
+    const totalMs = this.#previous.ms + ms;
+    if (totalMs >= throughputWindowMs)
+      this.#msPerRequest = totalMs / (this.#previous.completions + this.#completionsInWindow);
     if (ms < throughputWindowMs) return;
-    this.#msPerRequest = ms / this.#completionsInWindow;
+    this.#previous = { ms, completions: this.#completionsInWindow };
     this.#windowStart = now;
     this.#completionsInWindow = 0;
   }

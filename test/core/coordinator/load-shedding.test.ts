@@ -57,6 +57,16 @@ describe("load shedding", () => {
     expect(serve(new LoadShedder(), idle).refused).toBe(0);
   });
 
+  test("counts every request that one slow sync completes", () => {
+    const shedder = new LoadShedder();
+    shedder.tick(0);
+    shedder.recordCompletion(0);
+    for (let i = 0; i < 64; i++) shedder.recordCompletion(300);
+    shedder.onIdle();
+    shedder.tick(300);
+    expect(shedder.shouldShed(310, 100, deadlineMs)).toBe(false);
+  });
+
   test("always admits a short queue, and excludes idle time from the service rate", () => {
     const shedder = new LoadShedder();
     serve(shedder, { arriving: 2, eachMs: 4, forMs: 2_000, tickMs: 200 });
