@@ -1,16 +1,14 @@
 /**
- * How the holder of a data directory and its other openers find and authenticate each other. The
- * holder writes a record with its socket and a new secret into the directory. A named pipe has no
- * permissions, and its name is free after a kill, so both sides prove that they have read the secret.
+ * How the other openers of a data directory find its holder. The holder writes a record with its
+ * socket and a new secret (transport/holder-proof.ts) into the directory.
  */
-import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
+import { fileIdSync } from "../native-free-engine/base/file-id.ts";
 import { currentFileName } from "../native-free-engine/base/file-names.ts";
-import { fileIdSync } from "../native-free-engine/env/node-lock.ts";
 import { hasNamedPipes, hasProcDescriptors } from "../native-free-engine/env/platform.ts";
-import type { Headers } from "./transport/sockets.ts";
 
 export interface HolderRecord {
   readonly pid: number;
@@ -31,8 +29,6 @@ const recordName = "LOCK-holder";
 const socketName = "LOCK-holder.socket";
 /** `sun_path` has 104 bytes on macOS and 108 on Linux, including the final zero. */
 const socketPathBytesMax = 103;
-const nonceHeader = "everwrite-nonce";
-const proofHeader = "everwrite-holder-proof";
 
 export function newHolderRecord(directory: string, socket: string): HolderRecord {
   const secret = randomBytes(32).toString("hex");
@@ -96,33 +92,4 @@ export function socketPathOf(directory: string, socket: string): SocketPath {
     throw new Error(`${path} is too long for a socket`);
   const descriptor = fs.openSync(dirname(path), "r");
   return { path: `/proc/self/fd/${descriptor}/${socket}`, release: () => fs.closeSync(descriptor) };
-}
-
-/** Returns an opener's handshake headers, and a check of the holder's response. */
-export function proveToHolder({ secret }: HolderRecord) {
-  const nonce = randomBytes(16).toString("hex");
-  return {
-    headers: { [nonceHeader]: nonce, [proofHeader]: proofOf(secret, "opener", nonce) },
-    verifyResponse: (headers: Readonly<Record<string, unknown>>): boolean =>
-      isSameProof(headers[proofHeader], proofOf(secret, "holder", nonce)),
-  };
-}
-
-/** Returns the holder's response headers, or undefined if the opener lacks the secret. */
-export function verifyOpener(
-  { secret }: HolderRecord,
-  headers: Readonly<Record<string, unknown>>,
-): Headers | undefined {
-  const nonce = String(headers[nonceHeader]);
-  if (!isSameProof(headers[proofHeader], proofOf(secret, "opener", nonce))) return undefined;
-  return { [proofHeader]: proofOf(secret, "holder", nonce) };
-}
-
-function proofOf(secret: string, side: "opener" | "holder", nonce: string): string {
-  return createHmac("sha256", secret).update(`${side} ${nonce}`).digest("hex");
-}
-
-function isSameProof(received: unknown, expected: string): boolean {
-  const bytes = Buffer.from(String(received));
-  return bytes.length === expected.length && timingSafeEqual(bytes, Buffer.from(expected));
 }

@@ -53,6 +53,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "bin/cli/files.ts",
     "bin/cli/output-file.ts",
     "bin/cli/replace-file.ts",
+    "native-free-engine/base/file-id.ts",
     "native-free-engine/base/location.ts",
     "native-free-engine/base/make-directory.ts",
     "native-free-engine/base/open-file-limit.ts",

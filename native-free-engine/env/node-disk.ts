@@ -7,13 +7,14 @@
 import fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
+import { fileIdSync } from "../base/file-id.ts";
 import { parseFileName } from "../base/file-names.ts";
 import { makeDirectory } from "../base/make-directory.ts";
 import { listUserEntries } from "../base/volume-entries.ts";
 import { hasCode, isTransientError } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { readFreeBytes } from "./free-space.ts";
-import { fileIdSync, lockDirectory } from "./node-lock.ts";
+import { lockDirectory } from "./node-lock.ts";
 import { retryWhileBusy } from "./retries.ts";
 import { systemClock } from "./system-clock.ts";
 

@@ -17,6 +17,7 @@ import fs from "node:fs";
 import net from "node:net";
 import os from "node:os";
 import { join } from "node:path";
+import { fileIdSync } from "../base/file-id.ts";
 import { EngineError, errorMessage, hasCode } from "../errors.ts";
 import type { DiskLock } from "./disk.ts";
 import {
@@ -88,17 +89,6 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
     const message = `${directory} cannot be locked: ${errorMessage(cause)}${advice}`;
     if (hasCode(cause, "ENOSPC", "EDQUOT")) throw new EngineError("DISK_FULL", message, { cause });
     throw new EngineError(isInvalid ? "DIRECTORY_INVALID" : "IO", message, { cause });
-  }
-}
-
-/** Returns the device and inode numbers of the file at `path`, or undefined if there is none. */
-export function fileIdSync(path: string): string | undefined {
-  try {
-    const { dev, ino } = fs.statSync(path, { bigint: true });
-    return `${dev}:${ino}`;
-  } catch (error) {
-    if (hasCode(error, "ENOENT", "ENOTDIR", "ESTALE")) return undefined;
-    throw error;
   }
 }
 

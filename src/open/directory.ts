@@ -17,7 +17,6 @@ import {
   type HolderRecord,
   hasDatabase,
   otherOwnerOf,
-  proveToHolder,
   readHolderRecord,
   socketPathOf,
 } from "../directory-holder.ts";
@@ -25,6 +24,7 @@ import { ClusterError, isClusterError } from "../errors.ts";
 import { pathSettings } from "../node-settings.ts";
 import type { NodeConfig } from "../server/config/config.ts";
 import type { NodeServer } from "../server/running-node.ts";
+import { proveToHolder } from "../transport/holder-proof.ts";
 import { LocalStream } from "../transport/local-stream.ts";
 import { dialInProcess } from "../transport/pipe.ts";
 import { type DialOptions, dial, type Socket } from "../transport/sockets.ts";
@@ -87,7 +87,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
     const [holder, stream] = [this.#holder, this.#stream];
     if (holder === undefined || stream === undefined) throw new Error("the node has stopped");
     this.#stream = undefined;
-    const { headers, verifyResponse } = proveToHolder(holder);
+    const { headers, verifyResponse } = proveToHolder(holder.secret);
     const socket = dial({
       ...named,
       headers,

@@ -13,9 +13,9 @@ import {
   type SocketPath,
   socketCandidates,
   socketPathOf,
-  verifyOpener,
   writeHolderRecord,
 } from "../../directory-holder.ts";
+import { verifyOpener } from "../../transport/holder-proof.ts";
 import { sendRefusal } from "../../transport/refusal.ts";
 import { type AdmittedConnection, subprotocols, UpgradeHandler } from "../../transport/sockets.ts";
 import { negotiateSubprotocol } from "./subprotocol.ts";
@@ -92,7 +92,7 @@ export class LocalListener {
   #upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
     socket.on("error", () => socket.destroy());
     const subprotocol = negotiateSubprotocol(request);
-    const headers = this.#listening && verifyOpener(this.#listening.record, request.headers);
+    const headers = this.#listening && verifyOpener(this.#listening.record.secret, request.headers);
     if ("code" in subprotocol) sendRefusal(socket, subprotocol);
     else if (headers === undefined || subprotocol.protocol !== "client") {
       const message = "the caller lacks the current secret of the data directory";
