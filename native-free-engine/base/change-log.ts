@@ -32,7 +32,11 @@ const examinedEntriesMax = 16_384;
 const pageKeysMax = 1_000;
 const pageBytesMax = 128 << 10;
 
+/** Up to this length, passing the bytes as arguments is faster than creating a Buffer. */
+const argumentBytesMax = 32;
+
 export function toLatin1(bytes: Uint8Array): string {
+  if (bytes.length <= argumentBytesMax) return Reflect.apply(String.fromCharCode, undefined, bytes);
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 }
 

@@ -65,6 +65,8 @@ interface HeldKey {
   readonly partition: Partition;
   /** The latest of each owner. */
   reports: HeldReport[];
+  /** Includes the reports that later ones have replaced. */
+  reportCount: number;
   /** The latest state with values. */
   offer: { readonly state: ReportedState; readonly reply: HeldReply } | undefined;
   /** The number of checks at the first report, or at the oldest that outlasted an accepted state. */
@@ -182,11 +184,13 @@ export class ReportedStates {
     const held = this.#held.get(key) ?? {
       partition: this.#deps.partitionOf(key),
       reports: [],
+      reportCount: 0,
       offer: undefined,
       since: this.#checkCount,
     };
     this.#release(held, (one) => one.reply.node === reply.node);
     held.reports.push({ reply, digest: state.digest, at: this.#checkCount });
+    held.reportCount += 1;
     reply.heldCount += 1;
     const hasRoom = this.#valueBytes < valueBytesMax && this.#deps.budget.aheadBytes > 0;
     if (state.found !== undefined && hasRoom) {
@@ -212,7 +216,7 @@ export class ReportedStates {
     else if (this.#isUnanimous(held, last?.sequence ?? this.#last.forgottenAt))
       this.#accept(key, held);
     // The owners of a busy key seldom agree. Once it is read, its next state supersedes that one.
-    else if (isNewer === undefined) this.#requireRead(key);
+    else if (isNewer === undefined && !this.#mayAgreeSoon(held)) this.#requireRead(key);
   }
 
   #hasAllReports({ partition, reports, offer }: HeldKey): boolean {
@@ -223,6 +227,12 @@ export class ReportedStates {
       else if (!this.#deps.isFailed(node) && !offer?.reply.lateNodes.includes(node)) return false;
     }
     return count >= majorityOf(owners);
+  }
+
+  /** A hedged write has two coordinators. The owners report its two versions in different orders. */
+  #mayAgreeSoon({ reports, reportCount }: HeldKey): boolean {
+    const differ = reports.some(({ digest }) => !isSameHash(digest, reports[0]!.digest));
+    return differ && reportCount < 2 * reports.length;
   }
 
   #isUnanimous({ reports, offer }: HeldKey, since: number): boolean {

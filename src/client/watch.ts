@@ -168,7 +168,8 @@ function decodeEvent(
   { codec, keyEncoding }: Encodings,
 ): WatchEvent<unknown, BytesInput> {
   if (event.type !== "put" && event.type !== "delete") return event;
-  const bytes = fromLatin1(event.key);
+  // Decoding a small array would first allocate an ArrayBuffer for it. A Buffer uses Node's pool.
+  const bytes = keyEncoding === "utf8" ? Buffer.from(event.key, "latin1") : fromLatin1(event.key);
   const key = keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : bytes;
   if (event.type === "delete") return { type: "delete", key };
   const { result, context: signedContext } = event.state;

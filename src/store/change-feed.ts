@@ -12,7 +12,7 @@ import {
   toLatin1,
 } from "../../native-free-engine/base/change-log.ts";
 import type { Millis, Partition } from "../core/base/ids.ts";
-import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
+import { type Key, keyOf, partitionOf, toMapKey } from "../core/base/key.ts";
 import type { LogPosition, Poll } from "../core/base/watch-poll.ts";
 import { staleLockMs } from "../core/consistent/lock-steps.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
@@ -92,7 +92,7 @@ export class ChangeFeed {
   /** Call when a write completes. If `isPending`, `versions` is from a write that has not. */
   onWrite(key: Key, versions: Versions, isPending: boolean): void {
     this.#expiries.onWrite(key, versions);
-    this.#records.onWrite(key);
+    if (!this.#records.isEmpty) this.#records.onWrite(toLatin1Name(key));
     if (lockSiblingOf(versions) !== undefined) this.#trackLock(key);
     else if (!isPending && this.#locked.size > 0) {
       const name = toMapKey(key);
@@ -169,12 +169,16 @@ export class ChangeFeed {
       this.#expiries.onResume(poll);
     const answer = (page: ChangePage | undefined): void => {
       const keyAt = prefixOf(poll.bucket).length;
-      const keys = page?.keys.concat(locked).map((name) => name.slice(keyAt)) ?? [];
+      const bytesOf = (name: string): Uint8Array => fromLatin1(name.slice(keyAt));
+      const names = page?.keys.concat(locked) ?? [];
+      const records = poll.wantsStates
+        ? this.#records.read(names, (name) => keyOf(poll.bucket, bytesOf(name)))
+        : undefined;
       bucket.polledAt = log.head;
       done({
         kind: "changes",
-        keys: keys.map(fromLatin1),
-        records: poll.wantsStates ? this.#records.read(poll.bucket, keys) : undefined,
+        keys: names.map((name, index) => records?.[index]?.key.bytes ?? bytesOf(name)),
+        records,
         position: { log: id, offset: page?.position ?? log.head },
         isGap: page === undefined && poll.position !== undefined,
         hasMore: page?.hasMore === true,

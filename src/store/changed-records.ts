@@ -1,7 +1,6 @@
 /** Reads the records of changed keys for poll replies. The watchers of a key share one read. */
 
-import { fromLatin1 } from "../../native-free-engine/base/change-log.ts";
-import { type Key, keyOf, toMapKey } from "../core/base/key.ts";
+import type { Key } from "../core/base/key.ts";
 import type { ChangedRecord } from "../core/events.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { payloadBytesOf, type Versions } from "../core/versions/versions.ts";
@@ -32,24 +31,25 @@ export class ChangedRecords {
     this.#deps = deps;
   }
 
-  /** Returns the current record of each key, or undefined where it is not available at once. */
-  read(bucket: string, keys: readonly string[]): (ChangedRecord | undefined)[] {
+  /** Takes names from the change log. Returns the current record of each, or undefined where it is not available at once. */
+  read(names: readonly string[], keyOf: (name: string) => Key): (ChangedRecord | undefined)[] {
     let bytesLeft = replyBytesMax;
-    return keys.map((key) => {
+    return names.map((name) => {
       if (bytesLeft <= 0) return undefined;
-      const name = `${bucket}\0${key}`;
       let record = this.#recent.get(name);
       if (record === undefined) record = this.#older.get(name);
       if (record === undefined || (record !== null && this.#deps.mayBeWriting(record.key)))
-        record = this.#load(name, keyOf(bucket, fromLatin1(key)));
+        record = this.#load(name, keyOf(name));
       bytesLeft -= record === null ? recordBytesMax : payloadBytesOf(record);
       return record ?? undefined;
     });
   }
 
-  onWrite(key: Key): void {
-    if (this.#recent.size + this.#older.size === 0) return;
-    const name = toMapKey(key);
+  get isEmpty(): boolean {
+    return this.#recent.size + this.#older.size === 0;
+  }
+
+  onWrite(name: string): void {
     this.#recent.delete(name);
     this.#older.delete(name);
   }

@@ -80,6 +80,12 @@ class Model {
       });
   }
 
+  store(owner: number, version: number) {
+    this.stored[owner]!.set("k", version);
+    this.logs[owner]!.push("k");
+    this.waiting[owner]?.();
+  }
+
   poll(node: number, from: number) {
     const [askedAt, i] = [this.states.sequence, node - 1];
     const answer = () => {
@@ -213,18 +219,24 @@ test("the late report of a key that was read causes no second read", async () =>
   expect(await countGets(() => 10_000)).toBe(100);
 });
 
+test("a new key whose owners first differ, as after a hedged write, causes no read", async () => {
+  const model = new Model(() => 0.3);
+  model.sender = 0;
+  for (const owner of [0, 1, 2]) {
+    model.after(20, () => model.store(owner, owner === 0 ? 1 : 2));
+    model.after(50, () => model.store(owner, 3));
+  }
+  while (model.now < 1_000 && model.tasks.length > 0) await model.step([]);
+  expect([model.delivered.get("k"), model.counts.gets]).toEqual([3, 0]);
+});
+
 test("the last report of a failed owner does not stop the cursor while its key stays busy", async () => {
   const model = new Model(() => 0.3);
   model.sender = 0;
-  const store = (owner: number, version: number) => {
-    model.stored[owner]!.set("k", version);
-    model.logs[owner]!.push("k");
-    model.waiting[owner]?.();
-  };
   // The sender skips version 11, which is the last that the third owner stores.
   for (let version = 1; version <= 100; version++)
     for (const owner of version === 11 ? [2] : version < 11 ? [0, 1, 2] : [0, 1])
-      model.after(50 * version, () => store(owner, version));
+      model.after(50 * version, () => model.store(owner, version));
   while (model.now < 4_000) await model.step([]);
   expect(model.committed[0]).toBeGreaterThan(60);
 });

@@ -40,8 +40,8 @@ interface Forwarded {
 const checkIntervalMs = 200;
 /** A watch counts towards the limit for this long after its last poll. */
 const lingerMs = 2_000;
-/** A watch is busy for this long after a reply with keys. */
-const busyMs = 500;
+/** A watch is busy for this long after a reply with keys. An overloaded watcher polls late. */
+const busyMs = 2_000;
 /** Busy watchers share about 500 polls a second, up to the longest interval. */
 const pollIntervalMsPerWatch = 2;
 const pollIntervalMsMax = 200;
