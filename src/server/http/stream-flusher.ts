@@ -2,18 +2,23 @@
  * Paces the socket writes of event streams. A write costs far more than an event, so the more streams
  * have events, the more events each write carries.
  */
-import { setImmediate, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import {
+  performance,
+  setImmediate,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
 
 interface Flushable {
   flush(): void;
 }
 
 /** Limits on one turn of the event loop. */
-const streamsPerTurnMax = 128;
+const streamsPerTurnMax = 32;
 const bytesPerTurnMax = 4 << 20;
-const pauseMsPerStream = 0.2;
-/** Limit on the pauses of one pass over the waiting streams. */
-const pauseMsPerPassMax = 80;
+/** The time from one write to the next, including the write itself. */
+const intervalMs = 0.3;
+/** The interval shrinks, so that pauses never make a pass over the waiting streams longer than this. */
+const passMsMax = 120;
 
 export class StreamFlusher {
   readonly #waiting = new Set<Flushable>();
@@ -43,13 +48,15 @@ export class StreamFlusher {
   #flush(): void {
     this.#passSize = Math.max(this.#passSize, this.#waiting.size);
     this.#turnBytes = 0;
+    const startedAt = performance.now();
     let count = 0;
     for (const stream of this.#waiting) {
       this.#waiting.delete(stream);
       stream.flush();
       if (++count === streamsPerTurnMax || this.#turnBytes > bytesPerTurnMax) break;
     }
-    const pauseMs = count * Math.min(pauseMsPerStream, pauseMsPerPassMax / this.#passSize);
+    const turnMs = count * Math.min(intervalMs, passMsMax / this.#passSize);
+    const pauseMs = turnMs - (performance.now() - startedAt);
     if (this.#waiting.size === 0) this.#passSize = 0;
     if (pauseMs >= 1) setTimeout(() => this.#flush(), pauseMs).unref();
     else if (this.#waiting.size > 0) setImmediate(() => this.#flush());
