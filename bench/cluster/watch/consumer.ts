@@ -24,6 +24,8 @@ export interface Viewers {
   readonly countsStale?: boolean;
   /** A stream that ends waits for `resume`, instead of failing. */
   readonly resumes?: boolean;
+  /** Enlarges the process's young generation, because each of its pauses delays every viewer. */
+  readonly collectsRarely?: boolean;
 }
 
 /** Calls must not overlap. All times are those of `monotonicMs`. */
@@ -63,7 +65,9 @@ export function monotonicMs(): number {
 /** Resolves once every viewer is ready. */
 export async function startConsumer(task: ConsumerTask, viewers: Viewers): Promise<Consumer> {
   const script = new URL("../bench/watch-child.js", import.meta.url);
-  const child = fork(script, [JSON.stringify(task)], { execArgv: [] });
+  const semiSpace = ["--min-semi-space-size=64", "--max-semi-space-size=64"];
+  const execArgv = viewers.collectsRarely ? semiSpace : [];
+  const child = fork(script, [JSON.stringify(task)], { execArgv });
   const kill = (): void => void child.kill("SIGKILL");
   const unregister = onExit(kill);
   const exited = once(child, "exit");

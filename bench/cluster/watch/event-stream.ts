@@ -4,6 +4,7 @@
  */
 import { once } from "node:events";
 import { get, type IncomingMessage } from "node:http";
+import { monotonicMs } from "./consumer.ts";
 import { indexDigits, keyPrefix, type Subscription } from "./subscription.ts";
 
 interface StreamListener {
@@ -71,10 +72,11 @@ export async function subscribeOverHttp(
   const [response] = (await once(request, "response")) as [IncomingMessage];
   if (response.statusCode !== 200) throw new Error(`${url}: ${await response.toArray()}`);
   let isReady = false;
+  let arrivedAt = 0;
   let reason = "the node ended the stream";
   await new Promise<void>((resolve, reject) => {
     const scanner = new EventScanner(topic.hotKeys === undefined ? "key" : "value", {
-      onWrite,
+      onWrite: (index) => onWrite(index, arrivedAt),
       onOther: (type, text) => {
         if (type === "ready") {
           isReady = true;
@@ -93,7 +95,10 @@ export async function subscribeOverHttp(
     scanner.cursor = cursor;
     // `close` follows an error.
     for (const emitter of [request, response]) emitter.on("error", () => undefined);
-    response.on("data", (chunk: Buffer) => scanner.push(chunk.toString("latin1")));
+    response.on("data", (chunk: Buffer) => {
+      arrivedAt = monotonicMs();
+      scanner.push(chunk.toString("latin1"));
+    });
     response.on("close", () => {
       if (!isReady) reject(new Error(reason));
       else if (onEnd === undefined) onError(new Error(reason));

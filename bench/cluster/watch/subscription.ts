@@ -15,7 +15,8 @@ export interface Subscription {
   readonly stalls: boolean;
   /** HTTP only: resume from this cursor. */
   readonly cursor?: string | undefined;
-  onWrite(index: number): void;
+  /** `at` is the time of arrival, by default now. */
+  onWrite(index: number, at?: number): void;
   onReset(): void;
   onStale(reason: string): void;
   onError(error: unknown): void;

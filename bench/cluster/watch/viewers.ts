@@ -57,7 +57,11 @@ async function warmUp(
   rate: WriteRate,
 ): Promise<Side> {
   const warmUpWriter = await deployment.openWriter(hotKeys);
-  const consumer = await deployment.startConsumer({ topic: warmUpWriter.topic, countsStale: true });
+  const consumer = await deployment.startConsumer({
+    topic: warmUpWriter.topic,
+    countsStale: true,
+    collectsRarely: true,
+  });
   const warmUpLoad = new WriteLoad(warmUpWriter);
   await warmUpLoad.run("full", warmUpSeconds);
   await consumer.deliveries(warmUpLoad.count);

@@ -56,9 +56,9 @@ const calls: ConsumerCalls = {
         topic,
         key: selection === "key" ? keyOf(viewer) : undefined,
         stalls,
-        onWrite: (index) => {
+        onWrite: (index, at = monotonicMs()) => {
           events += 1;
-          if (selection === "prefix" || index === viewer) received.record(index, monotonicMs());
+          if (selection === "prefix" || index === viewer) received.record(index, at);
           else onError(new Error(`the viewer of ${keyOf(viewer)} got ${keyOf(index)}`));
         },
         onReset: () => void resets++,
