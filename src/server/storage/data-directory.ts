@@ -67,7 +67,8 @@ export async function openNodeEngine(
   try {
     const options: EngineOptions = {
       durability,
-      groupCommit: "turn",
+      // Without a port, the node has no peer to answer, and its leader already batches each turn.
+      groupCommit: local && settings.listen === undefined ? "tick" : "turn",
       // `ensureStoreFormat` and `saveRing` raise it once every member can read format 2.
       formatVersion: 1,
       maxOpenFiles: descriptorBudget(openFilesMax).engineFiles,
