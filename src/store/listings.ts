@@ -70,7 +70,8 @@ export async function readRangePage(
   const prefix = indexPrefixOf(bucket);
   const gte = Buffer.concat([prefix, range.gte]);
   const lt = range.lt === undefined ? prefixEnd(prefix) : Buffer.concat([prefix, range.lt]);
-  const wanted = new Set(partitions);
+  const wanted = new Uint8Array(context.partitions);
+  for (const partition of partitions) wanted[partition] = 1;
   const page = await readPage(context, {
     past,
     scan: context.engine.scan({ gte, lt, reverse, values: keysOnly, snapshot: past?.snapshot }),
@@ -82,7 +83,7 @@ export async function readRangePage(
             .has(encodeRecordKey(key, selfTarget))
             .then((has) => (has ? header : noBytes)),
     keyOf: (engineKey) => keyOf(bucket, engineKey.subarray(prefix.length)),
-    isWanted: (key) => wanted.has(partitionOf(key, context.partitions)),
+    isWanted: (key) => wanted[partitionOf(key, context.partitions)] === 1,
     keysOnly,
     limit,
     bytes,

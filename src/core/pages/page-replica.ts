@@ -51,7 +51,8 @@ export function serveRangePage(
   const partitions = held.filter((partition) => isSnapshot || watermarks.isCurrent(partition));
   const isComplete = (partition: Partition): boolean =>
     isSnapshot || (ring().holds(partition) && replicaState.of(partition) !== "rebuilding");
-  const completeBefore = new Set(partitions.filter(isComplete));
+  const wasComplete = new Uint8Array(ring().partitions);
+  for (const partition of partitions) if (isComplete(partition)) wasComplete[partition] = 1;
   const clamped = { ...query, limit: clampLimit(query.limit) };
   const work = {
     kind: "range",
@@ -68,7 +69,7 @@ export function serveRangePage(
       request,
       entries: page?.entries ?? [],
       scannedTo: page?.scannedTo,
-      excluded: requested.filter((one) => !completeBefore.has(one) || !isComplete(one)),
+      excluded: requested.filter((one) => !wasComplete[one] || !isComplete(one)),
       isStarting:
         partitions.length < held.length || failure === "INDEX_BUILDING" || failure === "NOT_READY",
       failure,

@@ -83,6 +83,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   readonly #queries: Query[] = [];
   readonly #repliedNodes = new Set<NodeId>();
   #plan: PagePlan = { sources: [], quorums: [] };
+  /** The pending owners of each of the plan's partitions that moves. */
+  #moves: (readonly NodeId[])[] = [];
   /** The ring of the plan. */
   #ring: RingView | undefined;
 
@@ -99,6 +101,9 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     this.#ring = this.deps.ring();
     this.#plan = this.plan();
     this.isStrict = this.#plan.quorums.some(({ pendingOwners }) => pendingOwners !== undefined);
+    this.#moves = [];
+    for (const { pendingOwners } of this.#plan.quorums)
+      if (pendingOwners?.length) this.#moves.push(pendingOwners);
     const missing = this.#plan.quorums.map(({ size }) => size);
     for (const { partitions } of this.#plan.sources) subtract(missing, partitions);
     if (missing.some(isPositive)) this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", missing);
@@ -178,7 +183,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   #checkQuorum(now: Millis): void {
     const missing = this.#missingReplies();
     const replies = this.#queries.flatMap(({ reply }) => reply ?? []);
-    this.#queryMoreOwners(now, [...missing]);
+    this.#queryMoreOwners(now, missing.slice());
     if (!missing.some(isPositive)) {
       if (this.#unconfirmedMove !== undefined) return;
       const owners = this.#queries.filter(({ partitions }) => partitions.length > 0);
@@ -236,10 +241,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
 
   /** The pending owners of a partition, if fewer than a majority of them have replied. */
   get #unconfirmedMove(): readonly NodeId[] | undefined {
-    return this.#plan.quorums.find(({ pendingOwners = [] }) => {
-      const replied = pendingOwners.filter((node) => this.#repliedNodes.has(node));
-      return pendingOwners.length > 0 && replied.length < majorityOf(pendingOwners);
-    })?.pendingOwners;
+    const hasReplied = (node: NodeId): boolean => this.#repliedNodes.has(node);
+    return this.#moves.find((nodes) => nodes.filter(hasReplied).length < majorityOf(nodes));
   }
 
   /** Returns the number of replies that each partition still needs. */
@@ -248,7 +251,10 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     for (const { reply, partitions } of this.#queries) {
       if (reply?.page === undefined) continue;
       const excluded = new Set(reply.excluded);
-      for (const partition of partitions) if (!excluded.has(partition)) missing[partition]! -= 1;
+      subtract(
+        missing,
+        excluded.size > 0 ? partitions.filter((one) => !excluded.has(one)) : partitions,
+      );
     }
     return missing;
   }

@@ -6,7 +6,7 @@
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import { groupBy } from "../base/group-by.ts";
-import type { Millis } from "../base/ids.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { pageKeysMax } from "../base/limits.ts";
 import type { SnapshotPlan } from "../base/snapshot.ts";
@@ -15,8 +15,10 @@ import type { ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
 import { liveByLatency } from "../requests/placement.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import type { RingView } from "../ring/ring.ts";
 import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
 import {
+  type ListingQuorum,
   listingQuorumOf,
   type PagePlan,
   type PageReply,
@@ -26,6 +28,25 @@ import {
 
 /** How long a listing waits for the first build of the key index, which is short on a small node. */
 const indexWaitMsMax = 1_000;
+
+interface Ownership {
+  readonly quorums: readonly ListingQuorum[];
+  readonly owned: ReadonlyMap<NodeId, readonly Partition[]>;
+}
+
+/** Saves each page a pass over all partitions. */
+const ownershipsByRing = new WeakMap<RingView, Map<string, Ownership>>();
+
+function ownershipIn(ring: RingView, r: number | "majority", home: string | undefined): Ownership {
+  const ownerships = ownershipsByRing.get(ring) ?? new Map<string, Ownership>();
+  const name = home === undefined ? `r ${r}` : `home ${home}`;
+  const known = ownerships.get(name);
+  if (known !== undefined) return known;
+  const quorums = ring.state.owners.map((_, one) => listingQuorumOf(ring, one, r, home));
+  const owned = groupBy(quorums.keys(), (partition) => quorums[partition]!.owners);
+  ownershipsByRing.set(ring, ownerships.set(name, { quorums, owned }));
+  return { quorums, owned };
+}
 
 export class PendingRange extends PendingPage<CommandOf<"range">> {
   protected plan(): PagePlan {
@@ -38,8 +59,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const isForWatch = this.command.watchDc !== undefined;
     const r = isForWatch ? "majority" : requestDefaultsOf(this.deps, this.command.bucket).r;
     const home = consistentBucketsOf(ring.state).get(this.command.bucket)?.home;
-    const quorums = ring.state.owners.map((_, one) => listingQuorumOf(ring, one, r, home));
-    const owned = groupBy(quorums.keys(), (partition) => quorums[partition]!.owners);
+    const { quorums, owned } = ownershipIn(ring, r, home);
     const nodes = liveByLatency([...owned.keys()], ring.self, this.deps.liveness);
     return { sources: nodes.map((node) => ({ node, partitions: owned.get(node)! })), quorums };
   }
