@@ -1,5 +1,6 @@
 /** The causes for which docs/watch.md permits a reset after a watch's first. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import { type Conditions, faultConditions, settleMs } from "./conditions.ts";
 import { mayBeApplied } from "./history.ts";
@@ -28,7 +29,7 @@ export function mayReset(
   const relayed = conditions.pollsThroughFaultyRelays(from, to);
   const unreached = relayed.filter((poll) => isPollOf(watched, poll)).map(({ node }) => node);
   const mayHaveLost = (others: readonly NodeId[]): boolean =>
-    mayHaveLostMajority(conditions, others, from - settleMs, to);
+    mayHaveLostMajority(conditions, watched, others, from - settleMs, to);
   return (
     exemptions.applies("watch-lost-owners", mayHaveLost([])) ||
     exemptions.applies("watch-faulty-relay", mayHaveLost(unreached)) ||
@@ -48,6 +49,7 @@ function isPollOf({ bucket, prefix, keys = [] }: WatchedKeys, poll: Poll): boole
 
 function mayHaveLostMajority(
   conditions: Conditions,
+  { bucket, keys }: WatchedKeys,
   unreached: readonly NodeId[],
   from: number,
   to: number,
@@ -64,13 +66,17 @@ function mayHaveLostMajority(
     unreached.includes(id) ||
     [...faults, ...restarts].some(({ node, peer }) => node === 0 || node === id || peer === id) ||
     rings.some(({ owners }) => !owners[partition]!.includes(id));
+  const isWatched = (partition: number, count: number): boolean =>
+    keys?.some((key) => partitionOf(keyOf(bucket, Buffer.from(key)), count) === partition) ?? true;
   return rings.some(({ owners, members }) =>
-    owners.some((row, partition) =>
-      members.some(({ dc }) => {
-        const local = members.filter((one) => one.dc === dc && row.includes(one.id));
-        const lost = local.filter(({ id }) => isLost(id, partition));
-        return local.length > 0 && 2 * lost.length >= local.length;
-      }),
+    owners.some(
+      (row, partition) =>
+        isWatched(partition, owners.length) &&
+        members.some(({ dc }) => {
+          const local = members.filter((one) => one.dc === dc && row.includes(one.id));
+          const lost = local.filter(({ id }) => isLost(id, partition));
+          return local.length > 0 && 2 * lost.length >= local.length;
+        }),
     ),
   );
 }
