@@ -131,7 +131,11 @@ async function readPage(
   let scannedTo: Key | undefined;
   try {
     // One key past the limit shows whether the listing has ended.
-    for (let size = Math.min(limit + 1, 16); ; size = Math.min(2 * size, keysPerReadMax)) {
+    for (
+      let size = Math.min(limit + 1, keysPerReadMax);
+      ;
+      size = Math.min(2 * size, keysPerReadMax)
+    ) {
       const pairs = await scan.nextMany(size);
       const keys = pairs.map(([engineKey]) => keyOf(engineKey));
       for (const [at, key] of keys.entries()) {

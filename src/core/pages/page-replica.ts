@@ -46,13 +46,19 @@ export function serveRangePage(
 ): void {
   // The partitions of a snapshot were checked when it was taken.
   const isSnapshot = snapshot !== undefined;
-  const held = requested.filter((partition) => isSnapshot || ring().holds(partition));
-  // Any other partition may hold values that were deleted elsewhere and have no tombstone left.
-  const partitions = held.filter((partition) => isSnapshot || watermarks.isCurrent(partition));
   const isComplete = (partition: Partition): boolean =>
     isSnapshot || (ring().holds(partition) && replicaState.of(partition) !== "rebuilding");
+  const partitions: Partition[] = [];
   const wasComplete = new Uint8Array(ring().partitions);
-  for (const partition of partitions) if (isComplete(partition)) wasComplete[partition] = 1;
+  let isStarting = false;
+  for (const partition of requested) {
+    if (!isSnapshot && !ring().holds(partition)) continue;
+    // Any other partition may hold values that were deleted elsewhere and have no tombstone left.
+    if (isSnapshot || watermarks.isCurrent(partition)) {
+      partitions.push(partition);
+      wasComplete[partition] = Number(isComplete(partition));
+    } else isStarting = true;
+  }
   const clamped = { ...query, limit: clampLimit(query.limit) };
   const work = {
     kind: "range",
@@ -70,8 +76,7 @@ export function serveRangePage(
       entries: page?.entries ?? [],
       scannedTo: page?.scannedTo,
       excluded: requested.filter((one) => !wasComplete[one] || !isComplete(one)),
-      isStarting:
-        partitions.length < held.length || failure === "INDEX_BUILDING" || failure === "NOT_READY",
+      isStarting: isStarting || failure === "INDEX_BUILDING" || failure === "NOT_READY",
       failure,
     });
   });
