@@ -92,7 +92,7 @@ export class ChangeFeed {
   /** Call when a write completes. If `isPending`, `versions` is from a write that has not. */
   onWrite(key: Key, versions: Versions, isPending: boolean): void {
     this.#expiries.onWrite(key, versions);
-    if (!this.#records.isEmpty) this.#records.onWrite(toLatin1Name(key));
+    if (this.#buckets.has(key.bucket)) this.#records.onWrite(toLatin1Name(key));
     if (lockSiblingOf(versions) !== undefined) this.#trackLock(key);
     else if (!isPending && this.#locked.size > 0) {
       const name = toMapKey(key);
@@ -250,6 +250,8 @@ export class ChangeFeed {
     if (bucket === undefined) {
       // This entry makes the positions from before an interruption lower than `since`.
       log.append("");
+      // Writes invalidate only the records of watched buckets.
+      this.#records.clear();
       bucket = { since: log.head, polledAt: log.head, waitingCount: 0 };
       this.#buckets.set(name, bucket);
       for (const key of this.#locked.values()) if (key.bucket === name) this.#trackLock(key);

@@ -45,10 +45,6 @@ export class ChangedRecords {
     });
   }
 
-  get isEmpty(): boolean {
-    return this.#recent.size + this.#older.size === 0;
-  }
-
   onWrite(name: string): void {
     this.#recent.delete(name);
     this.#older.delete(name);
