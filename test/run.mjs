@@ -3,7 +3,7 @@
  * - No flag (`npm test`): the static checks and the tests that need only Node
  * - `--system` (`npm run test:system`): the tests that spawn programs or are slow
  * - `--long` (`npm run test:long`): both tiers at full size, then the mutation tests
- * - Paths (`npm test -- test/client`): only the default tier's test files under those paths
+ * - Paths (`npm test -- test/client`): the test files under those paths, except `*.system.test.ts`
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -20,13 +20,14 @@ if (values.long) process.env.TEST_LONG = "1";
 const steps = await import("./runner/steps.mjs");
 
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-test-"));
-const selection = ["--project=isolated", "--project=shared", ...paths].join(" ");
+const selected = paths.length > 0 ? ["--project=simulated", ...paths] : [];
+const selection = ["--project=isolated", "--project=shared", ...selected].join(" ");
 const tests = steps.vitestStep("tests", selection, {
   minutes: 10,
   logPath: join(scratch, "tests.jsonl"),
 });
-const systemTests = steps.vitestStep("system tests", "--project=system", {
-  minutes: 20,
+const systemTests = steps.vitestStep("system tests", "--project=system --project=simulated", {
+  minutes: 25,
   logPath: join(scratch, "system.jsonl"),
 });
 

@@ -15,6 +15,14 @@ const system = ["test/**/*.system.test.ts"];
  * process. The remaining files share worker processes, which load the sources only once.
  */
 const isolated = ["test/**/*.isolated.test.ts"];
+/** Simulated clusters and disks need much CPU time, but no particular platform. */
+const simulated = ["test/{simulator,crash}/**/*.test.ts"];
+
+const sharedWorkers = {
+  isolate: false,
+  // Saves about 6% of the CPU time. The other workers leave no core for parallel collection.
+  execArgv: ["--min-semi-space-size=32", "--max-semi-space-size=32", "--single-threaded-gc"],
+};
 
 /**
  * Matches test files that wait for real clusters or child processes. They start early, so that
@@ -112,10 +120,13 @@ export default defineConfig({
       project("isolated", "default", { include: isolated }),
       project("shared", "default", {
         include: ["test/**/*.test.ts"],
+        exclude: [...system, ...isolated, ...simulated],
+        ...sharedWorkers,
+      }),
+      project("simulated", "default", {
+        include: simulated,
         exclude: [...system, ...isolated],
-        isolate: false,
-        // Saves about 6% of the CPU time. The other workers leave no core for parallel collection.
-        execArgv: ["--min-semi-space-size=32", "--max-semi-space-size=32", "--single-threaded-gc"],
+        ...sharedWorkers,
       }),
     ],
   },
