@@ -81,7 +81,9 @@ export class Term {
 class Leadership {
   term: Term | undefined;
   /** Identifies the running election. */
-  election: { phase: "claim" | "promise" } | undefined;
+  election: { phase: "claim" | "promise"; readonly hasYielded: boolean } | undefined;
+  /** The last election gave way to a candidate in another data centre. */
+  hasYielded = false;
   formerOwners: { readonly nodes: readonly NodeId[]; readonly until: Millis } | undefined;
   notBefore: Millis = 0;
   writesInFlight = 0;
@@ -124,7 +126,8 @@ export class Elections {
     const state = this.#stateOf(partition);
     if (state.election !== undefined || now < state.notBefore) return;
     const { rounds, ring, self, effects, probes, health } = this.#deps;
-    const election: Leadership["election"] = { phase: "claim" };
+    const election: Leadership["election"] = { phase: "claim", hasYielded: state.hasYielded };
+    state.hasYielded = false;
     const deadlineAt = now + tuning.electionMs;
     state.election = election;
     const lose = (at: Millis): void => {
@@ -204,14 +207,21 @@ export class Elections {
     }
   }
 
-  /** Handles a claim. Of two candidates, the earlier in the partition's owners continues. */
+  /**
+   * Handles a claim. Of two candidates, the earlier in the partition's owners continues. One in another
+   * data centre serves other buckets, so this node gives way to it only in every second election.
+   */
   stepDown(now: Millis, partition: Partition, claimant: NodeId, done: (now: Millis) => void): void {
     const state = this.#stateOf(partition);
     const { self, ring } = this.#deps;
     const owners = ring().owners(partition);
     const rank = owners.indexOf(claimant);
-    if (state.election?.phase === "claim" && rank >= 0 && rank < owners.indexOf(self))
+    const isLocal = ring().dcOf(claimant) === ring().dcOf(self);
+    const mayYield = state.election?.phase === "claim" && (isLocal || !state.election.hasYielded);
+    if (mayYield && rank >= 0 && rank < owners.indexOf(self)) {
+      state.hasYielded = !isLocal;
       this.#backOff(now, state);
+    }
     const claim = { state, claimant, deadlineAt: now + tuning.stepDownMs, done };
     if (!this.#tryAnswer(now, claim)) this.#claims.push(claim);
   }

@@ -61,15 +61,17 @@ export function bucketQuorumsOf(ring: RingView, partition: Partition, home: stri
 
 /**
  * Returns the owners in other data centres whose leader shares a quorum with one in this node's: they
- * move buckets to this data centre, or to the same one as it does.
+ * move buckets to this data centre or to one of its targets, or they are owners in a target.
  */
 export function rivalsOf(ring: RingView, partition: Partition): readonly NodeId[] {
   const dc = ring.dcOf(ring.self);
   const changes = servingDcChangesOf(ring, partition);
-  const shared = [dc, ...changes.flatMap(({ from, to }) => (from === dc ? [to] : []))];
-  return changes
-    .filter(({ from, to }) => from !== dc && shared.includes(to))
-    .flatMap(({ from }) => inDc(ring, ring.owners(partition), from));
+  const targets = changes.flatMap(({ from, to }) => (from === dc ? [to] : []));
+  const sources = changes.flatMap(({ from, to }) =>
+    from !== dc && (to === dc || targets.includes(to)) ? [from] : [],
+  );
+  const rivalDcs = [...sources, ...targets];
+  return ring.owners(partition).filter((node) => rivalDcs.includes(ring.dcOf(node)));
 }
 
 /**

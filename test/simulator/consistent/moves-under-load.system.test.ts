@@ -58,20 +58,32 @@ test.each(cases)("no call fails while $name", async ({ dcs, n, change }) => {
   expect(await problemsDuring(scenario, () => change(scenario.cluster))).toEqual([]);
 });
 
-test("no call fails while a bucket moves to a distant data centre that serves another", async () => {
-  const scenario = await Scenario.start({ dcOf: (id) => (id === 1 ? "a" : "b") });
-  const { cluster } = scenario;
-  await cluster.admin(2, "bucket-create", { name: "leases", consistent: true });
-  cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 60, delayMsMax: 70 };
-  expect(await problemsDuring(scenario, () => leave(cluster, 1))).toEqual([]);
-});
+/** Node 1 and each of `homes` has created a bucket in its data centre. */
+const distantCases = [
+  {
+    name: "a bucket moves to a data centre that serves another",
+    dcs: "abb",
+    homes: [2],
+    leaving: [1],
+  },
+  { name: "the leader of that data centre leaves too", dcs: "abbb", homes: [2], leaving: [2, 1] },
+  {
+    name: "two data centres move their buckets to a third",
+    dcs: "bca",
+    homes: [2],
+    leaving: [1, 2],
+  },
+  { name: "the third serves a bucket too", dcs: "bca", homes: [2, 3], leaving: [1, 2] },
+].flatMap((one) => [1, 2].map((seed) => ({ seed, ...one })));
 
-test("no call fails while two distant data centres move their buckets to a third", async () => {
-  const scenario = await Scenario.start({ dcOf: (id) => "bca"[id - 1]! });
+test.each(distantCases)("no call fails over slow links: $name, seed $seed", async (one) => {
+  const { seed, dcs, homes, leaving } = one;
+  const scenario = await Scenario.start({ seed, nodes: dcs.length, dcOf: (id) => dcs[id - 1]! });
   const { cluster } = scenario;
-  await cluster.admin(2, "bucket-create", { name: "leases", consistent: true });
+  for (const node of homes)
+    await cluster.admin(node, "bucket-create", { name: `leases${node}`, consistent: true });
   cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 60, delayMsMax: 70 };
-  expect(await problemsDuring(scenario, () => leave(cluster, 1, 2))).toEqual([]);
+  expect(await problemsDuring(scenario, () => leave(cluster, ...leaving))).toEqual([]);
 });
 
 test("after a change of owners, the leaders of two data centres keep their terms", async () => {
