@@ -14,13 +14,12 @@ const busyPeriodMs = 1_000;
 const queueLengthMin = 64;
 /** Fraction of its deadline that a request may spend queued. */
 const queueTimeFractionMax = 0.5;
-const noWindow = { ms: 0, completions: 0 };
 
 export class LoadShedder {
   #windowStart: Millis | undefined;
   #completionsInWindow = 0;
-  /** The last whole window since the queue was empty. */
-  #previous = noWindow;
+  /** The length of the last whole window, or 0 if the queue has been empty since. */
+  #previousMs: Millis = 0;
   #msPerRequest = 0;
   #lastTickAt: Millis | undefined;
   #busyUntil: Millis = 0;
@@ -34,7 +33,7 @@ export class LoadShedder {
   /** Restarts the throughput measurement when the queue empties, to exclude idle time. */
   onIdle(): void {
     this.#windowStart = undefined;
-    this.#previous = noWindow;
+    this.#previousMs = 0;
   }
 
   recordCompletion(now: Millis): void {
@@ -46,11 +45,13 @@ export class LoadShedder {
     this.#completionsInWindow += 1;
     const ms = now - this.#windowStart;
     // After a slow sync, a window ends with the first request of a burst. The others must count too.
-    const totalMs = this.#previous.ms + ms;
-    if (totalMs >= throughputWindowMs)
-      this.#msPerRequest = totalMs / (this.#previous.completions + this.#completionsInWindow);
+    if (this.#previousMs > 0) {
+      const msPerRequest = (this.#previousMs + ms) / this.#completionsInWindow;
+      this.#msPerRequest = Math.min(this.#msPerRequest, msPerRequest);
+    }
     if (ms < throughputWindowMs) return;
-    this.#previous = { ms, completions: this.#completionsInWindow };
+    this.#msPerRequest = ms / this.#completionsInWindow;
+    this.#previousMs = ms;
     this.#windowStart = now;
     this.#completionsInWindow = 0;
   }

@@ -67,6 +67,21 @@ describe("load shedding", () => {
     expect(shedder.shouldShed(310, 100, deadlineMs)).toBe(false);
   });
 
+  test.each([260, 500, 1_000])("limits queueing if requests complete every %i ms", (everyMs) => {
+    const [shedder, queue, size] = [new LoadShedder(), [] as number[], 0.4 * everyMs];
+    let longestMs = 0;
+    for (let now = 0; now < 120_000; now += everyMs) {
+      shedder.tick(now);
+      for (const at of queue.splice(0, size)) {
+        if (now > 30_000) longestMs = Math.max(longestMs, now - at);
+        shedder.recordCompletion(now);
+      }
+      for (let i = 0; i < 3 * size; i++)
+        if (queue.length < 4_096 && !shedder.shouldShed(now, queue.length, 5_000)) queue.push(now);
+    }
+    expect(longestMs).toBeLessThanOrEqual(2_500 + everyMs);
+  });
+
   test("always admits a short queue, and excludes idle time from the service rate", () => {
     const shedder = new LoadShedder();
     serve(shedder, { arriving: 2, eachMs: 4, forMs: 2_000, tickMs: 200 });
