@@ -12,8 +12,11 @@ interface Flushable {
   flush(): void;
 }
 
-/** Limits on one turn of the event loop. */
-const streamsPerTurnMax = 32;
+/** A pass aims at this many turns of the event loop, because other work runs between them. */
+const turnsPerPass = 32;
+/** Limits on one turn. */
+const streamsPerTurnMin = 32;
+const streamsPerTurnMax = 128;
 const bytesPerTurnMax = 4 << 20;
 /** The time from one write to the next, including the write itself. */
 const intervalMs = 0.3;
@@ -49,11 +52,15 @@ export class StreamFlusher {
     this.#passSize = Math.max(this.#passSize, this.#waiting.size);
     this.#turnBytes = 0;
     const startedAt = performance.now();
+    const limit = Math.min(
+      streamsPerTurnMax,
+      Math.max(streamsPerTurnMin, this.#passSize / turnsPerPass),
+    );
     let count = 0;
     for (const stream of this.#waiting) {
       this.#waiting.delete(stream);
       stream.flush();
-      if (++count === streamsPerTurnMax || this.#turnBytes > bytesPerTurnMax) break;
+      if (++count >= limit || this.#turnBytes > bytesPerTurnMax) break;
     }
     const turnMs = count * Math.min(intervalMs, passMsMax / this.#passSize);
     const pauseMs = turnMs - (performance.now() - startedAt);
