@@ -71,6 +71,8 @@ interface HeldKey {
   offer: { readonly state: ReportedState; readonly reply: HeldReply } | undefined;
   /** The number of checks at the first report, or at the oldest that outlasted an accepted state. */
   since: number;
+  /** The number of checks at which every owner had reported, if they differed. */
+  differsSince: number | undefined;
 }
 
 /**
@@ -187,6 +189,7 @@ export class ReportedStates {
       reportCount: 0,
       offer: undefined,
       since: this.#checkCount,
+      differsSince: undefined,
     };
     this.#release(held, (one) => one.reply.node === reply.node);
     held.reports.push({ reply, digest: state.digest, at: this.#checkCount });
@@ -215,8 +218,10 @@ export class ReportedStates {
     else if (!this.#hasAllReports(held)) return;
     else if (this.#isUnanimous(held, last?.sequence ?? this.#last.forgottenAt))
       this.#accept(key, held);
+    else if (isNewer !== undefined) return;
+    else if (this.#mayAgreeSoon(held)) held.differsSince ??= this.#checkCount;
     // The owners of a busy key seldom agree. Once it is read, its next state supersedes that one.
-    else if (isNewer === undefined && !this.#mayAgreeSoon(held)) this.#requireRead(key);
+    else this.#requireRead(key);
   }
 
   #hasAllReports({ partition, reports, offer }: HeldKey): boolean {
@@ -248,6 +253,7 @@ export class ReportedStates {
     this.#last.set(key, state.digest, state.stamp, toLatin1(state.signedContext ?? noBytes));
     this.#due.push(key);
     held.offer = undefined;
+    held.differsSince = undefined;
     this.#release(held, ({ digest }) => isSameHash(digest, state.digest));
     if (held.reports.length === 0) this.#onMatched(key, held);
     else held.since = Math.min(...held.reports.map(({ at }) => at));
@@ -309,10 +315,12 @@ export class ReportedStates {
     this.#cancelTimer = undefined;
     const now = ++this.#checkCount;
     const limit = (holdMs + holdMsPerPollIntervalMs * this.#pollIntervalMs) / checkIntervalMs;
+    const differLimit = (holdMs + 2 * this.#pollIntervalMs) / checkIntervalMs;
     const match = this.#lastMatch;
-    for (const [key, { since }] of this.#held)
-      if (match.since - since > limit || now - Math.max(since, match.at) > limit)
-        this.#requireRead(key);
+    for (const [key, { since, differsSince = now }] of this.#held) {
+      const isOverdue = match.since - since > limit || now - Math.max(since, match.at) > limit;
+      if (isOverdue || now - differsSince > differLimit) this.#requireRead(key);
+    }
     this.#flush();
   }
 }

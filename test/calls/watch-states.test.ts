@@ -47,6 +47,7 @@ class Model {
   tasks: { at: number; run(): void }[] = [];
   now = 0;
   version = 0;
+  pollIntervalMs = 10;
   /** The owner that sends values. By default, it changes with time. */
   sender: number | undefined;
 
@@ -99,7 +100,7 @@ class Model {
           (this.sender ?? Math.floor(this.now / 500) % 3) === i ? foundOf(version) : undefined;
         return { digest: { high: 0, low: version }, found, stamp: stampOf(version) };
       });
-      const report = { states, lateNodes: [], pollIntervalMs: 10 };
+      const report = { states, lateNodes: [], pollIntervalMs: this.pollIntervalMs };
       const commit = () => {
         this.committed[i] = length;
       };
@@ -228,6 +229,13 @@ test("a new key whose owners first differ, as after a hedged write, causes no re
   }
   while (model.now < 1_000 && model.tasks.length > 0) await model.step([]);
   expect([model.delivered.get("k"), model.counts.gets]).toEqual([3, 0]);
+});
+
+test("a key whose owners keep differing is read within a second at the longest interval", async () => {
+  const model = Object.assign(new Model(() => 0.3), { sender: 0, pollIntervalMs: 200 });
+  for (const owner of [0, 1, 2]) model.after(20, () => model.store(owner, owner === 0 ? 1 : 2));
+  while (model.counts.gets === 0) await model.step([]);
+  expect(model.now).toBeLessThan(1_000);
 });
 
 test("the last report of a failed owner does not stop the cursor while its key stays busy", async () => {
