@@ -277,6 +277,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
     clock,
     budget,
     groupsByTurn: state.settings.groupCommit === "turn",
+    syncsInline: state.settings.tuning.syncsInline,
   });
   const errors = new BackgroundErrors({
     clock,

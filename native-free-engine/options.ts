@@ -78,6 +78,8 @@ export interface EngineTuning {
    * compaction starts for them, and the space reclaimer samples only one of them per check.
    */
   readonly opensLazily: boolean;
+  /** Whether a WAL sync may block the event loop with `groupCommit: "tick"`, while syncs are fast. */
+  readonly syncsInline: boolean;
   /** Puts are rejected when free disk space falls below this. */
   readonly reserveBytes: number;
   /** Whether an open that has no disk space to rewrite the WALs succeeds, and defers the rewrite. */
@@ -136,6 +138,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     idlePeriods: 1,
     idleTableBytesMax: Number.POSITIVE_INFINITY,
     opensLazily: false,
+    syncsInline: true,
     reserveBytes: Math.min(64 << 20, 4 * memtableBytes),
     opensOnFullDisk: false,
     manifestRollBytes: 1 << 20,

@@ -81,6 +81,7 @@ interface GroupCommitDeps {
   readonly budget: EventLoopBudget;
   /** Commits at the end of the event-loop turn, instead of in a microtask. */
   readonly groupsByTurn: boolean;
+  readonly syncsInline: boolean;
 }
 
 export class GroupCommit {

@@ -22,6 +22,7 @@ interface WalSyncerDeps {
   readonly syncLatency: SyncLatencyMonitor;
   /** Delays each sync by `syncDelayTurns` event-loop turns. */
   readonly groupsByTurn: boolean;
+  readonly syncsInline: boolean;
   readonly onFailure: (error: EngineError) => void;
 }
 
@@ -97,8 +98,8 @@ export class WalSyncer {
 
   #startSync(): void {
     if (this.#runningSync !== undefined || this.#failure !== undefined) return;
-    const { groupsByTurn } = this.#deps;
-    if (!groupsByTurn && this.#maySyncBlocking()) {
+    const { groupsByTurn, syncsInline } = this.#deps;
+    if (syncsInline && !groupsByTurn && this.#maySyncBlocking()) {
       this.#syncBlocking(this.#unsyncedSegments[0]!);
       return;
     }

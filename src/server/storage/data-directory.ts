@@ -46,6 +46,8 @@ export const nodeTuning = {
   opensOnFullDisk: true,
   // The cost of a restart must not grow with the data.
   opensLazily: true,
+  // Requests must time out while the disk is stalled.
+  syncsInline: false,
 };
 
 /** With `local`, the node is a guest in an application, and has the engine's default cache. */
@@ -67,7 +69,7 @@ export async function openNodeEngine(
   try {
     const options: EngineOptions = {
       durability,
-      // Without a port, the node has no peer to answer, and its leader already batches each turn.
+      // Without a main port, the node has no peers, and its leader already batches each turn.
       groupCommit: local && settings.listen === undefined ? "tick" : "turn",
       // `ensureStoreFormat` and `saveRing` raise it once every member can read format 2.
       formatVersion: 1,
