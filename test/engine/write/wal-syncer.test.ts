@@ -7,6 +7,7 @@ import {
   type Deferred,
   WalSyncer,
 } from "../../../native-free-engine/write/wal-syncer.ts";
+import { nodeTuning } from "../../../src/server/storage/data-directory.ts";
 
 /**
  * Returns a fake segment (a memtable and its WAL). Each WAL sync stays pending until the test
@@ -26,7 +27,7 @@ function manualSegment(firstSequence: number) {
   return { segment, log, running };
 }
 
-function createSyncer() {
+function createSyncer({ isFast = false, syncsInline = true } = {}) {
   let durable = 0;
   const syncs = new WalSyncer({
     host: {
@@ -37,7 +38,8 @@ function createSyncer() {
     },
     clock: { elapsed: () => 0 } as never,
     budget: { shouldYield: () => false } as never,
-    syncLatency: { isFast: () => false, start: () => {}, finish: () => {} } as never,
+    syncLatency: { isFast: () => isFast, start: () => {}, finish: () => {} } as never,
+    syncsInline,
     onFailure: (error) => {
       throw error;
     },
@@ -88,6 +90,15 @@ test("a write issued during a sync waits for the next sync", async () => {
   log.running[1]?.resolve();
   await nextTurn();
   expect([acknowledged, durable()]).toEqual([["first", "second"], 20]);
+});
+
+test("with a node's tuning, even a fast sync runs in the thread pool", async () => {
+  const { write } = createSyncer({ isFast: true, syncsInline: nodeTuning.syncsInline });
+  const log = manualSegment(0);
+  const written = write(log, 10);
+  expect(log.running).toHaveLength(1);
+  log.running[0]!.resolve();
+  await written;
 });
 
 test("a write that fails while waiting for its sync reports applied: maybe", async () => {
