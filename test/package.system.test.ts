@@ -17,6 +17,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { execFileSync, spawnSync } from "./support/blocking-spawn.mjs";
+import { installPackage } from "./support/install-package.ts";
 import { readSources, root } from "./support/sources.ts";
 import { isLongRun } from "./support/test-size.ts";
 
@@ -41,14 +42,7 @@ let packed: readonly string[] = [];
 
 beforeAll(() => {
   scratch = mkdtempSync(join(tmpdir(), "everwrite-package-"));
-  const listed = npm(root, "pack", "--ignore-scripts", "--json", "--pack-destination", scratch);
-  const [{ filename, files }] = JSON.parse(listed) as [
-    { filename: string; files: { path: string }[] },
-  ];
-  packed = files.map(({ path }) => path);
-  writeFileSync(join(scratch, "package.json"), '{ "name": "user", "private": true }\n');
-  const quietFlags = ["--no-audit", "--no-fund", "--prefer-offline"];
-  npm(scratch, "install", "--omit=dev", "--omit=optional", ...quietFlags, join(scratch, filename));
+  packed = installPackage(scratch);
 });
 
 afterAll(() => rmSync(scratch, { recursive: true, force: true }));
@@ -319,10 +313,6 @@ function readJson<T>(path: string): T {
 
 function isMissing(path: string): boolean {
   return !packed.includes(path);
-}
-
-function npm(directory: string, ...args: readonly string[]): string {
-  return run("npm", ["--loglevel=error", ...args], directory);
 }
 
 function node(script: string, type: "module" | "commonjs"): string {

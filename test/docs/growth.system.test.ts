@@ -1,27 +1,49 @@
-/** Runs the task tracker at every location, and grows its directory as Getting started does. */
-import { readFileSync } from "node:fs";
+/**
+ * Runs the task tracker at every location, and grows its directory as Getting started does. The
+ * library, kvctl, the example and the page all come from the installed tarball.
+ */
+import { cpSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { open } from "../../src/index.ts";
 import { scratch } from "../cli/run-kvctl.ts";
+import { installPackage } from "../support/install-package.ts";
 import { spawnKvctl, TestProcess } from "../support/kvctl-process.mjs";
-import { root } from "../support/root.ts";
 
-async function expectExamplePasses(location: string): Promise<void> {
+const installed = (app: string, path: string): string => join(app, "node_modules/everwrite", path);
+
+function startProgram(app: string, location: string, args: readonly string[]): TestProcess {
   const env = { ...process.env, DATABASE_URL: location };
-  const run = new TestProcess([process.execPath, join(root, "examples/tasks/test.mjs")], { env });
-  expect(await run.exited, run.output).toBe(0);
-  expect(run.stdout).toMatch(/pass 3$/m);
+  const child = new TestProcess([process.execPath, ...args], { cwd: app, env });
+  onTestFinished(async () => void (await child.end("SIGKILL")));
+  return child;
 }
 
-async function entriesOf(location: string) {
-  await using db = await open(location);
-  return (await db.scan().toArray()).map(([key, { value, version }]) => ({ key, value, version }));
+/** Starts a program that has `db`. */
+function startWithDatabase(app: string, location: string, body: string): TestProcess {
+  const source = `import { open } from "everwrite"; const db = await open(process.env.DATABASE_URL); ${body}`;
+  return startProgram(app, location, ["--input-type=module", "-e", source]);
 }
 
-/** Runs the page's commands in `cwd`. A free port replaces each of its ports. */
-async function grow(cwd: string) {
-  const page = readFileSync(join(root, "docs/getting-started.md"), "utf8");
+async function stdoutOf(child: TestProcess): Promise<string> {
+  expect(await child.exited, child.output).toBe(0);
+  return child.stdout;
+}
+
+async function expectExamplePasses(app: string, location: string): Promise<void> {
+  expect(await stdoutOf(startProgram(app, location, ["tasks/test.mjs"]))).toMatch(/pass 3$/m);
+}
+
+/** Returns each key's value and version. */
+async function entriesOf(app: string, location: string): Promise<string[]> {
+  const body = `for await (const [key, { value, version }] of db.scan())
+      console.log(JSON.stringify({ key, value, version }));
+    await db.close();`;
+  return (await stdoutOf(startWithDatabase(app, location, body))).trim().split("\n");
+}
+
+/** Runs the page's commands in `app`. A free port replaces each of its ports. */
+async function grow(app: string) {
+  const page = readFileSync(installed(app, "docs/getting-started.md"), "utf8");
   const commands = page.split("## Grow into a cluster")[1]!.match(/(?<=^npx kvctl ).+/gm)!;
   const addresses = new Map<string, string>();
   const nodes: TestProcess[] = [];
@@ -31,7 +53,7 @@ async function grow(cwd: string) {
     const args = words.map((word) =>
       isAddress(word) ? (addresses.get(word) ?? "127.0.0.1:0") : word,
     );
-    const child = spawnKvctl(args, { cwd });
+    const child = spawnKvctl(args, { cwd: app, kvctl: installed(app, "dist/bin/kvctl.js") });
     onTestFinished(async () => void (await child.end("SIGKILL")));
     if (words[0] !== "serve") expect(await child.exited, child.output).toBe(0);
     else {
@@ -44,16 +66,24 @@ async function grow(cwd: string) {
 }
 
 test("the tracker passes at four locations, and keeps its data when its first node is killed", async () => {
-  const cwd = scratch();
-  const directory = join(cwd, "data");
-  await expectExamplePasses(":memory:");
-  await expectExamplePasses(directory);
-  const holder = await open(directory);
-  await expectExamplePasses(directory).finally(holder.close);
-  const before = await entriesOf(directory);
-  const { nodes, url } = await grow(cwd);
+  const app = scratch();
+  installPackage(app);
+  cpSync(installed(app, "examples/tasks"), join(app, "tasks"), { recursive: true });
+  await expectExamplePasses(app, ":memory:");
+  await expectExamplePasses(app, "./data");
+
+  const hold = `process.once("SIGTERM", () => db.close().then(() => clearInterval(timer)));
+    const timer = setInterval(() => {}, 60_000);
+    console.log("holding");`;
+  const holder = startWithDatabase(app, "./data", hold);
+  await holder.prints("holding");
+  await expectExamplePasses(app, "./data");
+  expect(await holder.end(), holder.output).toBe(0);
+
+  const before = await entriesOf(app, "./data");
+  const { nodes, url } = await grow(app);
   expect([nodes.length, before.length > 50]).toEqual([3, true]);
   await nodes[0]!.end("SIGKILL");
-  expect(await entriesOf(url)).toEqual(before);
-  await expectExamplePasses(url);
+  expect(await entriesOf(app, url)).toEqual(before);
+  await expectExamplePasses(app, url);
 });
