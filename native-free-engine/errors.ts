@@ -112,6 +112,10 @@ export function argumentError(message: string): TypeError {
   return Object.assign(new TypeError(message), { code: "INVALID_ARGUMENT", applied: "no" });
 }
 
+/** Ends the LOCKED message if the holder is the calling process. */
+export const selfLockRemedy =
+  "; reuse or close that handle (a hot reload leaves it open), or switch to open(), which can share its directory";
+
 export function corruptionError(place: DamageLocation, problem: string): EngineError {
   const at = place.offset === undefined ? "" : ` at byte ${place.offset}`;
   return new EngineError("CORRUPTION", `${place.file}${at}: ${problem}`, { place });

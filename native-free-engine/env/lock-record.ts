@@ -2,7 +2,7 @@
  * The record in a LOCK file, and the rules that decide whether its holder is still alive.
  * This file does no I/O: node-lock.ts collects the evidence.
  */
-import { EngineError } from "../errors.ts";
+import { EngineError, selfLockRemedy } from "../errors.ts";
 
 /** The content of a LOCK file, as one line of JSON. Unknown or unused string fields are empty. */
 export interface LockRecord {
@@ -137,7 +137,8 @@ export function lockedError(
   holder: LockHolder | undefined,
   advice = "",
 ): EngineError {
-  return new EngineError("LOCKED", `${directory} is locked: ${describeHolder(holder)}${advice}`);
+  const remedy = holder?.isSelf ? selfLockRemedy : advice;
+  return new EngineError("LOCKED", `${directory} is locked: ${describeHolder(holder)}${remedy}`);
 }
 
 function describeHolder(holder: LockHolder | undefined): string {

@@ -404,7 +404,7 @@ class DirectoryLock implements DiskLock {
     if (holderLiveness(record, this.#ownRecord, await this.#probeHolder(record)) === "dead") return;
     const holder = this.#toLockHolder(record);
     const advice = `; if that process no longer uses it, remove ${this.#lockPath} and try again`;
-    throw lockedError(this.#displayPath, holder, holder.isSelf ? "" : advice);
+    throw lockedError(this.#displayPath, holder, advice);
   }
 
   /**

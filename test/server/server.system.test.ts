@@ -216,7 +216,10 @@ describe("startup fails with a specific error", () => {
 
   test("if the data directory is locked, even by the same process", async () => {
     await start("a");
-    expect(await startupError({ data: "a" })).toMatchObject({ code: "DATA_DIR_LOCKED" });
+    expect(await startupError({ data: "a" })).toMatchObject({
+      code: "DATA_DIR_LOCKED",
+      message: expect.stringMatching(/this process .* has had it open since \S+$/),
+    });
   });
 
   test("if the data directory contains an embedded database", async () => {

@@ -1,6 +1,7 @@
 /** Opens the storage engine in a node's data directory and reads the node's identity. */
 
 import { openFileLimit } from "../../../native-free-engine/base/open-file-limit.ts";
+import { selfLockRemedy } from "../../../native-free-engine/errors.ts";
 import {
   type Engine,
   type EngineOptions,
@@ -88,7 +89,8 @@ export async function openNodeEngine(
   } catch (error) {
     if (!isEngineError(error)) throw error;
     const code = clusterCodeByEngineCode[error.code] ?? "INTERNAL";
-    throw new ClusterError(code, error.message, { cause: error });
+    // That remedy is for callers of `openEngine`.
+    throw new ClusterError(code, error.message.replace(selfLockRemedy, ""), { cause: error });
   }
 }
 

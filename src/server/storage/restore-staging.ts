@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { currentFileName, parseFileName } from "../../../native-free-engine/base/file-names.ts";
 import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
-import { hasCode } from "../../../native-free-engine/errors.ts";
+import { hasCode, selfLockRemedy } from "../../../native-free-engine/errors.ts";
 import { retryFileCall } from "../../busy-files.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { checkpointsDirectoryName, findDatabaseDirectory } from "../../volumes.ts";
@@ -73,7 +73,7 @@ export async function installDatabase<T>(
     // This fails if the directory is not empty. Report the original error in any case.
     if (!existed) await rmdir(data).catch(() => undefined);
     if (cause instanceof ClusterError) throw cause;
-    const message = `cannot restore into ${data}: ${messageOf(cause)}`;
+    const message = `cannot restore into ${data}: ${messageOf(cause).replace(selfLockRemedy, "")}`;
     if (hasCode(cause, "LOCKED")) throw new ClusterError("DATA_DIR_LOCKED", message, { cause });
     const code = hasCode(cause, "ENOSPC", "EDQUOT", "DISK_FULL") ? "DISK_FULL" : "IO";
     throw new ClusterError(code, message, { cause, applied: "no" });

@@ -65,6 +65,7 @@ describe("in one process", () => {
     for (const path of [directory, `${directory}/`, alias]) {
       await expect(lockDirectory(path)).rejects.toThrow(errorWithCode("LOCKED"));
       await expect(lockDirectory(path)).rejects.toThrow(`this process (${process.pid})`);
+      await expect(lockDirectory(path)).rejects.toThrow(/reuse or close that handle.*open\(\)/);
     }
     await lock.release();
     await expectLockable();
