@@ -1,6 +1,7 @@
 /**
  * The default remedy for each error code, printed below the error and by `kvctl explain`. Each is
  * one sentence without a full stop. Self-explanatory codes have no entry.
+ * test/docs/remedies.mjs adds the API's options for docs/errors.md.
  */
 
 export const advice: Readonly<Record<string, string>> = {

@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { execFileSync } from "../support/blocking-spawn.mjs";
 import { code, codeBlock, linksTo, page, table } from "./markdown.mjs";
+import { clusterRemedy, engineRemedy } from "./remedies.mjs";
 
 const exitCodes = {
   0: "Success",
@@ -45,19 +46,20 @@ export function errorsPage({ clusterCodes, engineCodes }) {
       ["Code", "Exit code", "Applied", "Meaning", "Remedy"],
       rows.map((row) => [code(row.code), row.exit, row.applied, row.meaning, row.advice ?? ""]),
     );
-  const errorsIn = (registry) =>
+  const errorsIn = (registry, remedyOf) =>
     errors
       .filter((error) => error.code in registry)
-      .map((error) => ({ ...error, ...registry[error.code] }));
+      .map((error) => ({ ...error, ...registry[error.code], advice: remedyOf(error) }));
   return page(
     "Errors",
     "A `ClusterError` or `EngineError` has a stable `code`, and an `applied` field that says whether\n" +
       "the write took effect: `no`, `maybe` or `yes`. The tables give the usual value; rely on the\n" +
-      "error's own field. `kvctl explain CODE` prints one entry.",
+      "error's own field. `kvctl explain CODE` prints one entry. A remedy gives the flags of kvctl,\n" +
+      "and then the options and calls of the API.",
     "## Cluster errors",
-    errorTable(errorsIn(clusterCodes)),
+    errorTable(errorsIn(clusterCodes, clusterRemedy)),
     "## Engine errors",
-    errorTable(errorsIn(engineCodes)),
+    errorTable(errorsIn(engineCodes, engineRemedy)),
     "## kvctl errors",
     errorTable(
       errors.filter((error) => !(error.code in clusterCodes || error.code in engineCodes)),
