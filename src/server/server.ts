@@ -60,17 +60,18 @@ type LocalStorage =
   | { readonly kind: "memory"; readonly wallTime: () => number };
 
 /** Starts the node of `open`. It is its cluster's only member, and needs no TCP port. */
-export async function startLocalNode(
+export function startLocalNode(
   config: WithFileUrls<NodeConfig, PathSetting>,
   storage: LocalStorage,
 ): Promise<NodeServer> {
-  await checkLocalConfig(withAbsolutePaths<NodeConfig>(config, pathSettings));
   return start(config, storage);
 }
 
-export async function checkLocalConfig(config: NodeConfig): Promise<void> {
-  if ((await checkConfig(config)).join.length > 0)
+export async function checkLocalConfig(config: NodeConfig): Promise<Settings> {
+  const settings = await checkConfig(config);
+  if (settings.join.length > 0)
     throw invalidConfig(["open does not join a cluster; pass the cluster's URL as the location"]);
+  return settings;
 }
 
 async function start(
@@ -78,7 +79,7 @@ async function start(
   local: LocalStorage | undefined,
 ): Promise<NodeServer> {
   const resolved = withAbsolutePaths<NodeConfig>(config, pathSettings);
-  const settings = await checkConfig(resolved);
+  const settings = await (local ? checkLocalConfig(resolved) : checkConfig(resolved));
   const isInMemory = local?.kind === "memory";
   const clock = new NodeClock(local?.wallTime);
   const events = new RecentEvents(clock);
