@@ -17,6 +17,8 @@ export interface HolderRecord {
   readonly secret: string;
   /** The directory's device and inode numbers. A copy must not lead to the original's socket. */
   readonly directoryId: string | undefined;
+  /** Whether the node's durability is `sync`. */
+  readonly syncsWrites: boolean;
 }
 
 /** A path for `listen` or `connect`. It is valid until `release`. */
@@ -30,9 +32,13 @@ const socketName = "LOCK-holder.socket";
 /** `sun_path` has 104 bytes on macOS and 108 on Linux, including the final zero. */
 const socketPathBytesMax = 103;
 
-export function newHolderRecord(directory: string, socket: string): HolderRecord {
+export function newHolderRecord(
+  directory: string,
+  socket: string,
+  syncsWrites = true,
+): HolderRecord {
   const secret = randomBytes(32).toString("hex");
-  return { pid: process.pid, socket, secret, directoryId: fileIdSync(directory) };
+  return { pid: process.pid, socket, secret, directoryId: fileIdSync(directory), syncsWrites };
 }
 
 export function hasDatabase(directory: string): boolean {
@@ -48,13 +54,15 @@ export function otherOwnerOf(directory: string): number | undefined {
 /** Returns undefined unless a whole record is readable. */
 export function readHolderRecord(directory: string): HolderRecord | undefined {
   try {
-    const { pid, socket, secret, directoryId } = JSON.parse(
+    const { pid, socket, secret, directoryId, syncsWrites } = JSON.parse(
       fs.readFileSync(join(directory, recordName), "utf8"),
     );
     const isValid =
       Number.isInteger(pid) && typeof socket === "string" && typeof secret === "string";
     const isOwn = isValid && (!isAbsolute(socket) || directoryId === fileIdSync(directory));
-    return isOwn ? { pid, socket, secret, directoryId } : undefined;
+    return isOwn
+      ? { pid, socket, secret, directoryId, syncsWrites: syncsWrites === true }
+      : undefined;
   } catch {
     return undefined;
   }

@@ -129,7 +129,6 @@ const clusterOnlyOptions = [
   "resolve",
   "node",
 ];
-const directoryOnlyOptions = ["sync"];
 
 /** Converts an option's name, such as `ifVersion`, to its flag. */
 export function flagOf(name: string): string {
@@ -141,21 +140,18 @@ export function hasClusterOptions({ options }: Invocation): boolean {
 }
 
 /** True if the target is a cluster. Throws USAGE if the options conflict with the target. */
-export function targetsCluster({ db, endpoints, options }: Invocation): boolean {
+export function targetsCluster({ db, endpoints, isLocalNode, options }: Invocation): boolean {
   if (db && endpoints) {
     throw usageError(
       "--db and -e are mutually exclusive",
       "use --db for a local database, or -e for a cluster",
     );
   }
-  const unsupported = endpoints ? directoryOnlyOptions : db ? clusterOnlyOptions : [];
-  const misplaced = unsupported.find((name) => options[name] !== undefined);
-  if (misplaced !== undefined) {
-    const reason = endpoints
-      ? "requires --db; a cluster has no key order, and sets durability per node"
-      : "requires a cluster (-e HOST:PORT)";
-    throw usageError(`${flagOf(misplaced)} ${reason}`);
-  }
+  if (endpoints && !isLocalNode && options["sync"] !== undefined)
+    throw usageError("--sync requires --db; a cluster sets durability per node");
+  const misplaced = clusterOnlyOptions.find((name) => options[name] !== undefined);
+  if (db && misplaced !== undefined)
+    throw usageError(`${flagOf(misplaced)} requires a cluster (-e HOST:PORT)`);
   return Boolean(endpoints);
 }
 

@@ -12,6 +12,7 @@ import { CommandError, usageError } from "../cli/exit.ts";
 import { readSecret, readText } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { parseTimeout } from "../cli/units.ts";
+import { requireSyncedWrites } from "../data/local-node.ts";
 
 export type { AdminReply };
 
@@ -31,13 +32,15 @@ export async function withClient<T>(
   routing: "any" | "aware" = "any",
   bulk?: BulkOptions,
 ): Promise<T> {
-  const { db, endpoints } = invocation;
+  const { db, endpoints, isLocalNode, options } = invocation;
   if (!endpoints) {
     const message = db ? "this command requires a cluster, not --db" : "no cluster specified";
     throw usageError(message, "use -e HOST:PORT,… or set KVCTL_ENDPOINTS");
   }
   const client = await connectClient(invocation, endpoints, routing, bulk);
   try {
+    if (isLocalNode && options["sync"] === true)
+      await requireSyncedWrites(client, endpoints, options["bucket"]);
     return await use(client);
   } finally {
     await client.close();
@@ -53,7 +56,10 @@ async function connectClient(
   const timeoutMs = timeoutOption(invocation) ?? (bulk && deadlineMsMax);
   if (invocation.isLocalNode) {
     const { connectTo } = await import("../../src/open/open.ts");
-    return connectTo({ kind: "directory", path: endpoints }, { timeoutMs }).catch((error) => {
+    const { OutageRetries } = await import("../../src/client/outage-retries.ts");
+    const location = { kind: "directory", path: endpoints } as const;
+    const retries = bulk && new OutageRetries(bulk.attemptMs);
+    return connectTo(location, { timeoutMs, hedge: bulk?.hedge }, {}, retries).catch((error) => {
       if (!isClusterError(error, "DATA_DIR_INVALID")) throw error;
       throw new CommandError("NODE_DIRECTORY", error.message, {
         hint: "a running node also takes -e HOST:PORT",

@@ -4,8 +4,10 @@
  */
 
 import { resolve } from "node:path";
+import type { Client } from "../../src/client/api.ts";
 import { findDatabaseDirectory, mayBeNodeDirectory } from "../../src/volumes.ts";
 import { type CommandSpec, hasClusterOptions, type Invocation } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
 
 const checkpointPath = /checkpoints[/\\][^/\\]+[/\\]node-\d+$/;
 
@@ -13,20 +15,12 @@ export async function withLocalNode(
   { usesLocalNode }: CommandSpec,
   invocation: Invocation,
 ): Promise<Invocation> {
-  const { db, endpoints, options } = invocation;
+  const { db, endpoints } = invocation;
   if (!db || endpoints || usesLocalNode === undefined) return invocation;
   if (usesLocalNode === "with-cluster-options" && !hasClusterOptions(invocation)) return invocation;
   // The command reports why it cannot open the directory.
   if (!(await holdsNode(db).catch(() => false))) return invocation;
-  // A node syncs every write.
-  const { sync: _, ...others } = options;
-  return {
-    ...invocation,
-    db: undefined,
-    endpoints: resolve(db),
-    isLocalNode: true,
-    options: others,
-  };
+  return { ...invocation, db: undefined, endpoints: resolve(db), isLocalNode: true };
 }
 
 async function holdsNode(data: string): Promise<boolean> {
@@ -39,4 +33,21 @@ async function holdsNode(data: string): Promise<boolean> {
   const { hasNewestStoreFormat } = await import("../../src/store/store-format.ts");
   const engine = await openLocalEngine(directory, { readOnly: true });
   return hasNewestStoreFormat(engine).finally(() => engine.close());
+}
+
+/** Enforces `--sync`. A request cannot ask for an fsync, so the node or the bucket must provide it. */
+export async function requireSyncedWrites(
+  client: Client,
+  data: string,
+  bucket: unknown,
+): Promise<void> {
+  const { readHolderRecord } = await import("../../src/directory-holder.ts");
+  const holder = readHolderRecord(findDatabaseDirectory(data));
+  if (holder === undefined || holder.syncsWrites) return;
+  if ((await client.buckets()).some(({ name, consistent }) => name === bucket && consistent))
+    return;
+  throw usageError(
+    `--sync is unavailable: process ${holder.pid} runs the node of ${data}, and does not sync each write`,
+    'omit --sync, use a consistent bucket, or restart that node with durability "sync"',
+  );
 }

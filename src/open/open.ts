@@ -11,6 +11,7 @@ import {
   lenientOptions,
   resolveConnectOptions,
 } from "../client/input.ts";
+import type { OutageRetries } from "../client/outage-retries.ts";
 import { deadlineMsDefault } from "../core/base/limits.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type { Database, OpenOptions } from "./api.ts";
@@ -49,8 +50,9 @@ export async function connectTo(
   location: Location,
   options: ConnectOptions,
   node: OpenOptions["node"] = {},
+  outageRetries?: OutageRetries,
 ): Promise<Client> {
-  if (location.kind === "cluster") return openClient(location.url, options);
+  if (location.kind === "cluster") return openClient(location.url, options, outageRetries);
   if (typeof node !== "object" || node === null || Array.isArray(node))
     throw invalidType(`node must be an object of node settings, got ${describeType(node)}`);
   if ("data" in node) throw invalidArgument("node has no setting data; the location sets it");
@@ -62,7 +64,7 @@ export async function connectTo(
   const name = location.kind === "memory" ? ":memory:" : location.path;
   const { token: _, tls: __, dc: ___, ...local } = options;
   try {
-    return await openClient(name, { ...local, routing: "any" }, undefined, transport);
+    return await openClient(name, { ...local, routing: "any" }, outageRetries, transport);
   } catch (error) {
     await transport.local?.close().catch(() => undefined);
     throw error;

@@ -168,9 +168,11 @@ async function start(
       isInMemory,
     });
     if (!isInMemory)
-      await listeners.startLocal(findDatabaseDirectory(settings.data), () =>
-        node.admitLocalClient(),
-      );
+      await listeners.startLocal({
+        directory: findDatabaseDirectory(settings.data),
+        syncsWrites: settings.durability === "sync",
+        admit: () => node.admitLocalClient(),
+      });
     await node.waitForPeerContact();
     return node;
   } catch (error) {

@@ -4,7 +4,6 @@ import { openFileLimit } from "../../../native-free-engine/base/open-file-limit.
 import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { messageOf } from "../../errors.ts";
 import { type Address, formatAddress } from "../../transport/address.ts";
-import type { AdmittedConnection } from "../../transport/sockets.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { NodeTls } from "../auth/credential-files.ts";
 import {
@@ -15,7 +14,7 @@ import {
 import { type Log, throttleLog } from "../logging/log.ts";
 import { descriptorBudget } from "../resource-limits.ts";
 import { ConnectionLimit } from "./connection-limit.ts";
-import { LocalListener } from "./local-listener.ts";
+import { LocalListener, type LocalListenerOptions } from "./local-listener.ts";
 import type { PortOptions } from "./port.ts";
 
 export interface Listener {
@@ -72,14 +71,10 @@ export class Listeners {
     return listener;
   }
 
-  /** Lets the other openers of `directory` connect. After a failure, as on a full disk, it retries. */
-  async startLocal(
-    directory: string,
-    admit: () => AdmittedConnection,
-    isRetry = false,
-  ): Promise<void> {
+  /** Lets the other openers of the directory connect. After a failure, as on a full disk, it retries. */
+  async startLocal(options: LocalListenerOptions, isRetry = false): Promise<void> {
     if (this.#isDraining) return;
-    const listener = new LocalListener(directory, admit);
+    const listener = new LocalListener(options);
     this.#started.push(listener);
     try {
       await listener.listen();
@@ -88,7 +83,7 @@ export class Listeners {
       this.#started.splice(this.#started.indexOf(listener), 1);
       if (this.#isDraining) return;
       if (!isRetry) this.#log.warn("node.not-shared", { why: messageOf(error) });
-      const retry = (): void => void this.startLocal(directory, admit, true);
+      const retry = (): void => void this.startLocal(options, true);
       this.#localRetry = setTimeout(retry, localRetryMs).unref();
     }
   }

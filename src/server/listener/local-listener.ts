@@ -24,8 +24,16 @@ import { negotiateSubprotocol } from "./subprotocol.ts";
 const closeWaitMsMax = 2_000;
 const closePollMs = 2;
 
+export interface LocalListenerOptions {
+  readonly directory: string;
+  /** Whether the node's durability is `sync`. */
+  readonly syncsWrites: boolean;
+  readonly admit: () => AdmittedConnection;
+}
+
 export class LocalListener {
   readonly #directory: string;
+  readonly #syncsWrites: boolean;
   readonly #admit: () => AdmittedConnection;
   readonly #server: Server = createServer((_, response) => response.writeHead(404).end()).unref();
   readonly #handlers = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
@@ -33,8 +41,9 @@ export class LocalListener {
   #isDraining = false;
   #listening: { readonly record: HolderRecord; readonly socket: SocketPath } | undefined;
 
-  constructor(directory: string, admit: () => AdmittedConnection) {
+  constructor({ directory, syncsWrites, admit }: LocalListenerOptions) {
     this.#directory = directory;
+    this.#syncsWrites = syncsWrites;
     this.#admit = admit;
     // A failed `accept` affects only that opener, which retries.
     this.#server.on("error", () => {});
@@ -59,7 +68,10 @@ export class LocalListener {
         failure ??= error;
         continue;
       }
-      this.#listening = { record: newHolderRecord(this.#directory, name), socket };
+      this.#listening = {
+        record: newHolderRecord(this.#directory, name, this.#syncsWrites),
+        socket,
+      };
       if (this.#isDraining) this.drain();
       else writeHolderRecord(this.#directory, this.#listening.record);
       return;
