@@ -134,6 +134,11 @@ describe("options", () => {
     expect(existsSync(path)).toBe(false);
   });
 
+  test("a database in memory refuses to join a cluster", async () => {
+    const opening = open(":memory:", { node: { join: ["127.0.0.1:1"] } });
+    await expect(opening).rejects.toThrow("open does not join a cluster");
+  });
+
   test("an ordinary bucket is refused, and a consistent one keeps its properties", async () => {
     const path = newPath();
     const { client } = await opened(path);
@@ -207,6 +212,7 @@ describe("a shared directory", () => {
     const running = await started(path);
     const db = await opened(path);
     await running.close();
+    // No event shows that an opener stays idle. Its first reconnection would be due within 50 ms.
     await sleep(200);
     await started(path);
     expect(await db.increment("k")).toBe(1);

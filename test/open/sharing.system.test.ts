@@ -1,11 +1,15 @@
 /** `open` with several processes, and kvctl on its directory. */
-import { chownSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { chmodSync, chownSync, cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
+import { readHolderRecord, socketCandidates, socketPathOf } from "../../src/directory-holder.ts";
 import { open } from "../../src/index.ts";
 import { runSharing } from "../campaigns/sharing/run.mjs";
 import { kvctl, scratch } from "../cli/run-kvctl.ts";
+import { releasedVersions } from "../compat/released.mjs";
 import { TestProcess } from "../support/kvctl-process.mjs";
 import { root } from "../support/root.ts";
 import { skipIf, skipOnWindows } from "../support/skips.ts";
@@ -77,6 +81,64 @@ test("kvctl starts no node in a checkpoint", async () => {
   const checkpoint = join(`${path}-checkpoints`, "monday", "node-1");
   const { stderr } = await kvctl(["--db", checkpoint, "put", "k", "1"]);
   expect(stderr).toContain("NODE_DIRECTORY");
+});
+
+test.each(releasedVersions)(
+  "kvctl starts no node in a directory of release %s",
+  async (version) => {
+    const path = newPath();
+    cpSync(join(root, "test/compat/fixtures", version, "cluster/node-1"), path, {
+      recursive: true,
+    });
+    chmodSync(path, 0o700);
+    const files = () =>
+      readdirSync(path).map((name) => [name, readFileSync(join(path, name), "hex")]);
+    const before = files();
+    const { code, stderr } = await kvctl(["--db", path, "status"]);
+    expect([code, stderr]).toEqual([2, expect.stringContaining("requires a cluster")]);
+    expect(files()).toEqual(before);
+  },
+);
+
+test.each([
+  ["sync", [], 0],
+  ["os", ["--bucket", "main"], 0],
+  ["os", [], 2],
+  ["interval", [], 2],
+] as const)("with durability %s, put --sync %j exits %d", async (durability, flags, exit) => {
+  const path = newPath();
+  await using db = await open(path, { node: { durability } });
+  const { code, stderr } = await kvctl(["--db", path, "put", "k", "1", "--sync", ...flags]);
+  expect([code, stderr.includes("does not sync each write")]).toEqual([exit, exit !== 0]);
+  expect(await (flags.length > 0 ? db : db.client).has("k")).toBe(exit === 0);
+});
+
+test("an import outlasts repeated losses of its connection to the holder", async () => {
+  const path = newPath();
+  await using db = await open<string>(path);
+  const record = readHolderRecord(path)!;
+  const target = socketPathOf(path, record.socket);
+  onTestFinished(target.release);
+  const value = "x".repeat(10_000);
+  // Other calls fail after 12 attempts.
+  let cutsLeft = 12;
+  const proxy = createServer((opener) => {
+    const holder = connect(target.path).on("error", () => {});
+    holder.pipe(opener.on("error", () => {}).on("close", () => holder.destroy()));
+    opener.on("data", (bytes) => {
+      if (cutsLeft === 0 || opener.bytesRead < value.length) return void holder.write(bytes);
+      cutsLeft -= 1;
+      opener.destroy();
+    });
+  });
+  onTestFinished(() => void proxy.close());
+  const socket = socketCandidates().at(-1)!;
+  await once(proxy.listen(socket), "listening");
+  writeFileSync(join(path, "LOCK-holder"), JSON.stringify({ ...record, socket }));
+  const input = `${JSON.stringify({ key: "k", value: JSON.stringify(value) })}\n`;
+  const { code, stderr } = await kvctl(["--db", path, "import", "-"], { input });
+  expect([code, cutsLeft], stderr).toEqual([0, 0]);
+  expect((await db.client.get("k")).value).toBe(value);
 });
 
 test(

@@ -1,6 +1,6 @@
 /** What `open` promises at every location. Each check gets an empty database. */
 import assert from "node:assert/strict";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn } from "node:timers/promises";
 
 const rejects = (promise, code) => assert.rejects(promise, { code });
 
@@ -89,8 +89,12 @@ export const contract = {
   async "a value expires"(db) {
     await db.set("session", 1, { ttlMs: 60_000 });
     assert.ok((await db.ttl("session")) > 30_000);
+    const watch = db.watch({ key: "session" });
+    await eventsUntil(watch, "ready");
     await db.expire("session", 50);
-    await sleep(100);
+    assert.ok(((await db.ttl("session")) ?? 0) <= 50);
+    await eventsUntil(watch, "delete session");
+    await watch.return();
     assert.equal(await db.has("session"), false);
   },
 
@@ -117,13 +121,25 @@ export const contract = {
 
   async "close waits for pending calls, and refuses later ones"(db) {
     const calls = [
-      db.modify("slow", () => sleep(50, "done")),
+      db.modify("m", () => "done"),
       db.increment("n"),
       db.client.bucket("other").set("k", 1),
     ];
     const closed = db.close();
-    await rejects(db.get("slow"), "CLOSED");
+    await rejects(db.get("m"), "CLOSED");
     assert.deepEqual((await Promise.all(calls)).slice(0, 2), ["done", 1]);
     await Promise.all([closed, db.close()]);
+  },
+
+  async "close waits for a running modify function"(db) {
+    let closed;
+    const result = await db.modify("m", async () => {
+      closed = db.close();
+      // With no request in flight, the client would close after one turn of the event loop.
+      for (let i = 0; i < 3; i++) await nextTurn();
+      return "done";
+    });
+    assert.equal(result, "done");
+    await closed;
   },
 };
