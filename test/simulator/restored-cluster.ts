@@ -24,7 +24,9 @@ export async function restoreCluster(
 ): Promise<Model | undefined> {
   const checkpoint = lost.checkpoints.at(-1);
   const copies = old.checkpoints.filter(({ name }) => name === checkpoint?.name);
-  const ring = copies.map((copy) => copy.ring).sort((a, b) => b.epoch - a.epoch)[0];
+  // A node that had left by the time of its checkpoint does not start, so no other learns its ring.
+  const usable = copies.filter((copy) => currentMemberIds(copy.ring).includes(copy.node));
+  const ring = usable.map((copy) => copy.ring).sort((a, b) => b.epoch - a.epoch)[0];
   const copyOf = (id: NodeId) => copies.find(({ node }) => node === id);
   if (checkpoint === undefined || ring === undefined || !currentMemberIds(ring).every(copyOf))
     return undefined;
@@ -35,7 +37,10 @@ export async function restoreCluster(
   model.buckets.push(...checkpoint.buckets.map((bucket) => bucketAt(checkpoint, bucket, lost)));
   model.isFinal = true;
   await network.run(async () => {
-    for (const id of cluster.ids) await restoreNode(cluster, id, copyOf(id)!, "label");
+    for (const id of cluster.ids) {
+      if (usable.includes(copyOf(id)!)) await restoreNode(cluster, id, copyOf(id)!, "label");
+      else cluster.destroy(id);
+    }
     await cluster.start();
     const operator = new Operator();
     if (!(await operator.finish(cluster)))
