@@ -10,7 +10,7 @@
  *    owner that loses its disk can learn from the others every ballot that it has served.
  */
 
-import type { HealthView } from "../base/health.ts";
+import { type HealthView, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
@@ -18,7 +18,13 @@ import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { supports } from "../ring/features.ts";
 import { formerLeadersOf, rivalsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
-import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
+import {
+  type Ballot,
+  ballotAbove,
+  highestBallot,
+  leaderOf,
+  noBallot,
+} from "../versions/ballots.ts";
 import type { Dot } from "../versions/versions.ts";
 import { AbsentRevisions } from "./absent-revisions.ts";
 import { hasLeader, refusableClaim } from "./acceptor.ts";
@@ -269,9 +275,15 @@ export class Elections {
 /** True once every awaited owner has accepted a claim, or has had enough time. */
 export function hasAllReplies(now: Millis, round: Round, health: HealthView): boolean {
   if (now - round.startedAt >= tuning.claimMs) return true;
+  // After a move, a node in its hold-down may have led until now, because no other owner could.
+  const isFormerLeader = (node: NodeId): boolean =>
+    round.spec.others?.includes(node) === true &&
+    node === leaderOf(promisedIn(round)) &&
+    !repliesLate(health, node, "disk");
   return round.votes.every(
     ({ node, reply }) =>
-      (reply !== undefined && reply.failure !== hasLeader) || !health.isAwaited(node),
+      (reply !== undefined && reply.failure !== hasLeader) ||
+      !(health.isAwaited(node) || isFormerLeader(node)),
   );
 }
 
