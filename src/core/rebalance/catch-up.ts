@@ -7,7 +7,7 @@ import type { NodeContext } from "../node-context.ts";
 const liveTimeoutMs = 600_000;
 /** How long to wait for hints if all peers are unreachable and none has finished its delivery. */
 const isolatedTimeoutMs = 60_000;
-/** How long to wait for hints from unreachable peers if all other peers have delivered theirs. */
+/** How long to wait for hints from unreachable or slow peers if all other peers have delivered theirs. */
 const unreachableTimeoutMs = 5_000;
 
 export class CatchUp {
@@ -50,6 +50,10 @@ export class CatchUp {
 
   #mayStillSendHints(node: NodeId | undefined): boolean {
     if (node === undefined || this.#peersWithNoHints.has(node)) return false;
-    return this.#context.ring().isMember(node) && this.#context.liveness.isLive(node);
+    const { ring, liveness, health } = this.#context;
+    // Reads of absent keys wait for a node that is not catching up, which would be the slow one.
+    const cause = health.causeOf(node);
+    if (cause === "slow-node" || cause === "stalled-disk") return false;
+    return ring().isMember(node) && liveness.isLive(node);
   }
 }

@@ -1,0 +1,22 @@
+import { expect, test } from "vitest";
+import { CatchUp } from "../../../src/core/rebalance/catch-up.ts";
+
+test.each([
+  [undefined, false],
+  ["recovering", false],
+  ["slow-node", true],
+  ["stalled-disk", true],
+])(
+  "a restarted node lacks the hints of a peer that is %s: done after 5 s is %s",
+  (cause, isDone) => {
+    const members = [1, 2, 3].map((id) => ({ id }));
+    const catchUp = new CatchUp({
+      ring: () => ({ self: 1, state: { members }, isMember: () => true }),
+      liveness: { isLive: () => true },
+      health: { causeOf: (node: number) => (node === 3 ? cause : undefined) },
+    } as never);
+    catchUp.start(0);
+    catchUp.hintsDelivered(2);
+    expect([catchUp.tryFinish(4_999), catchUp.tryFinish(5_000)]).toEqual([false, isDone]);
+  },
+);
