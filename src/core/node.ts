@@ -171,6 +171,7 @@ export class Node implements EffectSink {
       liveness: this.#liveness,
       ring: () => this.#ring,
       isServing: (now) => this.#backgroundBudget.isServing(now),
+      isCatchingUp: () => this.#replicaState.isCatchingUp,
       onChange: () => this.#onHealthChange(),
     });
     this.#markers = new Markers({ started, effects: this, ring: () => this.#ring });

@@ -29,6 +29,8 @@ export interface HealthDeps
   extends Pick<NodeContext, "self" | "started" | "effects" | "liveness" | "ring"> {
   /** True if the node has recently served a client, also as a replica. */
   isServing(now: Millis): boolean;
+  /** True while the node waits for the hints from before its start. */
+  isCatchingUp(): boolean;
   /** Called when a verdict or the contact with a peer has changed. */
   onChange(): void;
 }
@@ -425,6 +427,8 @@ export class Health implements HealthView {
     if (now < this.#fullUntil && this.unreachablePeers().some(isNeeded)) return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
     if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";
+    // Its own replica cannot prove that a key is absent yet, so its updates need every other owner.
+    if (this.#deps.isCatchingUp() && this.unreachablePeers().some(isNeeded)) return "recovering";
     return relayed.some(isCutOff) ? "partly-connected" : undefined;
   }
 

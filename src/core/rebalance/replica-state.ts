@@ -121,6 +121,10 @@ export class ReplicaState implements ReplicaStateView {
     return this.#catchUp.isDone ? "current" : "catching-up";
   }
 
+  get isCatchingUp(): boolean {
+    return !this.#catchUp.isDone;
+  }
+
   /** True if the replica is complete, and has everything that the partition's move requires. */
   isSynced(partition: Partition): boolean {
     const ring = this.#deps.ring();

@@ -11,6 +11,7 @@ function stopPeer(how: "shutdown" | "crash" | "shutdown of a slow node") {
   let isLinkUp = true;
   let sequence = 0;
   const health = new Health({
+    isCatchingUp: () => false,
     ...stubContext(),
     liveness: stubLiveness((node) => node !== 2 || isLinkUp),
     ring: () => ring,

@@ -497,3 +497,19 @@ test("a transaction that a full disk refuses is not repeated on a paused node", 
     const result = s.settle(bucket.atomic([{ type: "increment", key: "k" }]));
     await expect(result).rejects.toMatchObject({ code: "DISK_FULL", applied: "no" });
   }));
+
+test("a first owner that restarts behind a cut link leads only after it has caught up", () =>
+  runInBucket("siblings", options, async (s) => {
+    const { cluster } = s;
+    const owners = s.ownersOf("k");
+    const bucket = await s.via([owners[1]]);
+    cutLinks([0, 1], [1, 0])(s, owners);
+    await cluster.run(5_000);
+    await s.network.drain(owners[0]);
+    await cluster.stop(owners[0]);
+    await cluster.restart(owners[0]);
+    await cluster.run(2_000);
+    expect(await s.settle(bucket.delete("k"))).not.toMatchObject({ degraded: true });
+    await cluster.run(6_000);
+    expect(causesOf(s, owners[0])).toEqual(Array(3).fill("partly-connected"));
+  }));
