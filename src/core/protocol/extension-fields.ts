@@ -33,9 +33,15 @@ import { counterBaseCodec, watermarkCounters } from "./versions.ts";
 import { stateReport } from "./watch-states.ts";
 import type { WireWriter } from "./writer.ts";
 
-export interface Field {
-  readonly tag: number;
+/** The messages that can have a field. */
+interface Scope {
   readonly kinds: readonly MessageKind[];
+  /** The kinds of the message's command or result. Default: all. */
+  readonly bodyKinds?: readonly string[] | undefined;
+}
+
+export interface Field extends Scope {
+  readonly tag: number;
   /** Writes the field's content. Returns false if the message does not set the field. */
   write(writer: WireWriter, message: Message): boolean;
   /** Returns false, and reads nothing, if the message cannot have the field. */
@@ -43,8 +49,7 @@ export interface Field {
 }
 
 /** The object in a message that a field extends. */
-interface Part<T> {
-  readonly kinds: readonly MessageKind[];
+interface Part<T> extends Scope {
   of(message: Message): T | undefined;
 }
 
@@ -71,7 +76,7 @@ const ring: Part<RingState> = {
 };
 const scanFilter: Part<ScanFilter> = {
   kinds: ["list"],
-  of: (one) => ifKind(one, ["list"])?.filter,
+  of: (one) => (one.kind === "list" ? one.filter : undefined),
 };
 const bucketNames = list({ write: text.write, read: readBucket }, 1, bucketsMax);
 const put = command("put");
@@ -179,13 +184,14 @@ export const extensionFields: readonly Field[] = [
 
 function field<T>(
   tag: number,
-  { kinds, of }: Part<T>,
+  { kinds, bodyKinds, of }: Part<T>,
   isSet: (part: T) => boolean,
   codec: { write(writer: WireWriter, part: T): void; read(reader: WireReader, part: T): void },
 ): Field {
   return {
     tag,
     kinds,
+    bodyKinds,
     write: (writer, message) => {
       const part = of(message);
       if (part === undefined || !isSet(part)) return false;
@@ -215,13 +221,14 @@ function property<T, K extends keyof T>(
   });
 }
 
-/** The caller selects fields by the kind of message, so the part is the message itself. */
+/** The caller selects fields by their scope, so this part and the next ones need no check. */
 function message<K extends MessageKind>(...kinds: K[]): Part<MessageOf<K>> {
   return { kinds, of: (one) => one as MessageOf<K> };
 }
 
 function command<K extends Command["kind"]>(...kinds: K[]): Part<Extract<Command, { kind: K }>> {
-  return { kinds: ["request", "forward"], of: (one) => ifKind(commandOf(one), kinds) };
+  const of = (one: Message) => commandOf(one) as Extract<Command, { kind: K }>;
+  return { kinds: ["request", "forward"], bodyKinds: kinds, of };
 }
 
 function writeIn(kind: "request" | "forward"): Part<WriteCommand> {
@@ -233,16 +240,12 @@ function writeIn(kind: "request" | "forward"): Part<WriteCommand> {
 }
 
 function result<K extends Result["kind"]>(...kinds: K[]): Part<Extract<Result, { kind: K }>> {
-  const of = (one: Message) => ifKind("result" in one ? one.result : undefined, kinds);
-  return { kinds: ["result", "forward-reply"], of };
+  const of = (one: Message) => resultOf(one) as Extract<Result, { kind: K }>;
+  return { kinds: ["result", "forward-reply"], bodyKinds: kinds, of };
 }
 
-function ifKind<T extends { kind: string }, K extends T["kind"]>(
-  value: T | undefined,
-  kinds: readonly K[],
-): Extract<T, { kind: K }> | undefined {
-  const isMatch = value !== undefined && kinds.includes(value.kind as K);
-  return isMatch ? (value as Extract<T, { kind: K }>) : undefined;
+export function resultOf(message: Message): Result | undefined {
+  return message.kind === "result" || message.kind === "forward-reply" ? message.result : undefined;
 }
 
 export function commandOf(message: Message): Command | undefined {

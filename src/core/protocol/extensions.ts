@@ -8,18 +8,21 @@
 import { versionRequiredByCommand } from "../commands.ts";
 import type { Message } from "../messages.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
-import { commandOf, extensionFields, type Field, ringStateOf } from "./extension-fields.ts";
+import {
+  commandOf,
+  extensionFields,
+  type Field,
+  resultOf,
+  ringStateOf,
+} from "./extension-fields.ts";
 import { isInGroup, type MessageKind } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { WireWriter } from "./writer.ts";
 
-/** The fields that each kind of message can have, in tag order. */
-const fieldsByKind = new Map<MessageKind, Field[]>();
-for (const field of extensionFields.toSorted((a, b) => a.tag - b.tag))
-  for (const kind of field.kinds)
-    fieldsByKind.set(kind, [...(fieldsByKind.get(kind) ?? []), field]);
+const sortedFields = extensionFields.toSorted((a, b) => a.tag - b.tag);
+/** Saves each request and result a test of the fields of all other commands. */
+const fieldsByKinds = new Map<MessageKind, Map<string, readonly Field[]>>();
 
-const noFields: readonly Field[] = [];
 const scratchBytesMax = 64 << 10;
 /** Holds a field until its length is known. Reusing it saves an allocation in most messages. */
 let scratch = new WireWriter();
@@ -45,7 +48,7 @@ export function versionRequiredBy(message: Message): number {
 }
 
 export function writeExtensions(writer: WireWriter, message: Message): void {
-  for (const field of fieldsByKind.get(message.kind) ?? noFields) {
+  for (const field of fieldsOf(message)) {
     const content = scratch;
     content.at = 0;
     if (!field.write(content, message)) continue;
@@ -82,7 +85,20 @@ export function readExtensions(
 
 /** Returns false if the tag is unknown for this message. */
 function readField(reader: WireReader, tag: number, message: Message): boolean {
-  for (const field of fieldsByKind.get(message.kind) ?? noFields)
+  for (const field of fieldsOf(message))
     if (field.tag === tag && field.read(reader, message)) return true;
   return false;
+}
+
+/** Returns the fields that the message can have, in tag order. */
+function fieldsOf(message: Message): readonly Field[] {
+  const { kind } = message;
+  const bodyKind = (commandOf(message) ?? resultOf(message))?.kind ?? "";
+  const known = fieldsByKinds.get(kind)?.get(bodyKind);
+  if (known !== undefined) return known;
+  const fields = sortedFields.filter(
+    ({ kinds, bodyKinds }) => kinds.includes(kind) && (bodyKinds?.includes(bodyKind) ?? true),
+  );
+  fieldsByKinds.set(kind, new Map(fieldsByKinds.get(kind)).set(bodyKind, fields));
+  return fields;
 }
