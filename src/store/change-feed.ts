@@ -92,7 +92,8 @@ export class ChangeFeed {
   /** Call when a write completes. If `isPending`, `versions` is from a write that has not. */
   onWrite(key: Key, versions: Versions, isPending: boolean): void {
     this.#expiries.onWrite(key, versions);
-    if (this.#buckets.has(key.bucket)) this.#records.onWrite(toLatin1Name(key));
+    if (!this.#records.isEmpty && this.#buckets.has(key.bucket))
+      this.#records.onWrite(toLatin1Name(key));
     if (lockSiblingOf(versions) !== undefined) this.#trackLock(key);
     else if (!isPending && this.#locked.size > 0) {
       const name = toMapKey(key);
@@ -171,8 +172,10 @@ export class ChangeFeed {
       const keyAt = prefixOf(poll.bucket).length;
       const bytesOf = (name: string): Uint8Array => fromLatin1(name.slice(keyAt));
       const names = page?.keys.concat(locked) ?? [];
+      // Another poll has received these changes, so more may follow.
+      const isShared = bucket.polledAt > (from ?? 0);
       const records = poll.wantsStates
-        ? this.#records.read(names, (name) => keyOf(poll.bucket, bytesOf(name)))
+        ? this.#records.read(names, (name) => keyOf(poll.bucket, bytesOf(name)), isShared)
         : undefined;
       bucket.polledAt = log.head;
       done({

@@ -1,4 +1,4 @@
-/** Reads the records of changed keys for poll replies. The watchers of a key share one read. */
+/** Reads the records of changed keys for poll replies. The watchers of a key share at most two reads. */
 
 import type { Key } from "../core/base/key.ts";
 import type { ChangedRecord } from "../core/events.ts";
@@ -31,15 +31,28 @@ export class ChangedRecords {
     this.#deps = deps;
   }
 
-  /** Takes names from the change log. Returns the current record of each, or undefined where it is not available at once. */
-  read(names: readonly string[], keyOf: (name: string) => Key): (ChangedRecord | undefined)[] {
+  get isEmpty(): boolean {
+    return this.#recent.size + this.#older.size === 0;
+  }
+
+  /**
+   * Returns the current record of each name from the change log, or undefined where it is not
+   * available at once. Only `isShared` records are cached. Those of a single watcher would never be
+   * read again, and would double the time of garbage collection.
+   */
+  read(
+    names: readonly string[],
+    toKey: (name: string) => Key,
+    isShared: boolean,
+  ): (ChangedRecord | undefined)[] {
     let bytesLeft = replyBytesMax;
     return names.map((name) => {
       if (bytesLeft <= 0) return undefined;
-      let record = this.#recent.get(name);
-      if (record === undefined) record = this.#older.get(name);
-      if (record === undefined || (record !== null && this.#deps.mayBeWriting(record.key)))
-        record = this.#load(name, keyOf(name));
+      let record = isShared ? this.#find(name) : undefined;
+      if (record === undefined) {
+        record = this.#load(toKey(name));
+        if (isShared) this.#add(name, record);
+      }
       bytesLeft -= record === null ? recordBytesMax : payloadBytesOf(record);
       return record ?? undefined;
     });
@@ -55,16 +68,23 @@ export class ChangedRecords {
     this.#older.clear();
   }
 
-  #load(name: string, key: Key): ChangedRecord | null {
-    const versions = this.#readAtOnce(key);
-    const bytes = versions === undefined ? recordBytesMax : payloadBytesOf({ key, versions });
-    const record =
-      versions && bytes < recordBytesMax ? { key, versions, digest: digestOf(versions) } : null;
+  #find(name: string): ChangedRecord | null | undefined {
+    let record = this.#recent.get(name);
+    if (record === undefined) record = this.#older.get(name);
+    return record && this.#deps.mayBeWriting(record.key) ? undefined : record;
+  }
+
+  #add(name: string, record: ChangedRecord | null): void {
     if (this.#recentBytes > generationBytes)
       [this.#older, this.#recent, this.#recentBytes] = [this.#recent, new Map(), 0];
     this.#recent.set(name, record);
-    this.#recentBytes += name.length + entryOverheadBytes + (record === null ? 0 : bytes);
-    return record;
+    this.#recentBytes += name.length + entryOverheadBytes + (record ? payloadBytesOf(record) : 0);
+  }
+
+  #load(key: Key): ChangedRecord | null {
+    const versions = this.#readAtOnce(key);
+    if (versions === undefined || payloadBytesOf({ key, versions }) >= recordBytesMax) return null;
+    return { key, versions, digest: digestOf(versions) };
   }
 
   #readAtOnce(key: Key): Versions | undefined {

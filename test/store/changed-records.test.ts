@@ -10,12 +10,15 @@ test("polls share the read of a record until a write of its key begins", () => {
     onReadError: () => {},
     mayBeWriting: () => isWriting,
   });
-  const poll = () =>
-    records.read(["b\0k"], () => keyOf("b", Buffer.from("k")))[0]?.versions.dots[0]?.counter;
+  const poll = (isShared = true) =>
+    records.read(["b\0k"], () => keyOf("b", Buffer.from("k")), isShared)[0]?.versions.dots[0]
+      ?.counter;
   expect([poll(), poll()]).toEqual([1, 1]);
   isWriting = true;
   expect([poll(), poll()]).toEqual([2, 3]);
   isWriting = false;
   records.onWrite("b\0k");
   expect([poll(), poll()]).toEqual([4, 4]);
+  records.clear();
+  expect([poll(false), records.isEmpty]).toEqual([5, true]);
 });
