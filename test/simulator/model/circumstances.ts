@@ -97,6 +97,20 @@ export class Circumstances {
       .some((ring) => this.#partitionsIn(ring).some((one) => ring.owners[one]!.every(isNamed)));
   }
 
+  /** Like `coversAllOwners`, for the owners in the data centre of each node that the call may use. */
+  coversLocalOwners(spans: readonly Span[]): boolean {
+    const { via, end } = this.call;
+    if (via === undefined) return this.coversAllOwners(spans);
+    const isNamed = (id: NodeId): boolean => spans.some(({ node }) => node === id);
+    return this.conditions
+      .ringsDuring(this.#from, end)
+      .some((ring) =>
+        this.#partitionsIn(ring).some((one) =>
+          via.every((node) => new Ring(ring, node).localOwners(one).every(isNamed)),
+        ),
+      );
+  }
+
   hasVoterMajority(spans: readonly Span[]): boolean {
     const call = { ...this.call, access: "admin", keys: [] } as const;
     return new Circumstances(call, this.promise, this.conditions).hasMajority(spans);

@@ -167,7 +167,11 @@ export const failureExemptions = {
       // Fallback nodes keep hints for a full owner, but do not coordinate a write that all owners refuse.
       // A hedged call reports its last attempt, which may have met a cut link instead.
       const codes = at.faults.some(({ peer }) => peer) ? /DISK_FULL|TIMEOUT/ : /DISK_FULL/;
-      if (codes.test(at.call.error?.code ?? "") && at.coversAllOwners(full)) return true;
+      if (
+        codes.test(at.call.error?.code ?? "") &&
+        (at.isSloppy ? at.coversLocalOwners(full) : at.coversAllOwners(full))
+      )
+        return true;
       return (
         (access === "admin" || at.mayHaveCode(/DISK_FULL/)) &&
         !at.hasMajority([...unhealthyIn(at), ...full], via)

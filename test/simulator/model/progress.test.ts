@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import { SimCluster } from "../cluster.ts";
 import type { FinishedCall } from "./attempt.ts";
 import { Conditions, type Span } from "./conditions.ts";
@@ -78,4 +79,16 @@ test("a call that succeeded counts as required only if its failure would be a vi
     calls: 4,
     required: 1,
   });
+});
+
+test("a full owner excuses an ordinary write only in its own data centre", () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 4, n: 1, dcOf: (id) => `dc${id % 2}` });
+  const conditions = new Conditions(cluster, () => false);
+  const { owners } = cluster.ring;
+  const [node, remote] = owners[partitionOf(keyOf("b", Buffer.from("k")), owners.length)];
+  conditions.add("full", 0, { node });
+  const through = (via: number) =>
+    checkProgress(callWith(failed("DISK_FULL", { bucket: ordinary, via: [via] })), conditions, 5);
+  expect(through(((node + 1) % 4) + 1)).toBeUndefined();
+  expect(through(remote)).toMatch("DISK_FULL");
 });
