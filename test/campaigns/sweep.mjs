@@ -1,7 +1,7 @@
 /**
  * `npm run campaign -- sweep [SEED]` corrupts the files of one node in a three-node cluster and
  * checks the replies of all nodes. Each block is corrupted in three ways. See
- * test/simulator/sweep.system.test.ts.
+ * test/simulator/scenarios/sweep.system.test.ts.
  */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ const args = [
   "run",
   "--config",
   "test/vitest.config.ts",
-  "test/simulator/sweep.system.test.ts",
+  "test/simulator/scenarios/sweep.system.test.ts",
 ];
 // The full sweep may take an hour, which is 120 test timeouts.
 const env = {

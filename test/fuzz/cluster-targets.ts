@@ -7,7 +7,7 @@ import type { Message } from "../../src/core/messages.ts";
 import { FrameWriter } from "../../src/core/protocol/codec.ts";
 import { runJob } from "../../src/core/redis/run.ts";
 import { ClientNetwork, grant } from "../simulator/client/client-network.ts";
-import { SimCluster } from "../simulator/cluster.ts";
+import { SimCluster } from "../simulator/harness/cluster.ts";
 import { gcTunings } from "../simulator/situation.ts";
 import { pick, randomFrom } from "../support/random.ts";
 import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";

@@ -5,7 +5,7 @@
 import { spawn } from "node:child_process";
 import { keyOf, partitionOf } from "../../src/core/base/key.ts";
 import type { RingState } from "../../src/index.ts";
-import { checkHistory, type StoredKey } from "../simulator/history-checker.ts";
+import { checkHistory, type StoredKey } from "../simulator/checkers/history-checker.ts";
 import type { PackageApi } from "./cluster.ts";
 import type { HistoryWrite } from "./history.ts";
 import { workloadOf, workloads } from "./workloads.ts";

@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, writeSync } from "node:fs";
 import type { Applied } from "../../src/index.ts";
-import type { ObservedWrite } from "../simulator/history-checker.ts";
+import type { ObservedWrite } from "../simulator/checkers/history-checker.ts";
 
 export interface HistoryWrite extends ObservedWrite {
   readonly workload: string;

@@ -4,38 +4,38 @@
  */
 import { keyOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
+import { converge } from "./checkers/convergence.ts";
+import { checkHistory, type ObservedWrite } from "./checkers/history-checker.ts";
 import { ClientNetwork } from "./client/client-network.ts";
 import { FixedRateLoad } from "./client/fixed-rate-load.ts";
 import { RealClients } from "./client/real-clients.ts";
-import { SimCluster } from "./cluster.ts";
-import { converge } from "./convergence.ts";
 import type { Injection } from "./coverage.ts";
-import { withDeterminismGuard } from "./determinism-guard.ts";
-import { DiskLossBudget } from "./disk-loss-budget.ts";
 import { createCatalog, frameFaultNames, networkConditionsWith } from "./faults/catalog.ts";
 import type { CatalogDeps } from "./faults/deps.ts";
 import { LastingFaults } from "./faults/lasting.ts";
 import { healMajority } from "./faults/majority.ts";
 import { healAndSettle, randomStream, runWithFaults } from "./faults/schedule.ts";
-import { awaitCollection } from "./gc-state.ts";
-import { checkHistory, type ObservedWrite } from "./history-checker.ts";
-import { idleForDays } from "./idle.ts";
-import { describeRing } from "./inspect.ts";
+import { SimCluster } from "./harness/cluster.ts";
+import { withDeterminismGuard } from "./harness/determinism-guard.ts";
+import { DiskLossBudget } from "./harness/disk-loss-budget.ts";
+import { awaitCollection } from "./harness/gc-state.ts";
+import { idleForDays } from "./harness/idle.ts";
+import { describeRing } from "./harness/inspect.ts";
+import { Operator } from "./harness/operator.ts";
+import { restoreCluster } from "./harness/restored-cluster.ts";
+import { EventLimit } from "./harness/timeline.ts";
+import { SimClient } from "./harness/workload.ts";
 import { Conditions } from "./model/conditions.ts";
 import type { ModelBucket, ModelKey } from "./model/history.ts";
 import { diskLosses, KeyLosses, type Loss, unsyncedLosses } from "./model/lost-copies.ts";
 import { Model } from "./model/model.ts";
 import { graceMs } from "./model/progress-exemptions.ts";
-import { Operator } from "./operator.ts";
-import { restoreCluster } from "./restored-cluster.ts";
 import {
   chooseSituation,
   describeSituation,
   type RunOptions,
   type Situation,
 } from "./situation.ts";
-import { EventLimit } from "./timeline.ts";
-import { SimClient } from "./workload.ts";
 
 export interface SimResult {
   readonly situation: Situation;

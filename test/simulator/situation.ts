@@ -8,11 +8,11 @@ import type { Random } from "../../src/core/base/random.ts";
 import type { CallMix } from "./client/caller.ts";
 import type { LoadPlan } from "./client/fixed-rate-load.ts";
 import { operationNames } from "./client/operations.ts";
-import type { SimClusterOptions } from "./cluster-options.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
 import { lastingFaultNames } from "./faults/lasting.ts";
 import { dataCentres } from "./faults/membership.ts";
 import { randomStream } from "./faults/schedule.ts";
+import type { SimClusterOptions } from "./harness/cluster-options.ts";
 import { type BucketKind, bucketKinds } from "./model/history.ts";
 
 /** Overrides the choices of the seed. */

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { beginCreation, endCreation } from "../../../src/core/ring/pending-buckets.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { buildInitialRing, resolveSimOptions } from "../../simulator/cluster-options.ts";
+import { buildInitialRing, resolveSimOptions } from "../../simulator/harness/cluster-options.ts";
 
 function begin(state: RingState): RingState {
   const next = beginCreation(state, { name: "locks", consistent: true }, "dc1");

@@ -16,9 +16,9 @@ import { RequestService } from "../../../src/server/requests/request-service.ts"
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../../src/transport/outbox.ts";
 import { type DialOptions, handshakeMsMax, type Socket } from "../../../src/transport/sockets.ts";
-import type { SimCluster } from "../cluster.ts";
 import { randomStream } from "../faults/schedule.ts";
-import type { Host, SimIncarnation } from "../host.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import type { Host, SimIncarnation } from "../harness/host.ts";
 import { SimSocket, type Stream } from "./sockets.ts";
 import { type TimerGate, VirtualGlobals } from "./virtual-globals.ts";
 

@@ -5,9 +5,9 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { sized } from "../../support/test-size.ts";
-import { SimCluster } from "../cluster.ts";
-import type { SimClusterOptions } from "../cluster-options.ts";
-import { idleForDays } from "../idle.ts";
+import { SimCluster } from "../harness/cluster.ts";
+import type { SimClusterOptions } from "../harness/cluster-options.ts";
+import { idleForDays } from "../harness/idle.ts";
 import { ClientNetwork } from "./client-network.ts";
 import { evictOperationIds } from "./workloads.ts";
 

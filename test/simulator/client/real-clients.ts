@@ -2,8 +2,8 @@
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { currentMemberIds } from "../../../src/core/ring/ring-state.ts";
+import { awaitUnlocked } from "../checkers/lock-checker.ts";
 import { randomStream } from "../faults/schedule.ts";
-import { awaitUnlocked } from "../lock-checker.ts";
 import { ModelKey } from "../model/history.ts";
 import type { Model, ModelWatcher } from "../model/model.ts";
 import type { Situation } from "../situation.ts";

@@ -7,9 +7,9 @@ import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
 import { randomFrom } from "../../support/random.ts";
-import type { SimClusterOptions } from "../cluster-options.ts";
 import { carriesRecords, fill } from "../consistent/scenario.ts";
 import { countReplicatedWrites } from "../consistent/transaction-load.ts";
+import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import { openPipeline } from "./redis-pipeline.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 

@@ -4,8 +4,8 @@ import type { Bucket, ConnectOptions } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { SimCluster } from "../cluster.ts";
-import type { SimClusterOptions } from "../cluster-options.ts";
+import { SimCluster } from "../harness/cluster.ts";
+import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import { ClientNetwork } from "./client-network.ts";
 
 const bucketSettings = {

@@ -2,7 +2,7 @@
 import type { AtomicOperation, Client, ExportOptions } from "../../../src/client/api.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { isClusterError } from "../../../src/errors.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 import { type Conditions, faultConditions, settleMs } from "../model/conditions.ts";
 import { unlessFailed } from "./register.ts";
 import type { Workload, WorkloadDeps } from "./workload.ts";

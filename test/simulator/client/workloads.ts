@@ -8,7 +8,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import { isClusterError, messageOf } from "../../../src/errors.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 import { Register, unlessFailed } from "./register.ts";
 import { Snapshots } from "./snapshots.ts";
 import type { Workload, WorkloadDeps } from "./workload.ts";

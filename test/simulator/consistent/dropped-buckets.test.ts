@@ -4,10 +4,10 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { PutCommand } from "../../../src/core/commands.ts";
 import { promisesAfterRestore, promisesRecordName } from "../../../src/core/consistent/promises.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
-import { SimCluster } from "../cluster.ts";
-import { versionsAt } from "../inspect.ts";
+import { SimCluster } from "../harness/cluster.ts";
+import { versionsAt } from "../harness/inspect.ts";
+import { textOf } from "../harness/workload.ts";
 import { gcTunings } from "../situation.ts";
-import { textOf } from "../workload.ts";
 import { keyNamed } from "./recorder.ts";
 import { get, Scenario, set } from "./scenario.ts";
 

@@ -1,7 +1,7 @@
 /** Tombstone GC removes the records of consistent keys without bringing a value back. */
 import { expect, test } from "vitest";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
-import { versionsAt } from "../inspect.ts";
+import { versionsAt } from "../harness/inspect.ts";
 import { gcTunings } from "../situation.ts";
 import { keyNamed } from "./recorder.ts";
 import { carriesRecords, get, increment, isRequestOrData, Scenario, set } from "./scenario.ts";

@@ -6,8 +6,8 @@ import { isReadOnly } from "../../../src/core/commands.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { randomFrom } from "../../support/random.ts";
 import { ClientNetwork } from "../client/client-network.ts";
-import type { SimCluster } from "../cluster.ts";
-import { textOf } from "../workload.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import { textOf } from "../harness/workload.ts";
 import { commandFor, Recorder } from "./recorder.ts";
 import { fill, get, Scenario } from "./scenario.ts";
 import {

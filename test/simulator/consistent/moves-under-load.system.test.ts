@@ -1,7 +1,7 @@
 /** Without a fault, no call fails and every consistent key stays linearizable while owners change. */
 import { expect, test } from "vitest";
-import type { SimCluster } from "../cluster.ts";
-import { healthyNetwork } from "../network.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import { healthyNetwork } from "../harness/network.ts";
 import { join, leave, problemsDuring } from "./owner-changes.ts";
 import { Scenario } from "./scenario.ts";
 

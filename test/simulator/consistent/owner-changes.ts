@@ -2,7 +2,7 @@
 import { expect } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 import { commandFor, keyNamed } from "./recorder.ts";
 import { get, increment, type Scenario } from "./scenario.ts";
 

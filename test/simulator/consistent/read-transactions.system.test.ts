@@ -3,9 +3,9 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { atomicCommand, type Result } from "../../../src/core/commands.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
-import { versionsAt } from "../inspect.ts";
+import { versionsAt } from "../harness/inspect.ts";
+import { textOf } from "../harness/workload.ts";
 import { gcTunings } from "../situation.ts";
-import { textOf } from "../workload.ts";
 import { keyNamed, type Request } from "./recorder.ts";
 import { carriesRecords, fill, get, increment, set } from "./scenario.ts";
 import {

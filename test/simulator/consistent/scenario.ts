@@ -3,9 +3,9 @@ import { failed } from "../../../src/core/base/failure.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { SimCluster } from "../cluster.ts";
-import type { SimClusterOptions } from "../cluster-options.ts";
-import { databaseDirectory } from "../host.ts";
+import { SimCluster } from "../harness/cluster.ts";
+import type { SimClusterOptions } from "../harness/cluster-options.ts";
+import { databaseDirectory } from "../harness/host.ts";
 import type { Call } from "./model.ts";
 import { keyNamed, Recorder, type Request } from "./recorder.ts";
 

@@ -1,6 +1,6 @@
 /** A node that skips ring epochs rebuilds only the replicas that may lack writes. */
 import { expect, test } from "vitest";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 import { get, Scenario, set } from "./scenario.ts";
 
 async function createBuckets(cluster: SimCluster, count: number): Promise<void> {

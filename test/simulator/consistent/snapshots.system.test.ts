@@ -5,8 +5,8 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { snapshotLimits } from "../../../src/core/base/snapshot.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { ClientNetwork } from "../client/client-network.ts";
-import type { SimCluster } from "../cluster.ts";
-import type { SimClusterOptions } from "../cluster-options.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import { fill, Scenario, set } from "./scenario.ts";
 import { runTransactions } from "./transaction-scenario.ts";
 

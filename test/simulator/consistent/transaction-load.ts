@@ -3,7 +3,7 @@ import { toKeyOperation } from "../../../src/calls/transaction-operations.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type AtomicCommand, atomicCommand, type Result } from "../../../src/core/commands.ts";
 import type { KeyOperation } from "../../../src/core/updates/atomic.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 import { keyNamed } from "./recorder.ts";
 
 export type Workload = (index: number) => AtomicCommand;

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { randomFrom } from "../../support/random.ts";
 import { ClientNetwork } from "../client/client-network.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 import { Scenario } from "./scenario.ts";
 import {
   atomic,

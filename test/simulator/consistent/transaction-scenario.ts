@@ -7,10 +7,10 @@ import type { Result } from "../../../src/core/commands.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { isStepOrRead } from "../../../src/core/updates/transaction-step.ts";
+import { awaitUnlocked } from "../checkers/lock-checker.ts";
 import { ClientNetwork } from "../client/client-network.ts";
-import type { SimCluster } from "../cluster.ts";
-import type { SimClusterOptions } from "../cluster-options.ts";
-import { awaitUnlocked } from "../lock-checker.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import { keyNamed, type Recorder } from "./recorder.ts";
 import { get, increment, Scenario } from "./scenario.ts";
 

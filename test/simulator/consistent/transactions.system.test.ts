@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { staleLockMs } from "../../../src/core/consistent/lock-steps.ts";
 import { eventsUntil } from "../../support/watch-events.ts";
-import { lockHoldersOf } from "../lock-checker.ts";
+import { lockHoldersOf } from "../checkers/lock-checker.ts";
 import { get, increment } from "./scenario.ts";
 import {
   coordinator,

@@ -1,7 +1,7 @@
 /** Every membership change and fault that a random run can inject, by name. */
 
-import type { SimCluster } from "../cluster.ts";
-import { healthyNetwork, lossyNetwork, type NetworkConditions } from "../network.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import { healthyNetwork, lossyNetwork, type NetworkConditions } from "../harness/network.ts";
 import type { CatalogDeps } from "./deps.ts";
 import {
   busyFiles,

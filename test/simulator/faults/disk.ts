@@ -3,9 +3,9 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import type { SimCluster } from "../cluster.ts";
-import { databaseDirectory, type HostImage } from "../host.ts";
-import type { Operator } from "../operator.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import { databaseDirectory, type HostImage } from "../harness/host.ts";
+import type { Operator } from "../harness/operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const blockBytes = 4096;

@@ -1,8 +1,8 @@
 /** Begins a run's steady phase: heals a majority of every key's owners, and keeps the other faults. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import { healthyNetwork } from "../harness/network.ts";
 import { faultConditions, hasQuorums } from "../model/conditions.ts";
-import { healthyNetwork } from "../network.ts";
 import type { CatalogDeps } from "./deps.ts";
 import type { LastingFaults } from "./lasting.ts";
 import { healNode } from "./schedule.ts";

@@ -7,9 +7,9 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
 import type { ClientNetwork } from "../client/client-network.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import type { Operator } from "../harness/operator.ts";
 import { type Conditions, catchUpMs, hasQuorums } from "../model/conditions.ts";
-import type { Operator } from "../operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const membersMax = 8;

@@ -8,9 +8,9 @@ import { partitionOf } from "../../../src/core/base/key.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { Effect } from "../../../src/core/events.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import type { SimCluster } from "../cluster.ts";
-import { healthyNetwork } from "../network.ts";
-import { keyFrom } from "../workload.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import { healthyNetwork } from "../harness/network.ts";
+import { keyFrom } from "../harness/workload.ts";
 import type { SimFaultKind } from "./schedule.ts";
 
 export interface OwnerSwitch {

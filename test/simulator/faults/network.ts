@@ -2,7 +2,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { ClientNetwork } from "../client/client-network.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const flapMsMin = 50;

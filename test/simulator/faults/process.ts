@@ -1,8 +1,8 @@
 /** Process faults: power cuts, clean restarts, pauses and clock errors. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import type { SimCluster } from "../cluster.ts";
-import type { Operator } from "../operator.ts";
-import { checkSummary } from "../summary-checker.ts";
+import { checkSummary } from "../checkers/summary-checker.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import type { Operator } from "../harness/operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 /** Fractions of unsynced data that may survive a power cut. */

@@ -5,10 +5,10 @@ import { encodeIdentity, identityRecordName } from "../../../src/server/membersh
 import { updateRestoredMetadata } from "../../../src/server/storage/restore.ts";
 import { metaKey } from "../../../src/store/keyspace.ts";
 import { macKeys } from "../client/client-network.ts";
-import { EngineClock } from "../clocks.ts";
-import type { SimCluster } from "../cluster.ts";
-import { type CheckpointFiles, openDatabase } from "../host.ts";
-import type { Operator } from "../operator.ts";
+import { EngineClock } from "../harness/clocks.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import { type CheckpointFiles, openDatabase } from "../harness/host.ts";
+import type { Operator } from "../harness/operator.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 /** Replaces the disk of a stopped node, as `kvctl restore` does. */

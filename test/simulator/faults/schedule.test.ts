@@ -1,7 +1,7 @@
 /** Fault kinds have independent schedules and random streams. */
 import { expect, test } from "vitest";
-import { SimCluster } from "../cluster.ts";
-import { DiskLossBudget } from "../disk-loss-budget.ts";
+import { SimCluster } from "../harness/cluster.ts";
+import { DiskLossBudget } from "../harness/disk-loss-budget.ts";
 import { createCatalog } from "./catalog.ts";
 import type { CatalogDeps } from "./deps.ts";
 import { type randomStream, runWithFaults, scheduleFaults } from "./schedule.ts";

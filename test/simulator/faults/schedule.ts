@@ -5,8 +5,8 @@
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../../src/core/base/random.ts";
-import type { SimCluster } from "../cluster.ts";
-import { healthyNetwork } from "../network.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import { healthyNetwork } from "../harness/network.ts";
 
 /** Injects one fault and returns its description, or "" if the fault does not apply now. */
 export type InjectFault = (cluster: SimCluster, random: Random) => Promise<string> | string;

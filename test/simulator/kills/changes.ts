@@ -1,7 +1,7 @@
 /** The ring changes that the `kills` campaign interrupts. Each starts from a four-node cluster. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 
 export interface RingChange {
   readonly name: string;

@@ -6,12 +6,12 @@
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Effect } from "../../../src/core/events.ts";
-import { SimCluster } from "../cluster.ts";
-import { converge } from "../convergence.ts";
-import { checkHistory, type ObservedWrite } from "../history-checker.ts";
-import { describeRing } from "../inspect.ts";
-import { startClient } from "../load.ts";
-import { put } from "../scenario-steps.ts";
+import { converge } from "../checkers/convergence.ts";
+import { checkHistory, type ObservedWrite } from "../checkers/history-checker.ts";
+import { SimCluster } from "../harness/cluster.ts";
+import { describeRing } from "../harness/inspect.ts";
+import { startClient } from "../harness/load.ts";
+import { put } from "../scenarios/steps.ts";
 import { initialNodes, type RingChange } from "./changes.ts";
 
 /**

@@ -8,9 +8,9 @@ import { type Key, partitionOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
-import type { SimCluster } from "../cluster.ts";
-import type { Host } from "../host.ts";
-import { lossyNetwork } from "../network.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import type { Host } from "../harness/host.ts";
+import { lossyNetwork } from "../harness/network.ts";
 import type { Exemptions } from "./exemptions.ts";
 
 export type Condition =

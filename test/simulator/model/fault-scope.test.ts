@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import type { Command } from "../../../src/core/commands.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import { SimCluster } from "../cluster.ts";
+import { SimCluster } from "../harness/cluster.ts";
 import { Conditions } from "./conditions.ts";
 import { type BucketKind, type KeyCall, ModelBucket, ModelKey } from "./history.ts";
 import { checkKey } from "./key-rules.ts";

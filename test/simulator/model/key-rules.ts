@@ -3,9 +3,9 @@
  * contain, and which it must not. A consistent key must also be linearizable.
  */
 import { keyOf } from "../../../src/core/base/key.ts";
+import type { StoredValue } from "../checkers/overwrite-observer.ts";
 import { checkGroupLinearizable, checkLinearizable } from "../consistent/linearizability.ts";
 import type { Call } from "../consistent/model.ts";
-import type { StoredValue } from "../overwrite-observer.ts";
 import { type Condition, type Conditions, settleMs } from "./conditions.ts";
 import {
   countIn,

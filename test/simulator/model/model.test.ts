@@ -1,7 +1,7 @@
 /** The model accepts the histories that the guarantees allow, and reports the others. */
 import { describe, expect, test } from "vitest";
-import { SimCluster } from "../cluster.ts";
-import type { StoredValue } from "../overwrite-observer.ts";
+import type { StoredValue } from "../checkers/overwrite-observer.ts";
+import { SimCluster } from "../harness/cluster.ts";
 import { type Condition, Conditions } from "./conditions.ts";
 import { type BucketKind, type KeyCall, ModelBucket, ModelKey, numbersIn } from "./history.ts";
 import { checkKey } from "./key-rules.ts";

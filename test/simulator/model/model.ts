@@ -4,7 +4,7 @@
  */
 import type { Client } from "../../../src/client/api.ts";
 import { isClusterError } from "../../../src/errors.ts";
-import type { Timeline } from "../timeline.ts";
+import type { Timeline } from "../harness/timeline.ts";
 import type { Attempt, FinishedCall } from "./attempt.ts";
 import type { Conditions } from "./conditions.ts";
 import {

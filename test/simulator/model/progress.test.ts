@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
-import { SimCluster } from "../cluster.ts";
+import { SimCluster } from "../harness/cluster.ts";
 import type { FinishedCall } from "./attempt.ts";
 import { Conditions, type Span } from "./conditions.ts";
 import { ModelBucket, ModelKey } from "./history.ts";

@@ -3,7 +3,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Effect, StoreWork } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import type { SimCluster } from "../cluster.ts";
+import type { SimCluster } from "../harness/cluster.ts";
 import { Traffic } from "./traffic.ts";
 
 /** Counts the keys of a store operation that serves client requests. Returns 0 for other work. */

@@ -1,0 +1,252 @@
+/**
+ * Watches messages and store results to check two invariants that must hold under any fault. Each
+ * dot identifies only one write, and all nodes install the same ring for an epoch. The monitor also
+ * passes events to the other checkers and observers.
+ */
+
+import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
+import { type Key, partitionOf, toMapKey } from "../../../src/core/base/key.ts";
+import type { Command, Result } from "../../../src/core/commands.ts";
+import type { Notice, StoreOutcome } from "../../../src/core/events.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import { lockRecord } from "../../../src/core/protocol/transaction.ts";
+import { storedReply } from "../../../src/core/quorum/write-replies.ts";
+import { consistentBucketsOf } from "../../../src/core/ring/consistent-buckets.ts";
+import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import { lockSiblingOf } from "../../../src/core/versions/locks.ts";
+import type { Dot, Versions } from "../../../src/core/versions/versions.ts";
+import { forEachOutcome, type TestWork } from "../../core/harness/single-writes.ts";
+import { Exemptions } from "../model/exemptions.ts";
+import { DurabilityChecker } from "./durability-checker.ts";
+import { OverwriteObserver } from "./overwrite-observer.ts";
+import { ReplyChecker } from "./reply-checker.ts";
+import { SetObserver } from "./set-observer.ts";
+import { StrictQuorums } from "./strict-quorums.ts";
+
+export interface MonitorOptions {
+  readonly partitions: number;
+  readonly exemptions?: Exemptions;
+  isCrossDc(from: NodeId, to: NodeId): boolean;
+}
+
+export class InvariantMonitor {
+  readonly durability: DurabilityChecker;
+  readonly replies: ReplyChecker;
+  readonly strictQuorums: StrictQuorums;
+  readonly overwrites = new OverwriteObserver();
+  readonly sets = new SetObserver();
+  /** The node of each lost disk, in order. */
+  readonly lostDisks: NodeId[] = [];
+  readonly #violations: string[] = [];
+  readonly messageCounts = new Map<Message["kind"], number>();
+  readonly crossDcMessageCounts = new Map<Message["kind"], number>();
+  /** Number of batch messages that carried at least two different keys. */
+  readonly multiKeyBatches = { reads: 0, writes: 0 };
+  /** Entries sent in replication batches. An entry counts each time it is sent. */
+  entriesSent = 0;
+  /** Entries sent between data centres, in any kind of message. */
+  crossDcEntries = 0;
+  /** The key and value that each dot identifies. */
+  readonly #dots = new Map<string, { readonly text: string; readonly time: number }>();
+  /** The dots that locks have reserved. Each leader that repeats an `unlock` gives its value a new time. */
+  readonly #reservedDots = new Set<string>();
+  readonly #seen = new WeakSet<object>();
+  readonly #epochs = new Map<string, string>();
+  /** The partitions that each node last reported as rebuilding. */
+  readonly #rebuilding = new Map<NodeId, Set<Partition>>();
+  /** The current ring of each node. */
+  readonly #rings = new Map<NodeId, RingState>();
+  readonly #options: MonitorOptions;
+
+  constructor(options: MonitorOptions) {
+    this.#options = options;
+    const ownersOf = (partition: Partition): number => {
+      // The ring of a stopped node, or one that `ring force` replaced, can have more owners.
+      const [newest] = [...this.#rings.values()].sort(
+        (a, b) => b.generation - a.generation || b.epoch - a.epoch,
+      );
+      if (newest === undefined) return Number.POSITIVE_INFINITY;
+      // Only one data centre acknowledges a write, so the owners in the others promise no copy.
+      return Math.min(newest.n, newest.owners[partition]?.length ?? newest.n);
+    };
+    this.durability = new DurabilityChecker(options.partitions, ownersOf);
+    this.strictQuorums = new StrictQuorums(
+      options.partitions,
+      options.exemptions ?? new Exemptions(),
+    );
+    this.replies = new ReplyChecker(this.durability, this.strictQuorums, options.isCrossDc);
+  }
+
+  get violations(): readonly string[] {
+    const { replies, durability } = this;
+    const recorded = [...this.#violations, ...durability.violations, ...replies.violations];
+    return [...recorded, ...replies.falseRejections];
+  }
+
+  /**
+   * Records a client request. Returns a callback that checks the reply and passes it to `onReply`.
+   */
+  onRequest(
+    node: NodeId,
+    command: Command,
+    onReply: (result: Result) => void,
+  ): (result: Result) => void {
+    // A put in a consistent bucket has no causal history. consistent/recorder.ts checks it.
+    const isOrdinary = (): boolean => {
+      const ring = this.#rings.get(node);
+      return command.kind !== "put" || !ring || !consistentBucketsOf(ring).has(command.key.bucket);
+    };
+    // A poll waits by design. client/real-clients.ts checks that none outlasts its watch.
+    if (!isOrdinary() || command.kind === "changes") return onReply;
+    if (command.kind === "put") this.sets.onRequest(command);
+    if ("key" in command) this.strictQuorums.onRequest(node, command.key);
+    const checkReply = this.replies.onRequest(node, command, isOrdinary);
+    return (result) => {
+      checkReply(result);
+      this.overwrites.onReply(command, result);
+      onReply(result);
+    };
+  }
+
+  /**
+   * Called when a disk is lost, rolled back or damaged. Stops counting the copies on that disk, and
+   * disables the check for stale strict reads of its partitions.
+   */
+  onDiskLost(node: NodeId): void {
+    this.lostDisks.push(node);
+    this.durability.onDiskLost(node);
+    this.strictQuorums.onDiskLost(node);
+  }
+
+  onStoreResult(node: NodeId, work: TestWork, outcome: StoreOutcome): void {
+    forEachOutcome(work, outcome, (one, own) => this.#checkOutcome(node, one, own));
+  }
+
+  #checkOutcome(node: NodeId, work: TestWork, outcome: StoreOutcome): void {
+    if (work.kind === "write" && outcome.kind === "written") {
+      this.#checkDots(work.key, outcome.versions, `node ${node} writes`);
+    }
+    this.overwrites.onStoreResult(work, outcome);
+    this.sets.onStoreResult(work, outcome);
+    this.replies.onStoreResult(node, work, outcome);
+    this.durability.onStoreResult(node, work, outcome);
+    if (work.kind !== "drop-partition" || outcome.kind !== "durable") return;
+    // If the ring reassigned the partition to this node while the node was dropping it, the node
+    // keeps the data.
+    const { owners = [], moves = [] } = this.#rings.get(node) ?? {};
+    const isPendingOwner = moves.some(({ partition, to }) => {
+      return partition === work.partition && to.includes(node);
+    });
+    if (isPendingOwner || owners[work.partition]?.includes(node) === true) return;
+    this.durability.onPartitionDropped(node, work.partition);
+  }
+
+  onSend(from: NodeId, to: NodeId, message: Message): void {
+    count(this.messageCounts, message.kind);
+    if (message.kind === "read-batch" && hasSeveralKeys(message.reads))
+      this.multiKeyBatches.reads += 1;
+    if (message.kind === "write-batch" && hasSeveralKeys(message.writes))
+      this.multiKeyBatches.writes += 1;
+    if (message.kind === "read-batch")
+      for (const read of message.reads) this.onSend(from, to, read);
+    if (message.kind === "read-batch-reply")
+      for (const reply of message.replies) this.onSend(from, to, reply);
+    if (message.kind === "write-batch")
+      for (const write of message.writes) this.onSend(from, to, write);
+    if (message.kind === "write-batch-reply")
+      for (const request of message.stored) this.onSend(from, to, storedReply(request));
+    if (this.#options.isCrossDc(from, to)) {
+      count(this.crossDcMessageCounts, message.kind);
+      this.crossDcEntries += entriesIn(message);
+    }
+    if (message.kind === "write")
+      this.#checkDots(message.key, message.versions, `node ${from} sends`);
+    if (message.kind === "ballot-requests")
+      for (const request of message.requests)
+        if (request.kind === "write")
+          this.#checkDots(request.key, request.versions, `node ${from} proposes`);
+    // The pages of a listing may omit values.
+    if (!("entries" in message) || ["list-reply", "range-reply"].includes(message.kind)) return;
+    this.entriesSent += message.entries.length;
+    for (const { key, versions } of message.entries) {
+      this.#checkDots(key, versions, `node ${from} sends`);
+    }
+  }
+
+  onNotice(node: NodeId, notice: Notice): void {
+    if (notice.kind !== "standing") return;
+    const rebuilding = this.#rebuilding.get(node) ?? new Set();
+    if (notice.standing === "rebuilding") rebuilding.add(notice.partition);
+    else rebuilding.delete(notice.partition);
+    this.#rebuilding.set(node, rebuilding);
+  }
+
+  onCrash(node: NodeId): void {
+    this.#rebuilding.delete(node);
+    this.replies.onCrash(node);
+  }
+
+  /** Whether none of the nodes is rebuilding a replica. */
+  areRebuilt(nodes: readonly NodeId[]): boolean {
+    return nodes.every((node) => this.rebuildingAt(node).length === 0);
+  }
+
+  rebuildingAt(node: NodeId): readonly Partition[] {
+    return [...(this.#rebuilding.get(node) ?? [])];
+  }
+
+  onRingInstalled(node: NodeId, state: RingState): void {
+    // The node may have lost ownership of partitions that it was rebuilding. Stop tracking those
+    // rebuilds, because the node will never report them as finished.
+    const isHeld = (partition: Partition): boolean =>
+      state.owners[partition]?.includes(node) === true ||
+      state.moves.some((move) => move.partition === partition && move.to.includes(node));
+    this.#rebuilding.set(node, new Set(this.rebuildingAt(node).filter(isHeld)));
+    this.#rings.set(node, state);
+    const name = `${state.generation}/${state.epoch}`;
+    const text = JSON.stringify(state);
+    const known = this.#epochs.get(name);
+    this.#epochs.set(name, known ?? text);
+    if (known === undefined) this.strictQuorums.onRing(state);
+    if (known !== undefined && known !== text) {
+      this.#violations.push(
+        `epoch ${name} has a conflicting state at node ${node}: ${known} and ${text}`,
+      );
+    }
+  }
+
+  #checkDots(key: Key, versions: Versions, action: string): void {
+    for (const sibling of versions.siblings) {
+      // The same sibling object is sent to several nodes. Check it once.
+      if (this.#seen.has(sibling)) continue;
+      this.#seen.add(sibling);
+      const { dot, value, time } = sibling;
+      // A dot is unique only within a partition, because an actor has one counter per partition.
+      const partition = partitionOf(key, this.#options.partitions);
+      const nameOf = ({ actor, counter }: Dot): string => `${partition}/${actor}/${counter}`;
+      const lock = sibling === lockSiblingOf(versions) ? lockRecord.decode(value) : undefined;
+      if (lock !== undefined) this.#reservedDots.add(nameOf(lock.reserved));
+      const name = nameOf(dot);
+      const text = `${toMapKey(key)}=${Buffer.from(value).toString()}`;
+      const known = this.#dots.get(name);
+      if (known === undefined) this.#dots.set(name, { text, time });
+      else if (known.text !== text || (known.time !== time && !this.#reservedDots.has(name))) {
+        const earlier = `already used for ${known.text} at ${known.time}`;
+        this.#violations.push(`${action} dot ${name} for ${text} at ${time}, ${earlier}`);
+      }
+    }
+  }
+}
+
+function hasSeveralKeys(requests: readonly { readonly key: Key }[]): boolean {
+  return new Set(requests.map(({ key }) => toMapKey(key))).size > 1;
+}
+
+function count<T>(counts: Map<T, number>, item: T): void {
+  counts.set(item, (counts.get(item) ?? 0) + 1);
+}
+
+function entriesIn(message: Message): number {
+  if (message.kind === "write") return 1;
+  return "entries" in message ? message.entries.length : 0;
+}

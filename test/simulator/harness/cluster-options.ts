@@ -1,0 +1,96 @@
+/** Options and initial ring of a simulated cluster. */
+
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
+import type { QuorumTuning } from "../../../src/core/requests/pending-request.ts";
+import { planOwners } from "../../../src/core/ring/planner.ts";
+import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
+import type { GcTuning } from "../../../src/core/tombstone-gc/collector.ts";
+
+import { healthyNetwork, type NetworkConditions } from "./network.ts";
+
+const clusterId = "5eed".repeat(8);
+
+export interface SimClusterOptions {
+  readonly seed: number;
+  readonly nodes: number;
+  readonly n?: number;
+  readonly r?: number;
+  readonly w?: number;
+  readonly partitions?: number;
+  /** The protocol version that the cluster starts with. Default: the newest version. */
+  readonly protocol?: number;
+  readonly conditions?: NetworkConditions;
+  /** Maximum duration of a disk sync. */
+  readonly diskMsMax?: number;
+  /** Memtable size of each node. Use a small value to produce SSTables from little data. */
+  readonly memtableBytes?: number;
+  /** With "os", a power cut can lose acknowledged ordinary writes. Default: "sync". */
+  readonly durability?: "sync" | "os";
+  /** Runs the scrub, table repair and the engine's other periodic work. Default: false. */
+  readonly selfHealing?: boolean;
+  /** The size of each node's change log. An entry counts as at least 64 bytes. Default: 64 KiB. */
+  readonly changeLogBytes?: number;
+  /** Overrides the timing of tombstone GC. */
+  readonly gcTuning?: Partial<GcTuning>;
+  readonly quorumTuning?: Partial<QuorumTuning>;
+  /**
+   * Whether partitions with the same owners start with the same first owner, as in a new cluster.
+   * Default: false, as in a cluster that was upgraded from 0.3.0, where every node leads.
+   */
+  readonly groupsFirstOwners?: boolean;
+  /** The data centre of each initial node. Default: the same for all. */
+  readonly dcOf?: (id: NodeId) => string;
+}
+
+export function resolveSimOptions(options: SimClusterOptions): Required<SimClusterOptions> {
+  const dcOf = (): string => "dc1";
+  const defaults = { n: 3, r: 2, w: 2, partitions: 16, conditions: healthyNetwork, diskMsMax: 0 };
+  const engine = {
+    memtableBytes: 256 << 10,
+    changeLogBytes: 64 << 10,
+    selfHealing: false,
+    durability: "sync" as const,
+  };
+  return {
+    ...defaults,
+    ...engine,
+    groupsFirstOwners: false,
+    gcTuning: {},
+    quorumTuning: {},
+    protocol: protocolVersionMax,
+    dcOf,
+    ...options,
+  };
+}
+
+/** Builds a ring that already contains all nodes, so that tests need no joins. */
+export function buildInitialRing(options: Required<SimClusterOptions>): RingState {
+  const { nodes, n, partitions, dcOf, protocol } = options;
+  const members = Array.from({ length: nodes }, (_, i): Member => {
+    const id = i + 1;
+    const address = `n${id}:7400`;
+    return { id, address, dc: dcOf(id), rack: "r1", weight: 1, state: "member" };
+  });
+  const noOwners = Array.from({ length: partitions }, () => []);
+  const planned = planOwners(members, n, noOwners);
+  const owners = options.groupsFirstOwners ? planned : spreadFirstOwners(planned, options.dcOf);
+  const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
+  return { clusterId, generation: 1, epoch: 1, n, members, owners, ...changes };
+}
+
+/** Rotates the owners of each data centre in which all partitions have the same first owner. */
+function spreadFirstOwners(
+  owners: RingState["owners"],
+  dcOf: (id: NodeId) => string,
+): RingState["owners"] {
+  const dcs = [...new Set(owners.flat().map(dcOf))];
+  const ownersIn = (row: readonly NodeId[], dc: string) => row.filter((id) => dcOf(id) === dc);
+  return owners.map((row, partition) =>
+    dcs.flatMap((dc) => {
+      const local = ownersIn(row, dc);
+      const isGrouped = owners.every((other) => ownersIn(other, dc)[0] === local[0]);
+      return isGrouped ? local.map((_, i) => local[(i + partition) % local.length]!) : local;
+    }),
+  );
+}

@@ -1,0 +1,170 @@
+/**
+ * Runs the server's `Driver` for each simulated node, with virtual timers and the simulated network.
+ * An exception in the core ends the run.
+ */
+
+import { unreachable } from "../../../native-free-engine/base/assert.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Effect } from "../../../src/core/events.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import { RedisRun, runJob, sharesLocks } from "../../../src/core/redis/run.ts";
+import { type Core, Driver } from "../../../src/server/driver.ts";
+import { silentLog } from "../../../src/server/logging/log.ts";
+import { NodeCounters } from "../../../src/server/metrics/counters.ts";
+import { Lua } from "../../../src/server/redis/lua.ts";
+import type { InvariantMonitor } from "../checkers/invariant-monitor.ts";
+import type { Host, SimIncarnation, UntimedEvent } from "./host.ts";
+import type { Timeline } from "./timeline.ts";
+import type { Trace } from "./trace.ts";
+
+export interface SimDriverDeps {
+  readonly timeline: Timeline;
+  readonly trace: Trace;
+  readonly monitor: InvariantMonitor;
+  /**
+   * Hook called before each effect. If the hook crashes the node, the node's remaining effects are
+   * discarded.
+   */
+  beforeEffect(node: NodeId, effect: Effect): void;
+  onNotice(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
+  /** Returns the time that the script takes. */
+  onScript(seed: number): number;
+  onDownChanged(incarnation: SimIncarnation): void;
+  /** Sends a message to another node. */
+  post(from: NodeId, to: NodeId, message: Message): void;
+}
+
+/** Length of a simulated event-loop turn. Replica requests within one turn are batched. */
+const turnMs = 0.2;
+
+/** A node that handles more events at one instant is in a loop, which the timeline cannot see. */
+const stepsPerInstantMax = 1_000_000;
+
+/** Created before any run, because it reads a file. */
+const lua = new Lua();
+
+export class SimDriver {
+  readonly #deps: SimDriverDeps;
+
+  constructor(deps: SimDriverDeps) {
+    this.#deps = deps;
+  }
+
+  start(host: Host, incarnation: SimIncarnation): void {
+    const { timeline, monitor } = this.#deps;
+    const { clock, store, pendingReplies } = incarnation;
+    const run = (action: () => void): void => this.#run(host, incarnation, action);
+    const after = (ms: number, action: () => void): void =>
+      timeline.afterSync(ms, () => run(action));
+    incarnation.driver = new Driver({
+      self: host.id,
+      core: withLoopCheck(incarnation.node),
+      clock,
+      cpuMs: () => 0,
+      repeat: (everyMs, action) => {
+        let isCancelled = false;
+        const fire = (): void => {
+          if (isCancelled) return;
+          after(everyMs, fire);
+          action();
+        };
+        after(everyMs, fire);
+        return () => {
+          isCancelled = true;
+        };
+      },
+      log: silentLog,
+      counters: new NodeCounters(),
+      store: {
+        run: (work, done) =>
+          store.run(work, (outcome) => {
+            if (host.incarnation === incarnation) monitor.onStoreResult(host.id, work, outcome);
+            run(() => done(outcome));
+          }),
+        deliverOutcomes: () => store.deliverOutcomes(),
+      },
+      evaluate: (job) => {
+        const runMs = this.#deps.onScript(job.seed);
+        // As in `ScriptThreads`, such a job gets only a first attempt of 10 ms.
+        const isInterrupted = sharesLocks(job) && runMs > 10;
+        const outcome = isInterrupted ? new RedisRun(job).outcome() : runJob(job, lua);
+        const delayMs = isInterrupted ? 10 : runMs;
+        return new Promise((resolve) => after(delayMs, () => resolve(outcome)));
+      },
+      send: (to, message) => this.#deps.post(host.id, to, message),
+      beforeFlush: (action) => after(turnMs, action),
+      reply: (id, result) => {
+        const onReply = pendingReplies.get(id);
+        pendingReplies.delete(id);
+        onReply?.(result);
+      },
+      ringChanged: (state) => monitor.onRingInstalled(host.id, state),
+      downChanged: (nodes) => {
+        incarnation.downNodes = nodes;
+        this.#deps.onDownChanged(incarnation);
+      },
+      onFailure: (error) =>
+        timeline.afterTurn(() => {
+          throw error;
+        }),
+      beforeEffect: (effect) => {
+        this.#deps.beforeEffect(host.id, effect);
+        if (host.incarnation === incarnation) this.#observe(host.id, effect);
+      },
+    });
+    timeline.markAsyncWork();
+    incarnation.driver.start();
+  }
+
+  /** Passes an event to the node's driver, as the server layer does. */
+  step(host: Host, incarnation: SimIncarnation, event: UntimedEvent): void {
+    this.#run(host, incarnation, () => deliver(incarnation.driver!, event));
+  }
+
+  /** Drops `action` if the process has crashed, and queues it if the process is frozen. */
+  #run(host: Host, incarnation: SimIncarnation, action: () => void): void {
+    if (host.incarnation !== incarnation) return;
+    if (host.backlog !== undefined) {
+      host.backlog.push(() => this.#run(host, incarnation, action));
+      return;
+    }
+    // The driver uses microtasks to batch events and to expire its cached time.
+    this.#deps.timeline.markAsyncWork();
+    action();
+  }
+
+  #observe(node: NodeId, effect: Effect): void {
+    const { timeline, trace, monitor } = this.#deps;
+    if (effect.kind === "send") monitor.onSend(node, effect.to, effect.message);
+    if (effect.kind !== "notice") return;
+    trace.recordNotice(timeline.now, node, effect.notice);
+    monitor.onNotice(node, effect.notice);
+    this.#deps.onNotice(node, effect);
+  }
+}
+
+function deliver(driver: Driver, event: UntimedEvent): void {
+  if (event.kind === "message") driver.onMessage(event.from, event.message, event.epoch);
+  else if (event.kind === "request") driver.onRequest(event.id, event.command, event.by ?? "");
+  else if (event.kind === "request-batch") driver.onRequestBatch(event.requests);
+  else if (event.kind === "pubsub") driver.onPubSubCall(event.call);
+  else if (event.kind === "damage") driver.onDamage(event.partition);
+  else if (event.kind === "drain") driver.drain(event.role);
+  else if (event.kind === "link") driver.onLinkChanged(event.peer, event.up);
+  else if (event.kind === "addresses") driver.onAddresses(event.addresses);
+  else unreachable(event);
+}
+
+function withLoopCheck(core: Core): Core {
+  let instant = 0;
+  let steps = 0;
+  return {
+    start: (now, wallOffsetMs) => core.start(now, wallOffsetMs),
+    step: (event) => {
+      steps = event.now === instant ? steps + 1 : 0;
+      instant = event.now;
+      if (steps > stepsPerInstantMax) throw new Error(`a node loops on ${event.kind} events`);
+      return core.step(event);
+    },
+  };
+}

@@ -1,0 +1,84 @@
+/** Reads replica contents and ring state from a simulated cluster. */
+
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Key } from "../../../src/core/base/key.ts";
+import type { StoreOutcome } from "../../../src/core/events.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { isLaterSibling } from "../../../src/core/versions/last-write-wins.ts";
+import type { Sibling, Versions } from "../../../src/core/versions/versions.ts";
+import type { StoredKey } from "../checkers/history-checker.ts";
+import type { SimCluster } from "./cluster.ts";
+import { keyFrom, textOf } from "./workload.ts";
+
+/**
+ * Reads each key from the stores of its owners. Takes the owners from the newest ring, because a
+ * node that has left may have a stale ring.
+ */
+export async function readReplicas(
+  cluster: SimCluster,
+  keys: readonly string[],
+): Promise<ReadonlyMap<string, readonly StoredKey[]>> {
+  const replicas = new Map<string, StoredKey[]>();
+  for (const text of keys) {
+    const key = keyFrom(text);
+    const ring = new Ring(cluster.ring, 0);
+    const copies: StoredKey[] = [];
+    for (const owner of ring.owners(ring.partitionOf(key))) {
+      copies.push(toStoredKey(await versionsAt(cluster, owner, text)));
+    }
+    replicas.set(text, copies);
+  }
+  return replicas;
+}
+
+export async function versionsAt(
+  cluster: SimCluster,
+  node: NodeId,
+  key: Key | string,
+): Promise<Versions> {
+  let found: StoreOutcome | undefined;
+  const reads = [{ key: typeof key === "string" ? keyFrom(key) : key, targets: [] }];
+  cluster.storeOf(node).run({ kind: "read-batch", reads }, (outcome) => {
+    found = outcome;
+  });
+  await cluster.timeline.runUntil(cluster.timeline.now + 10_000, () => found !== undefined);
+  if (found === undefined) throw new Error(`node ${node} does not answer`);
+  const result = found.kind === "read-results" ? found.results[0] : undefined;
+  if (result?.kind !== "versions")
+    throw new Error(`node ${node} cannot read ${JSON.stringify(key)}`);
+  return result.versions;
+}
+
+function toStoredKey({ vector, dots, siblings }: Versions): StoredKey {
+  return {
+    values: siblings.map(({ value }) => textOf(value)),
+    masking: siblings.filter((one) => isMasking(one, siblings)).map(({ value }) => textOf(value)),
+    versions: JSON.stringify([
+      vector.map(({ actor, counter }) => [actor, counter]),
+      dots.map(({ actor, counter }) => [actor, counter]),
+      siblings.map(({ dot, value }) => [dot.actor, dot.counter, textOf(value)]),
+    ]),
+  };
+}
+
+/**
+ * Whether `sibling` must stay stored after it expires. It must stay if an older sibling expires
+ * later or never. Otherwise, last-write-wins would return that older sibling.
+ */
+function isMasking(sibling: Sibling, siblings: readonly Sibling[]): boolean {
+  const { expiresAt } = sibling;
+  const outlives = (other: Sibling): boolean =>
+    other.expiresAt === 0 || other.expiresAt > expiresAt;
+  return expiresAt !== 0 && siblings.some((one) => isLaterSibling(sibling, one) && outlives(one));
+}
+
+/** Formats the ring state for failure reports. */
+export function describeRing(cluster: SimCluster): string {
+  const { members, moves, epoch, generation } = cluster.ring;
+  const nodes = members.map(({ id, state }) => {
+    const status = cluster.live.includes(id) ? `epoch ${cluster.ringOf(id).epoch}` : "down";
+    return `node ${id} ${state}, ${status}, rebuilding ${cluster.monitor.rebuildingAt(id).join(" ")}`;
+  });
+  const moving = moves.map(({ partition, to }) => `${partition} to ${to.join(" ")}`).join(", ");
+  return [`epoch ${generation}/${epoch}, moves ${moving}`, ...nodes].join("\n");
+}

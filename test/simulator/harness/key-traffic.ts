@@ -1,0 +1,60 @@
+/** Records which nodes have received a request for each key. They need not be its owners. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { type Key, toMapKey } from "../../../src/core/base/key.ts";
+import type { Poll } from "../../../src/core/base/watch-poll.ts";
+import type { Command } from "../../../src/core/commands.ts";
+import type { Message } from "../../../src/core/messages.ts";
+
+interface Arrival {
+  readonly at: number;
+  readonly node: NodeId;
+  readonly isWatchRead: boolean;
+}
+
+const readKinds: readonly (Command | Message)["kind"][] = [
+  "get",
+  "read",
+  "list-reply",
+  "range-reply",
+];
+
+export class KeyTraffic {
+  readonly #arrivals = new Map<string, Arrival[]>();
+  readonly #deliveries = new Map<string, number[]>();
+  /** The polls that a node received for another node's change log. */
+  readonly forwardedPolls: { at: number; relay: NodeId; poll: Poll }[] = [];
+
+  record(at: number, node: NodeId, received: Command | Message): void {
+    const request = "command" in received ? received.command : received;
+    const isWatchRead = "watchDc" in request && request.watchDc !== undefined;
+    if (request.kind === "changes" && request.node !== node)
+      this.forwardedPolls.push({ at, relay: node, poll: request });
+    const keys = keysIn(request);
+    for (const key of keys) append(this.#arrivals, key, { at, node, isWatchRead });
+    if (readKinds.includes(request.kind)) return;
+    const delivered = "entries" in request ? request.entries.map(({ key }) => key) : keys;
+    for (const key of delivered) append(this.#deliveries, key, at);
+  }
+
+  /** When any node received a write of the key, or a copy in a hint, a repair or a transfer. */
+  deliveriesOf(key: Key): readonly number[] {
+    return this.#deliveries.get(toMapKey(key)) ?? [];
+  }
+
+  arrivalsOf(key: Key, from: number, to: number): Arrival[] {
+    return (this.#arrivals.get(toMapKey(key)) ?? []).filter(({ at }) => at >= from && at <= to);
+  }
+}
+
+function append<T>(lists: Map<string, T[]>, key: Key, item: T): void {
+  const name = toMapKey(key);
+  const list = lists.get(name) ?? [];
+  lists.set(name, list);
+  list.push(item);
+}
+
+function keysIn(request: Command | Message): Key[] {
+  if (request.kind === "write-batch") return request.writes.map(({ key }) => key);
+  if (request.kind === "hints") return request.entries.map(({ key }) => key);
+  return "key" in request && request.key !== undefined ? [request.key] : [];
+}

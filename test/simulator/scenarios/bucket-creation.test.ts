@@ -1,0 +1,243 @@
+/** Creating and dropping consistent buckets in a simulated cluster. */
+import { describe, expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { keyOf } from "../../../src/core/base/key.ts";
+import type { Command, PutCommand, Result } from "../../../src/core/commands.ts";
+import { SimCluster } from "../harness/cluster.ts";
+import type { SimClusterOptions } from "../harness/cluster-options.ts";
+import { healthyNetwork } from "../harness/network.ts";
+import { textOf } from "../harness/workload.ts";
+
+const consistent = { name: "locks", consistent: true };
+const defaults = { name: "locks", r: 0, w: 0, resolver: "siblings", ttlMs: 0 };
+const common = { strict: false, deadlineMs: 2_000, trace: false };
+let operations = 0;
+
+async function startCluster(options: Partial<SimClusterOptions> = {}): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 4, ...options });
+  await cluster.start();
+  return cluster;
+}
+
+function setCommand(cluster: SimCluster, value?: string, bucket = "locks"): PutCommand {
+  return {
+    kind: "put",
+    key: keyOf(bucket, Buffer.from("key")),
+    value: value === undefined ? undefined : Buffer.from(value),
+    context: undefined,
+    readFirst: { r: undefined, isOnlyAttempt: true },
+    operation: { at: Math.floor(cluster.timeline.now), nonce: ++operations, retried: false },
+    ttlMs: undefined,
+    w: undefined,
+    ...common,
+  };
+}
+
+async function set(cluster: SimCluster, at: NodeId, value?: string): Promise<Result | undefined> {
+  const result = await cluster.runRequest(at, setCommand(cluster, value));
+  expect(result).toMatchObject({ kind: "stored" });
+  return result;
+}
+
+async function get(cluster: SimCluster, at: NodeId, bucket = "locks"): Promise<string[]> {
+  const key = keyOf(bucket, Buffer.from("key"));
+  const result = await cluster.runRequest(at, { kind: "get", key, r: undefined, ...common });
+  if (result?.kind !== "found") throw new Error(`get at ${at}: ${JSON.stringify(result)}`);
+  return result.values.map(textOf);
+}
+
+function createCommand(args: object = consistent): Command {
+  const text = JSON.stringify(args);
+  return { kind: "admin", name: "bucket-create", arguments: text, deadlineMs: 5_000 };
+}
+
+async function bucketsAt(cluster: SimCluster, at: NodeId): Promise<object[]> {
+  return ((await cluster.admin(at, "bucket-list", {})) as { buckets: object[] }).buckets;
+}
+
+async function runAll(cluster: SimCluster, requests: Promise<Result | undefined>[]) {
+  let results: (Result | undefined)[] | undefined;
+  void Promise.all(requests).then((all) => {
+    results = all;
+  });
+  await cluster.runUntil(() => results !== undefined);
+  return results ?? [];
+}
+
+describe("creating a consistent bucket", () => {
+  test("is refused while a data centre of one node is down", async () => {
+    const cluster = await startCluster({ dcOf: (id) => (id === 3 ? "north" : "east") });
+    cluster.crash(3);
+    await cluster.run(6_000);
+    const result = await cluster.runRequest(1, createCommand());
+    expect(result).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+    expect(JSON.stringify(result)).toContain("north");
+    await cluster.restart(3);
+    await cluster.run(3_000);
+    await cluster.admin(1, "bucket-create", consistent);
+  });
+
+  test("replaces the settings of an empty bucket, and only its TTL can change", async () => {
+    const cluster = await startCluster();
+    await cluster.admin(1, "bucket-create", { name: "locks", resolver: "lww", w: 3 });
+    await set(cluster, 1, "deleted");
+    await set(cluster, 1);
+    await cluster.admin(2, "bucket-create", consistent);
+    await cluster.admin(3, "bucket-set", { name: "locks", ttlMs: 9 });
+    expect(await bucketsAt(cluster, 1)).toEqual([
+      { ...defaults, ttlMs: 9, consistent: true, home: "dc1" },
+    ]);
+    for (const change of [{ r: 1 }, { w: 1 }, { resolver: "lww" }, { consistent: false }]) {
+      const changed = cluster.admin(1, "bucket-set", { name: "locks", ...change });
+      await expect(changed).rejects.toThrow("INVALID_ARGUMENT");
+    }
+    for (const args of [{ name: "locks", ttlMs: 9 }, consistent])
+      await expect(cluster.admin(1, "bucket-create", args)).rejects.toThrow("BUCKET_EXISTS");
+  });
+
+  test("refuses invalid settings, and a cluster before protocol 3", async () => {
+    const cluster = await startCluster();
+    const invalid = [{ r: 2 }, { resolver: "lww" }, { home: "dc9" }, { consistent: "yes" }];
+    for (const args of [...invalid, { consistent: false, home: "dc1" }]) {
+      const created = cluster.admin(1, "bucket-create", { ...consistent, ...args });
+      await expect(created).rejects.toThrow("INVALID_ARGUMENT");
+    }
+    expect(await bucketsAt(cluster, 1)).toEqual([]);
+    const old = new SimCluster({ seed: 1, nodes: 3, partitions: 4, protocol: 2 });
+    await old.prepare();
+    for (const id of [1, 2]) await old.restart(id);
+    await old.run(3_000);
+    await expect(old.admin(1, "bucket-create", consistent)).rejects.toThrow("PROTOCOL_UNSUPPORTED");
+  });
+
+  test("fails if the bucket has data, and restores its settings", async () => {
+    const cluster = await startCluster();
+    await set(cluster, 1, "kept");
+    const refusal = /BUCKET_EXISTS: bucket "locks" has data/;
+    await expect(cluster.admin(2, "bucket-create", consistent)).rejects.toThrow(refusal);
+    expect(cluster.ringOf(3).buckets).toEqual([]);
+    await cluster.admin(1, "bucket-create", { name: "locks", resolver: "lww", ttlMs: 60_000 });
+    await expect(cluster.admin(2, "bucket-create", consistent)).rejects.toThrow(refusal);
+    expect(cluster.ringOf(3).buckets).toEqual([{ ...defaults, resolver: "lww", ttlMs: 60_000 }]);
+    expect(await get(cluster, 3)).toEqual(["kept"]);
+  });
+
+  test("finds a value that only a hint holds", async () => {
+    const cluster = await startCluster({ nodes: 5, n: 1, r: 1, w: 2 });
+    const { high } = keyOf("locks", Buffer.from("key"));
+    const owner = cluster.ring.owners[high >>> 30]![0]!;
+    const other = cluster.ids.find((id) => id !== owner)!;
+    cluster.crash(owner);
+    await cluster.run(8_000);
+    const put = { ...setCommand(cluster, "hinted"), readFirst: undefined, w: 1 };
+    expect(await cluster.runRequest(other, put)).toMatchObject({ kind: "stored" });
+    await expect(cluster.admin(other, "bucket-create", consistent)).rejects.toThrow("has hints");
+  });
+
+  test("needs all but w - 1 members", async () => {
+    const cluster = await startCluster({ nodes: 5, partitions: 8 });
+    cluster.crash(5);
+    await cluster.admin(1, "bucket-create", consistent);
+    cluster.crash(4);
+    const created = cluster.admin(1, "bucket-create", { ...consistent, name: "other" });
+    await expect(created).rejects.toThrow(/QUORUM_UNAVAILABLE.*node 4, node 5/);
+    expect(cluster.ringOf(2).buckets.map(({ name }) => name)).toEqual(["locks"]);
+  });
+
+  test("succeeds for fifty concurrent requests in two data centres", async () => {
+    const cluster = await startCluster({ nodes: 6, dcOf: (id) => (id <= 3 ? "east" : "west") });
+    const { epoch } = cluster.ring;
+    const requests = Array.from({ length: 50 }, (_, i) =>
+      cluster.request(1 + (i % 6), createCommand()),
+    );
+    for (const result of await runAll(cluster, requests))
+      expect(result).toMatchObject({ json: expect.stringContaining('"consistent":true') });
+    expect(cluster.ring.epoch).toBe(epoch + 2);
+  });
+
+  test("is completed by another node if the creator crashes", async () => {
+    const cluster = await startCluster();
+    cluster.submit(1, createCommand(), () => {});
+    await cluster.runUntil(() => cluster.ringOf(2).buckets.length > 0);
+    cluster.crash(1);
+    expect(await bucketsAt(cluster, 2)).toEqual([]);
+    const refused = await cluster.runRequest(2, setCommand(cluster, "early"));
+    expect(refused).toMatchObject({ code: "NOT_READY", applied: "no" });
+    await cluster.run(10_000);
+    expect(await set(cluster, 3, "value")).toHaveProperty("version", expect.any(String));
+  });
+
+  test("excludes a racing ordinary write", async () => {
+    const outcomes = new Set<string>();
+    const conditions = { ...healthyNetwork, delayMsMin: 1, delayMsMax: 20 };
+    const cluster = await startCluster({ conditions, diskMsMax: 20 });
+    for (let delayMs = 0; delayMs < 160; delayMs += 10) {
+      const name = `bucket ${delayMs}`;
+      const creation = cluster.request(1, createCommand({ name, consistent: true }));
+      await cluster.run(delayMs);
+      const write = cluster.request(2, { ...setCommand(cluster, "raced", name), w: 1 });
+      const [created, written] = await runAll(cluster, [creation, write]);
+      const isOrdinary = written?.kind === "stored" && written.version === undefined;
+      if (isOrdinary) expect(created, name).toMatchObject({ code: "BUCKET_EXISTS" });
+      if (written?.kind === "stored") expect(await get(cluster, 2, name)).toEqual(["raced"]);
+      outcomes.add(created?.kind ?? "none");
+    }
+    expect([...outcomes].sort()).toEqual(["answer", "failed"]);
+  });
+
+  test("refuses a set that read the key before the bucket became pending", async () => {
+    const cluster = await startCluster({ nodes: 5, partitions: 8 });
+    const [coordinator, slow] =
+      cluster.ring.owners[keyOf("locks", Buffer.from("key")).high >>> 29]!;
+    const creator = cluster.ids.find((id) => id !== coordinator && id !== slow)!;
+    cluster.freeze(slow!);
+    const readFirst = { r: 3, isOnlyAttempt: true };
+    const command = { ...setCommand(cluster, "raced"), readFirst, w: 1, strict: true };
+    const write = cluster.request(coordinator!, { ...command, deadlineMs: 10_000 });
+    const creation = cluster.request(creator, createCommand());
+    await cluster.run(100);
+    cluster.thaw(slow!);
+    const [written, created] = await runAll(cluster, [write, creation]);
+    expect(written).toMatchObject({ code: "NOT_READY", applied: "no" });
+    expect(created).toMatchObject({ kind: "answer" });
+  });
+
+  test("is not confirmed by a member that still accepts ordinary writes", async () => {
+    const cluster = await startCluster();
+    const question = { ask: "bucket-value", bucket: "locks", epoch: cluster.ring.epoch + 1 };
+    const answers: string[] = [];
+    cluster.onEffect = (node, effect) => {
+      if (node === 3 && effect.kind === "send" && effect.message.kind === "survey-reply")
+        answers.push(effect.message.answer);
+    };
+    const text = JSON.stringify({ ...question, place: "data" });
+    const message = { kind: "survey", request: 1 << 20, question: text } as const;
+    cluster.inject(3, { kind: "message", from: 1, message });
+    await cluster.run(200);
+    await set(cluster, 3, "late");
+    await cluster.admin(1, "bucket-create", { name: "other" });
+    await cluster.run(200);
+    expect(answers.filter((one) => one.includes("hasValue")).map((one) => JSON.parse(one))).toEqual(
+      [expect.objectContaining({ hasValue: true })],
+    );
+  });
+});
+
+test("a dropped bucket's name works as either kind, also on a node that missed the drop", async () => {
+  const gcTuning = { intervalMs: 2_000, retryMs: 500, restMs: 200, skewMs: 1_000 };
+  const cluster = await startCluster({ gcTuning });
+  for (const [round, isConsistent] of [true, false, true, true, false].entries()) {
+    if (isConsistent) await cluster.admin(1, "bucket-create", consistent);
+    for (const id of cluster.ids) expect(await get(cluster, id)).toEqual([]);
+    await set(cluster, 2, `value ${round}`);
+    await cluster.run(round * 2_000);
+    for (const id of cluster.ids) expect(await get(cluster, id)).toEqual([`value ${round}`]);
+    cluster.crash(3);
+    await cluster.run(1_000);
+    await set(cluster, 1);
+    await cluster.admin(1, "bucket-drop", { name: "locks" });
+    await cluster.restart(3);
+    await cluster.run(3_000);
+    await cluster.admin(1, "repair", {});
+  }
+});

@@ -1,0 +1,96 @@
+/** Nodes join a cluster that serves requests. */
+
+import { expect, test } from "vitest";
+import { SimCluster } from "../harness/cluster.ts";
+import { startClient } from "../harness/load.ts";
+import { keyFrom } from "../harness/workload.ts";
+import { get, put } from "./steps.ts";
+
+const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
+
+test("a new node does not report existing keys as missing", async () => {
+  const cluster = new SimCluster({ seed: 22, nodes: 3 });
+  await cluster.start();
+  const { history } = startClient(cluster, { keys, seed: 6, ms: 5_000 });
+  await cluster.run(8_000);
+  const id = await cluster.join(2);
+  // Read through the new node before its transfers complete.
+  const { client: reader } = startClient(cluster, { keys, seed: 7, ms: 0, name: "reader" });
+  for (const key of keys) {
+    const acked = history.filter((write) => write.key === key && write.outcome === "acked");
+    const last = acked.at(-1);
+    if (last?.value === undefined) continue;
+    const result = await cluster.runRequest(id, {
+      kind: "get",
+      key: keyFrom(key),
+      r: undefined,
+      strict: false,
+      deadlineMs: 2_000,
+      trace: false,
+    });
+    if (result?.kind !== "found") throw new Error(`${key}: ${JSON.stringify(result)}`);
+    expect(result.values.length, key).toBeGreaterThan(0);
+  }
+  expect(reader.failedAttempts).toBe(0);
+});
+
+test("two concurrent joins succeed, and all nodes agree on the ring", async () => {
+  const cluster = new SimCluster({ seed: 23, nodes: 3 });
+  await cluster.start();
+  const first = cluster.join(1);
+  const second = cluster.join(2);
+  await cluster.run(40_000);
+  expect(new Set([await first, await second]).size).toBe(2);
+  const epochs = new Set(cluster.ids.map((id) => cluster.ringOf(id).epoch));
+  expect(epochs.size).toBe(1);
+  expect(cluster.ringOf(1).members).toHaveLength(5);
+});
+
+test.each(["no-hints", "rounds", "filled", "filled-ask", "transfer-ask", "transfer-close"])(
+  "a join completes although all %s messages of its first 10 s are lost",
+  async (kind) => {
+    const cluster = new SimCluster({ seed: 24, nodes: 3 });
+    await cluster.start();
+    const until = cluster.timeline.now + 10_000;
+    let lost = 0;
+    cluster.intercept = (_from, _to, message) => {
+      const isLost = message.kind === kind && cluster.timeline.now < until;
+      if (isLost) lost += 1;
+      return isLost;
+    };
+    const id = await cluster.join(1);
+    await cluster.run(60_000);
+    expect(lost).toBeGreaterThan(0);
+    expect(cluster.ring.moves).toEqual([]);
+    expect(cluster.ring.owners.flat()).toContain(id);
+  },
+);
+
+test("a peer answers a new member's read once it has installed the member's ring", async () => {
+  const cluster = new SimCluster({ seed: 25, nodes: 3 });
+  await cluster.start();
+  await put(cluster, 1, "key", "value", { w: 3 });
+  let reads = 0;
+  let hasReplied = false;
+  cluster.intercept = (from, to, { kind }) => {
+    hasReplied ||= from === 3 && to === 4 && kind.startsWith("read");
+    if (to !== 3) return false;
+    // Only the first read arrives, and the ring follows it.
+    if (from === 4 && kind.startsWith("read")) return ++reads > 1;
+    return kind === "ring" && reads === 0;
+  };
+  const id = await cluster.join(1);
+  expect(cluster.coreOf(3).ring.isMember(id)).toBe(false);
+  expect(await get(cluster, id, "key", 3)).toMatchObject({ values: ["value"], degraded: false });
+  expect(hasReplied).toBe(true);
+});
+
+test("reads of absent keys are not degraded while a new member awaits its hints", async () => {
+  const cluster = new SimCluster({ seed: 26, nodes: 2, n: 2 });
+  await cluster.start();
+  cluster.intercept = (_from, _to, { kind }) => kind === "no-hints";
+  await cluster.join(1);
+  await cluster.run(10_000);
+  for (const key of keys)
+    expect(await get(cluster, 1, key)).toMatchObject({ values: [], degraded: false });
+});

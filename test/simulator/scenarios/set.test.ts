@@ -1,0 +1,139 @@
+/** Sets in which the node reads the context: late, retried and hedged attempts, and faults. */
+import { expect, test } from "vitest";
+import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
+import { seededRandom } from "../../../src/core/base/random.ts";
+import type { PutCommand } from "../../../src/core/commands.ts";
+import { sized } from "../../support/test-size.ts";
+import { networkPartitions } from "../faults/network.ts";
+import { crashes, freezes } from "../faults/process.ts";
+import { healAndSettle, runWithFaults } from "../faults/schedule.ts";
+import { SimCluster } from "../harness/cluster.ts";
+import { lossyNetwork } from "../harness/network.ts";
+import { Operator } from "../harness/operator.ts";
+import { keyFrom } from "../harness/workload.ts";
+import { convergedValues, get, ownersOf, put } from "./steps.ts";
+
+const stored = { kind: "stored" };
+const conflict = { code: "CONFLICT", applied: "no" };
+/** Above the nonces of `put`, so that a set is newer than a put of the same millisecond. */
+let nonce = 1_000_000;
+
+function newSet(cluster: SimCluster, value: string, { key = "a", skewMs = 0 } = {}): PutCommand {
+  return {
+    kind: "put",
+    key: keyFrom(key),
+    context: undefined,
+    readFirst: { r: undefined },
+    value: Buffer.from(value),
+    ttlMs: 0,
+    operation: { at: Math.floor(cluster.timeline.now) + skewMs, nonce: ++nonce, retried: false },
+    w: undefined,
+    strict: false,
+    deadlineMs: 2_000,
+    trace: false,
+  };
+}
+
+function retryOf(set: PutCommand): PutCommand {
+  return { ...set, operation: { ...set.operation, retried: true } };
+}
+
+async function startCluster(seed = 1): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed, nodes: 4, diskMsMax: 3 });
+  await cluster.start();
+  await cluster.run(3_000);
+  return cluster;
+}
+
+test("a set or its retry replaces all siblings, through any node", async () => {
+  const cluster = await startCluster();
+  for (const node of cluster.ids) {
+    for (const isRetry of [false, true]) {
+      await put(cluster, node, "a", `sibling ${node} ${isRetry}`);
+      const set = newSet(cluster, `set ${node} ${isRetry}`);
+      expect(await cluster.runRequest(node, isRetry ? retryOf(set) : set)).toMatchObject(stored);
+      expect((await get(cluster, node, "a")).values).toEqual([`set ${node} ${isRetry}`]);
+    }
+  }
+  expect(cluster.monitor.violations).toEqual([]);
+});
+
+test.each([0, 30_000])(
+  "no attempt supersedes a write that superseded the set, clock %i ms ahead",
+  async (skewMs) => {
+    const cluster = await startCluster();
+    const set = newSet(cluster, "first", { skewMs });
+    await cluster.runRequest(1, retryOf(set));
+    await put(cluster, 2, "a", "second", await get(cluster, 2, "a"));
+    for (const node of cluster.ids) {
+      expect(await cluster.runRequest(node, set)).toMatchObject(conflict);
+      expect(await cluster.runRequest(node, retryOf(set))).toMatchObject(stored);
+    }
+    expect((await get(cluster, 1, "a", 3)).values).toEqual(["second"]);
+  },
+);
+
+test("a late attempt keeps the newest value after its operation ID was evicted", async () => {
+  const cluster = await startCluster();
+  const set = newSet(cluster, "first");
+  await cluster.runRequest(1, retryOf(set));
+  for (let i = retriedOperationsMax + 1; i >= 0; i--)
+    await cluster.runRequest(1, retryOf(newSet(cluster, `countdown ${i}`)));
+  expect(await cluster.runRequest(2, set)).toMatchObject(conflict);
+  await cluster.runRequest(2, retryOf(set));
+  expect((await get(cluster, 1, "a", 3)).values).toContain("countdown 0");
+});
+
+test("a retry at an owner that missed the first attempt still replaces the old value", async () => {
+  const cluster = await startCluster();
+  const [first = 0, second = 0] = ownersOf(cluster, "a");
+  await put(cluster, first, "a", "old", { w: 3 });
+  const set = newSet(cluster, "new");
+  cluster.network.cut(first, second);
+  expect(await cluster.runRequest(first, set)).toMatchObject(stored);
+  expect(await cluster.runRequest(second, retryOf(set))).toMatchObject(stored);
+  expect((await get(cluster, second, "a", 1)).values).toEqual(["new"]);
+});
+
+test("a set with an invalid r or a start time over a minute ago writes nothing", async () => {
+  const cluster = await startCluster();
+  const invalid = { ...newSet(cluster, "invalid"), readFirst: { r: 4 } };
+  expect(await cluster.runRequest(1, invalid)).toMatchObject({ code: "QUORUM_INVALID" });
+  expect(await cluster.runRequest(1, newSet(cluster, "late", { skewMs: -90_000 }))).toMatchObject(
+    conflict,
+  );
+  expect((await get(cluster, 1, "a", 3)).values).toEqual([]);
+});
+
+const seeds = Array.from(
+  { length: Number(process.env["SEEDS"] ?? sized({ short: 1, long: 10 })) },
+  (_, i) => Number(process.env["SEED"] ?? 1) + i,
+);
+
+test.each(seeds)("the newest of several hedged sets survives faults, seed %i", async (seed) => {
+  const cluster = await startCluster(seed);
+  cluster.network.conditions = lossyNetwork;
+  const random = seededRandom(seed);
+  const acknowledged = new Set<string>();
+  const attempt = async (set: PutCommand, afterMs: number): Promise<void> => {
+    await cluster.pause(afterMs + random.below(40));
+    const result = await cluster.request(cluster.ids[random.below(cluster.ids.length)]!, set);
+    if (result?.kind === "stored") acknowledged.add(String(set.value));
+  };
+  const keys = Array.from({ length: 100 }, (_, i) => `key ${i}`);
+  for (const [i, key] of keys.entries()) {
+    for (const age of ["oldest", "middle", "newest"]) {
+      const set = newSet(cluster, `${key} ${age}`, { key });
+      void attempt(set, 100 * i);
+      void attempt(retryOf(set), 100 * i);
+    }
+  }
+  const kinds = [crashes(new Operator(), 3), networkPartitions, freezes];
+  await runWithFaults(cluster, { seed, ms: 10_000, kinds });
+  await healAndSettle(cluster, 60_000);
+  expect(cluster.monitor.violations).toEqual([]);
+  const values = await convergedValues(cluster, keys);
+  const written = keys.filter((key) => acknowledged.has(`${key} newest`));
+  expect(written.length).toBeGreaterThan(10);
+  for (const key of written) expect(values[key]).toContain(`${key} newest`);
+});
