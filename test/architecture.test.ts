@@ -19,7 +19,7 @@ const texts = repositoryFiles()
   .filter((path) => path !== "package-lock.json" && !path.endsWith(".png"))
   .map((path) => ({ path, text: readFileSync(join(root, path), "utf8") }));
 const engine = sources.filter(({ path }) => path.startsWith("native-free-engine/"));
-const shipped = sources.filter(({ path }) => /^(bin|src|native-free-engine)\//.test(path));
+const shipped = sources.filter(({ path }) => /^(bin|src|native-free-engine)\/.+\.tsx?$/.test(path));
 
 /**
  * For each external package, the only files or folders that may import it. Replacing a package then

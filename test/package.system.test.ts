@@ -120,12 +120,12 @@ describe("the build", () => {
 
   test("deletes the output of removed source files", () => {
     const sources = ["src", "native-free-engine", "bin", "bench"];
-    const directory = copyProject("renamed", ".build.mjs", ...sources);
+    const directory = copyProject("renamed", ...sources);
     const output = join(directory, "dist", "src");
     mkdirSync(output, { recursive: true });
     for (const name of ["gone.js", "gone.d.ts", "index.d.ts"])
       writeFileSync(join(output, name), "");
-    run(process.execPath, [".build.mjs"], directory);
+    run(process.execPath, ["bin/build.mjs"], directory);
     expect(readdirSync(output).sort()).toEqual([
       "index.d.ts",
       "index.js",

@@ -32,7 +32,8 @@ export function buildReleased(version = releasedVersions[0]) {
     execFileSync("tar", ["-xf", "-"], { ...options, input: archive });
     const flags = ["--include=dev", "--ignore-scripts", "--prefer-offline", "--no-audit"];
     execFileSync("npm", ["ci", ...flags], { ...options, shell: process.platform === "win32" });
-    execFileSync(process.execPath, [".build.mjs"], options);
+    const script = ["bin/build.mjs", ".build.mjs"].find((path) => existsSync(join(staging, path)));
+    execFileSync(process.execPath, [script], options);
     publish(staging, checkout);
   } finally {
     rmSync(staging, { recursive: true, force: true });

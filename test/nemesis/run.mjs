@@ -57,11 +57,10 @@ function buildMutant(name, directory) {
       filter: (path) => !path.includes("node_modules"),
     });
   }
-  cpSync(join(root, ".build.mjs"), join(directory, ".build.mjs"));
   symlinkSync(join(root, "node_modules"), join(directory, "node_modules"), "dir");
   const { applies, stderr } = applyPatch(patch, directory, { check: false });
   if (!applies) console.error(`the patch does not apply: ${stderr}`);
-  const build = [join(directory, ".build.mjs")];
+  const build = [join(directory, "bin/build.mjs")];
   return applies && spawnSync(process.execPath, build, { stdio: "inherit" }).status === 0;
 }
 

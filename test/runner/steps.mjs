@@ -7,7 +7,7 @@ function step(name, command, { minutes = 5, ...more } = {}) {
 }
 
 export const declarations = step("declarations", "tsc -p tsconfig.json");
-export const build = step("build", "node .build.mjs");
+export const build = step("build", "node bin/build.mjs");
 export const releases = step("released versions", "node test/compat/build-releases.mjs", {
   minutes: 10,
 });

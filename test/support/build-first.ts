@@ -9,7 +9,7 @@ import { execFileSync } from "./blocking-spawn.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const built = join(root, "dist", "native-free-engine", "index.js");
-const script = join(root, ".build.mjs");
+const script = join(root, "bin/build.mjs");
 
 export function setup(): void {
   if (existsSync(built) && statSync(built).mtimeMs >= newestSourceMtimeMs()) return;

@@ -63,7 +63,7 @@ process.exitCode = state.failures.length > 0 ? 1 : isStopping ? 130 : 0;
 function prepare() {
   const isReady =
     !chosen.some(({ needsBuild }) => needsBuild) ||
-    spawnSync(process.execPath, [".build.mjs"], { stdio: "inherit" }).status === 0;
+    spawnSync(process.execPath, ["bin/build.mjs"], { stdio: "inherit" }).status === 0;
   if (!isReady) process.exit(1);
   for (const { program } of chosen) if (program !== undefined) compile(program);
 }

@@ -9,7 +9,7 @@ import { createRequire } from "node:module";
 import { basename, isAbsolute, join, relative } from "node:path";
 import { build } from "rolldown";
 
-const root = import.meta.dirname;
+const root = join(import.meta.dirname, "..");
 
 /** The package's entry points, by the name of their CommonJS build. */
 const libraryEntries = {
