@@ -1,0 +1,96 @@
+import { describe, expect, test } from "vitest";
+import { type Key, keyOf } from "../../../src/core/base/key.ts";
+import { matchesFilter } from "../../../src/core/base/scan-filter.ts";
+import { compareKeys, mergePages } from "../../../src/core/pages/merge-pages.ts";
+import { applyWrite, merge } from "../../../src/core/versions/versions.ts";
+import { changeOf, dotOf, versionsWith } from "../harness/versions.ts";
+import { keyNamed } from "../quorum/quorum-cluster.ts";
+
+const resolver = "siblings" as const;
+
+describe("scan pages", () => {
+  const keys = Array.from({ length: 40 }, (_, i) => keyNamed(`key${i}`)).sort(compareKeys);
+  const spec = { order: compareKeys, limit: 100, now: 1_000, resolverOf: () => resolver };
+  const only = (bucket: string, prefix = "") => ({
+    ...spec,
+    isWanted: (key: Key) => matchesFilter(key, { bucket, prefix: Buffer.from(prefix) }),
+  });
+  const name = ({ key }: { key: Key }) => new TextDecoder().decode(key.bytes);
+  const listReply = (list: readonly Key[], isEnd: boolean, versions = versionsWith("v", 1)) => ({
+    entries: list.map((key) => ({ key, versions })),
+    isEnd,
+  });
+
+  test("end at the last key of the shortest incomplete list", () => {
+    const page = mergePages([listReply(keys.slice(0, 10), false), listReply(keys, true)], spec);
+    expect(page.entries.map(({ key }) => key)).toEqual(keys.slice(0, 10));
+    expect(page.next).toBe(keys[9]);
+    expect(mergePages([listReply(keys, true), listReply(keys, true)], spec).next).toBeUndefined();
+  });
+
+  test("end where a replica stopped, even if it sent no entry", () => {
+    const page = mergePages(
+      [{ ...listReply([], false), scannedTo: keys[4] }, listReply(keys, true)],
+      spec,
+    );
+    expect([page.entries.length, page.next]).toEqual([5, keys[4]]);
+  });
+
+  test("stop at the limit and resume without gaps or duplicates", () => {
+    const seen: string[] = [];
+    let after: Key | undefined;
+    do {
+      const left = keys.filter((key) => after === undefined || compareKeys(key, after) > 0);
+      const lists = [
+        listReply(left.filter((_, i) => i % 2 === 0).slice(0, 9), left.length <= 18),
+        listReply(left.slice(0, 9), left.length <= 9),
+      ];
+      const page = mergePages(lists, { ...spec, limit: 4 });
+      seen.push(...page.entries.map(name));
+      after = page.next;
+    } while (after !== undefined);
+    expect(seen).toEqual(keys.map((key) => name({ key })));
+  });
+
+  test("omit a copy that an older release stored without the U+FEFF of its bucket name", () => {
+    const { bytes } = keyNamed("k1");
+    const [marked, plain] = [keyOf("\ufefforders", bytes), keyOf("orders", bytes)];
+    const stored = [marked, plain, { ...marked, bucket: "orders" }].sort(compareKeys);
+    for (const key of [marked, plain]) {
+      const page = mergePages([listReply(stored, true)], only(key.bucket));
+      expect(page.entries.map((entry) => entry.key)).toEqual([key]);
+    }
+  });
+
+  test("merge versions and omit deleted, expired and non-matching keys", () => {
+    const [one, two, three] = [keyNamed("a1"), keyNamed("a2"), keyNamed("b1")];
+    const other = keyOf("bucket", one.bytes);
+    const first = versionsWith("v", 1);
+    const sibling = versionsWith("x", 2);
+    const dead = applyWrite(
+      versionsWith("v", 1),
+      versionsWith("v", 1),
+      dotOf(1, 2),
+      changeOf(undefined),
+    ).versions;
+    const old = versionsWith("v", 3, 999);
+    const lists = [
+      {
+        entries: [one, other, three].map((key) => ({ key, versions: first })),
+        isEnd: true,
+      },
+      {
+        entries: [
+          { key: one, versions: sibling },
+          { key: two, versions: dead },
+        ],
+        isEnd: true,
+      },
+      { entries: [{ key: keyNamed("a3"), versions: old }], isEnd: true },
+    ];
+    for (const { entries } of lists) entries.sort((a, b) => compareKeys(a.key, b.key));
+    const page = mergePages(lists, only("", "a"));
+    expect(page.entries.map(name)).toEqual(["a1"]);
+    expect(page.entries[0]?.versions).toEqual(merge(first, sibling));
+  });
+});
