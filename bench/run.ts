@@ -19,6 +19,7 @@ import { runOpenSuite } from "./open/suite.ts";
 import { renderBenchChart } from "./report/chart.ts";
 import { compareReports } from "./report/compare.ts";
 import { readReport } from "./report/report.ts";
+import { runSizingSuite } from "./sizing/suite.ts";
 
 /** Runs a benchmark command and returns its exit code. `credentials` apply only to `-e`. */
 export async function runBench(
@@ -34,6 +35,7 @@ export async function runBench(
     if (argv[0] === "cluster") return await runClusterSuite(argv.slice(1), output);
     if (argv[0] === "cpu") return await runCpuSuite(argv.slice(1), output);
     if (argv[0] === "scale") return await runScaleSuite(argv.slice(1), output);
+    if (argv[0] === "sizing") return await runSizingSuite(argv.slice(1), output);
     if (argv[0] === "redis") return await runRedisSuite(argv.slice(1), output);
     if (argv[0] === "open") return await runOpenSuite(argv.slice(1), output);
     if (argv[0] === "watch") return await runWatchSuite(argv.slice(1), output);

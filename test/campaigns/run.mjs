@@ -7,10 +7,7 @@ const usingBuild = {
   adversary: "./adversary.mjs",
   "backup-memory": "./backup-memory.mjs",
   backups: "./transfers/backups.mjs",
-  "blob-get": "./blob-get.mjs",
-  "blob-threshold": "./blob-threshold.mjs",
   chat: "./chat/main.mjs",
-  compression: "./compression.mjs",
   "deploy-check": "./deploy.mjs",
   drill: "./drill.mjs",
   "large-cache": "./large-cache.mjs",
@@ -19,8 +16,6 @@ const usingBuild = {
   macos: "./macos/main.mjs",
   "metrics-overhead": "./metrics-overhead.mjs",
   nemesis: "../nemesis/run.mjs",
-  "node-memory": "./node-memory.mjs",
-  "node-sizing": "./node-sizing.mjs",
   "power-cut": "./power-cut.mjs",
   prometheus: "./prometheus.mjs",
   "redis-clients": "./redis-clients/main.mjs",
@@ -41,7 +36,6 @@ const scripts = {
 const programs = {
   fuzz: "fuzz",
   kills: "simulator/kills",
-  "manifest-size": "engine/manifest-size",
   scale: "simulator/scale",
 };
 const names = Object.keys({ ...scripts, ...programs }).sort();

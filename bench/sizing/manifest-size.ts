@@ -1,17 +1,17 @@
-/** `npm run campaign -- manifest-size` measures the manifest and version edits of large databases. */
+/** `bench sizing manifest-size` measures the manifest and version edits of large databases. */
 
-import { alignColumns } from "../../../bench/report/table.ts";
-import { listedBlobFilesMaxDefault } from "../../../native-free-engine/manifest/blob-file-ranges.ts";
-import { encodeEdit, encodeState } from "../../../native-free-engine/manifest/json.ts";
-import { TableCache, TableSet } from "../../../native-free-engine/manifest/table-set.ts";
+import { listedBlobFilesMaxDefault } from "../../native-free-engine/manifest/blob-file-ranges.ts";
+import { encodeEdit, encodeState } from "../../native-free-engine/manifest/json.ts";
+import { TableCache, TableSet } from "../../native-free-engine/manifest/table-set.ts";
 import {
   applyEdit,
   estimateUncompressedBytes,
   liveBlobFiles,
   type VersionEdit,
-} from "../../../native-free-engine/manifest/version.ts";
-import { fakeTable } from "../version-fixture.ts";
-import { syntheticState } from "./synthetic-version.ts";
+} from "../../native-free-engine/manifest/version.ts";
+import { alignColumns } from "../report/table.ts";
+import type { Measurement } from "./measurement.ts";
+import { syntheticState, syntheticTable } from "./synthetic-version.ts";
 
 const repeats = 101;
 
@@ -24,7 +24,7 @@ function medianMs(work: () => unknown): string {
   return times.sort((a, b) => a - b)[repeats >> 1]!.toFixed(2);
 }
 
-const rows = [10, 50, 100].map((gigabytes) => {
+function measure(gigabytes: number): Record<string, number | string> {
   const state = syntheticState(gigabytes);
   const { version, nextFile: number } = state;
   // No file is opened or deleted, so the cache needs no disk.
@@ -40,7 +40,7 @@ const rows = [10, 50, 100].map((gigabytes) => {
   };
   const blobFiles = [{ number, bytes: 16 << 20, referencedBytes: 16 << 20 }];
   const flush = {
-    added: [{ level: 0, table: fakeTable(number, "0", "9", { blobFiles }) }],
+    added: [{ level: 0, table: syntheticTable(number, "0", "9", blobFiles) }],
     removed: [],
   };
   const inputs = version.levels[1]!.slice(0, 4);
@@ -57,7 +57,11 @@ const rows = [10, 50, 100].map((gigabytes) => {
     "flush edit, ms": medianMs(() => install(flush)),
     "edit of 4 tables, ms": medianMs(() => install(compaction)),
   };
-});
-process.stdout.write(
-  `${alignColumns([Object.keys(rows[0]!), ...rows.map((row) => Object.values(row).map(String))])}\n`,
-);
+}
+
+export function measureManifestSize({ print }: Measurement): void {
+  const rows = [10, 50, 100].map(measure);
+  print(
+    alignColumns([Object.keys(rows[0]!), ...rows.map((row) => Object.values(row).map(String))]),
+  );
+}

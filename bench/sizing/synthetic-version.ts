@@ -1,7 +1,10 @@
 /** The version after a random load of 1 KiB values: every table refers to every blob file. */
-import type { ManifestState } from "../../../native-free-engine/manifest/version.ts";
-import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
-import { fakeTable, versionOf } from "../version-fixture.ts";
+import {
+  applyEdit,
+  emptyVersion,
+  type ManifestState,
+} from "../../native-free-engine/manifest/version.ts";
+import type { TableInfo } from "../../native-free-engine/sstable/table-info.ts";
 
 const blobFileBytes = 16 << 20;
 const blobFilesPerGigabyte = 60;
@@ -18,15 +21,39 @@ export function syntheticState(gigabytes: number): ManifestState {
       bytes: blobFileBytes,
       referencedBytes,
     }));
-    return fakeTable(files + i + 1, name, name, { bytes: 32 << 20, blobFiles });
+    return syntheticTable(files + i + 1, name, name, blobFiles);
   });
   return {
     databaseId: "0".repeat(32),
     hashSeed: 1,
-    version: versionOf([], tables),
+    version: applyEdit(emptyVersion, {
+      added: tables.map((table) => ({ level: 1, table })),
+      removed: [],
+    }),
     nextFile: files + count + 1,
     lastSequence: 0,
     logNumber: 0,
     sealedLogs: [],
+  };
+}
+
+export function syntheticTable(
+  number: number,
+  smallest: string,
+  largest: string,
+  blobFiles: NonNullable<TableInfo["blobFiles"]>,
+): TableInfo {
+  const encoder = new TextEncoder();
+  return {
+    number,
+    bytes: 32 << 20,
+    smallest: encoder.encode(smallest),
+    largest: encoder.encode(largest),
+    entries: 10,
+    tombstones: 0,
+    minSequence: 8 * number,
+    maxSequence: 8 * number + 7,
+    firstExpiry: 0,
+    blobFiles,
   };
 }

@@ -1,29 +1,30 @@
 /**
- * `npm run campaign -- node-sizing [KEYS]` loads one node with 16-byte keys and random values of
+ * `bench sizing node-sizing [KEYS]` loads one node with 16-byte keys and random values of
  * several sizes, and compacts it. Prints the bytes a key on disk, and in memory for the indexes and
  * Bloom filters of its tables.
  */
+
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { openEngine, startNode } from "../../dist/src/index.js";
+import { openEngine, startNode } from "../../src/index.ts";
+import type { Measurement } from "./measurement.ts";
 
-const keyCount = Number(process.argv[2] ?? 100_000);
 const batchKeys = 500;
-setFlagsFromString("--expose-gc");
-const collectGarbage = runInNewContext("gc");
 
-async function load(data, valueBytes) {
+async function load(data: string, keyCount: number, valueBytes: number): Promise<void> {
   const node = await startNode({ data, listen: "127.0.0.1:0", n: 1, durability: "os" });
   try {
     const client = await node.client({ timeoutMs: 60_000 });
     for (let sent = 0; sent < keyCount; sent += batchKeys) {
       const length = Math.min(batchKeys, keyCount - sent);
-      const entries = Array.from({ length }, () => [randomBytes(16), randomBytes(valueBytes)]);
+      const entries = Array.from(
+        { length },
+        () => [randomBytes(16), randomBytes(valueBytes)] as const,
+      );
       for (const result of await client.putMany(entries)) if (!result.ok) throw result.error;
     }
     await client.close();
@@ -34,7 +35,9 @@ async function load(data, valueBytes) {
   await db.compact().finally(() => db.close());
 }
 
-async function bufferBytes() {
+async function bufferBytes(): Promise<number> {
+  setFlagsFromString("--expose-gc");
+  const collectGarbage: () => void = runInNewContext("gc");
   // Buffers are freed in the background after a collection.
   for (let i = 0; i < 3; i++) {
     collectGarbage();
@@ -44,9 +47,9 @@ async function bufferBytes() {
 }
 
 /** Opens every table without a cache. Returns the memory that closing the tables frees. */
-async function measureTableMemory(data) {
+async function measureTableMemory(data: string): Promise<number> {
   const db = await openEngine(data, { readOnly: true, cacheBytes: 0 });
-  let whileOpen;
+  let whileOpen: number;
   try {
     for await (const _ of db.keys());
     whileOpen = await bufferBytes();
@@ -59,15 +62,17 @@ async function measureTableMemory(data) {
   return whileOpen - afterClose;
 }
 
-for (const valueBytes of [100, 900, 4096]) {
-  const data = mkdtempSync(join(tmpdir(), "everwrite-sizing-"));
-  try {
-    await load(data, valueBytes);
+export async function measureNodeSizing({
+  directory,
+  print,
+  size: keyCount = 100_000,
+}: Measurement): Promise<void> {
+  for (const valueBytes of [100, 900, 4096]) {
+    const data = join(directory, `${valueBytes}`);
+    await load(data, keyCount, valueBytes);
     const disk = readdirSync(data).reduce((sum, name) => sum + statSync(join(data, name)).size, 0);
     const memory = await measureTableMemory(data);
     const [onDisk, inMemory] = [disk, memory].map((bytes) => (bytes / keyCount).toFixed(1));
-    console.log(`${valueBytes} B values: ${onDisk} B a key on disk, ${inMemory} B a key in memory`);
-  } finally {
-    rmSync(data, { recursive: true, force: true });
+    print(`${valueBytes} B values: ${onDisk} B a key on disk, ${inMemory} B a key in memory`);
   }
 }
