@@ -8,6 +8,7 @@ import { runCpuSuite } from "./cluster/cpu/suite.ts";
 import { runOnEndpoints } from "./cluster/endpoints.ts";
 import { runRedisSuite } from "./cluster/redis/suite.ts";
 import { runScaleSuite } from "./cluster/scale/suite.ts";
+import { runScaleOutSuite } from "./cluster/scale-out/suite.ts";
 import { runClusterSuite } from "./cluster/suite.ts";
 import { runWatchSuite } from "./cluster/watch/suite.ts";
 import { type BenchOptions, benchUsage, parseBenchOptions } from "./engine/options.ts";
@@ -35,6 +36,7 @@ export async function runBench(
     if (argv[0] === "cluster") return await runClusterSuite(argv.slice(1), output);
     if (argv[0] === "cpu") return await runCpuSuite(argv.slice(1), output);
     if (argv[0] === "scale") return await runScaleSuite(argv.slice(1), output);
+    if (argv[0] === "scale-out") return await runScaleOutSuite(argv.slice(1), output);
     if (argv[0] === "sizing") return await runSizingSuite(argv.slice(1), output);
     if (argv[0] === "redis") return await runRedisSuite(argv.slice(1), output);
     if (argv[0] === "open") return await runOpenSuite(argv.slice(1), output);

@@ -1,6 +1,15 @@
 /** Fetches and sums the counters of cluster nodes. */
 import { type Client, type ConnectOptions, connect } from "../../src/index.ts";
 
+export interface NodeIo {
+  /** Frames sent to peers and clients. */
+  readonly frames: number;
+  /** Messages that ask another replica to read or write keys. */
+  readonly batches: number;
+  /** Syncs of the WAL. */
+  readonly fsyncs: number;
+}
+
 /** The reply to the admin command `stats`. */
 export interface NodeStatsReply {
   readonly node: number;
@@ -9,6 +18,8 @@ export interface NodeStatsReply {
   readonly residentBytes: number;
   /** Since the node's start. Absent before release 0.4.0. */
   readonly eventLoop?: { readonly stalls: number; readonly longestDelayMs: number };
+  /** Absent before release 0.5.0. */
+  readonly io?: NodeIo;
   readonly engine: {
     readonly cacheBytes: number;
     readonly cacheBytesMax: number;

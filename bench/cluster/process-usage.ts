@@ -34,6 +34,11 @@ export function readProcessUsage(pid: number): ProcessUsage {
   };
 }
 
+export function readMainThreadCpuMs(pid: number): number {
+  const fields = readStatFields(`${pid}/task/${pid}`);
+  return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) * msPerTick;
+}
+
 /** The CPU time of this process's children that have exited. */
 export function readChildrenCpuMs(): number {
   const fields = readStatFields(process.pid);
@@ -47,8 +52,8 @@ export function loopbackBytes(): number {
 }
 
 /** Splits only the text after the parenthesized process name, which may contain spaces. */
-function readStatFields(pid: number): string[] {
-  return readOrEmpty(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
+function readStatFields(entry: number | string): string[] {
+  return readOrEmpty(`/proc/${entry}/stat`).split(") ").at(-1)?.split(" ") ?? [];
 }
 
 function readOrEmpty(path: string): string {

@@ -72,6 +72,7 @@ bench capacity               load 50 million keys, then open and read them in a 
 bench cluster [PART…]        compare replicated stores; add -h for options
 bench cpu                    server CPU time against another build; add -h for options
 bench scale                  costs of a cluster with 0.5 and 5 GB a node; add -h for options
+bench scale-out              capacity of 3, 6 and 9 nodes; add -h for options
 bench sizing NAME            the measurements behind defaults and sizes; add -h for the names
 bench redis                  the Redis port beside the Node client and Redis; add -h for options
 bench open                   open() on a directory, beside Deno KV; add -h for options

@@ -202,7 +202,17 @@ export class NodeServer implements RunningNode {
       now,
       request: (command, answer) => requests.submit(command, "a node", answer),
     });
-    const localNode = { id: this.id, engine, counters, contextKeys, jobAudit, joinHandler, log };
+    const localNode = {
+      id: this.id,
+      engine,
+      counters,
+      flusher: shared.flusher,
+      syncs: deps.monitor.syncs,
+      contextKeys,
+      jobAudit,
+      joinHandler,
+      log,
+    };
     const stats = deps.monitor.nativeStats;
     this.#clients = new Clients({ ...shared, requests, limits: clientLimits, stats });
     requests.attach({

@@ -11,6 +11,8 @@ import type { Socket } from "./sockets.ts";
 
 /** Flushes all pending outboxes from one `setImmediate` callback. */
 export class OutboxFlusher {
+  /** The total of all outboxes. */
+  framesSent = 0;
   #scheduledOutboxes: Outbox[] = [];
   #beforeFlush: (() => void)[] = [];
   #isScheduled = false;
@@ -87,9 +89,12 @@ export class Outbox {
 
   flush(): void {
     this.#isFlushScheduled = false;
-    const { frame, socket } = this.#deps;
+    const { frame, socket, flusher } = this.#deps;
     if (frame.bufferedBytes === 0) return;
-    for (const bytes of frame.take()) socket.send(bytes);
+    for (const bytes of frame.take()) {
+      flusher.framesSent += 1;
+      socket.send(bytes);
+    }
     this.#bufferedBytes = socket.bufferedBytes;
   }
 }

@@ -19,6 +19,8 @@ test("a batch reaches the core as one request, and its keys are counted", async 
   const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
   await client.putMany(keys.map((key) => [key, key]));
   expect((await client.admin("stats")).requests).toMatchObject({ batch: 1, put: 50 });
+  const { frames, fsyncs } = (await client.admin("stats")).io;
+  for (const count of [frames, fsyncs]) expect(count).toBeGreaterThan(0);
   const found = await client.getMany(keys, { valueEncoding: "utf8" });
   expect(found.map(({ value }) => value)).toEqual(keys);
 });

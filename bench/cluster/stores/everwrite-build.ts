@@ -2,12 +2,15 @@
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { type Client, connect } from "../../../src/index.ts";
+import { type Client, type ConnectOptions, connect } from "../../../src/index.ts";
 import { UsageError } from "../../lib/arguments.ts";
 
 export interface EverwriteBuild {
   kvctlPath(): string;
-  connect(endpoints: readonly string[]): Promise<Client>;
+  connect(
+    endpoints: readonly string[],
+    options?: Pick<ConnectOptions, "timeoutMs">,
+  ): Promise<Client>;
 }
 
 /** Passes the baseline's package directory to the client process. */
@@ -17,16 +20,16 @@ const clientFile = "dist/src/index.js";
 
 export const currentBuild: EverwriteBuild = {
   kvctlPath: () => fileURLToPath(new URL("../bin/kvctl.js", import.meta.url)),
-  connect: (endpoints) => connect(endpoints),
+  connect: (endpoints, options) => connect(endpoints, options),
 };
 
 export const baselineBuild: EverwriteBuild = {
   kvctlPath: () => baselinePath(kvctlFile),
-  async connect(endpoints) {
+  async connect(endpoints, options) {
     const build: { connect: typeof connect } = await import(
       pathToFileURL(baselinePath(clientFile)).href
     );
-    return build.connect(endpoints);
+    return build.connect(endpoints, options);
   },
 };
 

@@ -8,6 +8,14 @@ import type { Message } from "../../core/messages.ts";
 /** A timer tick that is this late counts as a stall of the event loop. */
 const stallMsMin = 100;
 
+const batchKinds: ReadonlySet<Message["kind"]> = new Set([
+  "read",
+  "read-batch",
+  "write",
+  "write-batch",
+  "ballot-requests",
+]);
+
 class CountsByKind extends Map<string, number> {
   increment(kind: string, count = 1): void {
     this.set(kind, (this.get(kind) ?? 0) + count);
@@ -23,6 +31,8 @@ export class NodeCounters {
   readonly notices = new CountsByKind();
   /** Hints that their target acknowledged. `notices` counts only the batches. */
   hintsDelivered = 0;
+  /** Messages that ask another replica to read or write one or more keys. */
+  batchesSent = 0;
   #stalls = 0;
   #longestDelayMs = 0;
 
@@ -35,6 +45,7 @@ export class NodeCounters {
   /** Counts a message. The entries of a batch also count under their own kind. */
   recordSent(message: Message): void {
     this.sent.increment(message.kind);
+    if (batchKinds.has(message.kind)) this.batchesSent += 1;
     if (message.kind === "read-batch") this.sent.increment("read", message.reads.length);
     if (message.kind === "read-batch-reply")
       this.sent.increment("read-reply", message.replies.length);

@@ -27,6 +27,10 @@ export class SyncMonitor {
     return this.#times.runningMs > slowSyncMs || performance.now() - this.#slowAt < reportMs;
   }
 
+  get count(): number {
+    return this.#counts.reduce((sum, count) => sum + count);
+  }
+
   checkRunningSync(): void {
     const { runningMs } = this.#times;
     if (runningMs > slowSyncMs) this.#warn({ ms: Math.round(runningMs), finished: false });

@@ -18,6 +18,8 @@ interface LocalNode {
   readonly id: NodeId;
   readonly engine: Engine;
   readonly counters: NodeCounters;
+  readonly flusher: { readonly framesSent: number };
+  readonly syncs: { readonly count: number };
   readonly contextKeys: ContextKeys;
   readonly jobAudit: JobAudit;
   readonly joinHandler: JoinHandler;
@@ -63,6 +65,11 @@ function collectStats(node: LocalNode) {
     residentBytes: process.memoryUsage.rss(),
     droppedLogLines: droppedLogLines(),
     ...node.counters.snapshot(),
+    io: {
+      frames: node.flusher.framesSent,
+      batches: node.counters.batchesSent,
+      fsyncs: node.syncs.count,
+    },
     engine,
   };
 }
