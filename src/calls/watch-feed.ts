@@ -58,6 +58,7 @@ const permanentCodes: ReadonlySet<string> = new Set([
   "AUTH_FAILED",
   "AUTH_REQUIRED",
   "BUCKET_UNKNOWN",
+  "DATA_DIR_INVALID",
   "FORBIDDEN",
   "INVALID_ARGUMENT",
   "KEY_EMPTY",
@@ -377,7 +378,11 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     const coverage = this.#coverageIn(ring);
     if (this.#phase === "starting") {
       if (coverage.hasSources && this.#hasWaitedForAll()) this.#begin();
-    } else if (!coverage.hasSources || this.#hasWaitedForSource(coverage)) {
+    } else if (
+      !coverage.hasSources ||
+      this.#hasNewHome(ring) ||
+      this.#hasWaitedForSource(coverage)
+    ) {
       this.#owesReset = true;
       this.#takePositions();
       return;
@@ -391,6 +396,12 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     }
     if (!this.#isCaughtUp || this.#outageSince !== undefined) this.#evaluateLater();
     this.resume();
+  }
+
+  /** After the bucket is created again elsewhere, the followed owners are not in its quorums. */
+  #hasNewHome(ring: RingState): boolean {
+    const consistency = consistentBucketsOf(ring).get(this.#bucket);
+    return consistency !== undefined && !consistency.pending && consistency.home !== this.#dc;
   }
 
   #coverageIn(ring: RingState): Coverage {

@@ -162,3 +162,18 @@ test("a write that answers many polls at once sends at most 4 MiB of values", ()
     expect(new Set((await next()).map(({ length }) => length))).toEqual(new Set([60_008]));
     expect(gets).toHaveBeenCalledTimes(100 - Math.floor((4 << 20) / 60_003));
   }));
+
+test("a watch follows a bucket that is created again in another data centre", () =>
+  runInBucket("consistent", { nodes: 6, dcOf: (id) => (id <= 3 ? "a" : "b") }, async (scenario) => {
+    const { cluster, network } = scenario;
+    const db = await scenario.via([4]);
+    const { events } = await follow(scenario, db);
+    const client = await network.connect({}, [4]);
+    await scenario.settle(client.dropBucket("consistent"));
+    await scenario.settle(client.createBucket("consistent", { consistent: true, home: "b" }));
+    for (const node of [1, 2, 3]) cluster.crash(node);
+    await cluster.run(6_000);
+    await scenario.settle(db.set("k", 1));
+    await cluster.run(1_000);
+    expect(events).toEqual(["reset", "ready", "put k 1"]);
+  }));

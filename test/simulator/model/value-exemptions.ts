@@ -67,6 +67,10 @@ export const valueExemptions = {
     "watch.md",
     "so many owners of a key have crashed, been added or been replaced that the rest are no majority",
   ),
+  "watch-new-home": permittedBy(
+    "watch.md",
+    "The bucket was created again, with its home in another data centre.",
+  ),
   "watch-faulty-relay": permittedBy(
     "watch.md",
     "An owner that the watch reaches only through a faulty node counts as down",

@@ -32,8 +32,25 @@ export function mayReset(
     mayHaveLostMajority(conditions, watched, others, from - settleMs, to);
   return (
     exemptions.applies("watch-lost-owners", mayHaveLost([])) ||
+    exemptions.applies("watch-new-home", hasNewHome(conditions, watched, from - settleMs, to)) ||
     exemptions.applies("watch-faulty-relay", mayHaveLost(unreached)) ||
     exemptions.applies("watch-log-overflow", writes.length * loggedBytesPerWrite >= logBytes)
+  );
+}
+
+function hasNewHome(
+  conditions: Conditions,
+  { bucket }: WatchedKeys,
+  from: number,
+  to: number,
+): boolean {
+  const rings = conditions.ringsDuring(from, to);
+  const homes = rings.map(
+    ({ buckets }) => buckets.find(({ name }) => name === bucket)?.consistency?.home,
+  );
+  return rings.some(
+    ({ members }, i) =>
+      homes[i] !== undefined && homes[i] !== homes[0] && members.some(({ dc }) => dc !== homes[i]),
   );
 }
 
