@@ -3,8 +3,13 @@
  * from a partition, through a rack, to a node. A node's capacity is its target replica count. The
  * solver first keeps existing replicas in place, at zero cost, and then places the rest by
  * successive shortest paths. Rack capacities are rounded up, so a complete flow always exists.
+ *
+ * Of the many optimal placements, it prefers those with few distinct sets of owners, because only keys
+ * of one set share a batch. A node gives up whole sets, the smallest first.
+ * A partition gets the same new owners as the one before it, until they are full.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
+import { groupBy } from "../base/group-by.ts";
 
 /** Partitions, nodes and racks are identified by index. */
 export interface PlacementProblem {
@@ -27,8 +32,26 @@ export interface PlacementProblem {
 const plannedMoveCost = 1 << 16;
 const newMoveCost = plannedMoveCost + 1;
 const infiniteDistance = 0x7fffffff;
+/** A plan that continues unfinished moves may copy this many times the minimum. */
+const continuedCopiesRatioMax = 1.5;
 
+/**
+ * Unfinished moves divide every owner set in two, and a plan from that state would keep the parts. So
+ * unless a node leaves, a change continues from the targets of those moves, within a limit on its cost.
+ */
 export function placeReplicas(problem: PlacementProblem): number[][] {
+  const { present, pending, replicas } = problem;
+  const minimal = solve(problem);
+  if (pending.every((row) => row.length === 0)) return minimal;
+  const targets = pending.map((row, p) => (row.length > 0 ? row : present[p]!));
+  if (targets.some((row) => row.length !== replicas)) return minimal;
+  const continued = solve({ ...problem, present: targets, pending: [] });
+  const copiesFor = (rows: number[][]): number =>
+    rows.flatMap((row, p) => row.filter((node) => !present[p]!.includes(node))).length;
+  return copiesFor(continued) <= continuedCopiesRatioMax * copiesFor(minimal) ? continued : minimal;
+}
+
+function solve(problem: PlacementProblem): number[][] {
   const placement = new PlacementSolver(problem);
   placement.keepCurrentReplicas();
   placement.placeAtCost(0);
@@ -48,6 +71,8 @@ export function tieBreakHash(a: number, b: number): number {
 /** The min-cost flow solver. Vertex order: partitions, (partition, rack) pairs, nodes. */
 class PlacementSolver {
   readonly #problem: PlacementProblem;
+  /** This order spreads each owner set over the ring, and so over many fallback nodes. */
+  readonly #shuffled: readonly number[];
   readonly #nodeCount: number;
   readonly #rackCount: number;
   readonly #assignments: Uint8Array;
@@ -66,6 +91,7 @@ class PlacementSolver {
   constructor(problem: PlacementProblem) {
     const { partitions, replicas, shares, racks, rackMax, present, pending } = problem;
     this.#problem = problem;
+    this.#shuffled = [...present.keys()].sort((a, b) => tieBreakHash(a, 0) - tieBreakHash(b, 0));
     this.#nodeCount = shares.length;
     this.#rackCount = rackMax.length;
     this.#assignments = new Uint8Array(partitions * this.#nodeCount);
@@ -100,24 +126,28 @@ class PlacementSolver {
     for (let node = 0; node < this.#nodeCount; node++) {
       const surplus = -this.#freeSlots[node]!;
       if (surplus <= 0) continue;
-      const heldPartitions: number[] = [];
-      for (let p = 0; p < partitions; p++) if (this.#isAssigned(p, node)) heldPartitions.push(p);
       const rackLoad = (p: number): number => this.#replicasInRack[this.#rackPairIndex(p, node)]!;
-      heldPartitions.sort(
+      const held = this.#byOwnerSet((p) => this.#isAssigned(p, node));
+      held.sort(
         (a, b) =>
-          this.#unplacedReplicas[a]! - this.#unplacedReplicas[b]! ||
-          rackLoad(b) - rackLoad(a) ||
-          tieBreakHash(a, node) - tieBreakHash(b, node),
+          this.#unplacedReplicas[a]! - this.#unplacedReplicas[b]! || rackLoad(b) - rackLoad(a),
       );
-      for (const p of heldPartitions.slice(0, surplus)) this.#release(p, node);
+      for (const p of held.slice(0, surplus)) this.#release(p, node);
     }
   }
 
   /** Places replicas at the given cost, first greedily and then along augmenting paths. */
   placeAtCost(cost: number): void {
-    for (let p = 0; p < this.#problem.partitions; p++) {
+    const open = this.#byOwnerSet((p) => this.#unplacedReplicas[p]! > 0);
+    for (const [index, p] of open.entries()) {
+      const previous = open[index - 1] ?? p;
+      // A node with a free slot for every remaining partition cannot skip this one.
+      const priorityOf = (node: number): number =>
+        this.#freeSlots[node]! >= open.length - index
+          ? 2
+          : Number(this.#isAssigned(previous, node));
       while (this.#unplacedReplicas[p]! > 0) {
-        const node = this.#bestNode(p, cost);
+        const node = this.#bestNode(p, cost, priorityOf);
         if (node === undefined) break;
         this.#assign(p, node);
       }
@@ -135,35 +165,38 @@ class PlacementSolver {
   }
 
   ownersByPartition(): number[][] {
-    return Array.from({ length: this.#problem.partitions }, (_, p) => {
-      const row: number[] = [];
-      for (let node = 0; node < this.#nodeCount; node++)
-        if (this.#isAssigned(p, node)) row.push(node);
-      return row;
-    });
+    return this.#problem.present.map((_, p) => this.#ownersOf(p));
   }
 
-  #bestNode(p: number, cost: number): number | undefined {
-    let best: number | undefined;
-    for (let node = 0; node < this.#nodeCount; node++) {
-      if (this.#freeSlots[node]! <= 0 || this.#costs[p * this.#nodeCount + node] !== cost) continue;
-      if (this.#canAssign(p, node) && (best === undefined || this.#isBetterNode(p, node, best)))
-        best = node;
-    }
-    return best;
+  #ownersOf(p: number): number[] {
+    const row: number[] = [];
+    for (let node = 0; node < this.#nodeCount; node++)
+      if (this.#isAssigned(p, node)) row.push(node);
+    return row;
+  }
+
+  /** Returns the selected partitions, with those of the same owners together. Small sets come first. */
+  #byOwnerSet(isSelected: (p: number) => boolean): number[] {
+    const sets = groupBy(this.#shuffled.filter(isSelected), (p) => [this.#ownersOf(p).join()]);
+    return [...sets.values()].sort((a, b) => a.length - b.length).flat();
   }
 
   /**
-   * True if `node` is a better owner of partition `p` than `other`. Prefers the rack with fewer
-   * replicas of `p`, then the node that is further below its target replica count.
+   * Prefers the rack with fewer replicas of `p`, then the higher priority, then the node that is
+   * further below its target replica count.
    */
-  #isBetterNode(p: number, node: number, other: number): boolean {
-    const rackLoad =
-      this.#replicasInRack[this.#rackPairIndex(p, node)]! -
-      this.#replicasInRack[this.#rackPairIndex(p, other)]!;
-    const deficit = this.#freeSlots[node]! - this.#freeSlots[other]!;
-    if (rackLoad !== 0) return rackLoad < 0;
-    return deficit !== 0 ? deficit > 0 : tieBreakHash(p, node) < tieBreakHash(p, other);
+  #bestNode(p: number, cost: number, priorityOf: (node: number) => number): number | undefined {
+    const rackLoad = (node: number): number => this.#replicasInRack[this.#rackPairIndex(p, node)]!;
+    const compare = (a: number, b: number): number =>
+      rackLoad(a) - rackLoad(b) ||
+      priorityOf(b) - priorityOf(a) ||
+      this.#freeSlots[b]! - this.#freeSlots[a]!;
+    let best: number | undefined;
+    for (let node = 0; node < this.#nodeCount; node++) {
+      if (this.#freeSlots[node]! <= 0 || this.#costs[p * this.#nodeCount + node] !== cost) continue;
+      if (this.#canAssign(p, node) && (best === undefined || compare(node, best) < 0)) best = node;
+    }
+    return best;
   }
 
   #canAssign(p: number, node: number): boolean {

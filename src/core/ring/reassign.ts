@@ -58,7 +58,7 @@ export function leaveTargetsFor({ members, owners }: RingState): (move: Move) =>
 /**
  * Finds new targets for moves that would transfer a leaving node's partition to a `down` node.
  * Replans as if the down nodes were leaving too. A move keeps its target if the alternative has
- * fewer replicas.
+ * fewer replicas. Cancels the other moves to a bypassed node, which gets its share when it returns.
  */
 export function redirectMoves(state: RingState, down: readonly NodeId[]): RingState {
   const members = state.members.map((one): Member => {
@@ -73,7 +73,14 @@ export function redirectMoves(state: RingState, down: readonly NodeId[]): RingSt
     return isBlocked && to.length >= move.to.length ? { ...move, to } : move;
   });
   const isChanged = moves.some((move, i) => move !== state.moves[i]);
-  return isChanged ? normalizeRing({ ...state, epoch: state.epoch + 1, moves }) : state;
+  if (!isChanged) return state;
+  const bypassed = new Set(state.moves.flatMap(targetsOf).filter((node) => down.includes(node)));
+  const isKept = (move: Move): boolean => {
+    const row = state.owners[move.partition]!;
+    if (targetsOf(move).length > 0 || move.to.length !== row.length) return true;
+    return move.to.every((node) => row.includes(node) || !bypassed.has(node));
+  };
+  return normalizeRing({ ...state, epoch: state.epoch + 1, moves: moves.filter(isKept) });
 }
 
 /** Substitutes one node for another in all owner lists and moves. */

@@ -21,7 +21,7 @@ describe("non-urgent moves", () => {
   test("add no pending owner while they are queued", () => {
     const leaving = unwrap(leave(four, 2));
     const ring = new Ring(leaving, 1);
-    const waiting = leaving.moves.slice(ring.activeMoves.length);
+    const waiting = leaving.moves.filter((move) => !ring.activeMoves.includes(move));
     expect(waiting.length).toBeGreaterThan(0);
     for (const { partition } of waiting) {
       expect(ring.pendingOwners(partition)).toBeUndefined();

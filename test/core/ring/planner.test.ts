@@ -9,6 +9,7 @@ import type { Member } from "../../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
 import { emptyOwners, memberOf } from "../harness/rings.ts";
+import { scatteredOwners } from "../harness/scattered-owners.ts";
 
 function membersOf(count: number, racks = 1): Member[] {
   return Array.from({ length: count }, (_, i) => memberOf(i + 1, { rack: `r${i % racks}` }));
@@ -128,6 +129,38 @@ test("each join up to 12 nodes divides fewer owner sets between leaders than the
     expect(divided.length, `${count} nodes`).toBeLessThan(count <= 4 ? 1 : count);
     expect(planOwners(membersOf(count), 3, owners)).toEqual(owners);
   }
+});
+
+test.each([1, 3])(
+  "with %d racks, single joins leave about two owner sets for each node",
+  (racks) => {
+    let owners = emptyOwners(256);
+    for (let count = 1; count <= 30; count++) {
+      owners = planOwners(membersOf(count, racks), 3, owners);
+      expect(ownerSetsOf(owners).size, `${count} nodes`).toBeLessThanOrEqual(
+        (count <= 12 ? 2 : 2.5) * count,
+      );
+    }
+  },
+);
+
+test.each([1, 3])(
+  "with %d racks, a new cluster has at most one owner set for each node",
+  (racks) => {
+    for (const count of [4, 5, 6, 7, 8, 9, 30, 100]) {
+      const owners = planOwners(membersOf(count, racks), 3, emptyOwners(256));
+      expect(ownerSetsOf(owners).size, `${count} nodes`).toBeLessThanOrEqual(count);
+    }
+  },
+);
+
+test("the ring of an earlier release stays as it is, and a join adds no owner set to it", () => {
+  const owners = scatteredOwners(membersOf(9), 3, 256);
+  expect(ownerSetsOf(owners).size).toBe(80);
+  expect(planOwners(membersOf(9), 3, owners)).toEqual(owners);
+  const joined = planOwners(membersOf(10), 3, owners);
+  expect(movedBetween(owners, joined)).toBe(movesLowerBound(owners, joined));
+  expect(ownerSetsOf(joined).size).toBeLessThanOrEqual(80);
 });
 
 describe("a random history of joins, leaves and weight changes", () => {
@@ -302,6 +335,26 @@ function combinations(from: readonly number[], size: number): number[][] {
 }
 
 describe("moves in progress", () => {
+  test.each([0, 32, 80])(
+    "lead to few owner sets if %d of them finish between joins",
+    (finished) => {
+      const owners = [...planOwners(membersOf(3), 3, emptyOwners(256))];
+      let moves = [];
+      for (let count = 4; count <= 9; count++) {
+        const targets = planOwners(membersOf(count), 3, owners, moves);
+        expectBalanced(membersOf(count), 3, targets);
+        expect(ownerSetsOf(targets).size).toBeLessThanOrEqual(2 * count);
+        expect(movedBetween(owners, targets)).toBeLessThanOrEqual(
+          1.5 * movesLowerBound(owners, targets),
+        );
+        moves = targets.flatMap((to, partition) =>
+          movedBetween([owners[partition]], [to]) ? { partition, to } : [],
+        );
+        for (const { partition, to } of moves.splice(0, finished)) owners[partition] = to;
+      }
+    },
+  );
+
   test("keep their targets when another node joins, with no unnecessary transfers", () => {
     const three = membersOf(3);
     const present = planOwners(three, 3, emptyOwners(64));

@@ -6,7 +6,7 @@ import type { QuorumTuning } from "../../../src/core/requests/pending-request.ts
 import { planOwners } from "../../../src/core/ring/planner.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../../src/core/tombstone-gc/collector.ts";
-
+import { scatteredOwners } from "../../core/harness/scattered-owners.ts";
 import { healthyNetwork, type NetworkConditions } from "./network.ts";
 
 const clusterId = "5eed".repeat(8);
@@ -35,7 +35,7 @@ export interface SimClusterOptions {
   readonly gcTuning?: Partial<GcTuning>;
   readonly quorumTuning?: Partial<QuorumTuning>;
   /**
-   * Whether partitions with the same owners start with the same first owner, as in a new cluster.
+   * Whether the partitions start in few owner sets, each with one first owner, as in a new cluster.
    * Default: false, as in a cluster that was upgraded from 0.3.0, where every node leads.
    */
   readonly groupsFirstOwners?: boolean;
@@ -73,8 +73,9 @@ export function buildInitialRing(options: Required<SimClusterOptions>): RingStat
     return { id, address, dc: dcOf(id), rack: "r1", weight: 1, state: "member" };
   });
   const noOwners = Array.from({ length: partitions }, () => []);
-  const planned = planOwners(members, n, noOwners);
-  const owners = options.groupsFirstOwners ? planned : spreadFirstOwners(planned, options.dcOf);
+  const owners = options.groupsFirstOwners
+    ? planOwners(members, n, noOwners)
+    : spreadFirstOwners(scatteredOwners(members, n, partitions), dcOf);
   const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
   return { clusterId, generation: 1, epoch: 1, n, members, owners, ...changes };
 }
