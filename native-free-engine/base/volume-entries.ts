@@ -1,4 +1,4 @@
-/** Lists directories without the entries that operating systems and file browsers create. */
+/** Lists directories without the entries that operating systems, file browsers and git leave. */
 import { readdirSync } from "node:fs";
 
 const systemNames = new Set([
@@ -6,6 +6,10 @@ const systemNames = new Set([
   "lost+found",
   ".snapshot",
   ".zfs",
+  // Placeholders for an empty directory in git
+  ".gitignore",
+  ".gitkeep",
+  ".keep",
   // macOS
   ".DocumentRevisions-V100",
   ".DS_Store",

@@ -11,8 +11,8 @@ export type Location =
   | { readonly kind: "cluster"; readonly url: string };
 
 const forms = 'pass a path such as "./data", ":memory:", or a URL such as everwrite://HOST:PORT';
-/** A scheme is longer than a drive letter. */
-const schemePattern = /^\s*[a-z][\w+.-]+:/i;
+/** A scheme is longer than a drive letter. A leading colon is a port, or a mistyped ":memory:". */
+const schemePattern = /^\s*([a-z][\w+.-]+)?:/i;
 
 /** Its errors never quote the location, which may hold a token. */
 export function locationOf(input: unknown): Location {

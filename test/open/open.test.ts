@@ -1,5 +1,5 @@
 /** `open` within one process. sharing.system.test.ts covers several processes. */
-import { chmodSync, existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { connect } from "node:net";
 import { join } from "node:path";
@@ -47,6 +47,8 @@ describe("locations", () => {
     "",
     " ",
     "localhost:7400",
+    ":7400",
+    ":memory",
     "127.0.0.1:7400,127.0.0.1:7401",
     "[::1]:7400",
     "redis://secret@host",
@@ -224,7 +226,16 @@ describe("a shared directory", () => {
     await first.close();
     rmSync(path, { recursive: true });
     await expect(second.get("k")).rejects.toMatchObject({ code: "DATA_DIR_INVALID" });
+    const watch = second.watch({ prefix: "" });
+    await expect(watch.next()).rejects.toMatchObject({ code: "DATA_DIR_INVALID" });
     expect(existsSync(path)).toBe(false);
+  });
+
+  test("a directory from git, with only a placeholder, opens", async () => {
+    const path = newPath();
+    mkdirSync(path, { mode: 0o755 });
+    writeFileSync(join(path, ".gitkeep"), "");
+    expect(await (await opened(path)).increment("k")).toBe(1);
   });
 
   test("an opener's invalid setting fails at once, although another runs the node", async () => {
