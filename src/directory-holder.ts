@@ -28,7 +28,7 @@ export interface SocketPath {
 }
 
 const recordName = "LOCK-holder";
-const socketName = "LOCK-holder.socket";
+const holderFilePattern = /^LOCK-holder(\.\w+\.socket)?$/;
 /** `sun_path` has 104 bytes on macOS and 108 on Linux, including the final zero. */
 const socketPathBytesMax = 103;
 
@@ -78,7 +78,8 @@ export function writeHolderRecord(directory: string, record: HolderRecord): void
 
 /** Removes the files of this holder or of a killed one. Call only with the directory's lock. */
 export function removeHolderFiles(directory: string): void {
-  for (const name of [recordName, socketName]) fs.rmSync(join(directory, name), { force: true });
+  for (const name of fs.readdirSync(directory))
+    if (holderFilePattern.test(name)) fs.rmSync(join(directory, name), { force: true });
 }
 
 /**
@@ -88,6 +89,8 @@ export function removeHolderFiles(directory: string): void {
 export function socketCandidates(): string[] {
   const name = `everwrite-${randomBytes(12).toString("hex")}`;
   if (hasNamedPipes()) return [`\\\\.\\pipe\\${name}`];
+  // Closing a socket deletes its path, which may by then be in a new directory with another holder.
+  const socketName = `${recordName}.${randomBytes(3).toString("hex")}.socket`;
   return [socketName, join(tmpdir(), name), join("/tmp", name)];
 }
 

@@ -9,6 +9,7 @@ import { performance, sleep } from "../../../native-free-engine/base/real-timers
 import {
   type HolderRecord,
   newHolderRecord,
+  readHolderRecord,
   removeHolderFiles,
   type SocketPath,
   socketCandidates,
@@ -79,13 +80,16 @@ export class LocalListener {
     throw failure;
   }
 
-  /** Call before the directory's lock is released, because the next holder uses the same names. */
+  /** Call before the directory's lock is released, because the next holder writes the same record. */
   drain(): void {
     this.#isDraining = true;
     if (this.#listening === undefined) return;
     this.#server.close();
     this.#listening.socket.release();
+    const { secret } = this.#listening.record;
     this.#listening = undefined;
+    // The directory may have been deleted, and created again by another holder.
+    if ((readHolderRecord(this.#directory)?.secret ?? secret) !== secret) return;
     try {
       removeHolderFiles(this.#directory);
     } catch {
