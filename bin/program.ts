@@ -61,7 +61,7 @@ import { verifyCommand } from "./commands/verify.ts";
 import { versionsCommand } from "./commands/versions.ts";
 import { watchCommand } from "./commands/watch.ts";
 import { weightCommand } from "./commands/weight.ts";
-import { withLocalNode } from "./data/local-node.ts";
+import { closeLocalClients, withLocalNode } from "./data/local-node.ts";
 
 /** All commands, in the order shown by --help. */
 export const commands: readonly CommandSpec[] = [
@@ -211,18 +211,22 @@ async function run(spec: CommandSpec, request: CommandRequest): Promise<number> 
     },
   };
   rejectInvalidUtf8(invocation);
-  // On SIGINT, exit at once unless the command registered a handler. The engine is crash-safe.
+  let exiting: Promise<void> | undefined;
+  // Exit unless the command registered a handler. The engine is crash-safe.
   const interrupt = (): void => {
-    if (stop === undefined) process.exit(exitCodes.interrupted);
-    stop();
+    if (stop !== undefined) stop();
+    else exiting = closeLocalClients().then(() => process.exit(exitCodes.interrupted));
     stop = undefined;
   };
   process.on("SIGINT", interrupt);
   try {
-    const parsed = withParsedLocations(spec, invocation);
-    return (await spec.run(await withLocalNode(spec, parsed))) ?? exitCodes.ok;
+    const targeted = await withLocalNode(spec, withParsedLocations(spec, invocation));
+    if (targeted.isLocalNode) process.on("SIGTERM", interrupt).on("SIGHUP", interrupt);
+    return (await spec.run(targeted)) ?? exitCodes.ok;
   } finally {
-    process.off("SIGINT", interrupt);
+    // The command fails when its client closes, which is no error to report.
+    await exiting;
+    for (const name of ["SIGINT", "SIGTERM", "SIGHUP"]) process.off(name, interrupt);
   }
 }
 

@@ -12,7 +12,7 @@ import { CommandError, usageError } from "../cli/exit.ts";
 import { readSecret, readText } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { parseTimeout } from "../cli/units.ts";
-import { requireSyncedWrites } from "../data/local-node.ts";
+import { localClients, requireSyncedWrites } from "../data/local-node.ts";
 
 export type { AdminReply };
 
@@ -38,12 +38,13 @@ export async function withClient<T>(
     throw usageError(message, "use -e HOST:PORT,… or set KVCTL_ENDPOINTS");
   }
   const client = await connectClient(invocation, endpoints, routing, bulk);
+  if (isLocalNode) localClients.add(client);
   try {
     if (isLocalNode && options["sync"] === true)
       await requireSyncedWrites(client, endpoints, options["bucket"]);
     return await use(client);
   } finally {
-    await client.close();
+    await client.close().finally(() => localClients.delete(client));
   }
 }
 

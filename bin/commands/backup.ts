@@ -104,7 +104,7 @@ function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
   }
   if (verb !== "verify" && !targetsCluster(invocation)) {
     const hint =
-      'use -e HOST:PORT; back up an engine with db.checkpoint(), or "kvctl checkpoint" if it is closed';
+      'use -e HOST:PORT, or --db with a directory that open() has created; back up an engine with db.checkpoint(), or "kvctl checkpoint" if it is closed';
     throw usageError(`"backup ${verb}" requires a cluster`, hint);
   }
   return { verb, path };

@@ -50,9 +50,14 @@ async function status(invocation: Invocation): Promise<number> {
     cluster = await fetchStatus(invocation, deadline, nextPollArgs(cluster));
   }
   const { statusJson } = await import("../../src/calls/status-json.ts");
-  await invocation.output.result(statusJson(cluster), statusText(cluster));
+  const copies = isLocalDatabase(invocation, cluster) ? "  this directory is the only copy\n" : "";
+  await invocation.output.result(statusJson(cluster), statusText(cluster) + copies);
   const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !hasWarning(cluster);
   return isOk ? exitCodes.ok : exitCodes.partial;
+}
+
+function isLocalDatabase({ isLocalNode }: Invocation, { nodes }: Status): boolean {
+  return isLocalNode === true && nodes.length === 1;
 }
 
 function hasWarning({ nodes, healthIssues = [] }: Status): boolean {
@@ -67,9 +72,12 @@ async function fetchStatus(
 ): Promise<Status> {
   for (;;) {
     try {
-      return await withClient(invocation, (client) =>
+      const cluster = await withClient(invocation, (client) =>
         sendAdminRequest(invocation, client, "status", { ...args, skipSlowNodes: true }),
       );
+      // Such a database has n = 3 only so that it can grow, and has no replicas to compare.
+      if (!isLocalDatabase(invocation, cluster)) return cluster;
+      return { ...cluster, underReplicated: 0, rootsAgree: true };
     } catch (error) {
       const isTransient =
         error instanceof Error && transientCodes.has((error as ClusterError).code);

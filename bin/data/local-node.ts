@@ -11,6 +11,16 @@ import { usageError } from "../cli/exit.ts";
 
 const checkpointPath = /checkpoints[/\\][^/\\]+[/\\]node-\d+$/;
 
+/** The open clients of local nodes. Each may run its node for other processes. */
+export const localClients = new Set<Client>();
+
+/** Lets the nodes in this process finish the requests of other processes. Never rejects. */
+export async function closeLocalClients(): Promise<void> {
+  const clients = [...localClients];
+  localClients.clear();
+  await Promise.allSettled(clients.map((client) => client.close()));
+}
+
 export async function withLocalNode(
   { usesLocalNode }: CommandSpec,
   invocation: Invocation,

@@ -1,6 +1,14 @@
 /** `open` with several processes, and kvctl on its directory. */
 import { once } from "node:events";
-import { chmodSync, chownSync, cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  chownSync,
+  cpSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -246,4 +254,46 @@ test("the commands in the error for an engine's directory copy its data", async 
   expect(await kvctl(args, { input: stdout })).toMatchObject({ code: 0 });
   await using db = await open(path);
   expect((await db.get("k")).value).toEqual({ n: 1 });
+});
+
+test.each(["SIGINT", "SIGTERM"])(
+  "kvctl as the holder fails no other call on %s",
+  async (signal) => {
+    const path = newPath();
+    await (await open(path)).close();
+    const watch = ["--db", path, "watch", "k", "--bucket", "main"];
+    const child = new TestProcess([process.execPath, join(root, "dist/bin/kvctl.js"), ...watch]);
+    onTestFinished(async () => void (await child.end("SIGKILL")));
+    await expect.poll(() => child.stdout).toContain("ready");
+    await using db = await open(path);
+    const callers = Array.from({ length: 8 }, async (_, caller) => {
+      for (let i = 0; i < 50; i++) {
+        await db.atomic(["k", `${caller}`].map((key) => ({ type: "increment", key })));
+        if (caller === 0 && i === 5) await child.end(signal);
+      }
+    });
+    await Promise.all(callers);
+    expect([await child.exited, child.stderr, await db.getNumber("k")]).toEqual([130, "", 400]);
+  },
+);
+
+test.each([[[]], [["--wait", "5s"]]])(
+  "status %j accepts a directory's single copy",
+  async (flags) => {
+    const path = newPath();
+    await (await open(path)).close();
+    const { code, stdout } = await kvctl(["--db", path, "status", ...flags]);
+    expect([code, stdout]).toEqual([0, expect.stringMatching(/^[^!]*the only copy/)]);
+  },
+);
+
+test("closing a deleted database leaves its successor reachable", async () => {
+  const path = newPath();
+  const deleted = await open(path);
+  rmSync(path, { recursive: true });
+  await using successor = await open(path);
+  await successor.set("k", 1);
+  await deleted.close().catch(() => {});
+  await using other = await open(path);
+  expect(await other.getNumber("k")).toBe(1);
 });
