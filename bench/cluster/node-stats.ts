@@ -47,7 +47,7 @@ export function fetchNodeStats(
   return Promise.all(
     endpoints.map(async (endpoint) => {
       // With routing "any", the client uses only the given endpoint.
-      const client = await connect(endpoint, { ...options, routing: "any", timeoutMs: 2_000 });
+      const client = await connect(endpoint, { timeoutMs: 2_000, ...options, routing: "any" });
       try {
         return (await client.admin("stats")) as NodeStatsReply;
       } finally {

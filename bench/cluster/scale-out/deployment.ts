@@ -6,7 +6,7 @@ import { closedLoop } from "../load-generator.ts";
 import { fetchNodeStats, type NodeIo } from "../node-stats.ts";
 import { readMainThreadCpuMs, readProcessUsage } from "../process-usage.ts";
 import { stopAll } from "../servers.ts";
-import { type StartedNode, spawnBenchNode, waitUntilStable } from "../stores/everwrite.ts";
+import { type StartedNode, spawnBenchCluster } from "../stores/everwrite.ts";
 import type { EverwriteBuild } from "../stores/everwrite-build.ts";
 import { prepareCluster, type Workload } from "./workloads.ts";
 
@@ -29,30 +29,28 @@ export interface Sample extends NodeIo {
 const timeoutMs = 60_000;
 
 export class Deployment {
-  readonly layout: Layout;
+  readonly #layout: Layout;
   readonly #nodes: StartedNode[] = [];
   readonly #clients: Client[] = [];
 
   constructor(layout: Layout) {
-    this.layout = layout;
+    this.#layout = layout;
   }
 
   /** Call `stop` also after a failure. */
   async start(parent: string): Promise<void> {
-    const { build, clusters, nodesPerCluster } = this.layout;
+    const { build, clusters, nodesPerCluster } = this.#layout;
     while (this.#clients.length < clusters) {
       const directory = join(parent, `${this.#clients.length}`);
       mkdirSync(directory, { recursive: true });
-      const endpoints: string[] = [];
-      for (let number = 1; number <= nodesPerCluster; number++) {
-        const node = await spawnBenchNode(
-          { directory, build, durability: "sync" },
-          { number, join: endpoints[0] },
-        );
-        this.#nodes.push(node);
-        endpoints.push(node.address);
-        if (number >= 3) await waitUntilStable(endpoints, { nodes: number, build });
-      }
+      const nodes = await spawnBenchCluster({
+        directory,
+        build,
+        nodes: nodesPerCluster,
+        durability: "sync",
+      });
+      this.#nodes.push(...nodes);
+      const endpoints = nodes.map(({ address }) => address);
       this.#clients.push(await build.connect(endpoints, { timeoutMs }));
       await prepareCluster(this.#clients.at(-1)!);
     }
@@ -94,7 +92,10 @@ export class Deployment {
   }
 
   async #readIo(): Promise<NodeIo> {
-    const stats = await fetchNodeStats(this.#nodes.map(({ address }) => address));
+    const stats = await fetchNodeStats(
+      this.#nodes.map(({ address }) => address),
+      { timeoutMs },
+    );
     const sumOf = (name: keyof NodeIo): number =>
       stats.reduce((sum, { io }) => sum + (io?.[name] ?? Number.NaN), 0);
     return { frames: sumOf("frames"), batches: sumOf("batches"), fsyncs: sumOf("fsyncs") };

@@ -25,13 +25,13 @@ const names = workloads.map(({ name }) => name);
 export const scaleOutUsage = `\
 bench scale-out [WORKLOAD…]  capacity by number of nodes (default: ${names.join(", ")})
 
---nodes 3,6,9          sizes of the clusters, which grow by single joins and use durability sync
+--nodes 3,6,9          sizes of the clusters, which grow by joins and use durability sync
 --callers 170          keys in flight for each node
 --control              also run as many nodes as separate clusters of three, which scale perfectly
 --baseline D           also measure the build in this package directory, 0.3.0 or later
---rounds 3             number of rounds, in which the clusters take turns
+--rounds 3             number of rounds
 --seconds 1            load in a round, in seconds for each node
---warm-up 5            load before a workload's first round, in seconds for each node
+--warm-up 10           load before a workload's first round, in seconds for each node
 --dir D                server data directory (default: the system's temporary directory)`;
 
 /** Returns undefined for `--help`. */
@@ -43,7 +43,7 @@ export function parseScaleOutOptions(argv: readonly string[]): ScaleOutOptions |
     baseline: { type: "string" },
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "1" },
-    "warm-up": { type: "string", default: "5" },
+    "warm-up": { type: "string", default: "10" },
     dir: { type: "string", default: tmpdir() },
     help: { type: "boolean", short: "h" },
   });

@@ -3,22 +3,20 @@
  * busiest node. The nodes share this machine's cores, so their measured rate would say nothing.
  */
 import { mkdirSync } from "node:fs";
-import { join } from "node:path";
 import { withTempDirectory } from "../../lib/cleanup.ts";
 import { medianAndRange } from "../../lib/measurement.ts";
 import type { BenchOutput } from "../../lib/output.ts";
 import { captureEnvironment, describeEnvironment } from "../../report/environment.ts";
 import { alignColumns, formatFigure } from "../../report/table.ts";
 import { baselineBuild, currentBuild, useBaselineBuild } from "../stores/everwrite-build.ts";
-import { turnsOf } from "../watch/load.ts";
 import { Deployment, type Layout, type Sample } from "./deployment.ts";
 import { parseScaleOutOptions, type ScaleOutOptions, scaleOutUsage } from "./options.ts";
-import type { Workload } from "./workloads.ts";
 
 /** The samples of one layout: the warm-up, and then each round. */
 export interface Row {
   readonly label: string;
-  readonly samples: Sample[];
+  readonly workload: string;
+  readonly samples: readonly Sample[];
 }
 
 const legend = `\
@@ -40,20 +38,21 @@ export async function runScaleOutSuite(
   if (options.baseline !== undefined) useBaselineBuild(options.baseline);
   mkdirSync(options.directory, { recursive: true });
   output.print(describeEnvironment(captureEnvironment()));
-  const deployments = layoutsOf(options).map((layout) => new Deployment(layout));
-  await withTempDirectory(options.directory, async (directory) => {
-    const starts = deployments.map((one, i) => one.start(join(directory, `${i}`)));
-    try {
-      await Promise.all(starts);
-      for (const workload of options.workloads) {
-        output.note(workload.name);
-        output.print(formatTable(workload.name, await measure(deployments, workload, options)));
-      }
-    } finally {
-      await Promise.allSettled(starts);
-      await Promise.all(deployments.map((one) => one.stop()));
-    }
-  });
+  const rows: Row[] = [];
+  // One layout runs at a time, because even idle nodes would take a share of the cores.
+  for (const layout of layoutsOf(options))
+    rows.push(
+      ...(await withTempDirectory(options.directory, (directory) =>
+        measure(layout, { ...options, directory }, output),
+      )),
+    );
+  for (const { name } of options.workloads)
+    output.print(
+      formatTable(
+        name,
+        rows.filter(({ workload }) => workload === name),
+      ),
+    );
   output.print(legend);
   return 0;
 }
@@ -77,16 +76,27 @@ export function layoutsOf({ nodeCounts, hasControl, baseline }: ScaleOutOptions)
 }
 
 async function measure(
-  deployments: readonly Deployment[],
-  workload: Workload,
-  { callersPerNode, rounds, seconds, warmUpSeconds }: ScaleOutOptions,
+  layout: Layout,
+  options: ScaleOutOptions,
+  output: BenchOutput,
 ): Promise<Row[]> {
-  const rows = deployments.map(({ layout }): Row => ({ label: layout.label, samples: [] }));
-  for (const [i, { samples }] of turnsOf([...rows.entries()], 1 + rounds)) {
-    const duration = samples.length === 0 ? warmUpSeconds : seconds;
-    samples.push(await deployments[i]!.measure(workload, callersPerNode, duration));
+  const { callersPerNode, rounds, seconds, warmUpSeconds } = options;
+  const deployment = new Deployment(layout);
+  const rows: Row[] = [];
+  try {
+    await deployment.start(options.directory);
+    for (const workload of options.workloads) {
+      const samples: Sample[] = [];
+      for (const duration of [warmUpSeconds, ...Array<number>(rounds).fill(seconds)])
+        samples.push(await deployment.measure(workload, callersPerNode, duration));
+      rows.push({ label: layout.label, workload: workload.name, samples });
+      const times = samples.map(({ busiestUs }) => formatFigure(busiestUs));
+      output.note(`${layout.label}, ${workload.name}: ${times.join(", ")} µs at the busiest node`);
+    }
+    return rows;
+  } finally {
+    await deployment.stop();
   }
-  return rows;
 }
 
 export function formatTable(title: string, rows: readonly Row[]): string {

@@ -55,6 +55,7 @@ export interface StartedNode {
 }
 
 const stableTimeoutMs = 60_000;
+/** Each poll surveys every node, so a larger cluster is polled less often. */
 const stablePollMs = 100;
 const contextReadConcurrency = 64;
 /** On a slow machine, 64 transactions of 100 keys can queue for longer than the default timeout. */
@@ -208,7 +209,7 @@ export async function waitUntilStable(
       if (performance.now() > deadline) {
         throw new Error(`cluster is not stable after ${timeoutMs} ms: ${JSON.stringify(status)}`);
       }
-      await new Promise((resolve) => setTimeout(resolve, stablePollMs));
+      await new Promise((resolve) => setTimeout(resolve, stablePollMs * Math.max(1, nodes - 3)));
     }
   } finally {
     await client.close();
