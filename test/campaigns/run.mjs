@@ -37,6 +37,7 @@ const programs = {
   fuzz: "fuzz",
   kills: "simulator/kills",
   scale: "simulator/scale",
+  "scale-out": "simulator/scale-out",
 };
 const names = Object.keys({ ...scripts, ...programs }).sort();
 

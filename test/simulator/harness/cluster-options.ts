@@ -39,6 +39,8 @@ export interface SimClusterOptions {
    * Default: false, as in a cluster that was upgraded from 0.3.0, where every node leads.
    */
   readonly groupsFirstOwners?: boolean;
+  /** Default: planned for the initial nodes. */
+  readonly owners?: RingState["owners"];
   /** The data centre of each initial node. Default: the same for all. */
   readonly dcOf?: (id: NodeId) => string;
 }
@@ -56,6 +58,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
     ...defaults,
     ...engine,
     groupsFirstOwners: false,
+    owners: undefined,
     gcTuning: {},
     quorumTuning: {},
     protocol: protocolVersionMax,
@@ -77,7 +80,15 @@ export function buildInitialRing(options: Required<SimClusterOptions>): RingStat
     ? planOwners(members, n, noOwners)
     : spreadFirstOwners(scatteredOwners(members, n, partitions), dcOf);
   const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
-  return { clusterId, generation: 1, epoch: 1, n, members, owners, ...changes };
+  return {
+    clusterId,
+    generation: 1,
+    epoch: 1,
+    n,
+    members,
+    owners: options.owners ?? owners,
+    ...changes,
+  };
 }
 
 /** Rotates the owners of each data centre in which all partitions have the same first owner. */
