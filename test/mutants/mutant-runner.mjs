@@ -16,6 +16,7 @@ const copiedPaths = [
   "native-free-engine",
   "src",
   "bin",
+  "bench/sizing",
   "test",
   "docs",
   "examples",
