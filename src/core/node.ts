@@ -328,6 +328,7 @@ export class Node implements EffectSink {
       ...context,
     });
     this.#admin = new Admin({
+      now: () => this.#lastEventAt,
       r,
       w,
       propose,
@@ -565,7 +566,7 @@ export class Node implements EffectSink {
     } else if (versionRequiredByCommand(command) > clusterProtocolOf(this.#ring.state)) {
       const problem = `the request needs a newer protocol version than node ${this.#self} uses`;
       answer(failed("NOT_READY", `${problem}; retry when every member is upgraded`));
-    } else if (command.kind === "admin") this.#admin.request(now, command, by, answer);
+    } else if (command.kind === "admin") this.#admin.request(command, by, answer);
     else if (this.#rebalancer.isRetiring) {
       const problem = `node ${this.#self} has handed over its data and is leaving`;
       answer(failed("NOT_READY", `${problem}; retry on another node`));
@@ -671,7 +672,7 @@ export class Node implements EffectSink {
     else if (isInGroup(message, "epoch")) this.#epochs.receive(now, from, message);
     else if (isInGroup(message, "transfer")) this.#rebalancer.receive(now, from, message);
     else if (isInGroup(message, "gc")) this.#tombstoneGc.receive(now, from, message);
-    else if (isInGroup(message, "admin")) this.#admin.receive(now, from, message);
+    else if (isInGroup(message, "admin")) this.#admin.receive(from, message);
     else if (isInGroup(message, "pubsub")) this.#pubsub.receive(now, from, message);
     else if (isInGroup(message, "marker")) this.#markers.receive(now, from, message);
     else if (isInGroup(message, "client")) {

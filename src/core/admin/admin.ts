@@ -42,7 +42,6 @@ export type AdminDeps = Omit<
   | "waitForEpoch"
   | "replyAtEpoch"
   | "runForPeer"
-  | "now"
   | "shareScripts"
   | "createConsistentBucket"
 >;
@@ -55,14 +54,12 @@ export class Admin {
   readonly #scriptSharing: ScriptSharing;
   readonly #epochWaiters: EpochWaiters;
   readonly #handlerDeps: CommandDeps & AnswerDeps;
-  #now: Millis = 0;
 
   constructor(deps: AdminDeps) {
     this.#deps = deps;
     this.#epochWaiters = new EpochWaiters(deps.ring);
     this.#handlerDeps = {
       ...deps,
-      now: () => this.#now,
       propose: this.#propose,
       ask: (...args) => this.#surveys.ask(...args),
       runSurvey: this.#runSurvey,
@@ -70,7 +67,8 @@ export class Admin {
       announceGeneration: this.#announceGeneration,
       waitForEpoch: (epoch, done) => {
         const question = { ask: "epoch", epoch } as const;
-        if (!this.#surveys.ask(this.#now, question, broadcastTimeoutMs, () => done())) done();
+        if (!this.#surveys.ask(this.#deps.now(), question, broadcastTimeoutMs, () => done()))
+          done();
       },
       createConsistentBucket: (...args) => this.#bucketCreations.create(...args),
       shareScripts: (request) => this.#scriptSharing.request(request),
@@ -86,8 +84,7 @@ export class Admin {
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
   }
 
-  request(now: Millis, command: AdminCommand, principal: string, reply: ResultCallback): void {
-    this.#now = now;
+  request(command: AdminCommand, principal: string, reply: ResultCallback): void {
     const { audit, needsVoter } = adminCommandEntry(command.name);
     const send = audit ? this.#withAuditLog(command, principal, reply) : reply;
     const voter = needsVoter && this.#findOtherVoter();
@@ -130,7 +127,7 @@ export class Admin {
     const { name, deadlineMs } = command;
     const { feature, unsupportedCode, run } = adminCommandEntry(name);
     const refusal = feature && checkSupport(this.#deps.ring().state, feature, "this command");
-    const now = this.#now;
+    const now = this.#deps.now();
     const args = tryParseJson(command.arguments || "{}");
     if (!isObject(args)) {
       send(failed("INVALID_ARGUMENT", `the arguments of ${name} must be a JSON object`));
@@ -153,13 +150,11 @@ export class Admin {
     };
   }
 
-  receive(now: Millis, from: NodeId, message: SurveyMessage): void {
-    this.#now = now;
+  receive(from: NodeId, message: SurveyMessage): void {
     this.#surveys.receive(from, message);
   }
 
   tick(now: Millis): void {
-    this.#now = now;
     this.#surveys.tick(now);
     this.#epochWaiters.tick();
     this.#bucketCreations.tick(now);
@@ -173,12 +168,13 @@ export class Admin {
       const onAnswers = (answers: ReadonlyMap<NodeId, unknown>): void => {
         const silent = awaited.filter((node) => !answers.has(node));
         const isAnyLive = silent.some((node) => this.#deps.liveness.isLive(node));
-        if (isAnyLive && this.#now < deadline) send(silent, silent);
+        if (isAnyLive && this.#deps.now() < deadline) send(silent, silent);
         else done(silent);
       };
-      const timeoutMs = Math.min(broadcastTimeoutMs, deadline - this.#now);
+      const timeoutMs = Math.min(broadcastTimeoutMs, deadline - this.#deps.now());
       const question = { ask: "force", generation } as const;
-      if (!this.#surveys.ask(this.#now, question, timeoutMs, onAnswers, recipients)) done(awaited);
+      if (!this.#surveys.ask(this.#deps.now(), question, timeoutMs, onAnswers, recipients))
+        done(awaited);
     };
     send(required);
   };
@@ -211,7 +207,7 @@ export class Admin {
   };
 
   #runSurvey: CommandDeps["runSurvey"] = (question, deadlineMs, onError, done, recipients) => {
-    if (this.#surveys.ask(this.#now, question, deadlineMs * 0.8, done, recipients)) return;
+    if (this.#surveys.ask(this.#deps.now(), question, deadlineMs * 0.8, done, recipients)) return;
     onError(failed("OVERLOADED", "too many admin commands are running; try again later"));
   };
 }

@@ -204,6 +204,8 @@ describe("a cluster without a voter quorum", () => {
     const refused = await cluster.admin(1, "remove", { node: 3 }, 5_000).catch(String);
     const remedy = /nodes down: 3; nodes in vote recovery: 2; .* ring force --lost 3"$/;
     expect(refused).toMatch(remedy);
+    // A client's last attempt leaves the diagnosis less than one tick.
+    expect(await cluster.admin(1, "remove", { node: 3 }, 50).catch(String)).toMatch(remedy);
     expect(await cluster.admin(1, "status", {})).toMatchObject({
       membershipLock: expect.stringMatching(remedy),
       nodes: [false, true, false].map((hasForgottenVotes) => ({ hasForgottenVotes })),
