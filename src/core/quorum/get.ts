@@ -403,16 +403,29 @@ export class PendingGet extends PendingBatch {
     }
   }
 
-  /** Appends the fallback nodes, which `readCandidatesOf` omits when all owners are live. */
+  /**
+   * Appends the fallback nodes, which `readCandidatesOf` omits when all owners are live, and replaces
+   * those that have failed since.
+   */
   #addFallbacks(): void {
     const { ring } = this;
-    const { nodes, owners } = this.candidates;
-    if (this.isStrict || nodes.length > owners || owners < this.owners.length) return;
+    const { liveness, health } = this.deps;
+    const { nodes, owners, remoteOwners } = this.candidates;
+    if (this.isStrict) return;
+    const fallbacks = nodes.slice(owners, nodes.length - remoteOwners);
+    const areOmitted = fallbacks.length === 0 && owners === this.owners.length;
+    const hasFailed = (node: NodeId): boolean =>
+      fallbacks.includes(node) && !health.isResponsive(node);
+    const isLive = (node: NodeId): boolean => liveness.isLive(node) && !hasFailed(node);
+    if (!areOmitted && fallbacks.every(isLive)) return;
     // Each key has its own fallback nodes.
     this.split();
     const partition = ring.partitionOf(this.#command.key);
-    const fallbacks = liveFallbacksOf({ ring, partition, liveness: this.deps.liveness });
-    this.candidates = { ...this.candidates, nodes: [...nodes, ...fallbacks] };
+    const added = liveFallbacksOf({ ring, partition, liveness: { isLive } }).filter(
+      (node) => !nodes.includes(node),
+    );
+    // The remote owners have been queried, and are no longer last.
+    this.candidates = { ...this.candidates, nodes: [...nodes, ...added], remoteOwners: 0 };
   }
 
   #sendRead(to: NodeId, full: boolean, now: Millis): void {
@@ -447,7 +460,10 @@ export class PendingGet extends PendingBatch {
         this.#retryRead(now, read);
       }
       if (read.state !== "waiting") continue;
-      read.mayBeLost ||= !this.deps.health.isResponsive(read.node);
+      if (!read.mayBeLost && !this.deps.health.isResponsive(read.node)) {
+        read.mayBeLost = true;
+        isChanged ||= read.isOverdue;
+      }
       if (!liveness.isLive(read.node)) {
         read.state = "failed";
         read.failure = "down";
@@ -458,6 +474,9 @@ export class PendingGet extends PendingBatch {
       this.trace?.add(now, read.node, read.failure ?? "is overdue");
       isChanged = true;
     }
+    // The verdict on a slow node can come after its reply is overdue.
+    isChanged ||=
+      this.reads.some(({ isOverdue }) => isOverdue) && this.#maySkipSlowNodes(this.#countVotes());
     if (isChanged) for (const part of this.split()) part.#checkQuorum(now);
   }
 

@@ -330,7 +330,11 @@ export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates 
 }
 
 /** Returns live fallback nodes in preference order, at most one per owner. */
-export function liveFallbacksOf(options: Omit<PlacementOptions, "strict">): readonly NodeId[] {
+export function liveFallbacksOf(
+  options: Pick<PlacementOptions, "ring" | "partition"> & {
+    readonly liveness: Pick<LivenessView, "isLive">;
+  },
+): readonly NodeId[] {
   const { ring, partition, liveness } = options;
   const owners = ring.localOwners(partition);
   const isEligible = (node: NodeId): boolean => liveness.isLive(node) && !owners.includes(node);

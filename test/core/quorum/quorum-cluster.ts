@@ -21,7 +21,7 @@ import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { CausalContext, Versions } from "../../../src/core/versions/versions.ts";
 import { MemoryStore } from "../harness/memory-store.ts";
 import { Network } from "../harness/network.ts";
-import { stubContext } from "../harness/node-context.ts";
+import { stubContext, stubHealth } from "../harness/node-context.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
 import { forEachOutcome } from "../harness/single-writes.ts";
 
@@ -59,6 +59,8 @@ export class QuorumNode {
    * true for them.
    */
   readonly silentPeers = new Set<NodeId>();
+  /** Live peers whose health verdict is `unresponsive`. */
+  readonly unresponsivePeers = new Set<NodeId>();
   /** Peers for which this node does not know the current incarnation (process start time). */
   readonly unknownIncarnations = new Set<NodeId>();
   replicaState: ReplicaStatus = "current";
@@ -95,6 +97,7 @@ export class QuorumNode {
       liveness,
       r,
       w,
+      health: stubHealth((node) => !this.unresponsivePeers.has(node)),
       replicaState: { of: () => this.replicaState },
       watermarks: { isCurrent: () => !this.isStarting },
       random: seededRandom(id),

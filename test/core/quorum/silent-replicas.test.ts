@@ -41,6 +41,22 @@ describe("reads sent to an unresponsive replica", () => {
     expect(countHedges(cluster)).toBe(first);
   });
 
+  test.each(["catching up", "silent"])(
+    "end once an overdue fallback node is unresponsive, if the owner is %s",
+    (owner) => {
+      const cluster = new QuorumCluster({ nodes: 3, n: 1, r: 1, w: 1, owners: [1] });
+      cluster.node(1).replicaState = "catching-up";
+      const silent = owner === "silent" ? [1, 2] : [2];
+      for (const node of silent) cluster.link(3, node, "lost");
+      cluster.request(3, cluster.get(cart, { deadlineMs: 5_000 }));
+      cluster.run(2_500);
+      expect(cluster.results).toEqual([]);
+      for (const node of silent) cluster.node(3).unresponsivePeers.add(node);
+      cluster.run(100);
+      expect(cluster.results).toMatchObject([{ kind: "found", degraded: true }]);
+    },
+  );
+
   test("are not hedged if all owners were already queried", () => {
     const cluster = clusterWithFrozenNode();
     cluster.request(1, cluster.get(cart, { r: 3 }));
