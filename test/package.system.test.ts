@@ -99,8 +99,8 @@ describe("the tarball", () => {
 
   test("declares exactly the dependencies that the source imports", () => {
     const shipped = readSources(["bin", "src", "native-free-engine"]);
-    // The console's dependencies are bundled.
-    const unbundled = shipped.filter(({ path }) => !path.startsWith("src/console/"));
+    // The console's dependencies are bundled, and the build script is not shipped.
+    const unbundled = shipped.filter(({ path }) => !/^(src\/console\/|bin\/build\.mjs)/.test(path));
     const imported = unbundled.flatMap(({ packages }) => packages);
     // Only the WebAssembly file of this package is loaded.
     const external = ["wasmoon-lua5.1", ...imported.filter((name) => !name.startsWith("node:"))];

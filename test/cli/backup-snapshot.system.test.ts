@@ -81,7 +81,7 @@ test("a backup that starts again does not wait for the cluster again", async () 
   loseSnapshots(1);
   expect(outcome(await run("reader", "backup", "create", file))).toEqual([0, "SNAPSHOT_LOST"]);
   // The restart or the move that ended the snapshot would fail a second check.
-  const names = requests.mock.calls.map(([, { name }]) => name);
+  const names = requests.mock.calls.map(([{ name }]) => name);
   expect(names.slice(names.indexOf("snapshot-open"))).not.toContain("status");
 });
 

@@ -229,7 +229,7 @@ test("export of one bucket does not scan the others", async () => {
   const request = vi.spyOn(Admin.prototype, "request");
   onTestFinished(() => request.mockRestore());
   for (const args of [[], ["--bucket", "b"]]) expect((await run("export", ...args)).code).toBe(0);
-  expect(request.mock.calls.map(([, { name }]) => name)).not.toContain("scan-buckets");
+  expect(request.mock.calls.map(([{ name }]) => name)).not.toContain("scan-buckets");
 });
 
 test("export warns of a bucket that has no settings or keys", async () => {
@@ -412,8 +412,8 @@ test("on a node without scan-buckets, --all-buckets fails and a plain export wor
   const { run } = await newCluster();
   const { request } = Admin.prototype;
   const spy = vi.spyOn(Admin.prototype, "request");
-  spy.mockImplementation(function (this: Admin, now, command, ...rest) {
-    request.call(this, now, { ...command, name: command.name.replace("scan-", "no-") }, ...rest);
+  spy.mockImplementation(function (this: Admin, command, ...rest) {
+    request.call(this, { ...command, name: command.name.replace("scan-", "no-") }, ...rest);
   });
   onTestFinished(() => spy.mockRestore());
   expect((await run("export", "--all-buckets")).stderr).toContain("(PROTOCOL_UNSUPPORTED)");
@@ -426,10 +426,10 @@ test("export retries a page until --timeout, then fails", async () => {
   let timeouts = 4;
   const { request } = Admin.prototype;
   const spy = vi.spyOn(Admin.prototype, "request");
-  spy.mockImplementation(function (this: Admin, now, command, by, reply) {
+  spy.mockImplementation(function (this: Admin, command, by, reply) {
     const isLost = command.arguments.includes('"partition":1,') && timeouts-- > 0;
     if (isLost) reply(failed("READ_TIMEOUT", "a reply was dropped"));
-    else request.call(this, now, command, by, reply);
+    else request.call(this, command, by, reply);
   });
   onTestFinished(() => spy.mockRestore());
   const stdout = '{"key":"k","value":"v"}\n';
