@@ -13,7 +13,7 @@ import type { Propose } from "../node-context.ts";
 import { fromWireFailure } from "../protocol/failure.ts";
 import { checkSupport, supports } from "../ring/features.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
-import { BucketCreations } from "./bucket-creation.ts";
+import { type BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
@@ -79,7 +79,11 @@ export class Admin {
       },
     };
     this.#surveys = new Surveys(this.#handlerDeps);
-    this.#bucketCreations = new BucketCreations({ surveys: this.#surveys, ...this.#handlerDeps });
+    this.#bucketCreations = new BucketCreations({
+      surveys: this.#surveys,
+      diagnose: this.#diagnose,
+      ...this.#handlerDeps,
+    });
     this.#scriptSharing = new ScriptSharing(this.#handlerDeps);
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
   }
@@ -190,20 +194,31 @@ export class Admin {
         done(outcome);
         return;
       }
-      const failWithoutDetail = (): void => done(outcome);
-      this.#collectReports(diagnosisTimeFraction * timeoutMs, failWithoutDetail, (reports) => {
+      this.#diagnose(
+        diagnosisTimeFraction * timeoutMs,
+        (details = "a majority is live now, so try again") =>
+          done({ ...outcome, message: `${outcome.message}; ${details}` }),
+      );
+    };
+    this.#deps.propose(now, change, onOutcome, (1 - diagnosisTimeFraction) * timeoutMs);
+  };
+
+  #diagnose: BucketCreationDeps["diagnose"] = (timeoutMs, done) => {
+    this.#collectReports(
+      timeoutMs,
+      () => done('run "kvctl status" for the cause'),
+      (reports) => {
         const { liveness } = this.#deps;
         const isLive = (node: NodeId): boolean => liveness.isLive(node);
         const diagnosis = diagnoseQuorumLoss({ state: this.#deps.ring().state, reports, isLive });
         const faults = knownIssues(this.#deps, false).filter(
           ({ severity }) => severity === "fault",
         );
-        const details = [...faults.map(({ message }) => message), diagnosis ?? []].flat();
-        if (details.length === 0) details.push("a majority is live now, so try again");
-        done({ ...outcome, message: [outcome.message, ...details].join("; ") });
-      });
-    };
-    this.#deps.propose(now, change, onOutcome, (1 - diagnosisTimeFraction) * timeoutMs);
+        done(
+          [...faults.map(({ message }) => message), diagnosis ?? []].flat().join("; ") || undefined,
+        );
+      },
+    );
   };
 
   #runSurvey: CommandDeps["runSurvey"] = (question, deadlineMs, onError, done, recipients) => {

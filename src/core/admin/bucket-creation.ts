@@ -32,6 +32,8 @@ export interface BucketCreationDeps extends NodeContext {
   readonly w: number;
   readonly propose: Propose;
   readonly surveys: Surveys;
+  /** Calls `done` with the faults and missing voters that can block a ring change, if there are any. */
+  diagnose(timeoutMs: Millis, done: (details: string | undefined) => void): void;
   /** Calls `done` when every healthy node has installed the epoch, or on timeout. */
   waitForEpoch(epoch: number, done: () => void): void;
 }
@@ -39,7 +41,11 @@ export interface BucketCreationDeps extends NodeContext {
 /** Identical requests share one creation, which saves an epoch and two surveys for each. */
 interface Creation {
   readonly update: BucketUpdate;
-  waiters: { readonly deadlineAt: Millis; readonly done: RingCallback }[];
+  waiters: {
+    readonly deadlineAt: Millis;
+    readonly timeoutMs: Millis;
+    readonly done: RingCallback;
+  }[];
 }
 
 /** Receives the reason why the bucket cannot become consistent, if there is one. */
@@ -73,7 +79,11 @@ export class BucketCreations {
     this.#now = now;
     const id = JSON.stringify(update);
     const creation = this.#creations.get(id) ?? { update, waiters: [] };
-    creation.waiters.push({ deadlineAt: now + tuning.deadlineFraction * timeoutMs, done });
+    creation.waiters.push({
+      deadlineAt: now + tuning.deadlineFraction * timeoutMs,
+      timeoutMs,
+      done,
+    });
     if (this.#creations.has(id)) return;
     this.#creations.set(id, creation);
     this.#begin(creation, (outcome) => {
@@ -106,9 +116,13 @@ export class BucketCreations {
     if (expired.length === 0) return;
     creation.waiters = creation.waiters.filter((waiter) => !expired.includes(waiter));
     const problem = `bucket ${JSON.stringify(creation.update.name)} was not created in time`;
-    const message = `${problem}; check that a majority of the nodes is up, and create it again`;
-    for (const { done } of expired)
-      done(failed("QUORUM_UNAVAILABLE", message, { applied: "maybe" }));
+    const shortestMs = Math.min(...expired.map(({ timeoutMs }) => timeoutMs));
+    // Half of the remaining time is for the reply.
+    this.#deps.diagnose(((1 - tuning.deadlineFraction) * shortestMs) / 2, (details) => {
+      const message = `${problem}; ${details ?? "create it again"}`;
+      for (const { done } of expired)
+        done(failed("QUORUM_UNAVAILABLE", message, { applied: "maybe" }));
+    });
   }
 
   #begin(creation: Creation, done: RingCallback): void {

@@ -206,6 +206,8 @@ describe("a cluster without a voter quorum", () => {
     expect(refused).toMatch(remedy);
     // A client's last attempt leaves the diagnosis less than one tick.
     expect(await cluster.admin(1, "remove", { node: 3 }, 50).catch(String)).toMatch(remedy);
+    const bucket = { name: "b", consistent: true };
+    expect(await cluster.admin(1, "bucket-create", bucket, 1_000).catch(String)).toMatch(remedy);
     expect(await cluster.admin(1, "status", {})).toMatchObject({
       membershipLock: expect.stringMatching(remedy),
       nodes: [false, true, false].map((hasForgottenVotes) => ({ hasForgottenVotes })),
