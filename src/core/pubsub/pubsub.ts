@@ -6,6 +6,7 @@
 
 import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import { pauseMsMin } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { PubSubAnswer, PubSubCall, PubSubMessage } from "../pubsub-messages.ts";
@@ -29,7 +30,7 @@ type Request = MessageOf<"publish" | "publish-fragment" | "pubsub-query">;
 type Done = (answers: readonly PubSubAnswer[]) => void;
 
 interface PendingBroadcast {
-  readonly deadlineAt: Millis;
+  deadlineAt: Millis;
   readonly awaited: Set<NodeId>;
   readonly answers: PubSubAnswer[];
   /** Undefined once the caller has its answer. A drain still waits for the slow peers. */
@@ -38,6 +39,8 @@ interface PendingBroadcast {
 
 /** With the delay of a tick, a caller waits at most 1 s for a lost message. */
 const replyTimeoutMs = 900;
+/** A pause of this node counts only this much towards that timeout, because the replies may be unread. */
+const countedPauseMs = 50;
 const announceIntervalMs = 250;
 /** How long a starting node waits for a silent peer. */
 const startMsMax = 2_000;
@@ -51,6 +54,7 @@ export class PubSub {
   readonly #currentPeers = new Set<NodeId>();
   readonly #queue = new PublishQueue();
   #startDeadlineAt: Millis | undefined;
+  #tickedAt: Millis | undefined;
   #hasStarted = false;
   #sequence = 0;
   #publishedAt: Millis = 0;
@@ -119,7 +123,11 @@ export class PubSub {
 
   tick(now: Millis): void {
     const { health, liveness, ring } = this.#deps;
+    const elapsedMs = now - (this.#tickedAt ?? now);
+    const pausedMs = elapsedMs > pauseMsMin ? elapsedMs - countedPauseMs : 0;
+    this.#tickedAt = now;
     for (const [request, pending] of this.#pending) {
+      pending.deadlineAt = Math.min(pending.deadlineAt + pausedMs, now + replyTimeoutMs);
       const { awaited, deadlineAt } = pending;
       for (const peer of awaited) {
         if (now >= deadlineAt || !health.isResponsive(peer)) awaited.delete(peer);
