@@ -12,7 +12,7 @@ import type { BucketRecord, RingState } from "../ring/ring-state.ts";
 import type { BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
 import type { AdminArguments, AdminRequest } from "./handler.ts";
 
-export interface BucketDeps extends Omit<BucketCreationDeps, "w" | "surveys"> {
+export interface BucketDeps extends Omit<BucketCreationDeps, "w" | "surveys" | "diagnose"> {
   readonly createConsistentBucket: BucketCreations["create"];
 }
 
