@@ -26,6 +26,7 @@ import {
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
 import {
+  cutOffNodes,
   DataCentreSelector,
   downByMajority,
   pickCandidate,
@@ -97,6 +98,8 @@ export class ConnectionPool implements ConnectionSource {
   #leftAddresses: ReadonlySet<string> = new Set();
   #dcByNode: ReadonlyMap<NodeId, string> = new Map();
   #downNodes: ReadonlySet<NodeId> = new Set();
+  /** Some node is down only according to a minority of the endpoints. */
+  #hasDisputedNodes = false;
   #roundRobinIndex = 0;
   #isClosed = false;
   #hasSeenRollback = false;
@@ -135,20 +138,25 @@ export class ConnectionPool implements ConnectionSource {
   ): Connection | undefined {
     const { position, preferred } = request;
     const ring = this.#ring;
+    const cutOff = this.#hasDisputedNodes ? this.#cutOffNodes(position) : undefined;
     if (!this.#options.isAware || ring === undefined || position === undefined) {
       const all = this.#roundRobinConnections();
-      if (this.#downNodes.size === 0) return pickCandidate(all, tried, now);
-      return this.#pickLiveFirst(all, tried, now);
+      if (this.#downNodes.size === 0 && !cutOff) return pickCandidate(all, tried, now);
+      return this.#pickLiveFirst(all, tried, now, cutOff);
     }
     const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
     const best = isServedByFirstOwner(request)
       ? this.#firstOwnerConnection(owners, request.bucket?.home, tried)
-      : this.#bestOwnerConnection(owners, preferred, now);
+      : this.#bestOwnerConnection(
+          cutOff ? owners.filter((node) => !cutOff.includes(node)) : owners,
+          preferred,
+          now,
+        );
     if (best !== undefined && !tried.includes(best)) return best;
     const { live, down } = rankOwners({
       owners,
       preferred,
-      isDown: (node) => this.#downNodes.has(node),
+      isDown: (node) => this.#downNodes.has(node) || cutOff?.includes(node) === true,
       isLocal: (node) => this.#dcSelector.isLocal(node),
       costOf: (node) => this.#endpointOf(node)?.connection?.expectedLatencyMs(now) ?? 0,
     });
@@ -174,13 +182,28 @@ export class ConnectionPool implements ConnectionSource {
     return connection.isUnresponsive || this.#isDown(connection);
   }
 
+  /** A request without a key, such as a listing, may need every partition. */
+  #cutOffNodes(position: CallRequest["position"]): readonly NodeId[] | undefined {
+    const owners = this.#ring?.owners ?? [];
+    const rows = position ? [owners[partitionOf(position, owners.length)] ?? []] : owners;
+    const isLocal = (node: NodeId): boolean => this.#dcSelector.isLocal(node);
+    const viewOf = (node: NodeId) => this.#endpointOf(node)?.down;
+    const nodes = rows.flatMap((row) => cutOffNodes(row.filter(isLocal), viewOf, this.#downNodes));
+    return nodes.length > 0 ? nodes : undefined;
+  }
+
   #pickLiveFirst(
     all: readonly Connection[],
     tried: readonly NodeConnection[],
     now: number,
+    cutOff: readonly NodeId[] = [],
   ): Connection | undefined {
     const down = all.filter((one) => this.isSuspect(one));
+    const isCutOff = ({ address }: Connection): number =>
+      Number(cutOff.includes(this.#nodeByAddress.get(address) ?? 0));
     const live = all.filter((one) => !down.includes(one));
+    if (cutOff.length > 0)
+      live.sort((a, b) => this.#rankOf(a) - this.#rankOf(b) || isCutOff(a) - isCutOff(b));
     return pickPreferringLive(live, down, tried, now);
   }
 
@@ -474,6 +497,7 @@ export class ConnectionPool implements ConnectionSource {
   #updateDownNodes(): void {
     const views = [...this.#endpoints.values()].flatMap(({ down }) => (down ? [down] : []));
     this.#downNodes = downByMajority(views);
+    this.#hasDisputedNodes = views.flat().some((node) => !this.#downNodes.has(node));
     this.#selectDataCentre();
   }
 

@@ -107,6 +107,27 @@ export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlyS
 }
 
 /**
+ * Returns the nodes that are cut off from a connected majority of the owners. After an even split,
+ * `downByMajority` names no node. `viewOf` returns the nodes that a node reports as down.
+ */
+export function cutOffNodes(
+  owners: readonly NodeId[],
+  viewOf: (node: NodeId) => readonly NodeId[] | undefined,
+  down: ReadonlySet<NodeId>,
+): readonly NodeId[] {
+  // Every node reports one that is passed over, even that node itself. Its own view shows whom it reaches.
+  const isOnlyPassedOver = (owner: NodeId, by: NodeId): boolean =>
+    viewOf(owner)?.includes(owner) === true && !viewOf(owner)!.includes(by);
+  const missedBy = (node: NodeId): readonly NodeId[] =>
+    viewOf(node)?.filter((one) => owners.includes(one) && !isOnlyPassedOver(one, node)) ?? owners;
+  const reachesMajority = (node: NodeId): boolean => 2 * missedBy(node).length < owners.length;
+  return owners
+    .filter((owner) => !down.has(owner) && reachesMajority(owner))
+    .flatMap((owner) => viewOf(owner)!)
+    .filter((node) => !reachesMajority(node));
+}
+
+/**
  * The client switches data centres only if the round-trip time would drop by at least half and by
  * at least this many milliseconds.
  */

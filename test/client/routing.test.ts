@@ -1,6 +1,7 @@
 /** Tests the pure functions that choose a node for a request. */
 import { describe, expect, test } from "vitest";
 import {
+  cutOffNodes,
   downByMajority,
   pickCandidate,
   pickPreferringLive,
@@ -131,4 +132,10 @@ describe("the requests of one event-loop turn", () => {
     expect(routingCostOf(10, 1, 1)).toBeGreaterThan(idle);
     expect(routingCostOf(1, 50, 1)).toBeGreaterThan(idle);
   });
+});
+
+test("an owner that is passed over still counts for the half that reaches it", () => {
+  const views = { 1: [2, 3, 4], 2: [2, 3, 4], 3: [1, 2], 4: [1, 2] };
+  const cutOff = cutOffNodes([1, 2, 3], (node) => views[node], new Set([2]));
+  expect([1, 3, 4].filter((node) => cutOff.includes(node))).toEqual([3, 4]);
 });

@@ -513,3 +513,21 @@ test("a first owner that restarts behind a cut link leads only after it has caug
     await cluster.run(6_000);
     expect(causesOf(s, owners[0])).toEqual(Array(3).fill("partly-connected"));
   }));
+
+test.each(["aware", "any"])(
+  "after a partition into halves, routing %s prefers the half with most of a key's owners",
+  (routing) =>
+    runInBucket("siblings", { ...options, nodes: 4 }, async (s) => {
+      const bucket = (await s.network.connect({ routing })).bucket("siblings");
+      for (const a of [1, 2])
+        for (const b of [3, 4]) {
+          s.cluster.network.cut(a, b);
+          s.cluster.network.cut(b, a);
+        }
+      await s.cluster.run(5_000);
+      const results = await s.settle(
+        bucket.getMany(Array.from({ length: 100 }, (_, i) => `k${i}`)),
+      );
+      expect(results.filter(({ degraded }) => degraded)).toEqual([]);
+    }),
+);
