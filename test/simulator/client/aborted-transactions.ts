@@ -51,6 +51,7 @@ export const abortedTransaction: Operation = async (caller, name) => {
       const { value, version } = await handle.get(key.name, { timeoutMs });
       const values = value === undefined ? [] : [numberIn(value)];
       // A client stops waiting for a silent node, and some faults lose an acknowledged write.
+      model.conditions.sample();
       if (values[0] === abortedAmount && model.conditions.isHealthy(start, timeline.now))
         model.violations.push(
           `an aborted transaction undid a later set of ${bucket.name}/${key.name}`,

@@ -120,6 +120,8 @@ export class Snapshots implements Workload {
     } catch (error) {
       if (!isClusterError(error)) throw error;
       const causes = [...faultConditions, "moving", "restarting", "rebuilding"] as const;
+      // The fault may be younger than the last periodic sample.
+      conditions.sample();
       if (conditions.during(causes, since, timeline.now).length === 0)
         consistentViolations.push(`a snapshot of a healthy cluster failed: ${error.message}`);
     }
