@@ -11,7 +11,7 @@ import { type OpenedSnapshot, snapshotLimits } from "../base/snapshot.ts";
 import type { NodeContext } from "../node-context.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { bucketQuorumsOf, type Quorums } from "../ring/move-rule.ts";
-import type { SnapshotQuestion } from "../snapshots/local-snapshots.ts";
+import { recentSnapshotRefusal, type SnapshotQuestion } from "../snapshots/local-snapshots.ts";
 import { coversAll, planOf, type SnapshotReports } from "../snapshots/plan.ts";
 import type { AdminRequest } from "./handler.ts";
 import type { Surveys } from "./survey.ts";
@@ -45,6 +45,7 @@ class Attempt {
   /** The nodes that were asked to open, and not yet to close. */
   #holders: readonly NodeId[] = [];
   readonly #problems: string[] = [];
+  #hasBusyOwner = false;
 
   constructor(
     deps: OpenSnapshotDeps,
@@ -88,6 +89,12 @@ class Attempt {
   }
 
   #open(nodes: readonly NodeId[], probeMs: Millis): void {
+    // Writers would wait for a slow owner, either in vain or in place of one that is ready soon.
+    if (probeMs > (this.#hasBusyOwner ? openMarginMs : openMsMax)) {
+      this.#problems.push(`the other owners took ${Math.round(probeMs)} ms to answer`);
+      this.#answer(this.#failure());
+      return;
+    }
     const timeoutMs = Math.min(openMsMax, 2 * probeMs + openMarginMs);
     this.#holders = nodes;
     this.#run("open", nodes, timeoutMs, undefined, (opened) => {
@@ -120,6 +127,8 @@ class Attempt {
       const passed = passedIn(answers);
       for (const node of nodes.filter((one) => !passed.has(one)))
         this.#problems.push(`node ${node} ${answers.get(node)?.refusal ?? "did not answer"}`);
+      for (const { refusal } of answers.values())
+        this.#hasBusyOwner ||= refusal === recentSnapshotRefusal;
       const isMet = suffices(answers);
       this.#close((node) => !isMet || !passed.has(node));
       if (isMet) next(passed);

@@ -48,6 +48,8 @@ interface Hold {
 const restFactor = 4;
 const checkIntervalMs = 1_000;
 
+export const recentSnapshotRefusal = "has just taken a snapshot";
+
 export class LocalSnapshots {
   readonly #deps: LocalSnapshotsDeps;
   readonly #snapshots = new Map<number, LocalSnapshot>();
@@ -118,7 +120,7 @@ export class LocalSnapshots {
     if (step === "confirm")
       return this.#hold?.id === id ? undefined : `waited for over ${snapshotLimits.holdMs} ms`;
     if (this.#hold !== undefined || now < this.#nextHoldAt || this.#snapshots.has(id))
-      return "has just taken a snapshot";
+      return recentSnapshotRefusal;
     const { size } = this.#snapshots;
     return size < snapshotLimits.count ? undefined : `has ${size} open snapshots`;
   }

@@ -127,6 +127,19 @@ test.each<[string, boolean, Partial<SimClusterOptions>, ((client: Client) => Pro
   }, options),
 );
 
+test.each([300, 480])("concurrent snapshots hold no write for an owner %i ms away", (ms) =>
+  run(async ({ scenario, cluster, client }) => {
+    await scenario.call(1, set(1));
+    cluster.network.nodeDelays.set(3, ms);
+    const { epoch } = cluster.newestRing;
+    cluster
+      .coreOf(2)
+      .snapshots.answer(cluster.timeline.now, { step: "open", id: 1, epoch }, () => {});
+    expect(await cluster.settle(linesOf(client.exportEntries(fromSnapshot)))).toEqual(["key=1"]);
+    expect(cluster.coreOf(1).snapshots.heldMs).toBeLessThan(50);
+  }),
+);
+
 test("a snapshot works on full disks", () =>
   run(async ({ scenario, cluster, client }) => {
     await scenario.call(1, set(1));
