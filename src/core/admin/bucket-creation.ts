@@ -28,6 +28,7 @@ import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/b
 import type { Surveys } from "./survey.ts";
 
 export interface BucketCreationDeps extends NodeContext {
+  now(): Millis;
   /** The default write quorum. */
   readonly w: number;
   readonly propose: Propose;
@@ -69,14 +70,12 @@ export class BucketCreations {
   readonly #creations = new Map<string, Creation>();
   /** When to take over each pending bucket, by the epoch in which it became pending. */
   #takeoverAt = new Map<number, Millis>();
-  #now: Millis = 0;
 
   constructor(deps: BucketCreationDeps) {
     this.#deps = deps;
   }
 
   create(now: Millis, update: BucketUpdate, timeoutMs: Millis, done: RingCallback): void {
-    this.#now = now;
     const id = JSON.stringify(update);
     const creation = this.#creations.get(id) ?? { update, waiters: [] };
     creation.waiters.push({
@@ -93,7 +92,6 @@ export class BucketCreations {
   }
 
   tick(now: Millis): void {
-    this.#now = now;
     for (const creation of this.#creations.values()) this.#expireWaiters(creation);
     const { state, self } = this.#deps.ring();
     const rank = votersOf(state).indexOf(self);
@@ -112,7 +110,7 @@ export class BucketCreations {
   }
 
   #expireWaiters(creation: Creation): void {
-    const expired = creation.waiters.filter(({ deadlineAt }) => this.#now >= deadlineAt);
+    const expired = creation.waiters.filter(({ deadlineAt }) => this.#deps.now() >= deadlineAt);
     if (expired.length === 0) return;
     creation.waiters = creation.waiters.filter((waiter) => !expired.includes(waiter));
     const problem = `bucket ${JSON.stringify(creation.update.name)} was not created in time`;
@@ -140,7 +138,7 @@ export class BucketCreations {
         else done(ring().state);
       });
     };
-    propose(this.#now, (state) => beginCreation(state, update, home), onBegun, tuning.proposalMs);
+    propose(this.#deps.now(), (state) => beginCreation(state, update, home), onBegun, tuning.proposalMs);
   }
 
   /** Ends the creation that began in `epoch`. Reports no failure if another node completed it. */
@@ -155,7 +153,7 @@ export class BucketCreations {
         if (refusal === undefined || (consistency && !consistency.pending)) done(undefined);
         else waitForEpoch(state.epoch, () => done(refusal));
       };
-      propose(this.#now, change, onEnded, tuning.proposalMs);
+      propose(this.#deps.now(), change, onEnded, tuning.proposalMs);
     });
   }
 
@@ -190,7 +188,7 @@ export class BucketCreations {
       };
       const suffices = (answers: Answers): boolean =>
         checkQuorum(answers) === undefined && nodes.filter(isSlow).every((id) => answers.has(id));
-      if (!surveys.ask(this.#now, question, tuning.surveyMs, onAnswers, nodes, suffices))
+      if (!surveys.ask(this.#deps.now(), question, tuning.surveyMs, onAnswers, nodes, suffices))
         done(failed("OVERLOADED", "too many admin commands are running; try again later"));
     };
     const askForData = (answers: Answers): void =>
