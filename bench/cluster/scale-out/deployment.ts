@@ -52,7 +52,7 @@ export class Deployment {
       this.#nodes.push(...nodes);
       const endpoints = nodes.map(({ address }) => address);
       this.#clients.push(await build.connect(endpoints, { timeoutMs }));
-      await prepareCluster(this.#clients.at(-1)!);
+      await prepareCluster(this.#clients.at(-1)!, nodesPerCluster);
     }
   }
 
@@ -66,7 +66,8 @@ export class Deployment {
     const load = await closedLoop({
       callers: pids.length * Math.ceil(keysPerNode / workload.keysPerCall),
       seconds: pids.length * secondsPerNode,
-      operate: (caller) => workload.operate(clients[caller % clients.length]!),
+      operate: (caller) =>
+        workload.operate(clients[caller % clients.length]!, this.#layout.nodesPerCluster),
       onResult: () => {},
     });
     if (load.failures > 0) throw new Error(`${workload.name} failed: ${load.errorMessages[0]}`);

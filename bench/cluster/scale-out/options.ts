@@ -31,7 +31,7 @@ bench scale-out [WORKLOAD…]  capacity by number of nodes (default: ${names.joi
 --baseline D           also measure the build in this package directory, 0.3.0 or later
 --rounds 3             number of rounds
 --seconds 1            load in a round, in seconds for each node
---warm-up 10           load before a workload's first round, in seconds for each node
+--warm-up 15           load before a workload's first round, in seconds for each node
 --dir D                server data directory (default: the system's temporary directory)`;
 
 /** Returns undefined for `--help`. */
@@ -43,7 +43,7 @@ export function parseScaleOutOptions(argv: readonly string[]): ScaleOutOptions |
     baseline: { type: "string" },
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "1" },
-    "warm-up": { type: "string", default: "10" },
+    "warm-up": { type: "string", default: "15" },
     dir: { type: "string", default: tmpdir() },
     help: { type: "boolean", short: "h" },
   });

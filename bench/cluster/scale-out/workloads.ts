@@ -1,38 +1,42 @@
-/** The workloads of `bench scale-out`. All but putMany use the fixed keys of `bench cpu`. */
+/** The workloads of `bench scale-out`. All but putMany use a fixed set of keys. */
 import type { Client } from "../../../src/index.ts";
-import { ValuePool } from "../../lib/keys.ts";
-import {
-  consistentBucket,
-  loadedKeyCount,
-  putAll,
-  randomKey,
-  randomValue,
-} from "../cpu/workloads.ts";
+import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
+import { consistentBucket, putAll, randomValue } from "../cpu/workloads.ts";
 import { keysPerBatch } from "../plan.ts";
 
 export interface Workload {
   readonly name: string;
   readonly keysPerCall: number;
-  operate(client: Client): Promise<unknown>;
+  operate(client: Client, nodes: number): Promise<unknown>;
 }
 
 const values = new ValuePool(100);
-let nextNewIndex = loadedKeyCount;
+/** The keys grow with the callers, so that two calls use the same key equally often in every cluster. */
+const keysPerNode = 3_000;
+const random = new Xorshift32(5);
+const randomKey = (nodes: number): Buffer => keyAt(random.below(nodes * keysPerNode));
+/** Above the fixed keys of the largest cluster. */
+let nextNewIndex = 1_000_000;
 
 export const workloads: readonly Workload[] = [
-  { name: "set", keysPerCall: 1, operate: (client) => client.set(randomKey(), randomValue()) },
+  {
+    name: "set",
+    keysPerCall: 1,
+    operate: (client, nodes) => client.set(randomKey(nodes), randomValue()),
+  },
   {
     name: "get",
     keysPerCall: 1,
-    async operate(client) {
-      if ((await client.get(randomKey())).value === undefined)
+    async operate(client, nodes) {
+      if ((await client.get(randomKey(nodes))).value === undefined)
         throw new Error("a key was not found");
     },
   },
   {
     name: "consistent-set",
     keysPerCall: 1,
-    operate: (client) => client.bucket(consistentBucket).set(randomKey(), randomValue()),
+    operate: (client, nodes) =>
+      client.bucket(consistentBucket).set(randomKey(nodes), randomValue()),
   },
   // This comes last, because the compactions that follow it would count towards other workloads.
   {
@@ -48,10 +52,10 @@ export const workloads: readonly Workload[] = [
 ];
 
 /** The warm-up writes the keys of the consistent bucket. */
-export async function prepareCluster(client: Client): Promise<void> {
+export async function prepareCluster(client: Client, nodes: number): Promise<void> {
   await client.createBucket(consistentBucket, { consistent: true });
   const length = 10 * keysPerBatch;
-  for (let first = 0; first < loadedKeyCount; first += length)
+  for (let first = 0; first < nodes * keysPerNode; first += length)
     await putAll(
       client,
       Array.from({ length }, (_, i) => first + i),
