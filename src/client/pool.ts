@@ -10,8 +10,9 @@ import {
   queueMicrotask,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
-import type { NodeId } from "../core/base/ids.ts";
+import type { NodeId, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
+import { unresponsiveMs } from "../core/base/timeouts.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { type ClusterCode, type ClusterError, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
@@ -100,6 +101,8 @@ export class ConnectionPool implements ConnectionSource {
   #downNodes: ReadonlySet<NodeId> = new Set();
   /** Some node is down only according to a minority of the endpoints. */
   #hasDisputedNodes = false;
+  /** Valid until the ring or an endpoint's view changes. */
+  readonly #cutOffByPartition = new Map<Partition | undefined, readonly NodeId[] | undefined>();
   #roundRobinIndex = 0;
   #isClosed = false;
   #hasSeenRollback = false;
@@ -172,6 +175,10 @@ export class ConnectionPool implements ConnectionSource {
       const owner = downOwners.find((one) => !one.isUnresponsive && !tried.includes(one));
       if (owner !== undefined) return owner;
     }
+    // Several slow owners indicate overload, and another node would only forward to them.
+    const answering = liveOwners.filter((one) => now - one.lastReceivedAt < unresponsiveMs);
+    const untried = answering.find((one) => !tried.includes(one));
+    if (answering.length > 1 && untried !== undefined) return untried;
     const nonOwners = this.#roundRobinConnections().filter(
       (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );
@@ -185,11 +192,15 @@ export class ConnectionPool implements ConnectionSource {
   /** A request without a key, such as a listing, may need every partition. */
   #cutOffNodes(position: CallRequest["position"]): readonly NodeId[] | undefined {
     const owners = this.#ring?.owners ?? [];
-    const rows = position ? [owners[partitionOf(position, owners.length)] ?? []] : owners;
+    const partition = position && partitionOf(position, owners.length);
+    if (this.#cutOffByPartition.has(partition)) return this.#cutOffByPartition.get(partition);
+    const rows = partition === undefined ? owners : [owners[partition] ?? []];
     const isLocal = (node: NodeId): boolean => this.#dcSelector.isLocal(node);
     const viewOf = (node: NodeId) => this.#endpointOf(node)?.down;
     const nodes = rows.flatMap((row) => cutOffNodes(row.filter(isLocal), viewOf, this.#downNodes));
-    return nodes.length > 0 ? nodes : undefined;
+    const cutOff = nodes.length > 0 ? [...new Set(nodes)] : undefined;
+    this.#cutOffByPartition.set(partition, cutOff);
+    return cutOff;
   }
 
   #pickLiveFirst(
@@ -496,6 +507,7 @@ export class ConnectionPool implements ConnectionSource {
 
   #updateDownNodes(): void {
     const views = [...this.#endpoints.values()].flatMap(({ down }) => (down ? [down] : []));
+    this.#cutOffByPartition.clear();
     this.#downNodes = downByMajority(views);
     this.#hasDisputedNodes = views.flat().some((node) => !this.#downNodes.has(node));
     this.#selectDataCentre();

@@ -106,6 +106,11 @@ export interface HealthView {
   sendDelayMs(node: NodeId): Millis;
   /** The peers to which requests have queued for several seconds. */
   congestedPeers(): readonly NodeId[];
+  /**
+   * How long a reply may take because this node is overloaded, or 0. Timeouts that cause more requests
+   * wait at least this long, or that work would keep the cluster overloaded.
+   */
+  readonly overloadMs: Millis;
   /** Rises whenever another owner may have taken over from this node unnoticed. */
   readonly contactVersion: number;
 }

@@ -81,6 +81,10 @@ export class Health implements HealthView {
     this.#deps = deps;
   }
 
+  get overloadMs(): Millis {
+    return this.delays.overloadMs;
+  }
+
   causeOf(node: NodeId): HealthCause | undefined {
     return node === this.#deps.self ? this.#cause : this.#peers.get(node)?.cause;
   }

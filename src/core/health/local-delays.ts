@@ -21,6 +21,8 @@ const tuning = {
   busyShare: 0.25,
   /** The same if its ticks are overdue for this share of the time, as under a CPU limit. */
   overdueShare: 0.5,
+  /** A replicated write waits for about five whole turns of an event loop, and a ping for half of one. */
+  writeLatencyFactor: 10,
 } as const;
 
 export class LocalDelays {
@@ -31,6 +33,7 @@ export class LocalDelays {
   /** The milliseconds of each second in which a tick was overdue. */
   readonly #overdue = new Samples();
   isBusy = false;
+  overloadMs: Millis = 0;
   /** True if the last write was slow or failed, so that an idle node must write to learn whether that lasts. */
   needsDiskProbe = false;
   #isNodeSlow = false;
@@ -93,6 +96,7 @@ export class LocalDelays {
     this.isBusy =
       cpuMs >= tuning.busyShare * elapsedMs ||
       this.#overdue.reported >= 1_000 * tuning.overdueShare;
+    this.overloadMs = this.isBusy ? tuning.writeLatencyFactor * this.totalLatency.reported : 0;
     const wasSlow = this.#isDiskSlow || this.disk.latest > diskLimitMs;
     this.needsDiskProbe =
       this.#write === undefined && (wasSlow || this.#failingSince !== undefined);

@@ -14,7 +14,11 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import { PendingCommand, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
+import {
+  PendingCommand,
+  replicaTimeoutOf,
+  timeoutCheckIntervalMs,
+} from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
 import { bucketQuorumsOf } from "../ring/move-rule.ts";
@@ -174,7 +178,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       const dueAt = query.sentAt + deadlineMs / requestsPerReplicaMax;
       if (isLive && markers.poll(now, query.node, "bulk", dueAt) === "cleared")
         this.#send(now, query);
-    } else if (!isLive || waitedMs >= Math.min(tuning.replicaTimeoutMs, deadlineMs / 2)) {
+    } else if (!isLive || waitedMs >= replicaTimeoutOf(this.deps, deadlineMs)) {
       if (isLive) liveness.recordTimeout(query.node, now);
       query.isUnresponsive = true;
     }

@@ -47,10 +47,11 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
   onTimer(now: Millis): Millis {
     const target = this.#triedNodes.at(-1);
-    const { liveness, tuning } = this.deps;
+    const { health, liveness, tuning } = this.deps;
     const { deadlineMs } = this.command;
     const isDead = target !== undefined && !liveness.isLive(target);
-    const timeoutMs = Math.min(tuning.forwardTimeoutMs, deadlineMs * 0.4);
+    const waitMs = Math.max(tuning.forwardTimeoutMs, 2 * health.overloadMs);
+    const timeoutMs = Math.min(waitMs, deadlineMs * 0.4);
     if (now - this.startedAt >= deadlineMs) this.#failWithTimeout(deadlineMs);
     else if (target !== undefined && (isDead || now - this.#sentAt >= timeoutMs)) {
       if (!isDead) liveness.recordTimeout(target, now);

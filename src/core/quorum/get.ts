@@ -20,6 +20,7 @@ import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
   type RequestDeps,
+  replicaTimeoutOf,
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
@@ -453,7 +454,7 @@ export class PendingGet extends PendingBatch {
   /** Queries another node for each replica that is down or slow. Retries after NOT_READY. */
   #checkTimeouts(now: Millis): void {
     const { liveness, tuning } = this.deps;
-    const overdueAfterMs = Math.min(tuning.replicaTimeoutMs, this.group.deadlineMs / 2);
+    const overdueAfterMs = replicaTimeoutOf(this.deps, this.group.deadlineMs);
     let isChanged = false;
     for (const read of this.reads) {
       if (read.state === "starting" && now - read.sentAt >= tuning.notReadyRetryMs) {

@@ -14,6 +14,7 @@ import type { MessageOf } from "../messages.ts";
 import type { BatchedCommand, CommandGroup } from "../requests/pending-batch.ts";
 import {
   type RequestDeps,
+  replicaTimeoutOf,
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
@@ -94,7 +95,7 @@ export class PendingPut extends PendingWrite {
 
   onTimer(now: Millis): Millis {
     const { deadlineMs } = this.group;
-    this.checkTimeouts(now, Math.min(this.deps.tuning.replicaTimeoutMs, deadlineMs / 2));
+    this.checkTimeouts(now, replicaTimeoutOf(this.deps, deadlineMs));
     this.checkProgress(now);
     if (!this.isAnswered && now >= this.#deadlineAt)
       this.#failWithTimeout(`within ${deadlineMs} ms`);
@@ -274,11 +275,12 @@ export class PendingPut extends PendingWrite {
     }
   }
 
-  /** Waits longer during back-pressure: the replica is slow but alive, and hints add load. */
+  /** Waits longer during overload or back-pressure: the replica is slow but alive, and hints add load. */
   #hintAfterMs(): Millis {
-    const { backlogs, self, tuning } = this.deps;
+    const { backlogs, health, self, tuning } = this.deps;
     const isAwaited = (node: NodeId): boolean => node !== self && backlogs.isOverrun(node);
-    return this.laggingNodes.some(isAwaited) ? tuning.writeStallMsMax : tuning.hintAfterMs;
+    const isLoaded = health.overloadMs > tuning.hintAfterMs || this.laggingNodes.some(isAwaited);
+    return isLoaded ? tuning.writeStallMsMax : tuning.hintAfterMs;
   }
 
   #leaveBacklog(node: NodeId): void {

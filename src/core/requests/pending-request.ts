@@ -97,6 +97,11 @@ export interface RequestTable {
 
 export const timeoutCheckIntervalMs = 50;
 
+/** After this time, a request also asks another node in place of a silent replica. */
+export function replicaTimeoutOf({ tuning, health }: RequestDeps, deadlineMs: Millis): Millis {
+  return Math.min(Math.max(tuning.replicaTimeoutMs, health.overloadMs), deadlineMs / 2);
+}
+
 /** The state machine of one request in flight (Dynamo, section 5). */
 export abstract class PendingRequest {
   id: RequestId;

@@ -38,6 +38,7 @@ export function stubHealth(
     sendDelayMs: () => 0,
     congestedPeers: () => [],
     unreachablePeers: () => [],
+    overloadMs: 0,
     contactVersion: 0,
   };
 }
