@@ -1,5 +1,7 @@
 /** Presents a subscriber of a shared watcher as an async iterator. */
-import type { SharedEvent, Subscriber } from "../calls/shared-watches.ts";
+
+import type { Subscriber } from "../calls/shared-watches.ts";
+import type { SharedEvent } from "../calls/watch-group.ts";
 
 export interface WatchIteratorOptions<Event> {
   readonly subscriber: Subscriber;

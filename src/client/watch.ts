@@ -15,9 +15,10 @@ import {
 import { checkedSelection } from "../../native-free-engine/base/watch-selection.ts";
 import { checkedKeyBytes } from "../calls/arguments.ts";
 import { lww } from "../calls/resolvers.ts";
-import { type SharedEvent, SharedWatches } from "../calls/shared-watches.ts";
+import { SharedWatches } from "../calls/shared-watches.ts";
 import { expiryOf, findBucketResolver } from "../calls/siblings.ts";
 import type { WatchHost } from "../calls/watch-feed.ts";
+import type { SharedEvent } from "../calls/watch-group.ts";
 import { failed } from "../core/base/failure.ts";
 import { pollReplyMs, pollWaitMs } from "../core/base/watch-poll.ts";
 import type { CommandOf, Result } from "../core/commands.ts";
