@@ -13,6 +13,7 @@ import {
   spawnBenchNode,
 } from "../stores/everwrite.ts";
 import type { EverwriteBuild } from "../stores/everwrite-build.ts";
+import { takeTurnsMs, turnTimingFlags } from "./turns.ts";
 
 export interface ScaleClusterOptions {
   readonly directory: string;
@@ -56,11 +57,15 @@ export class ScaleCluster {
     this.nodes = nodes;
     this.client = client;
     this.values = randomValues(options.valueBytes);
+    this.takeTurnsMs();
   }
 
   static async start(options: ScaleClusterOptions): Promise<ScaleCluster> {
     const { directory, build } = options;
-    const nodes = await spawnBenchCluster({ directory, build, nodes: nodeCount, durability: "os" });
+    const nodes = await spawnBenchCluster(
+      { directory, build, nodes: nodeCount, durability: "os" },
+      turnTimingFlags,
+    );
     try {
       const client = await build.connect(nodes.map(({ address }) => address));
       return new ScaleCluster(options, nodes, client);
@@ -97,6 +102,11 @@ export class ScaleCluster {
       });
   }
 
+  /** Returns the CPU times of all nodes' longer event-loop turns since the last call. */
+  takeTurnsMs(): number[] {
+    return this.nodes.flatMap(({ server }) => takeTurnsMs(this.options.directory, server.pid));
+  }
+
   stopLastNode(signal: NodeJS.Signals): Promise<void> {
     return this.lastNode.server.stop(signal, stopTimeoutMs);
   }
@@ -106,8 +116,15 @@ export class ScaleCluster {
     const { directory, build } = this.options;
     this.nodes[nodeCount - 1] = await spawnBenchNode(
       { directory, build, durability: "os" },
-      { number: nodeCount, listen: this.lastNode.address, join: this.endpoints[0] },
+      {
+        number: nodeCount,
+        listen: this.lastNode.address,
+        join: this.endpoints[0],
+        nodeFlags: turnTimingFlags,
+      },
     );
+    // Loading the program delays no request.
+    takeTurnsMs(directory, this.lastNode.server.pid);
   }
 
   /** Polls the status until `isMet`. Throws after `timeoutMs`, naming `condition`. */

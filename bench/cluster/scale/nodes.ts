@@ -14,6 +14,31 @@ import { type Figure, figureGroup } from "./table.ts";
 const mebibyte = 2 ** 20;
 const rebuildTimeoutMs = 24 * 3_600_000;
 const agreementTimeoutMs = 600_000;
+const idleTimeoutMs = 3_600_000;
+const idleCpuShareMax = 0.08;
+const turnMsMax = 100;
+
+/** Waits until every node has been idle for `windowMs`. Compactions can outlast a load by minutes. */
+export async function measureSettling(cluster: ScaleCluster, windowMs: number): Promise<Figure[]> {
+  const startedAt = performance.now();
+  for (let ms = 0; ms < idleTimeoutMs; ms = performance.now() - startedAt) {
+    const usage = cluster.watchUsage();
+    await sleep(windowMs);
+    if (usage().every(({ cpuMs }) => cpuMs <= idleCpuShareMax * windowMs))
+      return [figureGroup("load with putMany")("time until idle afterwards", ms / 1000, "s")];
+  }
+  throw new Error(`the nodes are still busy ${idleTimeoutMs / 60_000} minutes after the load`);
+}
+
+/** Reports the event-loop turns since the last call. */
+export function measureTurns(cluster: ScaleCluster, step: string): Figure[] {
+  const turns = cluster.takeTurnsMs().sort((a, b) => b - a);
+  const figure = figureGroup(`event-loop turns, ${step}`);
+  return [
+    figure("most CPU time", turns[0] ?? 0, "ms", `< ${turnMsMax} ms`),
+    figure(`over ${turnMsMax} ms`, turns.filter((ms) => ms > turnMsMax).length, "", "0"),
+  ];
+}
 
 /** Reports the highest usage of any node during `windowMs` without requests, scaled to a minute. */
 export async function measureIdle(cluster: ScaleCluster, windowMs: number): Promise<Figure[]> {

@@ -2,7 +2,7 @@
 import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { withTempDirectory } from "../../lib/cleanup.ts";
-import { type BenchOutput, formatRoughDuration } from "../../lib/output.ts";
+import type { BenchOutput } from "../../lib/output.ts";
 import {
   captureEnvironment,
   describeEnvironment,
@@ -11,11 +11,17 @@ import {
 } from "../../report/environment.ts";
 import { ReportWriter } from "../../report/report.ts";
 import { everwriteName, formatFigure } from "../../report/table.ts";
-import { sleep } from "../faults/recording.ts";
 import { baselineBuild, currentBuild, useBaselineBuild } from "../stores/everwrite-build.ts";
 import { measureBackup } from "./backup.ts";
 import { ScaleCluster, type ScaleClusterOptions } from "./cluster.ts";
-import { measureIdle, measureMemory, measureRebuild, measureRestart } from "./nodes.ts";
+import {
+  measureIdle,
+  measureMemory,
+  measureRebuild,
+  measureRestart,
+  measureSettling,
+  measureTurns,
+} from "./nodes.ts";
 import { parseScaleOptions, type ScaleOptions, type ScaleRow, scaleUsage } from "./options.ts";
 import { measureListings, measureLoad } from "./requests.ts";
 import { type Column, type Figure, formatValue, scaleTable } from "./table.ts";
@@ -92,7 +98,10 @@ async function measureSize(
   const idleMs = 1000 * seconds;
   const cluster = await ScaleCluster.start(clusterOptions);
   const steps: Record<ScaleRow, () => Promise<Figure[]>> = {
-    load: () => measureLoad(cluster, (keys) => noteProgress(`${Math.floor((100 * keys) / n)} %`)),
+    load: async () => [
+      ...(await measureLoad(cluster, (keys) => noteProgress(`${Math.floor((100 * keys) / n)} %`))),
+      ...(await measureSettling(cluster, idleMs / 3)),
+    ],
     idle: () => measureIdle(cluster, idleMs),
     memory: () => measureMemory(cluster),
     list: () => measureListings(cluster, idleMs / 40),
@@ -106,6 +115,7 @@ async function measureSize(
     notedAt = performance.now();
     try {
       const measured = await steps[row]();
+      if (row !== "memory" && row !== "backup") measured.push(...measureTurns(cluster, row));
       for (const figure of measured) note(`  ${figure.name}: ${formatValue(figure)}`);
       figures.push(...measured);
     } catch (error) {
@@ -116,11 +126,7 @@ async function measureSize(
   try {
     await run("load");
     const later = rows.filter((row) => row !== "load" && (row !== "backup" || n === keyCounts[0]));
-    if (failures.length === 0 && later.length > 0) {
-      note(`pause of ${formatRoughDuration(seconds / 3)}`);
-      await sleep(idleMs / 3);
-      for (const row of later) await run(row);
-    }
+    if (failures.length === 0) for (const row of later) await run(row);
   } finally {
     await cluster.destroy();
   }
