@@ -28,6 +28,13 @@ export interface PlacementProblem {
   readonly pending: readonly (readonly number[])[];
 }
 
+/** Gives a replica of some partition to a node. Without `from`, the replica is an unplaced one. */
+interface Step {
+  readonly from: number | undefined;
+  readonly to: number;
+  readonly cost: number;
+}
+
 /** A new move costs slightly more than an already planned move, so replanning keeps the latter. */
 const plannedMoveCost = 1 << 16;
 const newMoveCost = plannedMoveCost + 1;
@@ -58,6 +65,7 @@ function solve(problem: PlacementProblem): number[][] {
   if (problem.pending.some((nodes) => nodes.length > 0)) placement.placeAtCost(plannedMoveCost);
   placement.placeAtCost(newMoveCost);
   placement.placeRemainingReplicas();
+  if (problem.rackMax.some((max) => max > 1)) placement.spreadOverRacks();
   return placement.ownersByPartition();
 }
 
@@ -121,16 +129,17 @@ class PlacementSolver {
   keepCurrentReplicas(): void {
     const { partitions, present } = this.#problem;
     for (let p = 0; p < partitions; p++) {
-      for (const node of present[p] ?? []) if (this.#canAssign(p, node)) this.#assign(p, node);
+      for (const node of present[p] ?? [])
+        if (this.#canMove(p, undefined, node)) this.#assign(p, node);
     }
     for (let node = 0; node < this.#nodeCount; node++) {
       const surplus = -this.#freeSlots[node]!;
       if (surplus <= 0) continue;
-      const rackLoad = (p: number): number => this.#replicasInRack[this.#rackPairIndex(p, node)]!;
       const held = this.#byOwnerSet((p) => this.#isAssigned(p, node));
       held.sort(
         (a, b) =>
-          this.#unplacedReplicas[a]! - this.#unplacedReplicas[b]! || rackLoad(b) - rackLoad(a),
+          this.#unplacedReplicas[a]! - this.#unplacedReplicas[b]! ||
+          this.#rackLoad(b, node) - this.#rackLoad(a, node),
       );
       for (const p of held.slice(0, surplus)) this.#release(p, node);
     }
@@ -164,6 +173,33 @@ class PlacementSolver {
     );
   }
 
+  /** Lets pairs of nodes exchange replicas if that costs nothing, and a partition gains a rack. */
+  spreadOverRacks(): void {
+    const { racks } = this.#problem;
+    for (let a = 0; a < this.#nodeCount; a++) {
+      const isDoubled = (p: number): boolean => this.#isAssigned(p, a) && this.#rackLoad(p, a) > 1;
+      const doubled = this.#byOwnerSet(isDoubled);
+      for (let b = 0; b < this.#nodeCount; b++) {
+        if (racks[a] === racks[b]) continue;
+        const gaining = doubled.filter((p) => isDoubled(p) && this.#rackLoad(p, b) === 0);
+        if (gaining.length > 0) this.#exchange(gaining, a, b);
+      }
+    }
+  }
+
+  #exchange(gaining: readonly number[], a: number, b: number): void {
+    const keepsRacks = (p: number): boolean =>
+      this.#rackLoad(p, b) > 1 || this.#rackLoad(p, a) === 0;
+    const partners = this.#byOwnerSet((p) => this.#canMove(p, b, a) && keepsRacks(p));
+    const bySaving = groupBy(partners.reverse(), (p) => [-this.#costOfMove(p, b, a)]);
+    for (const p of gaining) {
+      const partner = bySaving.get(this.#costOfMove(p, a, b))?.pop();
+      if (partner === undefined) continue;
+      this.#move(p, a, b);
+      this.#move(partner, b, a);
+    }
+  }
+
   ownersByPartition(): number[][] {
     return this.#problem.present.map((_, p) => this.#ownersOf(p));
   }
@@ -186,24 +222,40 @@ class PlacementSolver {
    * further below its target replica count.
    */
   #bestNode(p: number, cost: number, priorityOf: (node: number) => number): number | undefined {
-    const rackLoad = (node: number): number => this.#replicasInRack[this.#rackPairIndex(p, node)]!;
     const compare = (a: number, b: number): number =>
-      rackLoad(a) - rackLoad(b) ||
+      this.#rackLoad(p, a) - this.#rackLoad(p, b) ||
       priorityOf(b) - priorityOf(a) ||
       this.#freeSlots[b]! - this.#freeSlots[a]!;
     let best: number | undefined;
     for (let node = 0; node < this.#nodeCount; node++) {
       if (this.#freeSlots[node]! <= 0 || this.#costs[p * this.#nodeCount + node] !== cost) continue;
-      if (this.#canAssign(p, node) && (best === undefined || compare(node, best) < 0)) best = node;
+      if (this.#canMove(p, undefined, node) && (best === undefined || compare(node, best) < 0))
+        best = node;
     }
     return best;
   }
 
-  #canAssign(p: number, node: number): boolean {
-    const rack = this.#problem.racks[node]!;
-    const isFull =
-      this.#replicasInRack[this.#rackPairIndex(p, node)]! >= this.#problem.rackMax[rack]!;
-    return this.#unplacedReplicas[p]! > 0 && !isFull && !this.#isAssigned(p, node);
+  #canMove(p: number, from: Step["from"], to: number): boolean {
+    const { racks, rackMax } = this.#problem;
+    if (this.#isAssigned(p, to)) return false;
+    const hasRoom = this.#rackLoad(p, to) < rackMax[racks[to]!]!;
+    if (from === undefined) return hasRoom && this.#unplacedReplicas[p]! > 0;
+    return this.#isAssigned(p, from) && (hasRoom || racks[from] === racks[to]);
+  }
+
+  #costOfMove(p: number, from: Step["from"], to: number): number {
+    const row = p * this.#nodeCount;
+    return this.#costs[row + to]! - (from === undefined ? 0 : this.#costs[row + from]!);
+  }
+
+  #move(p: number, from: Step["from"], to: number): void {
+    if (from !== undefined) this.#release(p, from);
+    this.#assign(p, to);
+  }
+
+  /** The partition's replicas in the node's rack. */
+  #rackLoad(p: number, node: number): number {
+    return this.#replicasInRack[this.#rackPairIndex(p, node)]!;
   }
 
   #assign(p: number, node: number): void {
@@ -228,9 +280,7 @@ class PlacementSolver {
     return p * this.#rackCount + this.#problem.racks[node]!;
   }
 
-  /**
-   * Adds one unit of flow along the cheapest path. Returns false if no path is within `costMax`.
-   */
+  /** Adds flow along the cheapest path. Returns false if no path is within `costMax`. */
   #augment(costMax: number): boolean {
     this.#findShortestPaths();
     let end: number | undefined;
@@ -239,34 +289,39 @@ class PlacementSolver {
       if (end === undefined || this.#distanceTo(node) < this.#distanceTo(end)) end = node;
     }
     if (end === undefined || this.#distanceTo(end) > costMax) return false;
-    this.#freeSlots[end]! -= 1;
-    let vertex = this.#firstNodeVertex + end;
-    for (;;) {
-      const before = this.#predecessor[vertex]!;
-      if (before === -1) break;
-      this.#applyEdge(before, vertex);
-      vertex = before;
+    const steps: Step[] = [];
+    for (let to: Step["from"] = end; to !== undefined; ) {
+      let vertex: number = this.#predecessor[this.#firstNodeVertex + to]!;
+      const p = Math.floor((vertex - this.#problem.partitions) / this.#rackCount);
+      while (vertex !== -1 && vertex < this.#firstNodeVertex) vertex = this.#predecessor[vertex]!;
+      const from = vertex === -1 ? undefined : vertex - this.#firstNodeVertex;
+      steps.push({ from, to, cost: this.#costOfMove(p, from, to) });
+      this.#move(p, from, to);
+      to = from;
     }
-    this.#unplacedReplicas[vertex]! -= 1;
+    this.#repeat(steps, end);
     return true;
+  }
+
+  /** Takes the same steps with other partitions. A search for each would take seconds in a large ring. */
+  #repeat(steps: readonly Step[], end: number): void {
+    const next = steps.map(() => 0);
+    while (this.#freeSlots[end]! > 0) {
+      const chosen: number[] = [];
+      for (const [i, { from, to, cost }] of steps.entries()) {
+        const fits = (p: number): boolean =>
+          this.#canMove(p, from, to) &&
+          this.#costOfMove(p, from, to) === cost &&
+          !chosen.includes(p);
+        while (!fits(next[i]!)) if (++next[i]! === this.#problem.partitions) return;
+        chosen.push(next[i]!);
+      }
+      for (const [i, { from, to }] of steps.entries()) this.#move(chosen[i]!, from, to);
+    }
   }
 
   #distanceTo(node: number): number {
     return this.#distance[this.#firstNodeVertex + node]!;
-  }
-
-  /** Adds flow on a forward edge, or cancels it on a reverse edge. */
-  #applyEdge(from: number, to: number): void {
-    const { partitions } = this.#problem;
-    const isToNode = to >= this.#firstNodeVertex;
-    const isFromNode = from >= this.#firstNodeVertex;
-    if (isToNode || isFromNode) {
-      const pair = (isToNode ? from : to) - partitions;
-      const node = (isToNode ? to : from) - this.#firstNodeVertex;
-      const p = Math.floor(pair / this.#rackCount);
-      this.#assignments[p * this.#nodeCount + node] = isToNode ? 1 : 0;
-    } else if (from < partitions) this.#replicasInRack[to - partitions]! += 1;
-    else this.#replicasInRack[from - partitions]! -= 1;
   }
 
   /** Queue-based Bellman-Ford from all partitions that have unplaced replicas. */

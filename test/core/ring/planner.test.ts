@@ -154,6 +154,21 @@ test.each([1, 3])(
   },
 );
 
+test.each([
+  [9, 3, 4],
+  [12, 4, 5],
+])("%d nodes in %d racks with n=%d have each partition in every rack", (count, racks, n) => {
+  const members = membersOf(count, racks);
+  expect(findRackConflicts(members, planOwners(members, n, emptyOwners(256)))).toEqual([]);
+});
+
+test("after a leave, only the partitions that balance requires have two replicas in a rack", () => {
+  const members = membersOf(6, 4).slice(1);
+  const owners = planOwners(members, 3, planOwners(membersOf(6, 4), 3, emptyOwners(256)));
+  const inLargestRack = owners.flat().filter((id) => id === 2 || id === 6).length;
+  expect(findRackConflicts(members, owners)).toHaveLength(inLargestRack - 256);
+});
+
 test("the ring of an earlier release stays as it is, and a join adds no owner set to it", () => {
   const owners = scatteredOwners(membersOf(9), 3, 256);
   expect(ownerSetsOf(owners).size).toBe(80);
