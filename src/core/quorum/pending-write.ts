@@ -140,6 +140,13 @@ export abstract class PendingWrite extends PendingBatch {
     return this.writes.length === 0 ? 0 : now - this.sentAt;
   }
 
+  /** Waits longer during overload or back-pressure: the replica is slow but alive, and hints add load. */
+  protected areHintsDue(now: Millis, hasBackPressure = false): boolean {
+    const { health, tuning } = this.deps;
+    const isLoaded = hasBackPressure || health.overloadMs > tuning.hintAfterMs;
+    return this.waitedMs(now) >= (isLoaded ? tuning.writeStallMsMax : tuning.hintAfterMs);
+  }
+
   /** Stops waiting for acks, and stores hints for the replicas that have no fallback node yet. */
   protected convertPendingToHints(now: Millis): void {
     this.areFallbacksStopped = true;

@@ -99,7 +99,7 @@ export class PendingPut extends PendingWrite {
     this.checkProgress(now);
     if (!this.isAnswered && now >= this.#deadlineAt)
       this.#failWithTimeout(`within ${deadlineMs} ms`);
-    if (this.isAnswered && this.waitedMs(now) >= this.#hintAfterMs()) {
+    if (this.isAnswered && this.areHintsDue(now, this.#hasBackPressure())) {
       this.convertPendingToHints(now);
       this.checkProgress(now);
     }
@@ -275,12 +275,9 @@ export class PendingPut extends PendingWrite {
     }
   }
 
-  /** Waits longer during overload or back-pressure: the replica is slow but alive, and hints add load. */
-  #hintAfterMs(): Millis {
-    const { backlogs, health, self, tuning } = this.deps;
-    const isAwaited = (node: NodeId): boolean => node !== self && backlogs.isOverrun(node);
-    const isLoaded = health.overloadMs > tuning.hintAfterMs || this.laggingNodes.some(isAwaited);
-    return isLoaded ? tuning.writeStallMsMax : tuning.hintAfterMs;
+  #hasBackPressure(): boolean {
+    const { backlogs, self } = this.deps;
+    return this.laggingNodes.some((node) => node !== self && backlogs.isOverrun(node));
   }
 
   #leaveBacklog(node: NodeId): void {

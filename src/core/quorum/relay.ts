@@ -7,7 +7,11 @@
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
-import { type RequestDeps, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
+import {
+  type RequestDeps,
+  replicaTimeoutOf,
+  timeoutCheckIntervalMs,
+} from "../requests/pending-request.ts";
 import { addOwners, placeWrite, type WritePlacement } from "../requests/placement.ts";
 import { PendingWrite, type Write } from "./pending-write.ts";
 
@@ -50,9 +54,8 @@ export class PendingRelay extends PendingWrite {
   }
 
   onTimer(now: Millis): Millis {
-    const { replicaTimeoutMs, hintAfterMs } = this.deps.tuning;
-    this.checkTimeouts(now, replicaTimeoutMs);
-    if (this.waitedMs(now) >= hintAfterMs) this.convertPendingToHints(now);
+    this.checkTimeouts(now, replicaTimeoutOf(this.deps, this.deps.tuning.writeStallMsMax));
+    if (this.areHintsDue(now)) this.convertPendingToHints(now);
     this.checkProgress();
     return now + timeoutCheckIntervalMs;
   }

@@ -38,7 +38,7 @@ export const quorumDefaults = {
   /** See `BacklogTuning`. */
   replicaBacklogMax: 1_024,
   backPressureMsMax: 250,
-  /** Replaces `hintAfterMs` during back-pressure. */
+  /** Replaces `hintAfterMs` during overload or back-pressure. */
   writeStallMsMax: 5_000,
 };
 
