@@ -5,15 +5,15 @@
  */
 import { ClockOffset } from "../base/clock-offset.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import { isLaterProcess, type PeerProcess } from "../base/peer-process.ts";
 import { type Command, shiftSendTime } from "../commands.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 
 type Forward = MessageOf<"forward">;
 
-interface PeerClock {
-  /** A monotonic clock starts anew with each process. */
-  readonly started: Millis;
+/** A monotonic clock starts anew with each process. */
+interface PeerClock extends PeerProcess {
   readonly isMonotonic: boolean;
   readonly offset: ClockOffset;
 }
@@ -68,8 +68,9 @@ export class PeerClocks {
     let peer = this.#peers.get(node);
     // A peer forwards on its wall clock until it learns that this node was upgraded.
     const isBetterClock = started === peer?.started && isMonotonic && !peer.isMonotonic;
-    if (peer === undefined || started > peer.started || isBetterClock) {
-      peer = { started, isMonotonic, offset: new ClockOffset() };
+    if (!peer || isBetterClock || isLaterProcess(started, peer, this.#context.startedOf(node))) {
+      const replaced = isBetterClock ? peer?.replaced : peer?.started;
+      peer = { started, replaced, isMonotonic, offset: new ClockOffset() };
       this.#peers.set(node, peer);
     }
     return peer.started === started && peer.isMonotonic === isMonotonic ? peer.offset : undefined;

@@ -47,7 +47,7 @@ const startMsMax = 2_000;
 
 export class PubSub {
   readonly #deps: PubSubDeps;
-  readonly #receiver = new PubSubReceiver();
+  readonly #receiver = new PubSubReceiver((node) => this.#deps.startedOf(node));
   /** By request number, oldest first. */
   readonly #pending = new Map<number, PendingBroadcast>();
   /** The peers that are known to have seen the current `#sequence`. */

@@ -1,13 +1,14 @@
 /** Serves pub/sub requests from this node's subscriptions, and detects lost batches. */
 import type { Millis, NodeId } from "../base/ids.ts";
+import { isLaterProcess, type PeerProcess } from "../base/peer-process.ts";
 import type { MessageOf } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { Fragment, Publication, PubSubAnswer, SubscriptionQuery } from "../pubsub-messages.ts";
 import { messageBytesMax } from "../redis/publish.ts";
 import { matchesChannel, Subscriptions } from "./subscriptions.ts";
 
 /** The position in the batches of one peer's process. */
-interface Position {
-  readonly started: Millis;
+interface Position extends PeerProcess {
   readonly sequence: number;
   readonly receivedAt: Millis;
 }
@@ -23,6 +24,11 @@ export class PubSubReceiver {
   readonly #positions = new Map<NodeId, Position>();
   /** The fragments so far of the message that each node is sending. */
   readonly #partialMessages = new Map<NodeId, string>();
+  readonly #startedOf: NodeContext["startedOf"];
+
+  constructor(startedOf: NodeContext["startedOf"]) {
+    this.#startedOf = startedOf;
+  }
 
   /** Returns undefined for a batch that is repeated, or that a later one has overtaken. */
   deliver(
@@ -32,7 +38,8 @@ export class PubSubReceiver {
   ): PubSubAnswer | undefined {
     const { started, sequence, idleMs } = batch;
     const known = this.#positions.get(from);
-    if (known !== undefined && started < known.started) return undefined;
+    const isOtherProcess = known !== undefined && started !== known.started;
+    if (isOtherProcess && !isLaterProcess(started, known, this.#startedOf(from))) return undefined;
     const last = known?.started === started ? known : { sequence: 0, receivedAt: -Infinity };
     if (sequence < last.sequence) return undefined;
     if (sequence > last.sequence) {
@@ -44,7 +51,8 @@ export class PubSubReceiver {
     const isFragment = batch.kind === "publish-fragment";
     const publications = isFragment ? this.#reassemble(from, batch) : batch.publications;
     const next = sequence + Number(isFragment || publications.length > 0);
-    this.#positions.set(from, { started, sequence: next, receivedAt: now });
+    const replaced = isOtherProcess ? known.started : known?.replaced;
+    this.#positions.set(from, { started, replaced, sequence: next, receivedAt: now });
     const counts = publications.map((one) => this.subscriptions.deliver(one.channel, one.message));
     return { names: [], counts, isOverLimit: false };
   }

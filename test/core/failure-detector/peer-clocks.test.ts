@@ -41,6 +41,17 @@ test("the monotonic clock of a restarted peer starts anew", () => {
   expect(command).toMatchObject({ sent: { at: 13_000 } });
 });
 
+test.each([
+  ["has an earlier start time, which gossip names", 5, 1],
+  ["is not yet known to gossip", 1, 5],
+])("the delay of a forward is known if the peer's new process %s", (_, old, started) => {
+  const clocks = new PeerClocks({ startedOf: () => 1, wallTime: (now) => now });
+  clocks.onProbe(9_000, 2, { started: old, clock: 7_000 });
+  clocks.onProbe(10_000, 2, { started, clock: 500 });
+  clocks.onProbe(10_001, 2, { started: old, clock: 7_001 });
+  expect(clocks.delayOf(13_000, 2, forward(sentAt(500), 500, started))).toBeCloseTo(3_000, -2);
+});
+
 test("an older peer sends and receives times on its own wall clock", () => {
   const clocks = afterPong({ wallTime: 2_000 });
   const received = clocks.fromForward(10_500, 2, forward(sentAt(2_500)));

@@ -82,6 +82,20 @@ test("a restart of the publisher's node disconnects no subscriber of another nod
   expect(events).toEqual(["before", "after"]);
 });
 
+test("messages arrive from a node that restarts from an old copy with its clock set back", async () => {
+  const cluster = await startCluster();
+  const [events, image] = [subscribe(cluster, 2), cluster.imageOf(1)];
+  for (const message of ["before", "after"]) {
+    cluster.crash(1, 0);
+    cluster.restore(1, image);
+    await cluster.restart(1);
+    await cluster.run(2_000);
+    await publish(cluster, message);
+    cluster.clockOf(1).jump(-10_000);
+  }
+  expect(events).toEqual(["before", "after"]);
+});
+
 test("a subscriber of a restarted node gets the first message after a long idle time", async () => {
   const cluster = await startCluster();
   await publish(cluster, "before");
