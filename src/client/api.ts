@@ -469,7 +469,8 @@ export interface ExportOptions extends OrderedScanOptions {
   /**
    * Reads the consistent buckets as they were at one instant, with whole transactions. They come
    * first, each in key order. Needs cluster protocol 5, and a token that is not limited to prefixes.
-   * Finish or leave the loop to release the snapshot. Default: false.
+   * Finish or leave the loop to release the snapshot. A refused attempt is repeated for `timeoutMs`, at
+   * most 30 s. Default: false.
    */
   readonly snapshot?: boolean | SnapshotOptions | undefined;
 }
