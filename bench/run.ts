@@ -17,6 +17,7 @@ import { UsageError } from "./lib/arguments.ts";
 import { installExitCleanup } from "./lib/cleanup.ts";
 import type { BenchOutput } from "./lib/output.ts";
 import { runOpenSuite } from "./open/suite.ts";
+import { runPublishSuite } from "./publish/suite.ts";
 import { renderBenchChart } from "./report/chart.ts";
 import { compareReports } from "./report/compare.ts";
 import { readReport } from "./report/report.ts";
@@ -41,6 +42,8 @@ export async function runBench(
     if (argv[0] === "redis") return await runRedisSuite(argv.slice(1), output);
     if (argv[0] === "open") return await runOpenSuite(argv.slice(1), output);
     if (argv[0] === "watch") return await runWatchSuite(argv.slice(1), output);
+    if (argv[0] === "publish")
+      return await runPublishSuite(argv.slice(1), output, (words) => runBench(words, output));
     const options = parseBenchOptions(argv);
     if (options === undefined) {
       output.print(benchUsage);

@@ -25,6 +25,8 @@ export interface BenchOptions {
   readonly peers: readonly string[];
   /** Package directories of other Everwrite builds to compare with. */
   readonly baselineDirectories: readonly string[];
+  /** The block cache of a second Everwrite, if one is compared. */
+  readonly cacheMib: number | undefined;
   /** Number of times to repeat each measurement. */
   readonly rounds: number;
   readonly selectedWorkloads: readonly string[];
@@ -78,6 +80,7 @@ bench redis                  the Redis port beside the Node client and Redis; ad
 bench open                   open() on a directory, beside Deno KV; add -h for options
 bench watch                  watches and pub/sub beside etcd and Redis; add -h for options
 bench -e HOST:PORT,…         run YCSB against an existing cluster; add -h for options
+bench publish                write the manual's headline tables and charts; add -h for options
 bench compare A.json B.json  report significant changes; exit 1 if Everwrite regressed
 bench chart FILE.json        draw the first data set as SVG; filter with --workloads
 
@@ -87,6 +90,7 @@ bench chart FILE.json        draw the first data set as SVG; filter with --workl
 --scale 100            percentage of each shape's keys to use
 --peers a,b            engines to compare with: ${peerNames.join(", ")}; or none
 --baseline D           also run the Everwrite build in package directory D; repeatable
+--cache MIB            also run Everwrite with a block cache of this size
 --rounds 3             number of rounds (large, mixed, capacity: 1); engines are interleaved
 --workloads a,b        any of ${workloadNames.slice(0, 6).join(", ")},
                        ${workloadNames.slice(6, 12).join(", ")},
@@ -129,6 +133,10 @@ export function parseBenchOptions(argv: readonly string[]): BenchOptions | undef
     directory: values.dir,
     peersDirectory: values["peers-dir"],
     baselineDirectories: values.baseline ?? [],
+    cacheMib:
+      values.cache === undefined
+        ? undefined
+        : parseIntegerFlag("cache", values.cache, { min: 1, max: 65_536 }),
     json: values.json,
     out: values.out,
   };
@@ -198,6 +206,7 @@ function parseFlags(argv: readonly string[]) {
     callers: { ...text, default: "1,128" },
     seconds: text,
     pause: text,
+    cache: text,
     peers: text,
     baseline: { ...text, multiple: true },
     workloads: text,

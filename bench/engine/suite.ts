@@ -33,6 +33,7 @@ import { type BenchSchedule, buildSchedule, estimateScheduleSeconds } from "./sc
 import type { TargetAdapter } from "./target.ts";
 import { allTargets } from "./targets/all.ts";
 import { useBaselines } from "./targets/baseline.ts";
+import { useOtherCache } from "./targets/everwrite.ts";
 
 interface Engines {
   readonly targets: readonly TargetAdapter[];
@@ -53,6 +54,7 @@ export async function runEngineSuite(
   const { note, print, command } = output;
   if (peersDirectory !== undefined) usePeersDirectory(peersDirectory);
   useBaselines(options.baselineDirectories);
+  useOtherCache(options.cacheMib);
   const schedule = buildSchedule(options);
   const engines = installDependencies(schedule, options, note);
   const seconds = estimateScheduleSeconds(schedule, options, engines.available);

@@ -21,6 +21,7 @@ const colors: Readonly<Record<string, string>> = {
   rocksdb: "#9a6fb0",
   sqlite: "#5f9ea0",
   "everwrite-sync": "#57b894",
+  "everwrite-consistent": "#14532d",
   redis: "#c0392b",
   "redis-wait": "#e29a8f",
   nats: "#3e7cb1",
@@ -50,7 +51,7 @@ export function renderBenchChart(
   }
   const values = `${first.n.toLocaleString("en-US")} keys of 16 B, values of ${first.valueBytes} B`;
   const legend = engines.map(({ engine }, i) => {
-    const x = 16 + i * 130;
+    const x = 16 + i * Math.min(150, (width - 16) / engines.length);
     const box = `<rect x="${x}" y="48" width="10" height="10" fill="${colors[engine]}"/>`;
     return `${box}${text({ x: x + 15, y: 57 }, engine)}`;
   });

@@ -2,7 +2,7 @@
 import type { TargetAdapter } from "../target.ts";
 import { baselineTargets } from "./baseline.ts";
 import { classicLevel } from "./classic-level.ts";
-import { everwrite } from "./everwrite.ts";
+import { everwrite, otherCacheTargets } from "./everwrite.ts";
 import { lmdb } from "./lmdb.ts";
 import { noopTarget } from "./noop.ts";
 import { rocksdb } from "./rocksdb.ts";
@@ -11,7 +11,7 @@ import { sqlite } from "./sqlite.ts";
 export const peerTargets: readonly TargetAdapter[] = [classicLevel, lmdb, rocksdb, sqlite];
 
 export function allTargets(): TargetAdapter[] {
-  return [everwrite, ...baselineTargets(), ...peerTargets, noopTarget];
+  return [everwrite, ...otherCacheTargets(), ...baselineTargets(), ...peerTargets, noopTarget];
 }
 
 export function getTarget(name: string): TargetAdapter {

@@ -11,6 +11,24 @@ export const everwrite: TargetAdapter = {
   open: async ({ directory }) => engineTarget(await openEngine(directory)),
 };
 
+/** Passes `--cache` to child processes. */
+const cacheVariable = "EVERWRITE_BENCH_CACHE_MIB";
+
+export function useOtherCache(mib: number | undefined): void {
+  process.env[cacheVariable] = `${mib ?? ""}`;
+}
+
+/** Returns an adapter with the cache that `useOtherCache` selected, if any. */
+export function otherCacheTargets(): TargetAdapter[] {
+  const mib = Number(process.env[cacheVariable]);
+  if (!mib) return [];
+  const open: TargetAdapter["open"] = async ({ directory }) =>
+    engineTarget(await openEngine(directory, { cacheBytes: mib * 2 ** 20 }));
+  return [
+    { ...everwrite, name: `everwrite-${mib}MiB`, notes: [`a block cache of ${mib} MiB`], open },
+  ];
+}
+
 export function engineTarget(engine: Engine): BenchTarget {
   return {
     put: (key, value) => engine.put(key, value),

@@ -1,0 +1,54 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { runPublishSuite } from "../../bench/publish/suite.ts";
+import { replaceSection } from "../../bench/publish/tables.ts";
+import { captureEnvironment } from "../../bench/report/environment.ts";
+
+const oldPage = "before\n<!-- bench cluster -->\nold\n<!-- end -->\nafter\n";
+const measured = (engine, rates) => ({ engine, rounds: rates.map((rate) => ({ rate })) });
+
+function publish(table, engines) {
+  const directory = mkdtempSync(join(tmpdir(), "everwrite-publish-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  writeFileSync(join(directory, "page.md"), oldPage);
+  const rows = [{ workload: "write", callers: 64, n: 10, valueBytes: 100, engines }];
+  const report = {
+    kind: "everwrite-bench",
+    version: 1,
+    environment: captureEnvironment(),
+    notes: [],
+    rows,
+  };
+  const argv = [table, "--page", join(directory, "page.md")];
+  const done = runPublishSuite(argv, { note() {} }, async (words) => {
+    writeFileSync(words.at(-1), JSON.stringify(report));
+    return 0;
+  });
+  return { done, read: (name) => readFileSync(join(directory, name), "utf8") };
+}
+
+test("a table gets medians, ranges, its command and a chart", async () => {
+  const engines = [measured("everwrite-consistent", [3456, 1234, 2345]), measured("etcd", [7, 7])];
+  const { done, read } = publish("cluster", engines);
+  expect(await done).toBe(0);
+  expect(read("page.md")).toContain("| write ×64 | 2,350 (1,230–3,460) | 7 |");
+  expect(read("page.md")).toMatch(/^before\n.*bench -- cluster speed.*<!-- end -->\nafter\n$/s);
+  expect(read("page.md")).not.toContain("\nold\n");
+  expect(read("cluster.svg")).toContain(">2345<");
+});
+
+test.each([
+  ["cluster", "etcd: not on the PATH"],
+  ["engine", "<!-- bench engine -->"],
+  ["clusters", "unknown table clusters"],
+])("publishing %s fails with %j and leaves the page unchanged", async (table, message) => {
+  const { done, read } = publish(table, [{ ...measured("etcd", []), absent: "not on the PATH" }]);
+  await expect(done).rejects.toThrow(message);
+  expect(read("page.md")).toBe(oldPage);
+});
+
+test("a section without its end does not take the next section", () => {
+  expect(() => replaceSection(`<!-- bench large -->\n${oldPage}`, "large", "")).toThrow("end");
+});
