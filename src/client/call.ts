@@ -272,6 +272,8 @@ export function callTimeoutError(
   const { command, timeoutMs } = call.request;
   const applied = appliedStatusOf(call);
   if (call.attempts.length > 0) {
+    // The silent node was only the last resort.
+    if (call.lastFailure?.code === "DISK_FULL") return callFailedError(call, call.lastFailure);
     const message = `the node did not reply within ${timeoutMs} ms`;
     return !isReadOnly(command) && isWrite(command)
       ? new ClusterError("WRITE_TIMEOUT", `${message}; the write may still be applied`)

@@ -1,5 +1,6 @@
 /** Tests that the client hedges slow requests and fails over from an unresponsive node. */
 import { beforeEach, describe, expect, test, vi } from "vitest";
+import { failed } from "../../src/core/base/failure.ts";
 import { useFakeTimers } from "../support/fake-timers.ts";
 import {
   adminCommand,
@@ -33,6 +34,28 @@ describe("hedging", () => {
     await nextMicrotask();
     expect(outcome.result).toEqual(found("second"));
     expect(connections[0].cancelled).toEqual([1]);
+  });
+
+  test.each(["OVERLOADED", "DISK_FULL"])(
+    "a node that answered %s is asked again if the last node is silent",
+    async (code) => {
+      const { calls, connections } = createDispatcher(2);
+      const outcome = trackOutcome(calls.run(requestFor(putCommand)));
+      connections[0].answer(failed(code, "refused"));
+      await advanceTime(1_100);
+      expect(connections.map(({ sent }) => sent.length)).toEqual([2, 1]);
+      connections[0].answer(stored);
+      await nextMicrotask();
+      expect(outcome.result).toBe(stored);
+    },
+  );
+
+  test("a write that only a silent node has not refused fails with DISK_FULL", async () => {
+    const { calls, connections } = createDispatcher(2);
+    const outcome = trackOutcome(calls.run(requestFor(putCommand)));
+    connections[0].answer(failed("DISK_FULL", "refused"));
+    await advanceTime(5_010);
+    expect(outcome.error).toMatchObject({ code: "DISK_FULL", applied: "maybe" });
   });
 
   test("the hedge delay grows with latency, and hedge: false disables hedging", async () => {
