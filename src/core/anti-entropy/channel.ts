@@ -36,6 +36,8 @@ type OfKind<Union, Kind> = Union & { readonly kind: Kind };
 interface OutstandingRequest {
   readonly message: TreeMessage;
   readonly onReply: (reply: TreeMessage, now: Millis) => void;
+  /** Without it, a `busy` reply fails the exchange. */
+  readonly onBusy: ((now: Millis) => void) | undefined;
   sentAt: Millis;
   attemptCount: number;
 }
@@ -63,7 +65,8 @@ export class ExchangeChannel {
     if (pending === undefined) return;
     this.#pendingRequest = undefined;
     const isClose = message.kind === "tree-close";
-    if (isClose && (message.outcome === "busy" || message.outcome === "refused")) {
+    if (isClose && message.outcome === "busy" && pending.onBusy) pending.onBusy(now);
+    else if (isClose && (message.outcome === "busy" || message.outcome === "refused")) {
       this.fail(now, message.outcome);
     } else pending.onReply(message, now);
   }
@@ -92,19 +95,26 @@ export class ExchangeChannel {
     body: TreeBody,
     kind: Kind,
     then: (reply: OfKind<TreeMessage, Kind>, now: Millis) => void,
+    onBusy?: OutstandingRequest["onBusy"],
   ): void {
-    this.requestAny(now, body, (reply, later) => {
+    const onReply: OutstandingRequest["onReply"] = (reply, later) => {
       if (isOfKind(reply, kind)) then(reply, later);
       else this.fail(later, "refused");
-    });
+    };
+    this.requestAny(now, body, onReply, onBusy);
   }
 
   /** Sends a request that has more than one possible kind of reply. */
-  requestAny(now: Millis, body: TreeBody, onReply: OutstandingRequest["onReply"]): void {
+  requestAny(
+    now: Millis,
+    body: TreeBody,
+    onReply: OutstandingRequest["onReply"],
+    onBusy?: OutstandingRequest["onBusy"],
+  ): void {
     if (this.#hasEnded) return;
     const { peer, partition, effects } = this.#deps;
     const message: TreeMessage = { exchange: this.#deps.nextRequestId(), partition, ...body };
-    this.#pendingRequest = { message, onReply, sentAt: now, attemptCount: 1 };
+    this.#pendingRequest = { message, onReply, onBusy, sentAt: now, attemptCount: 1 };
     effects.send(peer, message);
   }
 

@@ -233,6 +233,7 @@ export class Exchanges {
       peer,
       partition,
       isExhaustive,
+      isRebuild,
       isPushOnly,
       effects,
       markers,

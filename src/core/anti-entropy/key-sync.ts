@@ -15,6 +15,8 @@ import type { ExchangeChannel } from "./channel.ts";
 export interface KeySyncDeps {
   /** If true, pulls nothing and pushes the local versions of every differing key. */
   readonly isPushOnly: boolean;
+  /** If true, continues after a refused push, so that a peer with a full disk remains a source. */
+  readonly isRebuild: boolean;
   partitionOf(entry: Entry): Partition;
 }
 
@@ -141,10 +143,13 @@ export class KeySync {
 
   #pushEntries(now: Millis, entries: readonly Entry[], round: number): void {
     const request = { kind: "tree-push", entries, round } as const;
-    this.#channel.request(now, request, "tree-close", (_answer, later) => {
+    const next = (later: Millis): void => this.#channel.endPage(later, (at) => this.#pushNext(at));
+    const onStored = (_answer: unknown, later: Millis): void => {
       this.#keyCounts.sent += entries.length;
-      this.#channel.endPage(later, (at) => this.#pushNext(at));
-    });
+      next(later);
+    };
+    const onBusy = this.#deps.isRebuild ? next : undefined;
+    this.#channel.request(now, request, "tree-close", onStored, onBusy);
   }
 }
 
