@@ -35,7 +35,7 @@ import type { CommandOf, Result, ResultOf } from "../core/commands.ts";
 import { consistentBucketsOf, majorityOf } from "../core/ring/consistent-buckets.ts";
 import { checkSupport, supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
-import { ownersIn } from "../core/watch/owners.ts";
+import { dcToFollow, ownersIn } from "../core/watch/owners.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
 import { WatchCursors, type WatchPosition } from "./watch-cursor.ts";
 import { Follower, type FollowerDeps } from "./watch-follower.ts";
@@ -282,7 +282,8 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
 
   #takePositions(): void {
     const ring = this.#host.ring();
-    this.#dc = consistentBucketsOf(ring).get(this.#bucket)?.home ?? this.#host.localDc();
+    this.#dc =
+      consistentBucketsOf(ring).get(this.#bucket)?.home ?? dcToFollow(ring, this.#host.localDc());
     this.#epoch = ring.epoch;
     this.#phase = "starting";
     this.#startedAt = performance.now();

@@ -12,3 +12,17 @@ export function ownersIn(ring: RingState, dc: string): (partition: Partition) =>
     return local.length === 0 ? owners : local;
   };
 }
+
+/**
+ * Returns `local`, unless that data centre is leaving and has lost a partition. A node there with an
+ * older ring would still read its own replica, and miss the writes that the other owners report.
+ */
+export function dcToFollow({ members, owners }: RingState, local: string): string {
+  const staying = new Set(members.filter(({ state }) => state === "member").map(({ dc }) => dc));
+  if (staying.has(local)) return local;
+  const hasAllPartitions = (dc: string): boolean => {
+    const nodes = new Set(members.filter((one) => one.dc === dc).map(({ id }) => id));
+    return owners.every((row) => row.some((node) => nodes.has(node)));
+  };
+  return [local, ...staying].find(hasAllPartitions) ?? local;
+}
