@@ -56,6 +56,22 @@ export function checkGroupLinearizable(
   hasUniqueValues = false,
 ): string | undefined {
   const sorted = actionsOf(histories).sort((a, b) => a.start - b.start);
+  // Unknown transactions multiply the states, and one that nobody saw has seldom taken effect.
+  const likely = sorted.filter(
+    ({ outcome, parts }) =>
+      outcome !== "unknown" || parts.length === 1 || !parts.every(({ call }) => call.isUnseen),
+  );
+  const check = (actions: readonly Action[]) =>
+    search(actions, histories, clockSkewMs, hasUniqueValues);
+  return likely.length < sorted.length && check(likely) === undefined ? undefined : check(sorted);
+}
+
+function search(
+  sorted: readonly Action[],
+  histories: readonly (readonly Call[])[],
+  clockSkewMs: number,
+  hasUniqueValues: boolean,
+): string | undefined {
   const completed = sorted.filter(({ outcome }) => outcome === "ok" || outcome === "refused");
   const classes = classifyUnknownWrites(sorted, histories);
   const readers = histories.map((_, key) => readersOf(hasUniqueValues ? completed : [], key));
