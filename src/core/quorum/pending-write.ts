@@ -115,7 +115,8 @@ export abstract class PendingWrite extends PendingBatch {
         write.isReplaced = this.#sendToFallback([...new Set(this.awaited().flatMap(targetsOf))]);
       } else if (!this.#keepsWaitingFor(write)) {
         this.trace?.add(now, write.node, "is down");
-        this.markFailed(write);
+        // A coordinator that is no owner is the last fallback node, as if the owner had been down before.
+        this.markFailed(write, !this.localWrite.isReplica && !this.isStrict);
       }
     }
   }

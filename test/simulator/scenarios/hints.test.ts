@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { SimCluster } from "../harness/cluster.ts";
-import { convergedValues, get, ownersOf, put } from "./steps.ts";
+import { convergedValues, get, ownersOf, put, putCommand } from "./steps.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 
@@ -104,4 +104,14 @@ test("a node frozen for two minutes loses no hint and sends no late acknowledgem
   const [value = "late"] = (await convergedValues(cluster, ["b"]))["b"] ?? [];
   expect(value).toBe("late");
   expect((await get(cluster, absent, "a")).values).toEqual(["kept"]);
+});
+
+test("the coordinator's hint counts if the only owner goes down during the write", async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 2, n: 1 });
+  await cluster.start();
+  await cluster.run(2_000);
+  const [owner] = ownersOf(cluster, "a");
+  cluster.freeze(owner);
+  const command = { ...putCommand(cluster, "a", "kept"), deadlineMs: 10_000 };
+  expect(await cluster.runRequest(3 - owner, command)).toMatchObject({ kind: "stored", acks: 1 });
 });
