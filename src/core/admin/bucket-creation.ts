@@ -138,7 +138,12 @@ export class BucketCreations {
         else done(ring().state);
       });
     };
-    propose(this.#deps.now(), (state) => beginCreation(state, update, home), onBegun, tuning.proposalMs);
+    propose(
+      this.#deps.now(),
+      (state) => beginCreation(state, update, home),
+      onBegun,
+      tuning.proposalMs,
+    );
   }
 
   /** Ends the creation that began in `epoch`. Reports no failure if another node completed it. */
