@@ -139,7 +139,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   { files: /^bin\/commands\/bench\.ts$/, mayImport: /^(bin\/|bench\/run\.ts)/ },
   { files: /^bin\//, mayImport: kvctlImports },
   {
-    files: /^bench\/sizing\/(manifest-size|synthetic-version)\.ts$/,
+    files: /^bench\/sizing\/(manifest-size|read-floor|synthetic-version)\.ts$/,
     mayImport: /^(bench|native-free-engine)\//,
   },
   { files: /^bench\/engine\/(micro\/suites|scenarios\/cold)\.ts$/, mayImport: /./ },
