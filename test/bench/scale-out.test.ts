@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { parseScaleOutOptions } from "../../bench/cluster/scale-out/options.ts";
-import { formatTable, layoutsOf } from "../../bench/cluster/scale-out/suite.ts";
+import { formatTable, layoutsOf, warmUpSecondsOf } from "../../bench/cluster/scale-out/suite.ts";
 
 test("the control has as many nodes as its cluster", () => {
   const layouts = layoutsOf(parseScaleOutOptions(["--control"]));
@@ -30,4 +30,12 @@ test.each([
   [["--nodes", "3,4", "--control"], "multiples of 3"],
 ])("refuses %j", (argv, message) => {
   expect(() => parseScaleOutOptions(argv)).toThrow(message);
+});
+
+test("every cluster is warmed up until tombstone GC runs, and a large one longer", () => {
+  const options = parseScaleOutOptions([]);
+  const totals = layoutsOf(options).map(
+    (one) => warmUpSecondsOf(one, options) * one.nodesPerCluster * options.workloads.length,
+  );
+  expect(totals).toEqual([240, 240, 360]);
 });

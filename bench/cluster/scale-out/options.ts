@@ -17,6 +17,7 @@ export interface ScaleOutOptions {
   readonly rounds: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
+  readonly ageSeconds: number;
   readonly directory: string;
 }
 
@@ -31,7 +32,8 @@ bench scale-out [WORKLOAD…]  capacity by number of nodes (default: ${names.joi
 --baseline D           also measure the build in this package directory, 0.3.0 or later
 --rounds 3             number of rounds
 --seconds 1            load in a round, in seconds for each node
---warm-up 15           load before a workload's first round, in seconds for each node
+--warm-up 10           load of each workload before the first round, in seconds for each node
+--age 240              minimum of all warm-ups together, in seconds; tombstone GC starts after 120
 --dir D                server data directory (default: the system's temporary directory)`;
 
 /** Returns undefined for `--help`. */
@@ -43,7 +45,8 @@ export function parseScaleOutOptions(argv: readonly string[]): ScaleOutOptions |
     baseline: { type: "string" },
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "1" },
-    "warm-up": { type: "string", default: "15" },
+    "warm-up": { type: "string", default: "10" },
+    age: { type: "string", default: "240" },
     dir: { type: "string", default: tmpdir() },
     help: { type: "boolean", short: "h" },
   });
@@ -67,6 +70,7 @@ export function parseScaleOutOptions(argv: readonly string[]): ScaleOutOptions |
     rounds: parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 }),
     seconds: parseIntegerFlag("seconds", values.seconds, { min: 1, max: 600 }),
     warmUpSeconds: parseIntegerFlag("warm-up", values["warm-up"], { min: 1, max: 600 }),
+    ageSeconds: parseIntegerFlag("age", values.age, { min: 0, max: 3600 }),
     directory: values.dir,
   };
 }

@@ -75,20 +75,34 @@ export function layoutsOf({ nodeCounts, hasControl, baseline }: ScaleOutOptions)
   });
 }
 
+/**
+ * Returns the warm-up of one workload, for each node. Clusters of every size must be past their
+ * first GC rounds, which add work and make V8 compile the write path again.
+ */
+export function warmUpSecondsOf(layout: Layout, options: ScaleOutOptions): number {
+  const nodes = layout.clusters * layout.nodesPerCluster;
+  return Math.max(options.warmUpSeconds, options.ageSeconds / options.workloads.length / nodes);
+}
+
 async function measure(
   layout: Layout,
   options: ScaleOutOptions,
   output: BenchOutput,
 ): Promise<Row[]> {
-  const { callersPerNode, rounds, seconds, warmUpSeconds } = options;
+  const { callersPerNode, rounds, seconds, workloads } = options;
+  const warmUpSeconds = warmUpSecondsOf(layout, options);
   const deployment = new Deployment(layout);
   const rows: Row[] = [];
   try {
     await deployment.start(options.directory);
-    for (const workload of options.workloads) {
-      const samples: Sample[] = [];
-      for (const duration of [warmUpSeconds, ...Array<number>(rounds).fill(seconds)])
-        samples.push(await deployment.measure(workload, callersPerNode, duration));
+    // In reverse order, so that the compactions after putMany end before the first round.
+    const warmUps: Sample[] = [];
+    for (const workload of workloads.toReversed())
+      warmUps.push(await deployment.measure(workload, callersPerNode, warmUpSeconds));
+    for (const workload of workloads) {
+      const samples = [warmUps.pop()!];
+      while (samples.length <= rounds)
+        samples.push(await deployment.measure(workload, callersPerNode, seconds));
       rows.push({ label: layout.label, workload: workload.name, samples });
       const times = samples.map(({ busiestUs }) => formatFigure(busiestUs));
       output.note(`${layout.label}, ${workload.name}: ${times.join(", ")} µs at the busiest node`);
