@@ -10,30 +10,16 @@ import {
   queueMicrotask,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
-import type { NodeId, Partition } from "../core/base/ids.ts";
-import { partitionOf } from "../core/base/key.ts";
-import { unresponsiveMs } from "../core/base/timeouts.ts";
+import type { NodeId } from "../core/base/ids.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { type ClusterCode, type ClusterError, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { dial } from "../transport/sockets.ts";
-import {
-  type CallRequest,
-  type ConnectFailure,
-  type ConnectionSource,
-  isServedByFirstOwner,
-  type NodeConnection,
-} from "./call.ts";
+import type { ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
-import {
-  cutOffNodes,
-  DataCentreSelector,
-  downByMajority,
-  pickCandidate,
-  pickPreferringLive,
-  rankOwners,
-} from "./routing.ts";
+import { type RoutedEndpoint, type RoutedRequest, Router } from "./router.ts";
+import { DataCentreSelector } from "./routing.ts";
 import type { Transport } from "./transport.ts";
 
 /** In clusters up to this size, the client connects to all members in advance, not on demand. */
@@ -55,9 +41,8 @@ const permanentErrorCodes: readonly ClusterCode[] = [
   "CONFIG_INVALID",
 ];
 
-interface EndpointState {
+interface EndpointState extends RoutedEndpoint {
   readonly address: string;
-  connection: Connection | undefined;
   /** True while a connection attempt waits for the `token` or `tls` function. */
   isLoadingCredentials: boolean;
   backoffMs: number;
@@ -66,8 +51,6 @@ interface EndpointState {
   reason: string;
   /** The error code of the last failure, if it had one. */
   code: string | undefined;
-  /** The members that this endpoint reports as down. Undefined until it has sent the ring. */
-  down: readonly NodeId[] | undefined;
   /** The last ring that this endpoint sent. */
   ring?: RingState;
 }
@@ -90,26 +73,22 @@ export class ConnectionPool implements ConnectionSource {
   readonly #endpoints = new Map<string, EndpointState>();
   readonly #keepAlive = new KeepAlive(keepAliveMs);
   readonly #dcSelector: DataCentreSelector;
+  readonly #router: Router;
   #ring: RingState | undefined;
   /** The ring's members, except nodes that have left the cluster. */
   #members: readonly Member[] = [];
-  #addressByNode: ReadonlyMap<NodeId, string> = new Map();
-  #nodeByAddress: ReadonlyMap<string, NodeId> = new Map();
-  /** A configured endpoint stays connected after its node has left, but only refuses requests. */
-  #leftAddresses: ReadonlySet<string> = new Set();
-  #dcByNode: ReadonlyMap<NodeId, string> = new Map();
-  #downNodes: ReadonlySet<NodeId> = new Set();
-  /** Some node is down only according to a minority of the endpoints. */
-  #hasDisputedNodes = false;
-  /** Valid until the ring or an endpoint's view changes. */
-  readonly #cutOffByPartition = new Map<Partition | undefined, readonly NodeId[] | undefined>();
-  #roundRobinIndex = 0;
   #isClosed = false;
   #hasSeenRollback = false;
 
   constructor(options: ConnectionPoolOptions) {
     this.#options = options;
     this.#dcSelector = new DataCentreSelector(options.dc);
+    this.#router = new Router(this.#endpoints, this.#dcSelector, {
+      endpoints: options.endpoints,
+      isAware: options.isAware,
+      dial: (address) => this.#dial(address),
+      dialMembers: () => this.#dialMembers(),
+    });
     for (const address of options.endpoints) this.#dial(address);
   }
 
@@ -122,143 +101,20 @@ export class ConnectionPool implements ConnectionSource {
     return this.#dcSelector.selectedDc ?? this.#members[0]?.dc ?? "";
   }
 
-  /** Returns the connection to the node, or else to one that can forward a poll. Ignores load. */
   connectionForPoll(node: NodeId): Connection | undefined {
-    const direct = this.#endpointOf(node)?.connection;
-    if (direct?.isUp) return direct;
-    const up = [...this.#endpoints.values()].flatMap(({ connection }) =>
-      connection?.isUp ? [connection] : [],
-    );
-    if (up.length === 0) this.#dialMembers();
-    // A random choice keeps one faulty node from failing every retry.
-    return up[Math.floor(Math.random() * up.length)];
+    return this.#router.connectionForPoll(node);
   }
 
   choose(
-    request: Pick<CallRequest, "position" | "preferred"> & Partial<CallRequest>,
+    request: RoutedRequest,
     tried: readonly NodeConnection[],
     now = performance.now(),
   ): Connection | undefined {
-    const { position, preferred } = request;
-    const ring = this.#ring;
-    const cutOff = this.#hasDisputedNodes ? this.#cutOffNodes(position) : undefined;
-    if (!this.#options.isAware || ring === undefined || position === undefined) {
-      const all = this.#roundRobinConnections();
-      if (this.#downNodes.size === 0 && !cutOff) return pickCandidate(all, tried, now);
-      return this.#pickLiveFirst(all, tried, now, cutOff);
-    }
-    const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
-    const best = isServedByFirstOwner(request)
-      ? this.#firstOwnerConnection(owners, request.bucket?.home, tried)
-      : this.#bestOwnerConnection(
-          cutOff ? owners.filter((node) => !cutOff.includes(node)) : owners,
-          preferred,
-          now,
-        );
-    if (best !== undefined && !tried.includes(best)) return best;
-    const { live, down } = rankOwners({
-      owners,
-      preferred,
-      isDown: (node) => this.#downNodes.has(node) || cutOff?.includes(node) === true,
-      isLocal: (node) => this.#dcSelector.isLocal(node),
-      costOf: (node) => this.#endpointOf(node)?.connection?.expectedLatencyMs(now) ?? 0,
-    });
-    for (const node of live) {
-      const connection = this.#connectionTo(node);
-      if (connection === undefined || tried.includes(connection)) continue;
-      if (connection.avoidUntil <= now) return connection;
-    }
-    const liveOwners = live.flatMap((node) => this.#connectionTo(node) ?? []);
-    const downOwners = down.flatMap((node) => this.#connectionTo(node) ?? []);
-    // A consistent key needs a majority of its owners, which a partition can hide from most nodes.
-    if (request.bucket?.home !== undefined && tried.length > 1 && down.length > live.length) {
-      const owner = downOwners.find((one) => !one.isUnresponsive && !tried.includes(one));
-      if (owner !== undefined) return owner;
-    }
-    // Several slow owners indicate overload, and another node would only forward to them.
-    const answering = liveOwners.filter((one) => now - one.lastReceivedAt < unresponsiveMs);
-    const untried = answering.find((one) => !tried.includes(one));
-    if (answering.length > 1 && untried !== undefined) return untried;
-    const nonOwners = this.#roundRobinConnections().filter(
-      (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
-    );
-    return this.#pickLiveFirst([...liveOwners, ...downOwners, ...nonOwners], tried, now);
+    return this.#router.choose(request, tried, now);
   }
 
   isSuspect(connection: Connection): boolean {
-    return connection.isUnresponsive || this.#isDown(connection);
-  }
-
-  /** A request without a key, such as a listing, may need every partition. */
-  #cutOffNodes(position: CallRequest["position"]): readonly NodeId[] | undefined {
-    const owners = this.#ring?.owners ?? [];
-    const partition = position && partitionOf(position, owners.length);
-    if (this.#cutOffByPartition.has(partition)) return this.#cutOffByPartition.get(partition);
-    const rows = partition === undefined ? owners : [owners[partition] ?? []];
-    const isLocal = (node: NodeId): boolean => this.#dcSelector.isLocal(node);
-    const viewOf = (node: NodeId) => this.#endpointOf(node)?.down;
-    const nodes = rows.flatMap((row) => cutOffNodes(row.filter(isLocal), viewOf, this.#downNodes));
-    const cutOff = nodes.length > 0 ? [...new Set(nodes)] : undefined;
-    this.#cutOffByPartition.set(partition, cutOff);
-    return cutOff;
-  }
-
-  #pickLiveFirst(
-    all: readonly Connection[],
-    tried: readonly NodeConnection[],
-    now: number,
-    cutOff: readonly NodeId[] = [],
-  ): Connection | undefined {
-    const down = all.filter((one) => this.isSuspect(one));
-    const isCutOff = ({ address }: Connection): number =>
-      Number(cutOff.includes(this.#nodeByAddress.get(address) ?? 0));
-    const live = all.filter((one) => !down.includes(one));
-    if (cutOff.length > 0)
-      live.sort((a, b) => this.#rankOf(a) - this.#rankOf(b) || isCutOff(a) - isCutOff(b));
-    return pickPreferringLive(live, down, tried, now);
-  }
-
-  /**
-   * Finds the first live owner in the data centre `home`, or else in the local one. Any other node
-   * forwards to the owner that it considers first, so a wrong choice costs only one hop.
-   */
-  #firstOwnerConnection(
-    owners: readonly NodeId[],
-    home: string | undefined,
-    tried: readonly NodeConnection[],
-  ): Connection | undefined {
-    for (const owner of owners) {
-      const isInDc =
-        home === undefined ? this.#dcSelector.isLocal(owner) : this.#dcByNode.get(owner) === home;
-      if (!isInDc || this.#downNodes.has(owner)) continue;
-      const connection = this.#connectionTo(owner);
-      if (connection?.isUnresponsive === false && !tried.includes(connection)) return connection;
-    }
-    return undefined;
-  }
-
-  /**
-   * Fast path of `choose`: finds the best owner in a third of the time needed to rank all owners.
-   * Returns undefined if any owner is down, is busy or was recently slow.
-   */
-  #bestOwnerConnection(
-    owners: readonly NodeId[],
-    preferred: NodeId,
-    now: number,
-  ): Connection | undefined {
-    let best: Connection | undefined;
-    let lowestCost = Number.POSITIVE_INFINITY;
-    for (const owner of owners) {
-      const connection = this.#endpointOf(owner)?.connection;
-      if (connection === undefined || this.#downNodes.has(owner)) return undefined;
-      if (!connection.isUsable || connection.avoidUntil > now) return undefined;
-      if (!this.#dcSelector.isLocal(owner)) continue;
-      const cost = owner === preferred ? -1 : connection.expectedLatencyMs(now);
-      if (cost >= lowestCost) continue;
-      lowestCost = cost;
-      best = connection;
-    }
-    return best;
+    return this.#router.isSuspect(connection);
   }
 
   describeHolder(): string | undefined {
@@ -303,56 +159,6 @@ export class ConnectionPool implements ConnectionSource {
       clearTimeout(reconnectTimer);
       connection?.close();
     }
-  }
-
-  /**
-   * Returns usable connections in round-robin order, local and healthy nodes first. With `routing: "any"`
-   * and no requested data centre, returns only the configured endpoints if any of them is usable.
-   */
-  #roundRobinConnections(): readonly Connection[] {
-    const { endpoints, isAware } = this.#options;
-    const prefersConfigured = !isAware && !this.#dcSelector.hasRequestedDc(this.#members);
-    const configured = prefersConfigured ? this.#usableConnections(endpoints) : [];
-    const all =
-      configured.length > 0 ? configured : this.#usableConnections(this.#endpoints.keys());
-    if (all.length === 0) this.#dialMembers();
-    if (all.length < 2) return all;
-    this.#roundRobinIndex = (this.#roundRobinIndex + 1) % all.length;
-    const rotated = [...all.slice(this.#roundRobinIndex), ...all.slice(0, this.#roundRobinIndex)];
-    return rotated.sort((a, b) => this.#rankOf(a) - this.#rankOf(b));
-  }
-
-  #isDown({ address }: Connection): boolean {
-    const node = this.#nodeByAddress.get(address);
-    return node === undefined ? this.#leftAddresses.has(address) : this.#downNodes.has(node);
-  }
-
-  #rankOf({ address }: Connection): number {
-    const node = this.#nodeByAddress.get(address);
-    if (node === undefined) return this.#leftAddresses.has(address) ? 4 : 0;
-    return (this.#dcSelector.isLocal(node) ? 0 : 2) + Number(this.#downNodes.has(node));
-  }
-
-  #usableConnections(addresses: Iterable<string>): readonly Connection[] {
-    const usable: Connection[] = [];
-    for (const address of addresses) {
-      const connection = this.#endpoints.get(address)?.connection;
-      if (connection?.isUsable) usable.push(connection);
-    }
-    return usable;
-  }
-
-  #endpointOf(node: NodeId): EndpointState | undefined {
-    const address = this.#addressByNode.get(node);
-    return address === undefined ? undefined : this.#endpoints.get(address);
-  }
-
-  #connectionTo(node: NodeId): Connection | undefined {
-    const address = this.#addressByNode.get(node);
-    if (address === undefined) return undefined;
-    const endpoint = this.#endpoints.get(address);
-    if (endpoint === undefined) this.#dial(address);
-    return endpoint?.connection?.isUsable ? endpoint.connection : undefined;
   }
 
   /** Connects to more members, local data centre first, up to `preconnectMembersMax` in total. */
@@ -449,7 +255,7 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   #isMemberOrEndpoint(address: string): boolean {
-    return this.#nodeByAddress.has(address) || this.#options.endpoints.includes(address);
+    return this.#router.isMember(address) || this.#options.endpoints.includes(address);
   }
 
   #onRingUpdate(endpoint: EndpointState, state: RingState, down: readonly NodeId[]): void {
@@ -487,12 +293,8 @@ export class ConnectionPool implements ConnectionSource {
     this.#hasSeenRollback = false;
     this.#ring = state;
     const members = state.members.filter((member) => member.state !== "left");
-    this.#addressByNode = new Map(members.map(({ id, address }) => [id, address]));
-    this.#nodeByAddress = new Map(members.map(({ id, address }) => [address, id]));
-    const left = state.members.filter((member) => member.state === "left");
-    this.#leftAddresses = new Set(left.map(({ address }) => address));
-    this.#dcByNode = new Map(members.map(({ id, dc }) => [id, dc]));
     this.#members = members;
+    this.#router.setRing(state, members);
     this.#selectDataCentre();
     for (const [address, { reconnectTimer, connection }] of this.#endpoints) {
       if (this.#isMemberOrEndpoint(address)) continue;
@@ -506,10 +308,7 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   #updateDownNodes(): void {
-    const views = [...this.#endpoints.values()].flatMap(({ down }) => (down ? [down] : []));
-    this.#cutOffByPartition.clear();
-    this.#downNodes = downByMajority(views);
-    this.#hasDisputedNodes = views.flat().some((node) => !this.#downNodes.has(node));
+    this.#router.updateDownNodes();
     this.#selectDataCentre();
   }
 

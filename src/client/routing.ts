@@ -1,4 +1,4 @@
-/** Chooses the node for a request by ownership, liveness, data centre and recent latency. */
+/** The rules of router.ts: they rank nodes by ownership, liveness, data centre and recent latency. */
 import type { NodeId } from "../core/base/ids.ts";
 import { requestsPerBatchMax } from "../core/base/limits.ts";
 import type { Member } from "../core/ring/ring-state.ts";
