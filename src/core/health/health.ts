@@ -11,7 +11,6 @@ import {
   type HealthReport,
   type HealthView,
   rankOfCause,
-  ranks,
 } from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
 import { unresponsiveMs } from "../base/timeouts.ts";
@@ -21,14 +20,12 @@ import type { NodeContext } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 import { HoldDown } from "./hold-down.ts";
+import { LinkCongestion, type LinkCongestionDeps, sampleMs } from "./link-congestion.ts";
 import { LocalDelays } from "./local-delays.ts";
-import { PeerHealth } from "./peer-health.ts";
+import { isWorking, PeerHealth } from "./peer-health.ts";
 import { SendDelay } from "./send-delay.ts";
 
-export interface HealthDeps
-  extends Pick<NodeContext, "self" | "started" | "effects" | "liveness" | "ring"> {
-  /** True if the node has recently served a client, also as a replica. */
-  isServing(now: Millis): boolean;
+export interface HealthDeps extends LinkCongestionDeps, Pick<NodeContext, "self" | "liveness"> {
   /** True while the node waits for the hints from before its start. */
   isCatchingUp(): boolean;
   /** Called when a verdict or the contact with a peer has changed. */
@@ -36,7 +33,6 @@ export interface HealthDeps
 }
 
 const tuning = {
-  sampleMs: 1_000,
   /** A node compares itself with this many of its data centre's nodes. */
   neighbours: 4,
   /** A node that is passed over has this long to finish its writes. Then calls stop waiting for it. */
@@ -59,6 +55,7 @@ export class Health implements HealthView {
   /** The peers that owe a reply. */
   readonly #due = new Set<PeerHealth>();
   readonly #holdDown = new HoldDown();
+  readonly #links: LinkCongestion;
   #neighbours: readonly PeerHealth[] = [];
   #missing: readonly NodeId[] = [];
   #isShared = false;
@@ -74,11 +71,10 @@ export class Health implements HealthView {
   #fullUntil: Millis = 0;
   #damagedSince: Millis = 0;
   #damagedUntil: Millis = 0;
-  #sendsSlowly = false;
-  #hasFreeLink = false;
 
   constructor(deps: HealthDeps) {
     this.#deps = deps;
+    this.#links = new LinkCongestion(deps, this.#peers);
   }
 
   get overloadMs(): Millis {
@@ -271,7 +267,7 @@ export class Health implements HealthView {
       }
     }
     this.#sampledAt ??= now;
-    if (now - this.#sampledAt >= tuning.sampleMs) this.#sample(now, now - this.#sampledAt);
+    if (now - this.#sampledAt >= sampleMs) this.#sample(now, now - this.#sampledAt);
   }
 
   /** Derives the verdicts again if their inputs have changed, and tells the peers what is new. */
@@ -307,7 +303,7 @@ export class Health implements HealthView {
       contactLosses: peer.contactLosses,
       holdDownMs: Math.ceil(peer.holdDown.remainingMs(this.#now)),
       isFlapping: peer.holdDown.isRepeated,
-      isCongested: this.#isCongested(peer),
+      isCongested: this.#links.isCongested(peer),
       probeClock: peer.probeClock,
     };
   }
@@ -317,7 +313,7 @@ export class Health implements HealthView {
     const missing = this.#neighbours.includes(peer) ? this.#missing : [];
     const reached = this.#reachedFor(peer);
     const losses = peer.contactLosses;
-    const congested = Number(this.#isCongested(peer));
+    const congested = Number(this.#links.isCongested(peer));
     if (this.#cause === undefined && missing.length + reached.length + losses + congested === 0)
       return "";
     return JSON.stringify([this.#cause, missing, reached, losses, congested]);
@@ -401,7 +397,8 @@ export class Health implements HealthView {
   }
 
   #judgeSelf(): boolean {
-    const fault = this.delays.cause ?? (this.#hasSlowLink ? "slow-link" : undefined);
+    const hasSlowLink = !this.delays.isBusy && this.#links.isOwnLinkSlow;
+    const fault = this.delays.cause ?? (hasSlowLink ? "slow-link" : undefined);
     if (fault === undefined) this.#holdDown.onRecovery(this.#now);
     else this.#holdDown.onFailure(this.#now);
     const cause = fault ?? this.#causeWithoutFault(this.#now);
@@ -447,34 +444,7 @@ export class Health implements HealthView {
       const bytes = new Uint8Array(1);
       this.#deps.effects.store({ kind: "save-meta", name: "disk-probe", bytes }, () => {});
     }
-    if (this.#isShared) this.#sampleLinks(now, near);
-  }
-
-  #sampleLinks(now: Millis, near: readonly PeerHealth[]): void {
-    const { effects, started, isServing } = this.#deps;
-    const clock = Math.floor(now);
-    for (const peer of this.#peers.values()) {
-      const { id, sendDelay, awaitedAt } = peer;
-      if (!peer.hasContact || !this.#isLocal(id)) continue;
-      sendDelay.sample(now, peer.roundTripMs ?? 0, this.#hasFreeLink);
-      const isUsed = near.includes(peer) ? isServing(now) : now - awaitedAt < tuning.sampleMs;
-      if (!isUsed && sendDelay.isShort) continue;
-      sendDelay.onProbeSent(clock);
-      effects.send(id, { kind: "probe", started, isDraining: false, clock });
-    }
-    const congested = near.filter((peer) => peer.sendDelay.isCongested && isWorking(peer)).length;
-    this.#hasFreeLink = congested < 2 && near.some(({ sendDelay }) => sendDelay.isShort);
-    this.#sendsSlowly = congested >= 2;
-  }
-
-  get #hasSlowLink(): boolean {
-    const reports = (peer: PeerHealth): boolean =>
-      peer.report?.isCongested === true && peer.hasContact && isWorking(peer);
-    return !this.delays.isBusy && (this.#sendsSlowly || [...this.#peers.values()].some(reports));
-  }
-
-  #isCongested({ sendDelay }: PeerHealth): boolean {
-    return sendDelay.isCongested && this.#hasFreeLink;
+    if (this.#isShared) this.#links.sample(now, near);
   }
 
   #isPassedOver(node: NodeId): boolean {
@@ -494,11 +464,6 @@ export class Health implements HealthView {
 
 function isCorruption(result: StoreOutcome | RejectedWrite["reason"]): boolean {
   return result.kind === "failed" && result.code === "CORRUPTION";
-}
-
-/** Only a working peer is a standard for this node, so some node always counts as fast enough. */
-function isWorking({ cause }: PeerHealth): boolean {
-  return rankOfCause(cause) <= ranks.recovering || cause === "flapping";
 }
 
 /** True if the report has nothing that changes a verdict before the next sample. */

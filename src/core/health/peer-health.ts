@@ -1,6 +1,6 @@
 /** What this node knows about one peer: its silence, its outages and its latest report. */
 
-import { type HealthCause, type HealthReport, rankOfCause } from "../base/health.ts";
+import { type HealthCause, type HealthReport, rankOfCause, ranks } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { SilenceTimer } from "../base/silence.ts";
 import { pingIntervalMs, unresponsiveMs } from "../base/timeouts.ts";
@@ -95,4 +95,9 @@ export class PeerHealth {
     if (rankOfCause(cause) > 0 || this.holdDown.remainingMs(now) === 0) return cause;
     return this.holdDown.isRepeated ? "flapping" : "recovering";
   }
+}
+
+/** Only a working peer is a standard for this node, so some node always counts as fast enough. */
+export function isWorking({ cause }: PeerHealth): boolean {
+  return rankOfCause(cause) <= ranks.recovering || cause === "flapping";
 }

@@ -1,0 +1,55 @@
+/** Probes the links within a data centre, and finds which end of a congested link is at fault. */
+
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { NodeContext } from "../node-context.ts";
+import { isWorking, type PeerHealth } from "./peer-health.ts";
+
+export interface LinkCongestionDeps extends Pick<NodeContext, "started" | "effects" | "ring"> {
+  /** True if the node has recently served a client, also as a replica. */
+  isServing(now: Millis): boolean;
+}
+
+export const sampleMs = 1_000;
+
+export class LinkCongestion {
+  readonly #deps: LinkCongestionDeps;
+  readonly #peers: ReadonlyMap<NodeId, PeerHealth>;
+  #sendsSlowly = false;
+  #hasFreeLink = false;
+
+  constructor(deps: LinkCongestionDeps, peers: ReadonlyMap<NodeId, PeerHealth>) {
+    this.#deps = deps;
+    this.#peers = peers;
+  }
+
+  /** `near` are the neighbours that this node has contact with. */
+  sample(now: Millis, near: readonly PeerHealth[]): void {
+    const { effects, started, isServing } = this.#deps;
+    const ring = this.#deps.ring();
+    const clock = Math.floor(now);
+    for (const peer of this.#peers.values()) {
+      const { id, sendDelay, awaitedAt } = peer;
+      if (!peer.hasContact || ring.dcOf(id) !== ring.dcOf(ring.self)) continue;
+      sendDelay.sample(now, peer.roundTripMs ?? 0, this.#hasFreeLink);
+      const isUsed = near.includes(peer) ? isServing(now) : now - awaitedAt < sampleMs;
+      if (!isUsed && sendDelay.isShort) continue;
+      sendDelay.onProbeSent(clock);
+      effects.send(id, { kind: "probe", started, isDraining: false, clock });
+    }
+    const congested = near.filter((peer) => peer.sendDelay.isCongested && isWorking(peer)).length;
+    this.#hasFreeLink = congested < 2 && near.some(({ sendDelay }) => sendDelay.isShort);
+    this.#sendsSlowly = congested >= 2;
+  }
+
+  /** True if the fault is at this node's end. */
+  get isOwnLinkSlow(): boolean {
+    const reports = (peer: PeerHealth): boolean =>
+      peer.report?.isCongested === true && peer.hasContact && isWorking(peer);
+    return this.#sendsSlowly || [...this.#peers.values()].some(reports);
+  }
+
+  /** True if the fault is at the peer's end. */
+  isCongested({ sendDelay }: PeerHealth): boolean {
+    return sendDelay.isCongested && this.#hasFreeLink;
+  }
+}
