@@ -1,0 +1,117 @@
+/** The receiving side of hinted handoff. */
+
+import type { NodeId } from "../base/ids.ts";
+import type { MessageOf } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import { type Entry, isEmpty } from "../versions/versions.ts";
+import {
+  canStoreHints,
+  isInRemoteDc,
+  localPeerReplicasOf,
+  quorumOwnersOf,
+} from "./hint-routing.ts";
+
+/** Limits concurrent inbound batches, since many peers may hold hints for this node. */
+const inboundBatchesMax = 4;
+
+export class HintReceiver {
+  readonly #deps: NodeContext;
+  readonly #isStalled: (node: NodeId) => boolean;
+  #inboundBatchCount = 0;
+  /** True while a leaving node's batch is checked or stored. Two such batches could share a key. */
+  #isTakingOver = false;
+
+  constructor(deps: NodeContext, isStalled: (node: NodeId) => boolean) {
+    this.#deps = deps;
+    this.#isStalled = isStalled;
+  }
+
+  /**
+   * Applies received hints to local data, or stores them as hints for node `keepFor` if set. A
+   * batch from another data centre is also stored as hints for this data centre's other owners.
+   */
+  receive(from: NodeId, message: MessageOf<"hints">): void {
+    const { liveness, effects } = this.#deps;
+    const { request, entries, keepFor } = message;
+    const ring = this.#deps.ring();
+    // Reject keys that the local node does not replicate: one of the two nodes has an old ring.
+    const isValidRecipient =
+      keepFor === undefined
+        ? entries.every(({ key }) => ring.holds(ring.partitionOf(key)))
+        : canStoreHints(ring) &&
+          ring.isMember(keepFor) &&
+          (!liveness.isLive(keepFor) || this.#isStalled(keepFor));
+    const isBusy =
+      this.#inboundBatchCount >= inboundBatchesMax || (keepFor !== undefined && this.#isTakingOver);
+    const isAccepted = isValidRecipient && !isBusy;
+    if (!isAccepted) {
+      effects.send(from, { kind: "hints-reply", request, stored: false });
+      return;
+    }
+    this.#inboundBatchCount += 1;
+    const reply = (stored: boolean): void => {
+      this.#inboundBatchCount -= 1;
+      if (keepFor !== undefined) this.#isTakingOver = false;
+      effects.send(from, { kind: "hints-reply", request, stored });
+    };
+    if (keepFor === undefined) this.#storeBatch(from, message, reply);
+    else {
+      this.#isTakingOver = true;
+      this.#findOtherHints(entries, keepFor, (mayExist) =>
+        mayExist ? reply(false) : this.#storeBatch(from, message, reply),
+      );
+    }
+  }
+
+  /**
+   * Looks for hints of the same keys for other owners. Each hint may be an acknowledged copy of the
+   * same write, so one disk must not hold both.
+   */
+  #findOtherHints(
+    entries: readonly Entry[],
+    target: NodeId,
+    done: (mayExist: boolean) => void,
+  ): void {
+    const ring = this.#deps.ring();
+    const reads = entries.flatMap(({ key }) => {
+      const owners = quorumOwnersOf(ring, key);
+      const targets = owners.filter((owner) => owner !== target);
+      return owners.includes(target) && targets.length > 0 ? [{ key, targets }] : [];
+    });
+    if (reads.length === 0) done(false);
+    else
+      this.#deps.effects.store({ kind: "read-batch", reads }, (outcome) => {
+        const results = outcome.kind === "read-results" ? outcome.results : [outcome];
+        done(results.some((one) => one.kind !== "versions" || !isEmpty(one.versions)));
+      });
+  }
+
+  #storeBatch(from: NodeId, message: MessageOf<"hints">, done: (stored: boolean) => void): void {
+    const { effects } = this.#deps;
+    const { entries, keepFor } = message;
+    const ring = this.#deps.ring();
+    let [remaining, stored] = [1, true];
+    const step = (isDone: boolean): void => {
+      remaining -= 1;
+      stored &&= isDone;
+      if (remaining === 0) done(stored);
+    };
+    const isRelayed = keepFor !== undefined || isInRemoteDc(ring, from);
+    for (const entry of isRelayed ? entries : []) {
+      const targets = keepFor === undefined ? localPeerReplicasOf(ring, entry.key) : [keepFor];
+      if (targets.length === 0) continue;
+      remaining += 1;
+      effects.store({ kind: "store-hints", targets, entry }, (outcome) => {
+        // If there is no space for more hints, anti-entropy delivers the write to the other owners.
+        const isFull = outcome.kind === "failed" && outcome.code === "HINTS_FULL";
+        step(outcome.kind === "durable" || (isFull && keepFor === undefined));
+      });
+    }
+    if (keepFor !== undefined) {
+      step(true);
+      return;
+    }
+    // Entries that the merge rejects as stale were already overwritten, so they count as delivered.
+    effects.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
+  }
+}
