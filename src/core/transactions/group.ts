@@ -12,10 +12,8 @@
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import type { Key } from "../base/key.ts";
 import { concurrentValueBytesMax, deadlineMsMin, transactionLimits } from "../base/limits.ts";
 import { staleLockMs, versionsPerLock } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -24,9 +22,17 @@ import { bucketPending } from "../ring/bucket-changes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { checkValueBytes } from "../updates/atomic.ts";
-import type { AttemptId, KeyWrite, LockedKey } from "../updates/transaction-step.ts";
+import type { KeyWrite, LockedKey } from "../updates/transaction-step.ts";
+import { Attempt } from "./attempt.ts";
 import { type Evaluate, type EvaluationDeps, GroupEvaluation } from "./group-evaluation.ts";
 import { LockOrder } from "./lock-order.ts";
+import {
+  mayRepeatCommit,
+  mayTryAgain,
+  notApplied,
+  stepFailure,
+  uncertainCommit,
+} from "./step-failures.ts";
 import { finishCommit, type StepCallback, type StepSender, unlock } from "./steps.ts";
 import { keysHeldFailure, type Transaction } from "./transaction.ts";
 
@@ -49,55 +55,6 @@ export interface GroupScheduler {
   setStalled(names: readonly string[], isStalled: boolean): void;
   /** The group has no member left, and has released its locks or given up on them. */
   onEnd(group: Group): void;
-}
-
-class Attempt {
-  readonly id: AttemptId;
-  readonly startedAt: Millis;
-  /** Sorted. The first is the primary. */
-  keys: readonly Key[];
-  names: readonly string[];
-  /** The arrival of the oldest member. */
-  readonly arrivedAt: Millis;
-  /** The member whose deadlines are those of the steps. */
-  readonly latest: Transaction;
-  readonly locked = new Map<string, LockedKey>();
-  /** The keys that have refused their locks, and that the attempt continues without. */
-  readonly skipped: string[] = [];
-  /** The sizes of the values that were too large for their locks. */
-  readonly large = new Map<string, number>();
-  requestedCount = 0;
-  oldValueBytes = 0;
-  /** The duration of the latest lock without a wait or a ring change. A commit takes about as long. */
-  stepMs: Millis = 0;
-  phase: "locking" | "evaluating" | "committing" | "unlocking" | "aborted" = "locking";
-  /** Infinity until the primary is locked, and while a renewal is running. */
-  renewAt: Millis = Infinity;
-  /** When the running locks or unlocks count as stalled. Infinity once they do. */
-  stallsAt: Millis = Infinity;
-  /** The members whose writes are in the commit. */
-  writers: ReadonlySet<Transaction> | undefined;
-  /** A commit has succeeded, or has failed but may have been stored. */
-  mayBeCommitted = false;
-
-  constructor(id: AttemptId, startedAt: Millis, members: readonly Transaction[]) {
-    const keys =
-      members.length === 1 ? members[0]!.keys : new Map(members.flatMap((one) => [...one.keys]));
-    this.id = id;
-    this.startedAt = startedAt;
-    this.names = [...keys.keys()].sort((a, b) => compare(keys.get(a)!.bytes, keys.get(b)!.bytes));
-    this.keys = this.names.map((name) => keys.get(name)!);
-    this.arrivedAt = members[0]!.arrivedAt;
-    this.latest = members.reduce((a, b) => (b.deadlineAt > a.deadlineAt ? b : a));
-  }
-
-  /** The total size of those of the keys' values that are known. */
-  valueBytesOf(names: readonly string[]): number {
-    let bytes = 0;
-    for (const name of names)
-      bytes += this.large.get(name) ?? this.locked.get(name)?.state.values[0]?.length ?? 0;
-    return bytes;
-  }
 }
 
 const renewIntervalMs = 0.3 * staleLockMs;
@@ -512,30 +469,4 @@ function checkBucket(ring: RingState, name: string): Failed | undefined {
   if (consistency !== undefined) return consistency.pending && bucketPending(name);
   const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
   return failed("INVALID_ARGUMENT", `only a consistent bucket has transactions; ${remedy}`);
-}
-
-/** A late transaction is repeated by its caller, if that is still waiting. */
-function mayTryAgain({ code, retry }: Failed): boolean {
-  return code === "WRITE_TIMEOUT" || retry === "later";
-}
-
-function mayRepeatCommit({ code, retry }: Failed): boolean {
-  return code === "WRITE_TIMEOUT" || retry !== "none";
-}
-
-/** A step may have been applied, but the transaction was not. */
-function notApplied(failure: Failed): Failed {
-  return failure.applied === "no" ? failure : stepFailure(failure.code);
-}
-
-function stepFailure(cause: Failed["code"]): Failed {
-  const code = cause === "WRITE_TIMEOUT" ? "QUORUM_UNAVAILABLE" : cause;
-  return failed(code, `the transaction was aborted, because a step failed with ${cause}`);
-}
-
-function uncertainCommit(failure: Failed | undefined): Failed {
-  const code = failure?.code === "DISK_FULL" ? failure.code : "WRITE_TIMEOUT";
-  const problem = `the commit was not confirmed${failure ? ` (${failure.code})` : ""}`;
-  const message = `${problem}; all of the transaction may be applied, or none`;
-  return failed(code, message, { applied: "maybe" });
 }
