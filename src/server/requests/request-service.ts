@@ -11,7 +11,6 @@ import {
 } from "../../../native-free-engine/base/real-timers.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../../core/base/ids.ts";
-import { keyOf } from "../../core/base/key.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import {
@@ -29,15 +28,12 @@ import {
 } from "../../core/commands.ts";
 import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
-import type { ContextPayload } from "../../core/protocol/signed-context.ts";
 import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
 import type { PubSubCall } from "../../core/pubsub-messages.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { supports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
-import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
 import { ClusterError, isError } from "../../errors.ts";
 import {
@@ -49,6 +45,14 @@ import {
 import type { ContextKeys } from "../auth/context-keys.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { scaleToMemory } from "../resource-limits.ts";
+import {
+  hasContext,
+  payloadForOlderClient,
+  withContexts,
+  withOlderCode,
+  withoutContext,
+  withSignedStates,
+} from "./client-results.ts";
 import { OverwriteRetries } from "./overwrite-retries.ts";
 import { databaseBuckets, RedisDatabases } from "./redis-databases.ts";
 import { PauseDetector, sendTime, WriteAgeEstimator } from "./request-age.ts";
@@ -218,7 +222,9 @@ export class RequestService {
       return;
     }
     this.#polls.add(++this.#lastRequestId, (result) =>
-      answer(result.kind === "changes" ? this.#withSignedStates(result, command.bucket) : result),
+      answer(
+        result.kind === "changes" ? withSignedStates(this.node, result, command.bucket) : result,
+      ),
     );
     this.node.submit(this.#lastRequestId, command, caller.by);
   }
@@ -386,69 +392,14 @@ export class RequestService {
     if (result.kind === "failed" && result.code === "NOT_READY" && isWrite(command))
       request.writeAges?.recordRefusal(command.operation, performance.now());
     if (hasContext(result) && "key" in command) {
-      const payload = request.knowsConsistentBuckets ? result : this.#payloadForOlderClient(result);
+      const payload = request.knowsConsistentBuckets
+        ? result
+        : payloadForOlderClient(this.node, result);
       request.answer(withoutContext(result), this.node.contextKeys.seal(payload, command.key));
     } else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
-      request.answer(this.#withContexts(result, command.bucket), undefined);
+      request.answer(withContexts(this.node, result, command.bucket), undefined);
     else request.answer(request.knowsConsistentBuckets ? result : withOlderCode(result), undefined);
   }
-
-  /**
-   * An older client's session requires each context to include those that it has seen. The context
-   * of a consistent key holds only the newest version, so the session must not decode it.
-   */
-  #payloadForOlderClient({ context, fastest }: ContextPayload): ContextPayload {
-    const isOpaque = isConsistentContext(context) && supports(this.node.ring(), "opaqueContexts");
-    return { context, fastest, isOpaque };
-  }
-
-  #withSignedStates(changes: ResultOf<"changes">, bucket: string): Result {
-    const { keys, report } = changes;
-    if (report === undefined) return changes;
-    const states = report.states.map((state, index) => {
-      if (state?.found === undefined) return state;
-      const { digest, found, stamp } = state;
-      const signedContext = this.node.contextKeys.seal(found, keyOf(bucket, keys[index]!));
-      return { digest, found: { ...found, context: emptyContext }, stamp, signedContext };
-    });
-    return { ...changes, report: { ...report, states } };
-  }
-
-  /** Gives each entry the context that a get with the same versions would return. */
-  #withContexts(page: ResultOf<"page">, bucket: string): Result {
-    const { node } = this;
-    const consistency = consistentBucketsOf(node.ring()).get(bucket);
-    const isConsistent = consistency !== undefined && !consistency.pending;
-    const entries = page.entries.map(({ key, versions }) => {
-      const context = isConsistent ? contextFor(versions.siblings.at(-1)) : contextOf(versions);
-      return { key, versions, signedContext: node.contextKeys.seal({ context, fastest: 0 }, key) };
-    });
-    return { kind: "page", entries, next: page.next };
-  }
-}
-
-type ResultWithContext = Extract<Result, { context: unknown }>;
-
-function hasContext(result: Result): result is ResultWithContext {
-  if (!("context" in result)) return false;
-  return result.context.vector.length > 0 || result.context.dots.length > 0;
-}
-
-function withoutContext(result: ResultWithContext): Result {
-  const { kind, fastest, version, trace } = result;
-  const context = emptyContext;
-  if (kind === "stored") {
-    const { acks, degraded, count } = result;
-    return { kind, context, fastest, acks, degraded, version, count, trace };
-  }
-  const { values, degraded, written, expiries } = result;
-  return { kind, values, context, fastest, degraded, written, expiries, version, trace };
-}
-
-/** An older client reports PRECONDITION_FAILED as INTERNAL. After CONFLICT, it reads the key again. */
-function withOlderCode(result: Result): Result {
-  const isRefused = result.kind === "failed" && result.code === "PRECONDITION_FAILED";
-  return isRefused ? { ...result, code: "CONFLICT" } : result;
 }
 
 function interruptedFailure(): Failed {
