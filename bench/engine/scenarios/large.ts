@@ -16,6 +16,8 @@ import { getTarget } from "../targets/all.ts";
 const mebibyte = 2 ** 20;
 const overwriteCallers = 128;
 const warmUpSeconds = 0.3;
+/** Uniform gets fill the cache for this many times the length of a row. */
+const cacheFillRows = 3;
 /** The no-op baseline has no background work or cache, so a short measurement is enough. */
 const noopSeconds = 0.2;
 
@@ -104,6 +106,7 @@ async function measureReads(
     ["skewed get", driver.gets(target, "skewed")],
     [`scan of ${entriesPerScan} entries`, { operate: () => driver.scan(target), onResult: ignore }],
   ];
+  await measureRate(driver.gets(target, "uniform"), 1, cacheFillRows * seconds);
   const rows: Row[] = [];
   for (const [name, operation] of operations) {
     await measureRate(operation, 1, Math.min(seconds, warmUpSeconds));
