@@ -39,8 +39,8 @@ interface Step {
 const plannedMoveCost = 1 << 16;
 const newMoveCost = plannedMoveCost + 1;
 const infiniteDistance = 0x7fffffff;
-/** A plan that continues unfinished moves may copy this many times the minimum. */
-const continuedCopiesRatioMax = 1.5;
+/** To continue unfinished moves or to use more racks, a plan may copy this many times the minimum. */
+const copiesRatioMax = 1.5;
 
 /**
  * Unfinished moves divide every owner set in two, and a plan from that state would keep the parts. So
@@ -48,24 +48,32 @@ const continuedCopiesRatioMax = 1.5;
  */
 export function placeReplicas(problem: PlacementProblem): number[][] {
   const { present, pending, replicas } = problem;
-  const minimal = solve(problem);
-  if (pending.every((row) => row.length === 0)) return minimal;
+  if (pending.every((row) => row.length === 0)) return solve(problem, copiesRatioMax);
+  const minimal = solve(problem, 1);
   const targets = pending.map((row, p) => (row.length > 0 ? row : present[p]!));
   if (targets.some((row) => row.length !== replicas)) return minimal;
-  const continued = solve({ ...problem, present: targets, pending: [] });
-  const copiesFor = (rows: number[][]): number =>
-    rows.flatMap((row, p) => row.filter((node) => !present[p]!.includes(node))).length;
-  return copiesFor(continued) <= continuedCopiesRatioMax * copiesFor(minimal) ? continued : minimal;
+  const continued = solve({ ...problem, present: targets, pending: [] }, copiesRatioMax);
+  const copiesMax = copiesRatioMax * countCopies(problem, minimal);
+  return countCopies(problem, continued) <= copiesMax ? continued : minimal;
 }
 
-function solve(problem: PlacementProblem): number[][] {
+function countCopies({ present }: PlacementProblem, rows: readonly number[][]): number {
+  return rows.flatMap((row, p) => row.filter((node) => !present[p]!.includes(node))).length;
+}
+
+function solve(problem: PlacementProblem, copiesRatio: number): number[][] {
   const placement = new PlacementSolver(problem);
   placement.keepCurrentReplicas();
   placement.placeAtCost(0);
+  const copiesMax = Math.floor(copiesRatio * placement.unplacedCount);
   if (problem.pending.some((nodes) => nodes.length > 0)) placement.placeAtCost(plannedMoveCost);
   placement.placeAtCost(newMoveCost);
   placement.placeRemainingReplicas();
-  if (problem.rackMax.some((max) => max > 1)) placement.spreadOverRacks();
+  if (problem.rackMax.length > 1 && problem.rackMax.some((max) => max > 1)) {
+    placement.spreadOverRacks(0, Infinity);
+    const spareCopies = copiesMax - countCopies(problem, placement.ownersByPartition());
+    placement.spreadOverRacks(newMoveCost, spareCopies);
+  }
   return placement.ownersByPartition();
 }
 
@@ -122,6 +130,10 @@ class PlacementSolver {
     this.#isQueued = new Uint8Array(vertices);
   }
 
+  get unplacedCount(): number {
+    return this.#unplacedReplicas.reduce((sum, count) => sum + count);
+  }
+
   /**
    * Assigns replicas to their current owners. A node above its target replica count then gives up
    * the excess, starting with the partitions that have the fewest unplaced replicas.
@@ -173,31 +185,36 @@ class PlacementSolver {
     );
   }
 
-  /** Lets pairs of nodes exchange replicas if that costs nothing, and a partition gains a rack. */
-  spreadOverRacks(): void {
+  /** Lets pairs of nodes exchange replicas at this cost, if a partition gains a rack. */
+  spreadOverRacks(cost: number, exchangesMax: number): void {
     const { racks } = this.#problem;
-    for (let a = 0; a < this.#nodeCount; a++) {
+    let left = exchangesMax;
+    for (let a = 0; a < this.#nodeCount && left > 0; a++) {
       const isDoubled = (p: number): boolean => this.#isAssigned(p, a) && this.#rackLoad(p, a) > 1;
       const doubled = this.#byOwnerSet(isDoubled);
       for (let b = 0; b < this.#nodeCount; b++) {
         if (racks[a] === racks[b]) continue;
         const gaining = doubled.filter((p) => isDoubled(p) && this.#rackLoad(p, b) === 0);
-        if (gaining.length > 0) this.#exchange(gaining, a, b);
+        if (gaining.length > 0) left -= this.#exchange(gaining.slice(0, left), a, b, cost);
       }
     }
   }
 
-  #exchange(gaining: readonly number[], a: number, b: number): void {
+  /** Returns the number of exchanges. */
+  #exchange(gaining: readonly number[], a: number, b: number, cost: number): number {
     const keepsRacks = (p: number): boolean =>
       this.#rackLoad(p, b) > 1 || this.#rackLoad(p, a) === 0;
     const partners = this.#byOwnerSet((p) => this.#canMove(p, b, a) && keepsRacks(p));
     const bySaving = groupBy(partners.reverse(), (p) => [-this.#costOfMove(p, b, a)]);
+    let count = 0;
     for (const p of gaining) {
-      const partner = bySaving.get(this.#costOfMove(p, a, b))?.pop();
+      const partner = bySaving.get(this.#costOfMove(p, a, b) - cost)?.pop();
       if (partner === undefined) continue;
       this.#move(p, a, b);
       this.#move(partner, b, a);
+      count += 1;
     }
+    return count;
   }
 
   ownersByPartition(): number[][] {

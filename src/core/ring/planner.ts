@@ -6,7 +6,7 @@
  * replicas is proportional to its weight. A rack holds at most its proportional share of a
  * partition's replicas, rounded up. With n or more equal racks, that limit is one replica. Within
  * these constraints the plan moves as few replicas as possible, or up to half as many more during
- * earlier moves. It prefers few distinct owner sets.
+ * earlier moves or to use more racks. It prefers few distinct owner sets.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";

@@ -263,6 +263,15 @@ describe("racks", () => {
     }
   });
 
+  test.each([8, 9, 12])("fewer than n keep every partition when %i nodes gain one", (count) => {
+    const before = planOwners(membersOf(count, 3), 4, emptyOwners(256));
+    const members = membersOf(count + 1, 3);
+    const after = planOwners(members, 4, before);
+    expectBalanced(members, 4, after);
+    expect(findRackConflicts(members, after)).toEqual([]);
+    expect(movedBetween(before, after)).toBeLessThanOrEqual((1.5 * 4 * 256) / members.length);
+  });
+
   test("that are too large cause reported conflicts, and the ring stays balanced", () => {
     const members = [1, 2, 3, 4, 5, 6].map((id) => memberOf(id, { rack: id < 5 ? "a" : `${id}` }));
     const owners = planOwners(members, 3, emptyOwners(64));
