@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { parseScaleOutOptions } from "../../bench/cluster/scale-out/options.ts";
-import { formatTable, layoutsOf, warmUpSecondsOf } from "../../bench/cluster/scale-out/suite.ts";
+import { durationsOf, formatTable, layoutsOf } from "../../bench/cluster/scale-out/suite.ts";
+import { nextSetIndex } from "../../bench/cluster/scale-out/workloads.ts";
 
 test("the control has as many nodes as its cluster", () => {
   const layouts = layoutsOf(parseScaleOutOptions(["--control"]));
@@ -32,10 +33,16 @@ test.each([
   expect(() => parseScaleOutOptions(argv)).toThrow(message);
 });
 
-test("every cluster is warmed up until tombstone GC runs, and a large one longer", () => {
+test("clusters of every size are equally old in their first round", () => {
   const options = parseScaleOutOptions([]);
-  const totals = layoutsOf(options).map(
-    (one) => warmUpSecondsOf(one, options) * one.nodesPerCluster * options.workloads.length,
-  );
-  expect(totals).toEqual([240, 240, 360]);
+  const warmUps = (isFirst) =>
+    layoutsOf(options).map((one) => durationsOf(one, options, isFirst)[0]);
+  expect(warmUps(true)).toEqual([180, 180, 180]);
+  expect(warmUps(false)).toEqual([18, 36, 54]);
+});
+
+test("sets overwrite a key equally often in clusters of every size", () => {
+  const keyCount = (nodes) =>
+    new Set(Array.from({ length: 500_000 }, () => nextSetIndex(nodes))).size;
+  expect(keyCount(9) / keyCount(3)).toBeCloseTo(1, 1);
 });

@@ -56,8 +56,7 @@ export class Deployment {
     }
   }
 
-  /** The load lasts longer with more nodes, so that each gets the same share of the cores. */
-  async measure(workload: Workload, keysPerNode: number, secondsPerNode: number): Promise<Sample> {
+  async measure(workload: Workload, keysPerNode: number, seconds: number): Promise<Sample> {
     const clients = this.#clients;
     const pids = this.#nodes.map(({ server }) => server.pid);
     const readTotal = (pid: number): number => readProcessUsage(pid).cpuMs;
@@ -65,7 +64,7 @@ export class Deployment {
     const [totalsBefore, loopsBefore] = [pids.map(readTotal), pids.map(readMainThreadCpuMs)];
     const load = await closedLoop({
       callers: pids.length * Math.ceil(keysPerNode / workload.keysPerCall),
-      seconds: pids.length * secondsPerNode,
+      seconds,
       operate: (caller) =>
         workload.operate(clients[caller % clients.length]!, this.#layout.nodesPerCluster),
       onResult: () => {},

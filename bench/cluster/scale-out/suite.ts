@@ -76,12 +76,14 @@ export function layoutsOf({ nodeCounts, hasControl, baseline }: ScaleOutOptions)
 }
 
 /**
- * Returns the warm-up of one workload, for each node. Clusters of every size must be past their
- * first GC rounds, which add work and make V8 compile the write path again.
+ * Returns the seconds of a workload's warm-up and rounds. More nodes need longer on shared cores. Every
+ * cluster must be past its first GC rounds, which make V8 compile the write path again.
  */
-export function warmUpSecondsOf(layout: Layout, options: ScaleOutOptions): number {
+export function durationsOf(layout: Layout, options: ScaleOutOptions, isFirst: boolean): number[] {
+  const { rounds, seconds, warmUpSeconds, ageSeconds } = options;
   const nodes = layout.clusters * layout.nodesPerCluster;
-  return Math.max(options.warmUpSeconds, options.ageSeconds / options.workloads.length / nodes);
+  const warmUp = Math.max(nodes * warmUpSeconds, isFirst ? ageSeconds : 0);
+  return [warmUp, ...Array<number>(rounds).fill(seconds)];
 }
 
 async function measure(
@@ -89,20 +91,14 @@ async function measure(
   options: ScaleOutOptions,
   output: BenchOutput,
 ): Promise<Row[]> {
-  const { callersPerNode, rounds, seconds, workloads } = options;
-  const warmUpSeconds = warmUpSecondsOf(layout, options);
   const deployment = new Deployment(layout);
   const rows: Row[] = [];
   try {
     await deployment.start(options.directory);
-    // In reverse order, so that the compactions after putMany end before the first round.
-    const warmUps: Sample[] = [];
-    for (const workload of workloads.toReversed())
-      warmUps.push(await deployment.measure(workload, callersPerNode, warmUpSeconds));
-    for (const workload of workloads) {
-      const samples = [warmUps.pop()!];
-      while (samples.length <= rounds)
-        samples.push(await deployment.measure(workload, callersPerNode, seconds));
+    for (const workload of options.workloads) {
+      const samples: Sample[] = [];
+      for (const duration of durationsOf(layout, options, rows.length === 0))
+        samples.push(await deployment.measure(workload, options.callersPerNode, duration));
       rows.push({ label: layout.label, workload: workload.name, samples });
       const times = samples.map(({ busiestUs }) => formatFigure(busiestUs));
       output.note(`${layout.label}, ${workload.name}: ${times.join(", ")} µs at the busiest node`);

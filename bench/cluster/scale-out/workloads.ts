@@ -1,4 +1,4 @@
-/** The workloads of `bench scale-out`. All but putMany use a fixed set of keys. */
+/** The workloads of `bench scale-out`. */
 import type { Client } from "../../../src/index.ts";
 import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
 import { consistentBucket, putAll, randomValue } from "../cpu/workloads.ts";
@@ -17,12 +17,21 @@ const random = new Xorshift32(5);
 const randomKey = (nodes: number): Buffer => keyAt(random.below(nodes * keysPerNode));
 /** Above the fixed keys of the largest cluster. */
 let nextNewIndex = 1_000_000;
+let setCount = 0;
+
+/**
+ * Sets write each key of a moving window twice, on average. A key keeps the IDs of its recent writes,
+ * so fixed keys would become more expensive over time, and fastest in the smallest cluster.
+ */
+export function nextSetIndex(nodes: number): number {
+  return 100_000_000 + Math.floor(setCount++ / 2) + random.below(nodes * keysPerNode);
+}
 
 export const workloads: readonly Workload[] = [
   {
     name: "set",
     keysPerCall: 1,
-    operate: (client, nodes) => client.set(randomKey(nodes), randomValue()),
+    operate: (client, nodes) => client.set(keyAt(nextSetIndex(nodes)), randomValue()),
   },
   {
     name: "get",
@@ -36,7 +45,7 @@ export const workloads: readonly Workload[] = [
     name: "consistent-set",
     keysPerCall: 1,
     operate: (client, nodes) =>
-      client.bucket(consistentBucket).set(randomKey(nodes), randomValue()),
+      client.bucket(consistentBucket).set(keyAt(nextSetIndex(nodes)), randomValue()),
   },
   // This comes last, because the compactions that follow it would count towards other workloads.
   {
@@ -51,7 +60,7 @@ export const workloads: readonly Workload[] = [
   },
 ];
 
-/** The warm-up writes the keys of the consistent bucket. */
+/** Writes the keys that `get` reads. */
 export async function prepareCluster(client: Client, nodes: number): Promise<void> {
   await client.createBucket(consistentBucket, { consistent: true });
   const length = 10 * keysPerBatch;
