@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { parseScaleOutOptions } from "../../bench/cluster/scale-out/options.ts";
-import { durationsOf, formatTable, layoutsOf } from "../../bench/cluster/scale-out/suite.ts";
-import { nextSetIndex } from "../../bench/cluster/scale-out/workloads.ts";
+import { formatTable, layoutsOf, measure } from "../../bench/cluster/scale-out/suite.ts";
+import { setIndexOf } from "../../bench/cluster/scale-out/workloads.ts";
 
 test("the control has as many nodes as its cluster", () => {
   const layouts = layoutsOf(parseScaleOutOptions(["--control"]));
@@ -33,16 +33,24 @@ test.each([
   expect(() => parseScaleOutOptions(argv)).toThrow(message);
 });
 
-test("clusters of every size are equally old in their first round", () => {
-  const options = parseScaleOutOptions([]);
-  const warmUps = (isFirst) =>
-    layoutsOf(options).map((one) => durationsOf(one, options, isFirst)[0]);
-  expect(warmUps(true)).toEqual([180, 180, 180]);
-  expect(warmUps(false)).toEqual([18, 36, 54]);
+test("the clusters take turns, and reach their age in the first workload's warm-up", async () => {
+  const options = parseScaleOutOptions("--rounds 1 --seconds 1 --warm-up 1 --age 18".split(" "));
+  const stepsOf = async (workload) => {
+    const steps = [];
+    const deployments = [3, 6].map((nodeCount) => ({
+      nodeCount,
+      load: () => steps.push(nodeCount),
+      takeSample: () => ({ busiestUs: steps.push(".") }),
+    }));
+    await measure(deployments, workload, options, { note() {} });
+    return steps.join("");
+  };
+  expect(await stepsOf(options.workloads[0])).toBe("3636363636363636..36363636..");
+  expect(await stepsOf(options.workloads[1])).toBe("36363636..36363636..");
 });
 
 test("sets overwrite a key equally often in clusters of every size", () => {
   const keyCount = (nodes) =>
-    new Set(Array.from({ length: 500_000 }, () => nextSetIndex(nodes))).size;
+    new Set(Array.from({ length: 500_000 }, (_, i) => setIndexOf(nodes, i))).size;
   expect(keyCount(9) / keyCount(3)).toBeCloseTo(1, 1);
 });

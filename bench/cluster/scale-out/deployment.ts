@@ -32,9 +32,23 @@ export class Deployment {
   readonly #layout: Layout;
   readonly #nodes: StartedNode[] = [];
   readonly #clients: Client[] = [];
+  /** Each node's CPU time under load since the last sample. */
+  readonly #totalMs: number[] = [];
+  readonly #eventLoopMs: number[] = [];
+  #ioBefore: NodeIo | undefined;
+  #keyCount = 0;
+  #callCount = 0;
 
   constructor(layout: Layout) {
     this.#layout = layout;
+  }
+
+  get label(): string {
+    return this.#layout.label;
+  }
+
+  get nodeCount(): number {
+    return this.#nodes.length;
   }
 
   /** Call `stop` also after a failure. */
@@ -56,39 +70,54 @@ export class Deployment {
     }
   }
 
-  async measure(workload: Workload, keysPerNode: number, seconds: number): Promise<Sample> {
+  /** The load lasts longer with more nodes, so that each gets the same share of the cores. */
+  async load(workload: Workload, keysPerNode: number, secondsPerNode: number): Promise<void> {
     const clients = this.#clients;
-    const pids = this.#nodes.map(({ server }) => server.pid);
-    const readTotal = (pid: number): number => readProcessUsage(pid).cpuMs;
-    const ioBefore = await this.#readIo();
-    const [totalsBefore, loopsBefore] = [pids.map(readTotal), pids.map(readMainThreadCpuMs)];
+    this.#ioBefore ??= await this.#readIo();
+    this.#addCpuTimes(-1);
     const load = await closedLoop({
-      callers: pids.length * Math.ceil(keysPerNode / workload.keysPerCall),
-      seconds,
+      callers: this.nodeCount * Math.ceil(keysPerNode / workload.keysPerCall),
+      seconds: this.nodeCount * secondsPerNode,
       operate: (caller) =>
-        workload.operate(clients[caller % clients.length]!, this.#layout.nodesPerCluster),
+        workload.operate(
+          clients[caller % clients.length]!,
+          this.#layout.nodesPerCluster,
+          this.#callCount++ / clients.length,
+        ),
       onResult: () => {},
     });
+    this.#addCpuTimes(1);
     if (load.failures > 0) throw new Error(`${workload.name} failed: ${load.errorMessages[0]}`);
-    const keys = load.operations * workload.keysPerCall;
-    const totals = pids.map((pid, i) => (1000 * (readTotal(pid) - totalsBefore[i]!)) / keys);
-    const loops = pids.map(
-      (pid, i) => (1000 * (readMainThreadCpuMs(pid) - loopsBefore[i]!)) / keys,
-    );
-    const io = await this.#readIo();
+    this.#keyCount += load.operations * workload.keysPerCall;
+  }
+
+  /** Returns the costs of the loads since the last call. The counts include the pauses between them. */
+  async takeSample(): Promise<Sample> {
+    const [keys, before, io] = [this.#keyCount, this.#ioBefore!, await this.#readIo()];
+    const toUsPerKey = (ms: number): number => (1000 * ms) / keys;
+    const totals = this.#totalMs.splice(0).map(toUsPerKey);
+    this.#keyCount = 0;
+    this.#ioBefore = io;
     return {
-      frames: (io.frames - ioBefore.frames) / keys,
-      batches: (io.batches - ioBefore.batches) / keys,
-      fsyncs: (io.fsyncs - ioBefore.fsyncs) / keys,
+      frames: (io.frames - before.frames) / keys,
+      batches: (io.batches - before.batches) / keys,
+      fsyncs: (io.fsyncs - before.fsyncs) / keys,
       totalUs: totals.reduce((sum, us) => sum + us),
       busiestUs: Math.max(...totals),
-      eventLoopUs: Math.max(...loops),
+      eventLoopUs: toUsPerKey(Math.max(...this.#eventLoopMs.splice(0))),
     };
   }
 
   async stop(): Promise<void> {
     await Promise.allSettled(this.#clients.map((client) => client.close()));
     await stopAll(this.#nodes.map(({ server }) => server));
+  }
+
+  #addCpuTimes(sign: 1 | -1): void {
+    for (const [i, { server }] of this.#nodes.entries()) {
+      this.#totalMs[i] = (this.#totalMs[i] ?? 0) + sign * readProcessUsage(server.pid).cpuMs;
+      this.#eventLoopMs[i] = (this.#eventLoopMs[i] ?? 0) + sign * readMainThreadCpuMs(server.pid);
+    }
   }
 
   async #readIo(): Promise<NodeIo> {

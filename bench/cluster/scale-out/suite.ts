@@ -3,6 +3,7 @@
  * busiest node. The nodes share this machine's cores, so their measured rate would say nothing.
  */
 import { mkdirSync } from "node:fs";
+import { join } from "node:path";
 import { withTempDirectory } from "../../lib/cleanup.ts";
 import { medianAndRange } from "../../lib/measurement.ts";
 import type { BenchOutput } from "../../lib/output.ts";
@@ -11,13 +12,15 @@ import { alignColumns, formatFigure } from "../../report/table.ts";
 import { baselineBuild, currentBuild, useBaselineBuild } from "../stores/everwrite-build.ts";
 import { Deployment, type Layout, type Sample } from "./deployment.ts";
 import { parseScaleOutOptions, type ScaleOutOptions, scaleOutUsage } from "./options.ts";
+import type { Workload } from "./workloads.ts";
 
 /** The samples of one layout: the warm-up, and then each round. */
 export interface Row {
   readonly label: string;
-  readonly workload: string;
   readonly samples: readonly Sample[];
 }
+
+const turnSecondsPerNode = 0.25;
 
 const legend = `\
 - per key, as medians: frames that the nodes send, batches that they send to replicas, and WAL fsyncs
@@ -38,21 +41,19 @@ export async function runScaleOutSuite(
   if (options.baseline !== undefined) useBaselineBuild(options.baseline);
   mkdirSync(options.directory, { recursive: true });
   output.print(describeEnvironment(captureEnvironment()));
-  const rows: Row[] = [];
-  // One layout runs at a time, because even idle nodes would take a share of the cores.
-  for (const layout of layoutsOf(options))
-    rows.push(
-      ...(await withTempDirectory(options.directory, (directory) =>
-        measure(layout, { ...options, directory }, output),
-      )),
-    );
-  for (const { name } of options.workloads)
-    output.print(
-      formatTable(
-        name,
-        rows.filter(({ workload }) => workload === name),
-      ),
-    );
+  await withTempDirectory(options.directory, async (directory) => {
+    const deployments = layoutsOf(options).map((layout) => new Deployment(layout));
+    try {
+      for (const [i, deployment] of deployments.entries())
+        await deployment.start(join(directory, `${i}`));
+      for (const workload of options.workloads)
+        output.print(
+          formatTable(workload.name, await measure(deployments, workload, options, output)),
+        );
+    } finally {
+      await Promise.all(deployments.map((deployment) => deployment.stop()));
+    }
+  });
   output.print(legend);
   return 0;
 }
@@ -75,38 +76,27 @@ export function layoutsOf({ nodeCounts, hasControl, baseline }: ScaleOutOptions)
   });
 }
 
-/**
- * Returns the seconds of a workload's warm-up and rounds. More nodes need longer on shared cores. Every
- * cluster must be past its first GC rounds, which make V8 compile the write path again.
- */
-export function durationsOf(layout: Layout, options: ScaleOutOptions, isFirst: boolean): number[] {
-  const { rounds, seconds, warmUpSeconds, ageSeconds } = options;
-  const nodes = layout.clusters * layout.nodesPerCluster;
-  const warmUp = Math.max(nodes * warmUpSeconds, isFirst ? ageSeconds : 0);
-  return [warmUp, ...Array<number>(rounds).fill(seconds)];
-}
-
-async function measure(
-  layout: Layout,
+/** The clusters take short turns, because the speed of a virtual machine can halve within a minute. */
+export async function measure(
+  deployments: readonly Deployment[],
+  workload: Workload,
   options: ScaleOutOptions,
   output: BenchOutput,
 ): Promise<Row[]> {
-  const deployment = new Deployment(layout);
-  const rows: Row[] = [];
-  try {
-    await deployment.start(options.directory);
-    for (const workload of options.workloads) {
-      const samples: Sample[] = [];
-      for (const duration of durationsOf(layout, options, rows.length === 0))
-        samples.push(await deployment.measure(workload, options.callersPerNode, duration));
-      rows.push({ label: layout.label, workload: workload.name, samples });
-      const times = samples.map(({ busiestUs }) => formatFigure(busiestUs));
-      output.note(`${layout.label}, ${workload.name}: ${times.join(", ")} µs at the busiest node`);
-    }
-    return rows;
-  } finally {
-    await deployment.stop();
+  const { callersPerNode, rounds, seconds, warmUpSeconds, ageSeconds, workloads } = options;
+  const nodeCount = deployments.reduce((sum, one) => sum + one.nodeCount, 0);
+  // The first GC rounds make V8 compile the write path again.
+  const warmUp = Math.max(warmUpSeconds, workload === workloads[0] ? ageSeconds / nodeCount : 0);
+  const rows = deployments.map(({ label }) => ({ label, samples: [] as Sample[] }));
+  for (let round = 0; round <= rounds; round++) {
+    for (let left = round === 0 ? warmUp : seconds; left > 0; left -= turnSecondsPerNode)
+      for (const one of deployments) await one.load(workload, callersPerNode, turnSecondsPerNode);
+    for (const [i, one] of deployments.entries()) rows[i]!.samples.push(await one.takeSample());
+    const times = rows.map(({ samples }) => formatFigure(samples[round]!.busiestUs));
+    const name = round === 0 ? "warm-up" : `round ${round}`;
+    output.note(`${workload.name}, ${name}: ${times.join(", ")} µs at the busiest nodes`);
   }
+  return rows;
 }
 
 export function formatTable(title: string, rows: readonly Row[]): string {

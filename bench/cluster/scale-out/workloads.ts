@@ -7,7 +7,8 @@ import { keysPerBatch } from "../plan.ts";
 export interface Workload {
   readonly name: string;
   readonly keysPerCall: number;
-  operate(client: Client, nodes: number): Promise<unknown>;
+  /** `calls` is the number of earlier calls to this cluster. */
+  operate(client: Client, nodes: number, calls: number): Promise<unknown>;
 }
 
 const values = new ValuePool(100);
@@ -17,21 +18,20 @@ const random = new Xorshift32(5);
 const randomKey = (nodes: number): Buffer => keyAt(random.below(nodes * keysPerNode));
 /** Above the fixed keys of the largest cluster. */
 let nextNewIndex = 1_000_000;
-let setCount = 0;
 
 /**
  * Sets write each key of a moving window twice, on average. A key keeps the IDs of its recent writes,
  * so fixed keys would become more expensive over time, and fastest in the smallest cluster.
  */
-export function nextSetIndex(nodes: number): number {
-  return 100_000_000 + Math.floor(setCount++ / 2) + random.below(nodes * keysPerNode);
+export function setIndexOf(nodes: number, calls: number): number {
+  return 100_000_000 + Math.floor(calls / 2) + random.below(nodes * keysPerNode);
 }
 
 export const workloads: readonly Workload[] = [
   {
     name: "set",
     keysPerCall: 1,
-    operate: (client, nodes) => client.set(keyAt(nextSetIndex(nodes)), randomValue()),
+    operate: (client, nodes, calls) => client.set(keyAt(setIndexOf(nodes, calls)), randomValue()),
   },
   {
     name: "get",
@@ -44,8 +44,8 @@ export const workloads: readonly Workload[] = [
   {
     name: "consistent-set",
     keysPerCall: 1,
-    operate: (client, nodes) =>
-      client.bucket(consistentBucket).set(keyAt(nextSetIndex(nodes)), randomValue()),
+    operate: (client, nodes, calls) =>
+      client.bucket(consistentBucket).set(keyAt(setIndexOf(nodes, calls)), randomValue()),
   },
   // This comes last, because the compactions that follow it would count towards other workloads.
   {
