@@ -19,3 +19,30 @@ export async function* scanBatches(scan: Scan, size: number): AsyncGenerator<Pai
     await scan.close();
   }
 }
+
+/** Like `scanBatches`, but short ranges share a batch, and so the fsync of a caller that rewrites it. */
+export async function* scanRangesInBatches<Range>(
+  ranges: readonly Range[],
+  open: (range: Range) => Scan,
+  size: number,
+): AsyncGenerator<Pair[]> {
+  let batch: Pair[] = [];
+  let bytes = 0;
+  for (const range of ranges) {
+    const scan = open(range);
+    try {
+      for (;;) {
+        const pairs = await scan.nextMany(size - batch.length, batchBytesMax - bytes);
+        if (pairs.length === 0) break;
+        batch.push(...pairs);
+        for (const [, value] of pairs) bytes += value.length;
+        if (batch.length < size && bytes < batchBytesMax) continue;
+        yield batch;
+        [batch, bytes] = [[], 0];
+      }
+    } finally {
+      await scan.close();
+    }
+  }
+  if (batch.length > 0) yield batch;
+}

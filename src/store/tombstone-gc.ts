@@ -5,8 +5,8 @@
  * Large records keep their causal metadata on disk until their next write (swept-watermarks.ts).
  */
 
-import { isEngineError, type Snapshot } from "../../native-free-engine/index.ts";
-import { leavesPerTree } from "../core/anti-entropy/merkle.ts";
+import { isEngineError, type Scan, type Snapshot } from "../../native-free-engine/index.ts";
+import { leavesPerTree, type MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWorkOf } from "../core/events.ts";
@@ -26,7 +26,7 @@ import { decodeRecordKey, type EngineKeyRange, rangeOfPartition } from "./keyspa
 import { rangesOfLeaves } from "./pages.ts";
 import { valueBytesOf } from "./record.ts";
 import type { RecordStore } from "./record-store.ts";
-import { scanBatches } from "./scan-batches.ts";
+import { scanRangesInBatches } from "./scan-batches.ts";
 import { storeBytesOf } from "./store-bytes.ts";
 import type { StoreContext } from "./store-context.ts";
 import type { StoreWriter } from "./writes.ts";
@@ -246,7 +246,8 @@ export class StoreGc {
         if (state.digest !== undefined) gcStats.markIfCollectable(key, state.versions);
       }
       let hasSpace = !engine.stats().diskFull;
-      for await (const entries of this.#readRecords(rangesOfLeaves(tree, marked), snapshot)) {
+      const ranges = rangesOfLeaves(tree, wasComplete ? withEmptyLeaves(tree, marked) : marked);
+      for await (const entries of this.#readRecords(ranges, snapshot)) {
         const trimmed: Key[] = [];
         const kept: Entry[] = [];
         for (const entry of entries) {
@@ -296,18 +297,27 @@ export class StoreGc {
     snapshot?: Snapshot,
   ): AsyncGenerator<readonly Entry[]> {
     const { engine, decode, swept, isClosed } = this.#deps;
-    for (const range of ranges) {
-      const scan = engine.scan(snapshot === undefined ? range : { ...range, snapshot });
-      for await (const pairs of scanBatches(scan, sweepBatchSize)) {
-        // Fail, so that no watermark is installed over a partly rewritten partition.
-        if (isClosed()) throw new ClusterError("CLOSED", "the store is closed");
-        yield pairs.flatMap(([engineKey, record]) => {
-          const key = decodeRecordKey(engineKey);
-          return key === undefined ? [] : [{ key, versions: swept.strip(key, decode(record)) }];
-        });
-      }
+    const open = (range: EngineKeyRange): Scan =>
+      engine.scan(snapshot === undefined ? range : { ...range, snapshot });
+    for await (const pairs of scanRangesInBatches(ranges, open, sweepBatchSize)) {
+      // Fail, so that no watermark is installed over a partly rewritten partition.
+      if (isClosed()) throw new ClusterError("CLOSED", "the store is closed");
+      yield pairs.flatMap(([engineKey, record]) => {
+        const key = decodeRecordKey(engineKey);
+        return key === undefined ? [] : [{ key, versions: swept.strip(key, decode(record)) }];
+      });
     }
   }
+}
+
+/** Adds the empty leaves that follow each leaf, so that a sparse partition needs few scans. */
+function withEmptyLeaves(tree: MerkleTree, leaves: readonly number[]): number[] {
+  const all = new Set(leaves);
+  // The loop also visits the leaves that it adds.
+  for (const leaf of all)
+    if (leaf + 1 < leavesPerTree && tree.isLeafEmpty(tree.rangeOf(leaf + 1).first))
+      all.add(leaf + 1);
+  return [...all];
 }
 
 /** Applies the watermark only if that removes a tombstone or an expired value. */

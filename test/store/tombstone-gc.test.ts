@@ -1,6 +1,7 @@
 /** Tests tombstone GC in the store: sweeps, filtering of stale data, and crash recovery. */
 import { describe, expect, test, vi } from "vitest";
 import { EngineError } from "../../native-free-engine/errors.ts";
+import { syncTimesOf } from "../../native-free-engine/online-repair.ts";
 import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -85,6 +86,29 @@ describe("GC sweep", () => {
     expect([vector, dots, operations]).toEqual([[], [], []]);
     expect(siblings.map(({ operation }) => operation)).toEqual([undefined]);
     expect(await readGcState(store)).toMatchObject({ round: 2, reapable: 0, tombstones: 0 });
+    await closeStore(opened);
+  });
+
+  test("shares scans and fsyncs between the keys of distant Merkle leaves", async () => {
+    const opened = await openStore();
+    const { store, engine } = opened;
+    const keys = Array.from({ length: 5000 }, (_, i) => keyFrom(`k${i}`))
+      .filter((key) => partitionOf(key, partitions) === partition)
+      .slice(0, 200);
+    const scan = vi.spyOn(engine, "scan");
+    const onSync = vi.fn();
+    syncTimesOf(engine).onSync = onSync;
+    const writeAndSweep = async (round, written) => {
+      await store.ready();
+      await Promise.all(written.map((key) => writeDurably(store, key, change("milk"))));
+      const [scans, syncs] = [scan.mock.calls.length, onSync.mock.calls.length];
+      await runGcRound(store, round);
+      expect(await readGcState(store)).toMatchObject({ round, reapable: 0 });
+      return { scans: scan.mock.calls.length - scans, syncs: onSync.mock.calls.length - syncs };
+    };
+    // The round itself syncs three times.
+    expect(await writeAndSweep(1, keys.slice(0, 100))).toEqual({ scans: 1, syncs: 4 });
+    expect((await writeAndSweep(2, keys.slice(100))).syncs).toBe(4);
     await closeStore(opened);
   });
 
