@@ -35,6 +35,7 @@ import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import type { ForeignClusterPeer } from "../membership/duplicate-cluster.ts";
 import { InboundPeers } from "./inbound-peers.ts";
+import { type Deliver, InboundQueue } from "./inbound-queue.ts";
 import { isDeferrable, OverflowBudget } from "./peer-backpressure.ts";
 import { PeerConnection } from "./peer-connection.ts";
 
@@ -85,6 +86,7 @@ export class Peers {
   readonly #deps: PeersDeps;
   readonly #peers = new Map<NodeId, Peer>();
   readonly #inboundPeers: InboundPeers;
+  readonly #inboundQueues = new Map<`${NodeId} ${Lane}`, InboundQueue>();
   readonly #credentialsBySocket = new Map<Socket, PeerCredential>();
   readonly #certificatesBySocket = new WeakMap<Socket, NodeCertificate | undefined>();
   readonly #logDropped: (fields: { readonly messages: number }) => void;
@@ -223,12 +225,15 @@ export class Peers {
         this.#certificatesBySocket.set(socket, authResult?.certificate);
         this.#onAddressAnnounced(admitted.node, parseAddressHeader(headers));
         for (const lane of lanes) this.#peers.get(admitted.node)?.links[lane].reconnectNow();
+        const queue = this.#inboundQueueOf(admitted);
+        const deliver = (message: Message, epoch: number): void =>
+          queue.add(socket, message, epoch);
         let isInUse = false;
         return {
           onMessage: (bytes) => {
             if (!isInUse) this.#inboundPeers.closeOlder(admitted, socket);
             isInUse = true;
-            const why = this.#receive(admitted.node, bytes, incoming.version);
+            const why = this.#receive(admitted.node, bytes, incoming.version, deliver);
             if (why === undefined) return;
             log.error("peer.frame-invalid", { node: admitted.node, why });
             socket.close(1002, why.slice(0, 120));
@@ -288,8 +293,16 @@ export class Peers {
     this.#deps.onAddressesChanged();
   }
 
+  #inboundQueueOf({ node, lane }: Hello): InboundQueue {
+    const queue =
+      this.#inboundQueues.get(`${node} ${lane}`) ??
+      new InboundQueue(this.#deps.flusher, (message, epoch) => this.#deliver(node, message, epoch));
+    this.#inboundQueues.set(`${node} ${lane}`, queue);
+    return queue;
+  }
+
   /** Delivers a frame's messages. Returns an error text if the frame violates the protocol. */
-  #receive(from: NodeId, bytes: Uint8Array, version: number): string | undefined {
+  #receive(from: NodeId, bytes: Uint8Array, version: number, deliver: Deliver): string | undefined {
     const frame = decodeFrame(bytes, version);
     if (frame.kind === "invalid") return `at byte ${frame.at}: ${frame.why}`;
     if (frame.clusterTag !== this.#clusterTag) return "the frame belongs to another cluster";
@@ -307,7 +320,7 @@ export class Peers {
           this.#deps.onContextKeys(message.keys);
           break;
         default:
-          this.#deliver(from, message, frame.epoch);
+          deliver(message, frame.epoch);
       }
     }
     return undefined;
@@ -315,6 +328,7 @@ export class Peers {
 
   /** Delivers a message. A read waits while the connection for its reply is congested. */
   #deliver(from: NodeId, message: Message, epoch: number): void {
+    if (this.#isClosed) return;
     const { kind } = message;
     const link = isDeferrable(kind) ? this.#peers.get(from)?.links[laneOf(kind)] : undefined;
     if (link?.isCongested) link.deferredReads.add(() => this.#deps.deliver(from, message, epoch));
