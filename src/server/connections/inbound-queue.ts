@@ -8,7 +8,7 @@ import type { Message } from "../../core/messages.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
 import type { Socket } from "../../transport/sockets.ts";
 
-type Source = Pick<Socket, "pause" | "resume">;
+type Source = Pick<Socket, "pause" | "resume" | "ping">;
 export type Deliver = (message: Message, epoch: number) => void;
 
 const turnMsMax = 25;
@@ -38,6 +38,12 @@ export class InboundQueue {
     }
   }
 
+  clear(): void {
+    this.#waiting.length = 0;
+    for (const source of this.#paused) source.resume();
+    this.#paused.clear();
+  }
+
   #hasTime(): boolean {
     if (this.#startedAt !== undefined) return this.#now() - this.#startedAt < turnMsMax;
     this.#startedAt = this.#now();
@@ -53,14 +59,16 @@ export class InboundQueue {
 
   readonly #continue = (): void => {
     const endAt = this.#now() + turnMsMax;
-    do {
+    while (this.#waiting.length > 0) {
       const { message, epoch } = this.#waiting.shift()!;
       this.#deliver(message, epoch);
-    } while (this.#waiting.length > 0 && this.#now() < endAt);
-    if (this.#waiting.length > 0) setImmediate(this.#continue);
+      if (this.#now() >= endAt) break;
+    }
+    if (this.#waiting.length === 0) this.clear();
     else {
-      for (const source of this.#paused) source.resume();
-      this.#paused.clear();
+      // A paused socket answers no pings, and its sender would replace a silent connection.
+      for (const source of this.#paused) source.ping();
+      setImmediate(this.#continue);
     }
   };
 }

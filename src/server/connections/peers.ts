@@ -82,11 +82,17 @@ interface Peer {
   isAnnounced: boolean;
 }
 
+/** The queues of one process of a peer. */
+interface InboundLanes {
+  readonly started: Hello["started"];
+  readonly queues: Partial<Record<Lane, InboundQueue>>;
+}
+
 export class Peers {
   readonly #deps: PeersDeps;
   readonly #peers = new Map<NodeId, Peer>();
   readonly #inboundPeers: InboundPeers;
-  readonly #inboundQueues = new Map<`${NodeId} ${Lane}`, InboundQueue>();
+  readonly #inboundQueues = new Map<NodeId, InboundLanes>();
   readonly #credentialsBySocket = new Map<Socket, PeerCredential>();
   readonly #certificatesBySocket = new WeakMap<Socket, NodeCertificate | undefined>();
   readonly #logDropped: (fields: { readonly messages: number }) => void;
@@ -171,6 +177,7 @@ export class Peers {
     }
     // Skip an invalid address, because dialling it would throw and crash the process.
     for (const [id, address] of toDial) if (parseAddress(address)) this.#dial(id, address);
+    for (const { id, state } of ring.members) if (state === "left") this.#dropInboundQueues(id);
     // Close connections from removed nodes. A node that missed its own removal is then refused when
     // it reconnects, which makes it fetch the current ring.
     const { self } = this.#deps;
@@ -293,12 +300,22 @@ export class Peers {
     this.#deps.onAddressesChanged();
   }
 
-  #inboundQueueOf({ node, lane }: Hello): InboundQueue {
-    const queue =
-      this.#inboundQueues.get(`${node} ${lane}`) ??
-      new InboundQueue(this.#deps.flusher, (message, epoch) => this.#deliver(node, message, epoch));
-    this.#inboundQueues.set(`${node} ${lane}`, queue);
-    return queue;
+  #inboundQueueOf({ node, lane, started }: Hello): InboundQueue {
+    if (this.#inboundQueues.get(node)?.started !== started) {
+      // Once a new process has reported its clock, the age of the old one's writes is unknown.
+      this.#dropInboundQueues(node);
+      this.#inboundQueues.set(node, { started, queues: {} });
+    }
+    const { queues } = this.#inboundQueues.get(node)!;
+    queues[lane] ??= new InboundQueue(this.#deps.flusher, (message, epoch) =>
+      this.#deliver(node, message, epoch),
+    );
+    return queues[lane];
+  }
+
+  #dropInboundQueues(node: NodeId): void {
+    for (const lane of lanes) this.#inboundQueues.get(node)?.queues[lane]?.clear();
+    this.#inboundQueues.delete(node);
   }
 
   /** Delivers a frame's messages. Returns an error text if the frame violates the protocol. */

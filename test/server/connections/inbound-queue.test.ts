@@ -14,6 +14,7 @@ function setUp() {
   const queue = new InboundQueue(new OutboxFlusher(), deliver, () => now);
   const socket = (name) => {
     const source = {
+      ping: () => events.push(`ping ${name}`),
       pause: () => events.push(`pause ${name}`),
       resume: () => events.push(`resume ${name}`),
     };
@@ -21,7 +22,7 @@ function setUp() {
       for (const message of messages) queue.add(source, message, 1);
     };
   };
-  return { socket, turn: () => nextTurn().then(() => events.splice(0)) };
+  return { queue, socket, turn: () => nextTurn().then(() => events.splice(0)) };
 }
 
 test("a backlog is spread over turns, and precedes the messages of a replacement socket", async () => {
@@ -29,7 +30,7 @@ test("a backlog is spread over turns, and precedes the messages of a replacement
   socket("old")(1, 2, 3, 4, 5, 6, 7);
   expect(await turn()).toEqual([1, 2, 3, "pause old"]);
   socket("new")(8);
-  expect(await turn()).toEqual(["pause new", 4, 5, 6]);
+  expect(await turn()).toEqual(["pause new", 4, 5, 6, "ping old", "ping new"]);
   expect(await turn()).toEqual([7, 8, "resume old", "resume new"]);
 });
 
@@ -40,4 +41,12 @@ test("each turn has its own time limit", async () => {
     receive(1, 2, 3);
     expect(await turn()).toEqual([1, 2, 3]);
   }
+});
+
+test("a cleared backlog is never delivered", async () => {
+  const { queue, socket, turn } = setUp();
+  socket("old")(1, 2, 3, 4);
+  await turn();
+  queue.clear();
+  expect(await turn()).toEqual(["resume old"]);
 });
