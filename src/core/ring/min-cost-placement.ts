@@ -53,11 +53,13 @@ export function placeReplicas(problem: PlacementProblem): number[][] {
   const targets = pending.map((row, p) => (row.length > 0 ? row : present[p]!));
   if (targets.some((row) => row.length !== replicas)) return minimal;
   const continued = solve({ ...problem, present: targets, pending: [] }, copiesRatioMax);
-  const copiesMax = copiesRatioMax * countCopies(problem, minimal);
-  return countCopies(problem, continued) <= copiesMax ? continued : minimal;
+  // The remaining moves may only spread replicas over racks, which the minimal plan would cancel.
+  if (countCopies(targets, continued) === 0) return continued;
+  const copiesMax = copiesRatioMax * countCopies(present, minimal);
+  return countCopies(present, continued) <= copiesMax ? continued : minimal;
 }
 
-function countCopies({ present }: PlacementProblem, rows: readonly number[][]): number {
+function countCopies(present: PlacementProblem["present"], rows: readonly number[][]): number {
   return rows.flatMap((row, p) => row.filter((node) => !present[p]!.includes(node))).length;
 }
 
@@ -71,7 +73,7 @@ function solve(problem: PlacementProblem, copiesRatio: number): number[][] {
   placement.placeRemainingReplicas();
   if (problem.rackMax.length > 1 && problem.rackMax.some((max) => max > 1)) {
     placement.spreadOverRacks(0, Infinity);
-    const spareCopies = copiesMax - countCopies(problem, placement.ownersByPartition());
+    const spareCopies = copiesMax - countCopies(problem.present, placement.ownersByPartition());
     placement.spreadOverRacks(newMoveCost, spareCopies);
   }
   return placement.ownersByPartition();

@@ -272,6 +272,21 @@ describe("racks", () => {
     expect(movedBetween(before, after)).toBeLessThanOrEqual((1.5 * 4 * 256) / members.length);
   });
 
+  test("keep the remaining moves that only spread replicas", () => {
+    const present = [
+      [1, 4, 2, 5],
+      [1, 4, 3, 6],
+      [2, 5, 3, 6],
+    ];
+    const targets = [
+      [1, 4, 2, 3],
+      [1, 5, 3, 6],
+      [2, 5, 4, 6],
+    ];
+    const moves = targets.map((to, partition) => ({ partition, to }));
+    expect(movedBetween(targets, planOwners(membersOf(6, 3), 4, present, moves))).toBe(0);
+  });
+
   test("that are too large cause reported conflicts, and the ring stays balanced", () => {
     const members = [1, 2, 3, 4, 5, 6].map((id) => memberOf(id, { rack: id < 5 ? "a" : `${id}` }));
     const owners = planOwners(members, 3, emptyOwners(64));
