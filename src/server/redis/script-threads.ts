@@ -33,7 +33,7 @@ interface QueuedJob {
 
 const quickLane = { threads: 1, jobsPerRequest: 256, isLastAttempt: false, idleMs: 600_000 };
 const slowLane = { threads: 3, jobsPerRequest: 1, isLastAttempt: true, idleMs: 10_000 };
-/** A job that has waited this long fails, so that it is answered within its request's timeout. */
+/** A job that has waited this long for other jobs fails, before its request times out. */
 const queuedMsMax = 2_500;
 /** Limits the JavaScript heap. lua-instance.ts limits the memory of Lua. */
 const resourceLimits = { maxOldGenerationSizeMb: 512, maxYoungGenerationSizeMb: 8 };
@@ -71,6 +71,8 @@ class Lane {
   readonly #threads: ScriptThread[];
   readonly #freeThreads: ScriptThread[];
   readonly #queue: QueuedJob[] = [];
+  /** When a thread last finished starting. The wait until then is no sign of overload. */
+  #threadReadyAt = 0;
 
   constructor(settings: LaneSettings, onError: (fields: object) => void) {
     this.#settings = settings;
@@ -96,6 +98,11 @@ class Lane {
 
   async #serve(thread: ScriptThread): Promise<void> {
     const { isLastAttempt } = this.#settings;
+    if (!thread.isStarted) {
+      // If the thread cannot start, the first jobs try again and report the error.
+      await thread.run({ jobs: [], isLastAttempt }).catch(() => {});
+      this.#threadReadyAt = performance.now();
+    }
     // Let the other jobs of this event join the first request.
     await undefined;
     for (let taken = this.#takeJobs(); taken.length > 0; taken = this.#takeJobs()) {
@@ -113,7 +120,8 @@ class Lane {
 
   #takeJobs(): QueuedJob[] {
     const queue = this.#queue;
-    while (queue.length > 0 && performance.now() - queue[0]!.queuedAt > queuedMsMax)
+    const cutoff = performance.now() - queuedMsMax;
+    while (queue.length > 0 && Math.max(queue[0]!.queuedAt, this.#threadReadyAt) < cutoff)
       fail(queue.shift()!, "OVERLOADED applied=no too many slow scripts are running; retry later");
     return queue.splice(0, this.#settings.jobsPerRequest);
   }
@@ -135,6 +143,10 @@ class ScriptThread {
 
   constructor(idleMs: number) {
     this.#idleMs = idleMs;
+  }
+
+  get isStarted(): boolean {
+    return this.#worker !== undefined;
   }
 
   async run(request: ScriptRequest): Promise<RedisOutcome[]> {
