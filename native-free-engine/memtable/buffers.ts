@@ -2,10 +2,12 @@
  * Allocates and recycles memtable buffers. Reuse avoids page faults. It also saves memory, because
  * a worker thread keeps discarded buffers alive until its next garbage collection.
  */
+import { allocateArena } from "../env/arena.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
 
 export interface MemtableBuffers {
-  readonly arena: SharedArrayBuffer;
+  /** The start of a SharedArrayBuffer. */
+  readonly arena: Uint8Array;
   /** Hash table from a key to the offset of its newest version in `arena`. */
   readonly index: Int32Array;
   /** Offset in `arena` of each distinct key, in insertion order. */
@@ -48,7 +50,7 @@ const initialIndexSlots = 1 << 10;
 export function allocateBuffers(bytesMax: number, full: boolean): MemtableBuffers {
   const bytes = full ? bytesMax : Math.min(bytesMax, initialArenaBytes);
   const slots = full ? indexSlotCountFor(bytesMax) : initialIndexSlots;
-  return { arena: new SharedArrayBuffer(arenaBytesFor(bytes)), ...allocateIndex(slots) };
+  return { arena: allocateArena(arenaBytesFor(bytes)), ...allocateIndex(slots) };
 }
 
 /** Sizes an index for a recovered WAL of `bytes` bytes, assuming small entries. */

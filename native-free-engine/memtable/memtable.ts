@@ -12,6 +12,7 @@ import { compareBytes, copySharedBytes, readU64, writeU64 } from "../base/bytes.
 import { kindExpiring } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import type { LookupResult } from "../base/lookup-result.ts";
+import { allocateArena } from "../env/arena.ts";
 import {
   expiryBytes,
   forEachOperation,
@@ -38,6 +39,7 @@ import {
   nextSlotCount,
 } from "./buffers.ts";
 import { MemtableOrder } from "./key-order.ts";
+import { wordView } from "./sort-operations.ts";
 
 /** Memtable bytes reserved for WAL framing: the file header, record headers and padding. */
 export const memtableOverheadBytes = fileHeaderBytes + 4 * recordHeaderBytes;
@@ -96,9 +98,9 @@ export class Memtable {
     this.#bytesMax = options.bytesMax;
     const { arena, index, keys } =
       options.buffers ?? allocateBuffers(this.#bytesMax, options.allocatesFullSize);
-    this.#arena = new Uint8Array(arena);
-    this.#arenaWords = new Int32Array(arena);
-    this.#nodeBuffer = Buffer.from(arena);
+    this.#arena = arena;
+    this.#arenaWords = wordView(arena);
+    this.#nodeBuffer = Buffer.from(arena.buffer, 0, arena.length);
     this.#hashIndex = index;
     this.#hashSlotMask = index.length / 2 - 1;
     this.#keyFilter = new Int32Array(index.length >>> 4);
@@ -123,9 +125,9 @@ export class Memtable {
       previous: { number: 0, end: 0 },
       bytesMax: fileHeaderBytes,
       allocatesFullSize: false,
-      buffers: { arena: new SharedArrayBuffer(arenaBytesFor(0)), ...allocateIndexForLog(log.end) },
+      buffers: { arena: allocateArena(arenaBytesFor(0)), ...allocateIndexForLog(log.end) },
     });
-    memtable.#useArena(log.arena.buffer as SharedArrayBuffer);
+    memtable.#useArena(log.arena);
     memtable.#endOffset = log.end;
     forEachOperation(log.arena, log.end, (at) => memtable.reindex(at));
     return memtable;
@@ -175,7 +177,7 @@ export class Memtable {
   /** Hands over the buffers for reuse. No reader may be using the memtable. */
   takeBuffers(): MemtableBuffers {
     return {
-      arena: this.#arena.buffer as SharedArrayBuffer,
+      arena: this.#arena,
       index: this.#hashIndex.fill(0),
       keys: this.#keyOffsets,
     };
@@ -429,18 +431,18 @@ export class Memtable {
 
   #growArena(requiredBytes: number): void {
     const bytes = nextArenaBytes(this.#arena.length, requiredBytes, this.#bytesMax);
-    const buffer = new SharedArrayBuffer(bytes);
-    new Uint8Array(buffer).set(new Uint8Array(this.#arena.buffer, 0, this.#endOffset));
-    this.#useArena(buffer);
+    const arena = allocateArena(bytes);
+    arena.set(this.#arena.subarray(0, this.#endOffset));
+    this.#useArena(arena);
   }
 
-  #useArena(buffer: SharedArrayBuffer): void {
-    const superseded = new Uint8Array((buffer.byteLength >>> 8) + 1);
+  #useArena(arena: Uint8Array): void {
+    const superseded = new Uint8Array((arena.byteLength >>> 8) + 1);
     superseded.set(this.#overwrittenBitmap);
     this.#overwrittenBitmap = superseded;
-    this.#arena = new Uint8Array(buffer);
-    this.#arenaWords = new Int32Array(buffer);
-    this.#nodeBuffer = Buffer.from(buffer);
+    this.#arena = arena;
+    this.#arenaWords = wordView(arena);
+    this.#nodeBuffer = Buffer.from(arena.buffer, 0, arena.length);
     this.#keyOrder?.useArena(this.#arena, this.#arenaWords);
   }
 

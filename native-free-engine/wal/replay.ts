@@ -6,6 +6,7 @@
 
 import { trimTrailingZeros } from "../base/bytes.ts";
 import { logName } from "../base/file-names.ts";
+import { allocateArena } from "../env/arena.ts";
 import { type Disk, readFullySync } from "../env/disk.ts";
 import { corruptionError, EngineError } from "../errors.ts";
 import { hasValidOperations } from "./operation.ts";
@@ -116,7 +117,7 @@ export function loadLog(disk: Disk, directory: string, number: number): LoadedLo
   const handle = disk.openSync(`${directory}/${file}`, "read");
   try {
     const size = handle.bytesSync();
-    const arena = new Uint8Array(new SharedArrayBuffer((size + 7) & ~7));
+    const arena = allocateArena((size + 7) & ~7);
     const bytes = readFullySync(handle, arena, 0, size, 0);
     const header = readFileHeader(arena, bytes, { magic: logMagic, number });
     return { number, file, arena, bytes, header };

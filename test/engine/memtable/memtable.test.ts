@@ -179,3 +179,13 @@ describe("a memtable", () => {
     );
   });
 });
+
+test("a memtable keeps its size limit inside a padded allocation", () => {
+  const memtable = createMemtable(16 << 20);
+  const value = new Uint8Array(1 << 20).fill(7);
+  for (let i = 0; i < 15; i++) write(memtable, kindValue, `key ${i}`, value);
+  expect(memtable.ensureCapacity(value.length)).toBe(false);
+  const { arena } = memtable.takeBuffers();
+  expect(arena.length).toBe(16 << 20);
+  expect(arena.buffer.byteLength).toBe(process.platform === "linux" ? 32 << 20 : 16 << 20);
+});
