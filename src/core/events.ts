@@ -148,7 +148,12 @@ export type StoreWork =
       readonly entry: Entry;
     } & MergeRules)
   /** Reads a batch of hints for one node. `bytes` is the desired batch size. Outcome: `hints`. */
-  | { readonly kind: "read-hints"; readonly target: NodeId; readonly bytes: number }
+  | {
+      readonly kind: "read-hints";
+      readonly target: NodeId;
+      readonly bytes: number;
+      readonly limit?: number;
+    }
   /** Deletes delivered hints, unless their digest has changed since they were read. */
   | {
       readonly kind: "drop-hints";

@@ -98,11 +98,11 @@ export class PageReader {
     return { kind: "leaf", digests };
   }
 
-  async readHintPage({ target, bytes }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
+  async readHintPage({ target, bytes, limit }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
     const { hints } = this.#context;
     const range = rangeOfHints(target);
     const updateScanStartKey = hints.scanStartKeyUpdater(target);
-    const page = new Page(bytes);
+    const page = new Page(bytes, limit);
     const gte = hints.scanStartKey(target) ?? range.gte;
     const isLast = await this.#fill(page, { ...range, gte, lowPriority: true });
     if (page.firstEngineKey !== undefined) updateScanStartKey(page.firstEngineKey);

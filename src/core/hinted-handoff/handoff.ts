@@ -12,7 +12,7 @@
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import { pageBytesTarget, pageKeysMax } from "../base/limits.ts";
+import { pageBytesTarget } from "../base/limits.ts";
 import type { StoreWork } from "../events.ts";
 import type { HintMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -48,8 +48,10 @@ const tuning = {
 const noHintsSendsMax = 10;
 const noHintsIntervalMsMin = 1_000;
 const batchPauseMsMax = 2_000;
-/** The smallest batch for a remote data centre has this many pages, to offset the round trip. */
-const remoteBatchPages = 4;
+/** A batch is merged in one event-loop turn, and deleted in another, at up to 0.1 ms a hint. */
+const localBatch = { pagesMin: 1, keysMax: 256 };
+/** Larger batches offset the round trip to a remote data centre. */
+const remoteBatch = { pagesMin: 4, keysMax: 4_000 };
 /** The largest batch has 1 MiB. */
 const batchPagesMax = 16;
 /** A slower reply halves the batch size, so that a slow link stays well within the timeout. */
@@ -237,12 +239,10 @@ export class HintedHandoff {
 
   #readBatch(now: Millis, node: NodeId, target: HintTargetState): void {
     target.isBusy = true;
-    const pagesMin = isInRemoteDc(this.#deps.ring(), node) ? remoteBatchPages : 1;
+    const { pagesMin, keysMax } = isInRemoteDc(this.#deps.ring(), node) ? remoteBatch : localBatch;
     const pages = Math.max(pagesMin, Math.floor(target.batchPages * this.#deps.share()));
-    // The recipient merges a batch in one step, so the number of small hints is limited too.
-    const keysMax = pagesMin * pageKeysMax;
     const bytes = pages * pageBytesTarget;
-    const work = { kind: "read-hints", target: node, bytes } as const;
+    const work = { kind: "read-hints", target: node, bytes, limit: keysMax } as const;
     this.#deps.effects.store(work, (outcome, at) => {
       if (outcome.kind !== "hints") {
         this.#backOff(at, target);
@@ -251,9 +251,8 @@ export class HintedHandoff {
         target.isBusy = false;
       } else {
         const ring = this.#deps.ring();
-        const entries = outcome.entries.slice(0, keysMax);
-        if (outcome.entries.length > keysMax) shrinkBatches(target);
-        const canGrow = !outcome.isLast && 2 * entries.length <= keysMax;
+        const { entries } = outcome;
+        const canGrow = !outcome.isLast && entries.length < keysMax;
         const moved = entries.filter(({ key }) => hintRecipientsOf(ring, node, key).length === 0);
         if (moved.length > 0) this.#reassignHints(at, node, target, moved);
         else this.#sendBatch(now, node, target, entries, canGrow);
@@ -312,7 +311,7 @@ export class HintedHandoff {
       return;
     }
     this.#deps.effects.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
-    if (now - sent.sentAt > quickReplyMs) shrinkBatches(target);
+    if (now - sent.sentAt > quickReplyMs) target.batchPages = Math.max(1, target.batchPages / 2);
     else if (sent.canGrow) target.batchPages = Math.min(batchPagesMax, 2 * target.batchPages);
     this.#deleteHints(sent.sentAt, node, target, sent.entries);
   }
@@ -397,8 +396,4 @@ export class HintedHandoff {
     }
     return target;
   }
-}
-
-function shrinkBatches(target: HintTargetState): void {
-  target.batchPages = Math.max(1, target.batchPages / 2);
 }

@@ -183,7 +183,7 @@ export class MemoryStore {
       }
       case "read-hints": {
         const kept = [...(this.hints.get(work.target)?.values() ?? [])];
-        const page = pageOf(kept, work.bytes);
+        const page = pageOf(kept.slice(0, work.limit), work.bytes);
         return { kind: "hints", entries: page, isLast: page.length === kept.length };
       }
       case "drop-hints":

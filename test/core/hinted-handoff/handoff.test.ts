@@ -92,14 +92,14 @@ describe("hints", () => {
     expect(Math.max(...sizes)).toBeLessThan(1_100_000);
   });
 
-  test("travel in batches of at most 1,000", () => {
+  test("travel in batches of at most 256", () => {
     const cluster = createCluster();
     const entries = storeHints(cluster, 3_500);
     cluster.start();
     cluster.run(4_000);
     expect(cluster.hasEntries(2, entries)).toBe(true);
     for (const { message } of batches(cluster, 4, 2))
-      expect(message.kind === "hints" && message.entries.length <= 1_000).toBe(true);
+      expect(message.kind === "hints" && message.entries.length <= 256).toBe(true);
   });
 
   test("are sent on the acknowledgement, without waiting for a tick", () => {
