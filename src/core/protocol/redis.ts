@@ -102,11 +102,12 @@ function readTransaction(reader: WireReader): Transaction {
   return { revision, commands: reader.list(readStrings, 2) };
 }
 
-/** Writes the lengths and then one block, which saves a conversion for each string. */
+/** Writes the lengths and then one block, which saves the reader a conversion for each string. */
 function writeStrings(writer: WireWriter, all: readonly string[]): void {
   writer.varint(all.length);
   for (const { length } of all) writer.varint(length);
-  writer.block(toBytes(all.join("")));
+  writer.varint(all.reduce((sum, { length }) => sum + length, 0));
+  for (const one of all) writer.rawBinary(one);
 }
 
 function readStrings(reader: WireReader): string[] {

@@ -5,6 +5,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
+import { toBytes } from "../base/binary.ts";
 import { writeLongVarint, writeU32BE } from "../base/bytes.ts";
 import { frameBytesMax } from "../base/limits.ts";
 import { copyRange, copyToSlab, slabAllocationBytesMax } from "../base/slab.ts";
@@ -16,6 +17,9 @@ export const listLengthMax = 1 << 16;
 export class TooLongError extends Error {
   override readonly name = "TooLongError";
 }
+
+/** Up to this length, a loop copies a string faster than a conversion to a Buffer. */
+const loopedLengthMax = 48;
 
 const encoder = new TextEncoder();
 const float64Scratch = new Float64Array(1);
@@ -107,6 +111,18 @@ export class WireWriter {
     this.reserve(length);
     copyRange(value, 0, length, this.bytes, this.at);
     this.at += length;
+  }
+
+  /** Writes a binary string without a length prefix. */
+  rawBinary(value: string): void {
+    const { length } = value;
+    if (length > loopedLengthMax) this.raw(toBytes(value));
+    else {
+      this.reserve(length);
+      const { bytes, at } = this;
+      for (let i = 0; i < length; i++) bytes[at + i] = value.charCodeAt(i);
+      this.at = at + length;
+    }
   }
 
   /** Writes length-prefixed bytes. */
