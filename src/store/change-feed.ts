@@ -13,6 +13,7 @@ import {
 } from "../../native-free-engine/base/change-log.ts";
 import type { Millis, Partition } from "../core/base/ids.ts";
 import { type Key, keyOf, partitionOf, toMapKey } from "../core/base/key.ts";
+import { KeyTable } from "../core/base/key-table.ts";
 import type { LogPosition, Poll } from "../core/base/watch-poll.ts";
 import { staleLockMs } from "../core/consistent/lock-steps.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
@@ -68,7 +69,7 @@ export class ChangeFeed {
   readonly #expiries: WatchedExpiries;
   readonly #records: ChangedRecords;
   /** The locked keys of all buckets, because a transaction can commit after a bucket's first poll. */
-  readonly #locked = new Map<string, Key>();
+  readonly #locked = new KeyTable<Key>();
   /** The locked keys of watched buckets, in the order in which their locks become stale. */
   readonly #freshLocks = new Map<string, { readonly key: Key; readonly staleAt: Millis }>();
   #isAwaitingStaleLocks = false;
@@ -95,10 +96,9 @@ export class ChangeFeed {
     if (!this.#records.isEmpty && this.#buckets.has(key.bucket))
       this.#records.onWrite(toLatin1Name(key));
     if (lockSiblingOf(versions) !== undefined) this.#trackLock(key);
-    else if (!isPending && this.#locked.size > 0) {
-      const name = toMapKey(key);
-      this.#locked.delete(name);
-      this.#freshLocks.delete(name);
+    else if (!isPending && !this.#locked.isEmpty) {
+      this.#locked.delete(key);
+      if (this.#freshLocks.size > 0) this.#freshLocks.delete(toMapKey(key));
     }
   }
 
@@ -107,9 +107,9 @@ export class ChangeFeed {
    * a transaction whose coordinator has failed.
    */
   #trackLock(key: Key): void {
-    const name = toMapKey(key);
-    this.#locked.set(name, key);
+    this.#locked.set(key, key);
     if (!this.#buckets.has(key.bucket)) return;
+    const name = toMapKey(key);
     this.#freshLocks.delete(name);
     this.#freshLocks.set(name, { key, staleAt: this.#deps.elapsed() + staleLockMs });
     if (!this.#isAwaitingStaleLocks) void this.#logStaleLocks();
@@ -149,8 +149,8 @@ export class ChangeFeed {
   onDrop(partition: Partition): void {
     this.#ownedSince.delete(partition);
     this.#records.clear();
-    for (const [name, key] of this.#locked)
-      if (partitionOf(key, this.#deps.partitions) === partition) this.#locked.delete(name);
+    for (const key of this.#locked.values())
+      if (partitionOf(key, this.#deps.partitions) === partition) this.#locked.delete(key);
   }
 
   poll({ poll, ring }: StoreWorkOf<"changes">, done: (outcome: StoreOutcome) => void): void {

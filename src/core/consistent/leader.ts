@@ -155,7 +155,7 @@ export class Leader {
   }
 
   #unblock(queue: KeyQueue): void {
-    this.#blocked.delete(queue.name);
+    this.#blocked.delete(toMapKey(queue.key));
     this.#schedule(queue);
   }
 
@@ -403,7 +403,7 @@ export class Leader {
     if (record !== undefined) this.#write(now, batch, outcome, record, stored.round);
     else if (indices.length > 0) return outcome;
     else if (queue.tasks.some(({ command }) => passesLock(command))) this.#schedule(queue);
-    else this.#blocked.set(queue.name, queue);
+    else this.#blocked.set(toMapKey(queue.key), queue);
     return undefined;
   }
 
@@ -610,16 +610,16 @@ export class Leader {
    */
   #trackLocalWrite({ term, queue }: Batch, isStored: boolean): void {
     const known = this.#staleKeys.get(term);
-    if (isStored) known?.delete(queue.name);
-    else if (known === undefined) this.#staleKeys.set(term, new Set([queue.name]));
-    else if (known.add(queue.name).size > staleKeysMax) term.isEnded = true;
+    if (isStored) known?.delete(toMapKey(queue.key));
+    else if (known === undefined) this.#staleKeys.set(term, new Set([toMapKey(queue.key)]));
+    else if (known.add(toMapKey(queue.key)).size > staleKeysMax) term.isEnded = true;
   }
 
   #isUpToDate({ term, queue }: Batch, local: Versions): boolean {
     // Another leader may have been elected meanwhile. A fenced read is repeated, but a fenced write
     // would have an unknown outcome.
     if (term.confirmedIn !== this.#deps.health.contactVersion) return false;
-    return isSettled(local, term.ballot) && !this.#staleKeys.get(term)?.has(queue.name);
+    return isSettled(local, term.ballot) && !this.#staleKeys.get(term)?.has(toMapKey(queue.key));
   }
 
   #retry({ queue, tasks }: Batch): void {

@@ -6,6 +6,7 @@
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import { toMapKey } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type {
   CommandOf,
@@ -159,7 +160,7 @@ export class OrdinaryUpdates {
     else run(put, finish);
   }
 
-  #plan({ key, name }: KeyQueue, tasks: readonly KeyTask[], found: Found): Plan {
+  #plan({ key }: KeyQueue, tasks: readonly KeyTask[], found: Found): Plan {
     const { wallTime, now, replicaState } = this.#deps;
     const { ttlMs, resolver } = requestDefaultsOf(this.#deps, key.bucket);
     const ring = this.#deps.ring();
@@ -175,7 +176,7 @@ export class OrdinaryUpdates {
         return state === read ? digest : undefined;
       },
       add: (values, by) =>
-        this.#counterWriters.add(name, isOwner, values, by, replacedByAll(siblings)),
+        this.#counterWriters.add(toMapKey(key), isOwner, values, by, replacedByAll(siblings)),
     };
     const check = new LateCheck(this.#deps, now());
     const isLww = resolver === "lww";

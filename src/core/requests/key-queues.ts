@@ -1,6 +1,7 @@
 /** The queues in which a key's owner collects the requests that it applies together. */
 import type { Millis } from "../base/ids.ts";
-import { type Key, toMapKey } from "../base/key.ts";
+import type { Key } from "../base/key.ts";
+import { KeyTable } from "../base/key-table.ts";
 import type { OwnerCommand, Result } from "../commands.ts";
 import type { Versions } from "../versions/versions.ts";
 
@@ -24,8 +25,6 @@ export interface KeyTask {
 
 export interface KeyQueue {
   readonly key: Key;
-  /** The result of `toMapKey`. */
-  readonly name: string;
   tasks: KeyTask[];
   /** The write for which a leader awaits a majority. */
   uncommitted: UncommittedWrite | undefined;
@@ -37,28 +36,27 @@ interface UncommittedWrite {
 }
 
 export class KeyQueues {
-  readonly #queues = new Map<string, KeyQueue>();
+  readonly #queues = new KeyTable<KeyQueue>();
 
   /** Returns the key's queue if it was idle. The caller then serves it until `release` succeeds. */
   add(task: KeyTask): KeyQueue | undefined {
     const { key } = task.command;
-    const name = toMapKey(key);
-    const known = this.#queues.get(name);
+    const known = this.#queues.get(key);
     known?.tasks.push(task);
     if (known !== undefined) return undefined;
-    const queue = { key, name, tasks: [task], uncommitted: undefined };
-    this.#queues.set(name, queue);
+    const queue = { key, tasks: [task], uncommitted: undefined };
+    this.#queues.set(key, queue);
     return queue;
   }
 
   find(key: Key): KeyQueue | undefined {
-    return this.#queues.get(toMapKey(key));
+    return this.#queues.get(key);
   }
 
   /** Removes the queue and returns true, unless a task is waiting in it. */
   release(queue: KeyQueue): boolean {
     if (queue.tasks.length > 0) queue.tasks = queue.tasks.filter(({ isAnswered }) => !isAnswered);
-    return queue.tasks.length === 0 && this.#queues.delete(queue.name);
+    return queue.tasks.length === 0 && this.#queues.delete(queue.key);
   }
 }
 
