@@ -184,8 +184,7 @@ export class Store {
     const keepTimes = vectorEntriesMax !== undefined;
     this.#records = new RecordStore({ actors, onFailure, keepTimes, ...context });
     const [records, outcomes] = [this.#records, this.#outcomes];
-    const nextTurn = (): Promise<void> => (options.sleep ?? sleep)(0);
-    this.#writer = new StoreWriter({ vectorEntriesMax, nextTurn, records, outcomes, ...context });
+    this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
     this.#reader = new StoreReader({ records, outcomes, ...context });
     this.#pageReader = new PageReader(context);
     this.#snapshots = new StoreSnapshots(context);

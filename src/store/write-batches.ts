@@ -50,21 +50,16 @@ interface AwaitedCommit {
 }
 
 const queuedItemsMax = 65_536;
-/** When a replica fails, all its outstanding writes become hints at once. */
-const hintsPerTurnMax = 256;
 
 export class WriteBatches {
   readonly #store: RecordStore;
-  readonly #nextTurn: () => Promise<void>;
   readonly #queue: RunningBatch[] = [];
   #queuedItemCount = 0;
   #unfinishedCount = 0;
-  #hintsSinceYield = 0;
   readonly #idleWaiters: (() => void)[] = [];
 
-  constructor(store: RecordStore, nextTurn: () => Promise<void>) {
+  constructor(store: RecordStore) {
     this.#store = store;
-    this.#nextTurn = nextTurn;
   }
 
   /** May call the batch's methods synchronously. */
@@ -96,11 +91,6 @@ export class WriteBatches {
 
   #runQueued(): void {
     for (let first = this.#queue[0]; first !== undefined; first = this.#queue[0]) {
-      if (this.#hintsSinceYield >= hintsPerTurnMax) {
-        this.#hintsSinceYield = 0;
-        void this.#nextTurn().then(() => this.#runQueued());
-        return;
-      }
       const reads = pendingReadsOf(first);
       if (reads !== undefined) {
         void Promise.all(reads).then(() => this.#runQueued());
@@ -117,7 +107,6 @@ export class WriteBatches {
     let last: AwaitedCommit | undefined;
     for (let index = 0; index < running.records.length; index++) {
       const records = running.records[index]!;
-      if (records[0]!.target !== selfTarget) this.#hintsSinceYield += 1;
       if (!this.#applyItem(running, index, records)) continue;
       for (const { lastWrite } of records) {
         if (lastWrite === undefined) continue;

@@ -56,8 +56,6 @@ import { type BatchItem, WriteBatches } from "./write-batches.ts";
 export interface StoreWriterDeps extends StoreContext {
   readonly records: RecordStore;
   readonly outcomes: OutcomeQueue;
-  /** Resolves in a later event-loop turn. */
-  readonly nextTurn: () => Promise<void>;
   /** Maximum entries per version vector; the oldest are dropped. Undefined means no limit. */
   readonly vectorEntriesMax: number | undefined;
 }
@@ -73,7 +71,7 @@ export class StoreWriter {
 
   constructor(deps: StoreWriterDeps) {
     this.#deps = deps;
-    this.#batches = new WriteBatches(deps.records, deps.nextTurn);
+    this.#batches = new WriteBatches(deps.records);
   }
 
   idle(): Promise<void> {

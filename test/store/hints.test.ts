@@ -126,19 +126,11 @@ test("hints are recounted after reopening and limited in bytes per target", asyn
   await closeStore(second);
 });
 
-test("a burst of hints is stored over several turns, and a page ends at its limit", async () => {
-  const turns: (() => void)[] = [];
-  const sleep = () => new Promise<void>((resolve) => turns.push(resolve));
-  const opened = await openStore(undefined, { sleep });
+test("a page of hints ends at its limit", async () => {
+  const opened = await openStore();
   const { store } = opened;
-  const stored = Array.from({ length: 600 }, (_, i) =>
-    runWork(store, keepHintWork({ key: keyFrom(`key ${i}`), versions: remoteWrite("x") })),
-  );
-  for (const keys of [256, 512, 600]) {
-    expect(await stored[keys - 1]).toEqual({ kind: "durable" });
-    expect(await countsOf(store)).toEqual([{ target, keys }]);
-    turns.shift()?.();
-  }
+  for (let i = 0; i < 71; i++)
+    await runWork(store, keepHintWork({ key: keyFrom(`key ${i}`), versions: remoteWrite("x") }));
   const page = await runWork(store, { kind: "read-hints", target, bytes: 1 << 20, limit: 70 });
   expect(page).toMatchObject({ entries: { length: 70 }, isLast: false });
   await closeStore(opened);
