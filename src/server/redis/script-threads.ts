@@ -98,7 +98,8 @@ class Lane {
 
   async #serve(thread: ScriptThread): Promise<void> {
     const { isLastAttempt } = this.#settings;
-    if (!thread.isStarted) {
+    // A last attempt waits only if every thread has a slow script, so all of that wait counts.
+    if (!thread.isStarted && !isLastAttempt) {
       // If the thread cannot start, the first jobs try again and report the error.
       await thread.run({ jobs: [], isLastAttempt }).catch(() => {});
       this.#threadReadyAt = performance.now();
