@@ -19,6 +19,8 @@ export interface ScriptRequest {
 
 export const scriptMsMax = 2_000;
 const firstAttemptMs = 10;
+/** One timeout does not prove a script slow, because a busy machine can suspend the thread. */
+const timeoutsPerScriptMax = 3;
 /** Transactions share one timeout for this long, because starting a timeout takes 0.1 ms. */
 const sliceMs = 2;
 
@@ -47,21 +49,23 @@ function runLastAttempt(run: RedisRun): void {
 }
 
 function runFirstAttempts(runs: readonly RedisRun[]): void {
-  // Skipping further calls of a script that timed out keeps them from delaying the other jobs.
-  const slowScripts = new Set<string | undefined>();
+  // Skipping further calls of a script that keeps timing out stops them delaying the other jobs.
+  const timeouts = new Map<string | undefined, number>();
   const scriptOf = (run: RedisRun) => run.next?.commands.find(isScript)?.[1];
+  const timeoutsOf = (run: RedisRun): number => timeouts.get(scriptOf(run)) ?? 0;
   let workBytes = 0;
   for (let at = 0; at < runs.length; ) {
     const isInTime = runWithin(firstAttemptMs, () => {
       const endAt = performance.now() + sliceMs;
       while (at < runs.length && performance.now() < endAt) {
         const run = runs[at]!;
-        const mustWait = workBytes > requestWorkBytesMax || slowScripts.has(scriptOf(run));
+        const mustWait = workBytes > requestWorkBytesMax || timeoutsOf(run) >= timeoutsPerScriptMax;
         if (run.isDone || mustWait) workBytes += runs[at++]!.workBytes;
         else run.step();
       }
     });
-    if (!isInTime && at < runs.length) slowScripts.add(scriptOf(runs[at++]!));
+    const interrupted = isInTime ? undefined : runs[at++];
+    if (interrupted) timeouts.set(scriptOf(interrupted), timeoutsOf(interrupted) + 1);
   }
 }
 
