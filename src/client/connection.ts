@@ -29,9 +29,9 @@ import {
   isNodeShutdown,
   type Socket,
 } from "../transport/sockets.ts";
+import { routingCostOf } from "./node-ranking.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import { RequestWindow } from "./request-window.ts";
-import { routingCostOf } from "./routing.ts";
 
 export interface NodeReply {
   readonly result: Result;

@@ -18,8 +18,8 @@ import { dial } from "../transport/sockets.ts";
 import type { ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
+import { DataCentreSelector } from "./node-ranking.ts";
 import { type RoutedEndpoint, type RoutedRequest, Router } from "./router.ts";
-import { DataCentreSelector } from "./routing.ts";
 import type { Transport } from "./transport.ts";
 
 /** In clusters up to this size, the client connects to all members in advance, not on demand. */

@@ -13,7 +13,7 @@ import {
   pickCandidate,
   pickPreferringLive,
   rankOwners,
-} from "./routing.ts";
+} from "./node-ranking.ts";
 
 export type RoutedRequest = Pick<CallRequest, "position" | "preferred"> & Partial<CallRequest>;
 

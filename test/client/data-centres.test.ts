@@ -3,7 +3,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { chooseDataCentre } from "../../src/client/routing.ts";
+import { chooseDataCentre } from "../../src/client/node-ranking.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { ringOf, until } from "../server/network-fixture.ts";
 import { closedAddress } from "../support/closed-address.ts";

@@ -4,8 +4,8 @@
  */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
+import { pickCandidate } from "../../src/client/node-ranking.ts";
 import { inFlightMax, RequestWindow } from "../../src/client/request-window.ts";
-import { pickCandidate } from "../../src/client/routing.ts";
 import { useFakeTimers } from "../support/fake-timers.ts";
 import { advanceTime, FakeConnection, putCommand, requestFor } from "./fake-connections.ts";
 import { stored } from "./fake-node.ts";

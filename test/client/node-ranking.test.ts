@@ -7,7 +7,7 @@ import {
   pickPreferringLive,
   rankOwners,
   routingCostOf,
-} from "../../src/client/routing.ts";
+} from "../../src/client/node-ranking.ts";
 
 function order(options: {
   readonly preferred?: number;
