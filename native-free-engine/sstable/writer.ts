@@ -49,6 +49,18 @@ const metadataBytesPerKey = 2;
  */
 const separatedBytesPerBlockMax = 1 << 20;
 
+/**
+ * The hash array of this thread's last table. Growing one leaves up to 16 MiB of garbage, and a
+ * worker allocates too few objects to collect it soon.
+ */
+let spareKeyHashes: WeakRef<Int32Array> | undefined;
+
+function takeKeyHashes(): Int32Array {
+  const spare = spareKeyHashes?.deref();
+  spareKeyHashes = undefined;
+  return spare ?? new Int32Array(1024);
+}
+
 export class TableWriter {
   readonly #disk: Disk;
   readonly #path: string;
@@ -65,7 +77,7 @@ export class TableWriter {
   #bufferEnd = 0;
   /** Bytes written to the file, excluding those still in `#buffer`. */
   #writtenBytes = 0;
-  #keyHashes = new Int32Array(1024);
+  #keyHashes = takeKeyHashes();
   readonly #blockOffsets: number[] = [];
   readonly #firstKeys: Uint8Array[] = [];
   readonly #counts = emptyTableCounts();
@@ -216,6 +228,7 @@ export class TableWriter {
       filter: buildFilter(this.#keyHashes, this.#counts.keys),
       properties,
     });
+    spareKeyHashes = new WeakRef(this.#keyHashes);
     this.#flush();
     writeFullySync(this.#file, encoded, 0, encoded.length, metadataAt);
     this.#file.syncSync();
