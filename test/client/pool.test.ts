@@ -9,6 +9,7 @@ import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { clientLimits } from "../../src/server/connections/client-connection.ts";
 import { ringOf, until } from "../server/network-fixture.ts";
 import { closedAddress } from "../support/closed-address.ts";
+import { waitFor } from "../support/wait-for.mjs";
 import { FakeNode, found, stored, text } from "./fake-node.ts";
 
 const unreachable = await closedAddress();
@@ -382,7 +383,13 @@ describe("a connection", () => {
     const [node] = await startNodes(1);
     if (node === undefined) return;
     node.refusal = { status: 503, code: "NOT_READY", message: "the node is starting" };
-    await expect(open([node], { timeoutMs: 100 })).rejects.toMatchObject({
+    let error: Error | undefined;
+    // On a busy machine, the timeout can precede the node's first response.
+    await waitFor("a timeout after the node's response", async () => {
+      error = await open([node], { timeoutMs: 100 }).catch((thrown) => thrown);
+      return !error?.message.includes("(connecting)");
+    });
+    expect(error).toMatchObject({
       code: "NO_ENDPOINT",
       message: expect.stringContaining("is starting"),
     });
