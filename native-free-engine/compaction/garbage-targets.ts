@@ -15,7 +15,7 @@ export type Load = "busy" | "normal" | "idle" | "disk-full" | "closing";
 const garbageFractionMin = 0.4;
 /**
  * A table of blob references is cheap to rewrite, so less garbage justifies it. This fraction of
- * its bytes, with the blobs, is still well above the false positive rate of the Bloom filters.
+ * its bytes, with the blobs, is seven samples.
  */
 const referencedGarbageFractionMin = 0.1;
 /**

@@ -1,14 +1,14 @@
 /**
  * Estimates garbage: the bytes of deleted, overwritten and expired entries that no snapshot needs.
  * Entry counts cannot measure it, because one tombstone or tiny value may shadow megabytes. The
- * estimator samples each table once, and looks the sampled keys up in the memtable and in the Bloom
- * filters of newer tables. An estimate only selects tables; compaction decides what to drop.
+ * estimator samples each table once, and looks the sampled keys up in the memtable and in newer
+ * tables. An estimate only selects tables; compaction decides what to drop.
  */
 
 import { kindTombstone, kindValue } from "../base/cursor.ts";
 import { type EntrySample, sampleCount } from "../base/entry-sample.ts";
 import { hash32 } from "../base/hash.ts";
-import { newLookupResult } from "../base/lookup-result.ts";
+import { newLookupResult, present } from "../base/lookup-result.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import { referencedBlobBytes } from "../blob/usage.ts";
 import { EngineError, isFileDamage, isResourceShortage } from "../errors.ts";
@@ -119,10 +119,21 @@ export class GarbageEstimator {
   async #sequenceInNewerTable(table: TableInfo, level: number, key: Uint8Array) {
     for (let upper = Math.max(0, level - 1); upper >= 0; upper--) {
       const matches = await this.tablesWithKey(upper, key);
-      const newer = matches.findLast(({ number }) => level > 0 || number > table.number);
-      if (newer !== undefined) return newer.minSequence;
+      for (const match of matches.reverse()) {
+        const isNewer = level > 0 || match.number > table.number;
+        if (isNewer && (await this.#holds(match, key))) return match.minSequence;
+      }
     }
     return undefined;
+  }
+
+  /** Bloom filters alone are not enough: those of 30 sorted runs match a fifth of all keys. */
+  async #holds(table: TableInfo, key: Uint8Array): Promise<boolean> {
+    const hash = hash32(key, 0, key.length, this.#hashSeed);
+    const status = await this.#read(table, (open) =>
+      open.findAsync(key, 0, key.length, hash, this.#tree.sequence, newLookupResult()),
+    );
+    return status === present;
   }
 
   #sequenceInMemtable(key: Uint8Array): number | undefined {

@@ -15,12 +15,16 @@ const ascendingKey = (i: number) => String(i).padStart(10, "0");
 const scatteredKey = (i: number) => ascendingKey(Math.imul(i, 0x9e3779b1) >>> 0);
 
 /** Opens an engine with small levels, so that `count` values reach level 3. */
-async function open(disk = new MemoryDisk(), clock = new ModelClock()) {
-  const limits = { l0Trigger: 4, l0SlowAt: 16, l0StopAt: 32, baseBytes: 256 << 10, growth: 2 };
+async function open(
+  disk = new MemoryDisk(),
+  clock = new ModelClock(),
+  { l0Trigger = 4, blobValueBytesMin = 1 << 20, idlePeriods = 1 } = {},
+) {
+  const limits = { l0Trigger, l0SlowAt: 16, l0StopAt: 32, baseBytes: 256 << 10, growth: 2 };
   const context = {
     memoryBytes: 1 << 26,
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
-    tuning: { reserveBytes: 0, limits: { ...limits, tableBytes: 128 << 10 } },
+    tuning: { reserveBytes: 0, idlePeriods, limits: { ...limits, tableBytes: 128 << 10 } },
   };
   const inner = inlineWorkers(disk, clock);
   const hooks = { beforeJob: () => {} };
@@ -31,7 +35,7 @@ async function open(disk = new MemoryDisk(), clock = new ModelClock()) {
   const options = {
     memtableBytes: 128 << 10,
     compression: "none",
-    blobValueBytesMin: 1 << 20,
+    blobValueBytesMin,
   } as const;
   const db = await openWithEnv(
     { disk, clock, workers: { ...inner, run } },
@@ -57,6 +61,28 @@ async function open(disk = new MemoryDisk(), clock = new ModelClock()) {
   };
   return { db, disk, clock, hooks, usedBytes, wait, expectNoMoreJobs };
 }
+
+test.each([
+  ["tables", 1 << 20],
+  ["blob files", 64],
+])(
+  "distinct keys in many sorted runs are no garbage, with values in %s",
+  async (_, blobValueBytesMin) => {
+    const settings = { l0Trigger: 32, idlePeriods: 1e6, blobValueBytesMin };
+    const { db, expectNoMoreJobs } = await open(undefined, undefined, settings);
+    for (let run = 0; run < 31; run++) {
+      await db.putMany(
+        Array.from({ length: 200 }, (_, i) => [
+          scatteredKey(200 * run + i),
+          value.subarray(0, 500),
+        ]),
+      );
+      await db.flush();
+    }
+    await expectNoMoreJobs();
+    expect(db.stats().sortedRuns).toBe(31);
+  },
+);
 
 for (const [order, key] of [
   ["ascending", ascendingKey],
