@@ -61,7 +61,7 @@ export interface CompactionJob extends JobBase {
   readonly watchedRanges?: readonly KeyBounds[];
   /** Restricts the job to a part of the key range (subcompactions.ts). */
   readonly part?: Subcompaction;
-  /** Whether writes are stalled for this job. It then avoids the low-priority thread of flushes. */
+  /** Whether writes are stalled for this job. It then avoids the thread of flushes. */
   readonly isUrgent?: boolean;
 }
 

@@ -1,12 +1,13 @@
 /**
  * Worker thread entry point. A flush and a compaction on the same thread take turns. The flush gets
  * longer turns, because writers may be waiting for it.
+ *
+ * The thread keeps normal priority. With a lower one, writes would stall on a busy host, and only a
+ * privileged process could raise it again.
  */
-import { getPriority, setPriority } from "node:os";
 import { loadHash } from "../base/hash.ts";
 import { releaseVersion } from "../base/release.ts";
 import { nodeDisk } from "../env/node-disk.ts";
-import { hasThreadPriorities } from "../env/platform.ts";
 import { systemClock } from "../env/system-clock.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
@@ -28,22 +29,6 @@ export type WorkerReply =
 /** Leaves a compaction a fifth of the thread while flushes run without a pause. */
 const flushSliceMs = 4 * jobSliceMs;
 
-/**
- * Worker threads run at this nice value, so that requests have priority over background jobs. With
- * three nodes compacting on two cores, p99 latency fell from 56-164 ms to 30-42 ms. A slower
- * machine showed no clear difference.
- */
-const workerNiceness = 10;
-
-function lowerThreadPriority(): void {
-  if (!hasThreadPriorities()) return;
-  try {
-    if (getPriority() < workerNiceness) setPriority(workerNiceness);
-  } catch {
-    // A sandbox may forbid `setPriority`. Continue at normal priority.
-  }
-}
-
 /** Piscina, the thread pool, finds this export by name. */
 export async function handleMessage(task: Envelope<WorkerTask>): Promise<Envelope<WorkerReply>> {
   return wrap(await runTask(unwrap(task)));
@@ -53,8 +38,6 @@ export async function handleMessage(task: Envelope<WorkerTask>): Promise<Envelop
 export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   await Promise.all([loadHash(), loadFilterPackage()]);
   if (task.kind === "ping") return { kind: "pong", release: releaseVersion };
-  // Writes wait for an urgent compaction, so a thread that runs only those keeps normal priority.
-  if (task.job.kind === "flush" || task.job.isUrgent !== true) lowerThreadPriority();
   try {
     const sliceMs = task.job.kind === "flush" ? flushSliceMs : jobSliceMs;
     const onStep = () => Atomics.add(task.heartbeat, 0, 1);

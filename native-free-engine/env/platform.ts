@@ -1,4 +1,4 @@
-/** Differences between operating systems in file modes, sockets, memory statistics and thread priority. */
+/** Differences between operating systems in file modes, sockets and memory statistics. */
 import os from "node:os";
 
 /** False on Windows, which uses ACLs. Its modes show only the read-only attribute. */
@@ -13,11 +13,6 @@ export function hasNamedPipes(): boolean {
 
 /** True on Linux, where /proc/self/fd gives an open directory a short path. */
 export function hasProcDescriptors(): boolean {
-  return process.platform === "linux";
-}
-
-/** True on Linux. Elsewhere `os.setPriority` affects the whole process. */
-export function hasThreadPriorities(): boolean {
   return process.platform === "linux";
 }
 

@@ -226,22 +226,19 @@ describe("the pool", () => {
     expect(threads.length - started).toBe(Math.min(2, availableParallelism()) - 1);
   });
 
-  test.runIf(process.platform === "linux" && availableParallelism() > 1 && getPriority() < 10)(
-    "lowers the priority of a thread, unless its compaction is urgent",
-    async () => {
-      const lowPriorityCount = () =>
-        readdirSync("/proc/self/task").filter((id) => getPriority(Number(id)) >= 10).length;
-      const before = lowPriorityCount();
-      const workers = open();
-      useFakeTimers("setTimeout", "clearTimeout");
-      const { tables } = await workers.run(flushInto(1));
-      expect(lowPriorityCount()).toBe(before + 1);
-      await workers.run({ ...compactInto(100, tables), isUrgent: true });
-      expect(lowPriorityCount()).toBe(before + 1);
-      await Promise.all([200, 300].map((from) => workers.run(compactInto(from, tables))));
-      expect(lowPriorityCount()).toBe(before + 2);
-    },
-  );
+  test.runIf(process.platform === "linux")("keeps the priority of the process", async () => {
+    await open().run(flushInto(1));
+    const priorities = readdirSync("/proc/self/task").map((id) => getPriority(Number(id)));
+    expect(new Set(priorities)).toEqual(new Set([getPriority()]));
+  });
+
+  test("runs an urgent compaction apart from flushes if two cores are available", async () => {
+    const workers = open();
+    const { tables } = await workers.run(flushInto(1));
+    const started = threads.length;
+    await workers.run({ ...compactInto(100, tables), isUrgent: true });
+    expect(threads.length - started).toBe(Math.min(2, availableParallelism()) - 1);
+  });
 
   test("does not delay a flush while the second thread starts", async () => {
     const workers = open();
