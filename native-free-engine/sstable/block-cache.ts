@@ -18,6 +18,8 @@ import type { CachePolicy } from "../base/memory.ts";
 
 const log2UnitBytes = 9;
 const allocationUnitBytes = 1 << log2UnitBytes;
+/** Includes the unit's entries in the three arrays of its `Chunk`. */
+const allocatedBytesPerUnit = allocationUnitBytes + 3 * Int32Array.BYTES_PER_ELEMENT;
 const log2UnitsPerChunk = 14;
 const unitsPerChunk = 1 << log2UnitsPerChunk;
 const unitIndexMask = unitsPerChunk - 1;
@@ -96,7 +98,7 @@ export class BlockCache {
   }
 
   get allocatedBytes(): number {
-    return this.#chunks.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    return this.#chunks.reduce((sum, { unitCount }) => sum + unitCount * allocatedBytesPerUnit, 0);
   }
 
   /** Whether blocks can still be inserted without eviction. */

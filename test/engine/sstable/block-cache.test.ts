@@ -188,3 +188,12 @@ describe("a large cache", () => {
     expect(slots[next]).toBeGreaterThan(0);
   });
 });
+
+test("allocated memory includes the index, and stays after an eviction", () => {
+  const cache = new BlockCache(1 << 20);
+  const slots = new Int32Array(1);
+  expect(cache.allocatedBytes).toBe(0);
+  put(cache, slots, 0, 100);
+  cache.evictTable(slots);
+  expect(cache.allocatedBytes).toBe((512 + 12) << 10);
+});
