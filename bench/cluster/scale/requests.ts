@@ -24,6 +24,7 @@ export async function measureLoad(
     await client.bucket(smallBucket).put(keyAt(index), values.valueAt(index, 0));
   const order = new Permutation(n, 1);
   let sent = 0;
+  let slowestMs = 0;
   const nextEntry = (): [Buffer, Buffer] => {
     const index = order.at(sent++);
     return [keyAt(index), values.valueAt(index, 0)];
@@ -31,8 +32,10 @@ export async function measureLoad(
   const runCaller = async (): Promise<void> => {
     while (sent < n) {
       const entries = Array.from({ length: Math.min(keysPerBatch, n - sent) }, nextEntry);
+      const sentAt = performance.now();
       for (const result of await client.putMany(entries, { timeoutMs: requestTimeoutMs }))
         if (!result.ok) throw result.error;
+      slowestMs = Math.max(slowestMs, performance.now() - sentAt);
       onProgress(sent);
     }
   };
@@ -51,6 +54,7 @@ export async function measureLoad(
   return [
     figure("rate", n / seconds, "keys/s", "≥ 20,100 keys/s"),
     figure("server CPU a key", (1000 * cpuMs) / n, "µs"),
+    figure("slowest call", slowestMs, "ms"),
     figure("hinted handoff afterwards", (performance.now() - startedAt) / 1000 - seconds, "s"),
     ...(await measureStalls("load with putMany", cluster.endpoints)),
   ];
