@@ -335,7 +335,10 @@ export interface EngineStats {
   readonly cacheBytes: number;
   /** Capacity of the block cache in bytes. */
   readonly cacheBytesMax: number;
-  /** Memory that the block cache has allocated, with 2.3 % for its index. A compaction evicts blocks, but frees none. */
+  /**
+   * Memory that the block cache has allocated, with 2.3 % for its index. A compaction evicts blocks,
+   * but frees none.
+   */
   readonly cacheAllocatedBytes: number;
   readonly cacheHits: number;
   readonly cacheMisses: number;

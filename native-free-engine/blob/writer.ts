@@ -2,7 +2,9 @@
  * Writes the large values of one new table to a blob file, which has the table's file number. The
  * file is created with its first value.
  */
+
 import type { Codec } from "../api.ts";
+import { Spare } from "../base/spare.ts";
 import { type Disk, type DiskFile, tryRemove, writeFullySync } from "../env/disk.ts";
 import { compressBlob, recordHeaderBytes, recordSeed, writeRecord } from "./record.ts";
 import type { BlobReference } from "./reference.ts";
@@ -28,6 +30,8 @@ const fileBytesMax = 2 ** 31;
  * compresses again. The attempts would take a third of the flush time of incompressible data.
  */
 const failuresBeforeSkipping = 16;
+
+const spareBuffer = new Spare(() => Buffer.allocUnsafeSlow(writeBufferBytes));
 
 export class BlobWriter {
   readonly #options: BlobWriterOptions;
@@ -60,8 +64,10 @@ export class BlobWriter {
     const recordBytes = recordHeaderBytes + stored.length;
     if (this.#bufferEnd + recordBytes > this.#buffer.length) {
       this.#flush();
-      const bytes = Math.max(writeBufferBytes, recordBytes);
-      if (bytes > this.#buffer.length) this.#buffer = Buffer.allocUnsafeSlow(bytes);
+      if (recordBytes > this.#buffer.length) {
+        const isLarge = recordBytes > writeBufferBytes;
+        this.#buffer = isLarge ? Buffer.allocUnsafeSlow(recordBytes) : spareBuffer.take();
+      }
     }
     const offset = this.bytes;
     writeRecord(this.#buffer, this.#bufferEnd, stored, {
@@ -78,6 +84,7 @@ export class BlobWriter {
     this.#flush();
     this.#file?.syncSync();
     this.#file?.closeSync();
+    if (this.#buffer.length === writeBufferBytes) spareBuffer.keep(this.#buffer);
   }
 
   /** Closes and deletes the file. Never throws. */

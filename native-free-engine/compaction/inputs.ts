@@ -5,6 +5,7 @@
 import { assert } from "../base/assert.ts";
 import { commonPrefixLength, keyHeadBytes } from "../base/bytes.ts";
 import { tablePath } from "../base/file-names.ts";
+import { Spare } from "../base/spare.ts";
 import type { Disk } from "../env/disk.ts";
 import { overlaps, totalTableBytes } from "../manifest/version.ts";
 import { ReadBufferPool } from "../sstable/block-body.ts";
@@ -16,8 +17,10 @@ import { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { CompactionJob } from "./job.ts";
 
+const spareBuffers = new Spare(() => new ReadBufferPool());
+
 export class CompactionInputs {
-  readonly buffers = new ReadBufferPool();
+  readonly buffers = spareBuffers.take();
   readonly #disk: Disk;
   readonly #job: CompactionJob;
   readonly #disabledBlockCache = new BlockCache(0);
@@ -43,8 +46,11 @@ export class CompactionInputs {
     return new LoserTreeMerge(this.#runs, skip);
   }
 
+  /** Call once, when no output refers to the values that were read. */
   close(): void {
     for (const run of this.#runs) run.close();
+    this.buffers.recycleRetired();
+    spareBuffers.keep(this.buffers);
   }
 
   /**

@@ -9,6 +9,7 @@ import { readVarint } from "../base/bytes.ts";
 import { blobBit, isBlobReference, kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { keyBytesMax, valueBytesMax } from "../base/limits.ts";
+import { Spare } from "../base/spare.ts";
 import { referenceBytes } from "../blob/reference.ts";
 import type { BlobFormat } from "../blob/writer.ts";
 import { type Disk, type DiskFile, tryRemove, writeFullySync } from "../env/disk.ts";
@@ -49,17 +50,8 @@ const metadataBytesPerKey = 2;
  */
 const separatedBytesPerBlockMax = 1 << 20;
 
-/**
- * The hash array of this thread's last table. Growing one leaves up to 16 MiB of garbage, and a
- * worker allocates too few objects to collect it soon.
- */
-let spareKeyHashes: WeakRef<Int32Array> | undefined;
-
-function takeKeyHashes(): Int32Array {
-  const spare = spareKeyHashes?.deref();
-  spareKeyHashes = undefined;
-  return spare ?? new Int32Array(1024);
-}
+const spareKeyHashes = new Spare(() => new Int32Array(1024));
+const spareBuffer = new Spare(() => new Uint8Array(writeBufferBytes));
 
 export class TableWriter {
   readonly #disk: Disk;
@@ -73,11 +65,11 @@ export class TableWriter {
   /** For each finished block, the bytes of the blob records that it and earlier blocks refer to. */
   readonly #blobBytesByBlockEnd: number[] = [];
   #separatedBytesInBlock = 0;
-  #buffer = new Uint8Array(writeBufferBytes);
+  #buffer = spareBuffer.take();
   #bufferEnd = 0;
   /** Bytes written to the file, excluding those still in `#buffer`. */
   #writtenBytes = 0;
-  #keyHashes = takeKeyHashes();
+  #keyHashes = spareKeyHashes.take();
   readonly #blockOffsets: number[] = [];
   readonly #firstKeys: Uint8Array[] = [];
   readonly #counts = emptyTableCounts();
@@ -228,8 +220,9 @@ export class TableWriter {
       filter: buildFilter(this.#keyHashes, this.#counts.keys),
       properties,
     });
-    spareKeyHashes = new WeakRef(this.#keyHashes);
     this.#flush();
+    spareKeyHashes.keep(this.#keyHashes);
+    if (this.#buffer.length === writeBufferBytes) spareBuffer.keep(this.#buffer);
     writeFullySync(this.#file, encoded, 0, encoded.length, metadataAt);
     this.#file.syncSync();
     this.#file.closeSync();
