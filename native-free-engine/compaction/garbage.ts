@@ -5,6 +5,7 @@
  * tables. An estimate only selects tables; compaction decides what to drop.
  */
 
+import { toLatin1 } from "../base/change-log.ts";
 import { kindTombstone, kindValue } from "../base/cursor.ts";
 import { type EntrySample, sampleCount } from "../base/entry-sample.ts";
 import { hash32 } from "../base/hash.ts";
@@ -81,14 +82,20 @@ export class GarbageEstimator {
     const estimate = emptyEstimate(table, level, table.bytes + referencedBlobBytes(table));
     if (samples === undefined) return estimate;
     this.#samplesByTable.set(table, samples);
-    for (const sample of samples) {
+    // The samples of one large value share a lookup, which may read another large value.
+    const lookups = new Map<string, Promise<number | undefined>>();
+    // Serial reads would take an event-loop turn each, which is slow in a busy process.
+    const checks = samples.map(async (sample) => {
       const { version } = this.#tree.tableSet;
       const mayExistDeeper =
         sample.kind === kindTombstone &&
         version.levels.some((_, at) => at > level && tablesAt(version, at, sample.key).length > 0);
       let isObsolete = isGarbage(retention, sample, sample.newerSequence, mayExistDeeper);
       if (!isObsolete && searchesNewerData) {
-        const inTable = await this.#sequenceInNewerTable(table, level, sample.key);
+        const name = toLatin1(sample.key);
+        if (!lookups.has(name))
+          lookups.set(name, this.#sequenceInNewerTable(table, level, sample.key));
+        const inTable = await lookups.get(name);
         const newer = inTable ?? this.#sequenceInMemtable(sample.key);
         isObsolete = newer !== undefined && isGarbage(retention, sample, newer, mayExistDeeper);
         if (isObsolete) {
@@ -97,7 +104,10 @@ export class GarbageEstimator {
         }
       }
       addSample(estimate, sample, isObsolete);
-    }
+    });
+    // If a read fails, wait for the others, so that none keeps a file open after the engine closes.
+    await Promise.allSettled(checks);
+    await Promise.all(checks);
     return estimate;
   }
 

@@ -5,6 +5,7 @@ import { inlineWorkers, type Workers } from "../../../native-free-engine/compact
 import { DiskSpaceMonitor } from "../../../native-free-engine/env/disk-space.ts";
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
+import { Table } from "../../../native-free-engine/sstable/table.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -83,6 +84,24 @@ test.each([
     expect(db.stats().sortedRuns).toBe(31);
   },
 );
+
+test("a check looks up a table's sampled keys concurrently, and each of them once", async () => {
+  const { db, wait } = await open(undefined, undefined, { idlePeriods: 1e6 });
+  for (const written of [value, "x"]) {
+    for (let i = 0; i < 20; i++) await db.put(ascendingKey(i), written);
+    await db.flush();
+  }
+  const { findAsync } = Table.prototype;
+  const runningCounts = [];
+  let running = 0;
+  const spy = vi.spyOn(Table.prototype, "findAsync").mockImplementation(function (...args) {
+    runningCounts.push(++running);
+    return findAsync.apply(this, args).finally(() => running--);
+  });
+  onTestFinished(() => spy.mockRestore());
+  await wait(15);
+  expect(runningCounts).toEqual(Array.from({ length: 20 }, (_, i) => i + 1));
+});
 
 for (const [order, key] of [
   ["ascending", ascendingKey],
