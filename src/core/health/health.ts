@@ -19,7 +19,7 @@ import type { Message } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
-import { HoldDown } from "./hold-down.ts";
+import { firstHoldDownMs, HoldDown } from "./hold-down.ts";
 import { LinkCongestion, type LinkCongestionDeps, sampleMs } from "./link-congestion.ts";
 import { LocalDelays } from "./local-delays.ts";
 import { isWorking, PeerHealth } from "./peer-health.ts";
@@ -39,6 +39,8 @@ const tuning = {
   handoverMs: 3_000,
   /** A node that starts can reach one peer this much earlier than another. */
   connectMs: 2_000,
+  /** A gap of this length between two events is an outage, if a peer has noticed it. */
+  pauseMs: 2_000,
   /** A disk counts as full for this long after it has refused a write. */
   fullMs: 60_000,
   /** Damage that outlasts this time has not been quarantined, as on a full disk. */
@@ -61,11 +63,12 @@ export class Health implements HealthView {
   #isShared = false;
   #isOutdated = false;
   #now: Millis = 0;
+  #resumedAt: Millis = Number.NEGATIVE_INFINITY;
   #sampledAt: Millis | undefined;
   #sequence = 0;
   #cause: HealthCause | undefined;
   #rankChangedAt: Millis = Number.NEGATIVE_INFINITY;
-  /** The hold-down that peers have asked for, or that damage has caused. */
+  /** The hold-down that peers have asked for, or that damage or a pause has caused. */
   #heldUntil: Millis = 0;
   #flappingUntil: Millis = 0;
   #fullUntil: Millis = 0;
@@ -213,8 +216,12 @@ export class Health implements HealthView {
     if (now >= this.#damagedUntil) this.#damagedSince = now;
     this.#damagedUntil = now + tuning.damageMs;
     if (now - this.#damagedSince < tuning.quarantineMs) return;
-    this.#isOutdated ||= now >= this.#heldUntil;
-    this.#heldUntil = Math.max(this.#heldUntil, this.#damagedUntil);
+    this.#holdDownUntil(this.#damagedUntil);
+  }
+
+  #holdDownUntil(until: Millis): void {
+    this.#isOutdated ||= this.#now >= this.#heldUntil && this.#now < until;
+    this.#heldUntil = Math.max(this.#heldUntil, until);
   }
 
   onLinkChanged(node: NodeId, isUp: boolean): void {
@@ -249,6 +256,7 @@ export class Health implements HealthView {
   /** Call before each event. */
   setTime(now: Millis): void {
     if (now - this.#now > unresponsiveMs / 2) this.contactVersion += 1;
+    if (this.#sampledAt !== undefined && now - this.#now >= tuning.pauseMs) this.#resumedAt = now;
     this.#now = now;
   }
 
@@ -332,6 +340,9 @@ export class Health implements HealthView {
     const previous = peer.report;
     if (!peer.accept(now, report)) return;
     if (report.contactLosses !== (previous?.contactLosses ?? 0)) this.contactVersion += 1;
+    const knownLosses = previous?.started === report.started ? previous.contactLosses : 0;
+    // A peer that started during the pause asks for no hold-down: it may have missed a shutdown.
+    if (report.contactLosses > knownLosses) this.#holdDownUntil(this.#resumedAt + firstHoldDownMs);
     if (report.holdDownMs > 0) {
       this.#heldUntil = Math.max(this.#heldUntil, now + report.holdDownMs);
       if (report.isFlapping) this.#flappingUntil = this.#heldUntil;

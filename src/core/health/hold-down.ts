@@ -1,7 +1,7 @@
 /** How long a node must work after a failure before it leads again. Each further failure doubles it. */
 import type { Millis } from "../base/ids.ts";
 
-const firstMs = 10_000;
+export const firstHoldDownMs = 10_000;
 const longestMs = 320_000;
 /** A failure that follows a recovery within this time continues the previous failure. */
 const relapseMs = 1_000;
@@ -36,6 +36,6 @@ export class HoldDown {
   }
 
   get #durationMs(): Millis {
-    return Math.min(longestMs, firstMs * 2 ** (this.#failures - 1));
+    return Math.min(longestMs, firstHoldDownMs * 2 ** (this.#failures - 1));
   }
 }

@@ -59,6 +59,21 @@ test("an outage after a graceful restart starts a hold-down", () => {
   expect(health.causeOf(2)).toBe("recovering");
 });
 
+test.each([
+  ["a pause that one peer noticed", 5_000, 1, "recovering"],
+  ["a pause that its peers shared", 5_000, 0, undefined],
+  ["one peer's loss of contact without a pause", 100, 1, undefined],
+])("a node's own verdict after %s", (_, now, contactLosses, cause) => {
+  const { health, ping, setLink } = stopPeer("shutdown");
+  health.tick(0, 10, 0);
+  setLink(true);
+  ping(now, 2, { started: 2, contactLosses });
+  expect(health.causeOf(1)).toBe(cause);
+  health.setTime(now + 10_000);
+  health.update(true);
+  expect(health.causeOf(1)).toBeUndefined();
+});
+
 test("a node is partly connected only 2 s after another has reached a restarted peer", () => {
   const { health, ping } = stopPeer("shutdown");
   const reached = [{ node: 2, cause: undefined }];
