@@ -85,7 +85,7 @@ export class MembershipFaults {
     const oldest = oldestFirst(cluster, members, random)[0];
     const dc = dcOf(cluster, oldest);
     const leaving = members.filter((id) => dcOf(cluster, id) === dc);
-    if (leaving.length === members.length || !this.#operator.lossBudget.mayLeave(cluster))
+    if (leaving.length === members.length || !this.#operator.lossBudget.mayLeave(cluster, leaving))
       return "";
     const done: string[] = [];
     for (const node of leaving) {
@@ -104,7 +104,7 @@ export class MembershipFaults {
     const members = oldestFirst(cluster, membersOf(cluster), random);
     const done: string[] = [];
     for (const node of members.slice(0, -Math.max(this.#membersMin, random.below(3)))) {
-      if (!this.#operator.lossBudget.mayLeave(cluster)) break;
+      if (!this.#operator.lossBudget.mayLeave(cluster, [node])) break;
       const via = pickNode(cluster.serving, random);
       done.push(await this.#operator.command(cluster, via, "leave", { node }));
       if (!(await endOfMoves(cluster))) break;
@@ -116,7 +116,7 @@ export class MembershipFaults {
   async #stage(cluster: SimCluster, random: Random): Promise<string> {
     const operator = this.#operator;
     const [node, via] = [pickNode(membersOf(cluster), random), pickNode(cluster.serving, random)];
-    if (via === undefined || operator.pendingJoin || !operator.lossBudget.mayLeave(cluster))
+    if (via === undefined || operator.pendingJoin || !operator.lossBudget.mayLeave(cluster, [node]))
       return "";
     const location = operator.newLocation(dcOf(cluster, node));
     return [
@@ -138,7 +138,7 @@ export class MembershipFaults {
   async #leave(cluster: SimCluster, random: Random): Promise<string> {
     const [node, via] = [pickNode(membersOf(cluster), random), pickNode(cluster.serving, random)];
     if (membersOf(cluster).length <= this.#membersMin || node === undefined) return "";
-    if (!this.#operator.lossBudget.mayLeave(cluster)) return "";
+    if (!this.#operator.lossBudget.mayLeave(cluster, [node])) return "";
     return this.#operator.command(cluster, via, "leave", { node });
   }
 

@@ -20,10 +20,14 @@ export class DiskLossBudget {
 
   /**
    * Whether a node may leave the cluster. No node may leave before a lost disk is rebuilt, because
-   * the leaving node may have the only other copy of a write.
+   * the leaving node may have the only other copy of a write. With `allowsDataLoss`, one intact
+   * member must stay, through which the others are replaced.
    */
-  mayLeave(cluster: SimCluster): boolean {
-    if (this.allowsDataLoss || this.#destroyed === 0) return true;
+  mayLeave(cluster: SimCluster, leaving: readonly (NodeId | undefined)[]): boolean {
+    if (this.#destroyed === 0) return true;
+    const staysIntact = ({ id, state }: Member) =>
+      state === "member" && !leaving.includes(id) && !this.#isLost(cluster, id);
+    if (this.allowsDataLoss) return cluster.newestRing.members.some(staysIntact);
     const isRunning = ({ id, state }: Member) => state === "left" || cluster.live.includes(id);
     return this.damaged.size === 0 && cluster.isStable && cluster.ring.members.every(isRunning);
   }
@@ -35,7 +39,7 @@ export class DiskLossBudget {
       return this.#destroyed === 0 && hasNoLeavingMember(ring) && guaranteesWCopies({ ring, w });
     // Keep a majority alive, so that replacement nodes can join.
     const members = ring.members.filter(({ state }) => state === "member");
-    const gone = members.filter(({ id }) => this.damaged.has(id) || !cluster.ids.includes(id));
+    const gone = members.filter(({ id }) => this.#isLost(cluster, id));
     return 2 * (members.length - gone.length - 1) > members.length;
   }
 
@@ -45,6 +49,10 @@ export class DiskLossBudget {
 
   recordLoss(): void {
     this.#destroyed += 1;
+  }
+
+  #isLost(cluster: SimCluster, node: NodeId): boolean {
+    return this.damaged.has(node) || !cluster.ids.includes(node);
   }
 }
 
