@@ -36,10 +36,11 @@ test("a data centre without serving members is ignored", () => {
 test("a damaged disk blocks leaves unless the run allows data loss", () => {
   const cluster = new SimCluster({ seed: 1, nodes: 6 });
   const budgets = [false, true].map((allowsDataLoss) => new DiskLossBudget({ allowsDataLoss }));
-  expect(budgets.map((budget) => budget.mayLeave(cluster))).toEqual([true, true]);
+  expect(budgets.map((budget) => budget.mayLeave(cluster, [1]))).toEqual([true, true]);
   for (const budget of budgets) {
     budget.recordLoss();
     budget.damaged.add(6);
   }
-  expect(budgets.map((budget) => budget.mayLeave(cluster))).toEqual([false, true]);
+  expect(budgets.map((budget) => budget.mayLeave(cluster, [1]))).toEqual([false, true]);
+  expect(budgets[1].mayLeave(cluster, [1, 2, 3, 4, 5])).toBe(false);
 });
