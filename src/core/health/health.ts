@@ -11,6 +11,7 @@ import {
   type HealthReport,
   type HealthView,
   rankOfCause,
+  ranks,
 } from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
 import { unresponsiveMs } from "../base/timeouts.ts";
@@ -402,9 +403,15 @@ export class Health implements HealthView {
     return true;
   }
 
-  /** Orders relays: healthy ones first, and of those the local ones. */
+  /**
+   * Orders relays: healthy ones first, and of those the local ones. A leaving node ranks just before
+   * the slow ones, because its replies are ignored from the moment that it has left.
+   */
   #distanceOf({ id, cause }: PeerHealth): number {
-    return 2 * rankOfCause(cause) + Number(!this.#isLocal(id));
+    const { members } = this.#deps.ring().state;
+    const isLeaving = members.some((member) => member.id === id && member.state === "leaving");
+    const rank = Math.max(rankOfCause(cause), isLeaving ? ranks.recovering : 0);
+    return 4 * rank + 2 * Number(isLeaving) + Number(!this.#isLocal(id));
   }
 
   #judgeSelf(): boolean {

@@ -6,8 +6,11 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import { ringOf } from "../../server/network-fixture.ts";
 import { stubContext, stubLiveness } from "../harness/node-context.ts";
 
-function stopPeer(how: "shutdown" | "crash" | "shutdown of a slow node") {
-  const ring = new Ring(ringOf(["a:1", "b:1", "c:1"], { protocol: 5 }), 1);
+function stopPeer(
+  how: "shutdown" | "crash" | "shutdown of a slow node",
+  state = ringOf(["a:1", "b:1", "c:1"]),
+) {
+  const ring = new Ring({ ...state, protocol: 5 }, 1);
   let isLinkUp = true;
   let sequence = 0;
   const health = new Health({
@@ -81,4 +84,18 @@ test("a node is partly connected only 2 s after another has reached a restarted 
   expect(health.causeOf(1)).toBeUndefined();
   ping(7_000, 3, { reached });
   expect(health.causeOf(1)).toBe("partly-connected");
+});
+
+test.each([
+  [undefined, 4],
+  ["recovering", 4],
+  ["slow-node", 3],
+] as const)("if node 3 is leaving and node 4 reports %s, node %i relays", (cause, relay) => {
+  const state = ringOf(["a:1", "b:1", "c:1", "d:1"]);
+  const members = state.members.with(2, { ...state.members[2], state: "leaving" });
+  const { health, ping } = stopPeer("shutdown", { ...state, members });
+  const reached = [{ node: 2, cause: undefined }];
+  ping(0, 4, { reached, cause });
+  ping(0, 3, { reached });
+  expect(health.relayFor(2)).toBe(relay);
 });
