@@ -162,7 +162,7 @@ export const failureExemptions = {
     page,
     sentence: "Below the reserve, puts fail with `DISK_FULL` until 1.5 times the reserve is free.",
     applies: (at) => {
-      const [{ access, via }, full] = [at.call, at.spansOf("full")];
+      const [{ access, via }, full] = [at.call, at.spansOf("full", "out-of-space")];
       if (full.length === 0 || access === "read" || access === "delete") return false;
       // Fallback nodes keep hints for a full owner, but do not coordinate a write that all owners refuse.
       // A hedged call reports its last attempt, which may have met a cut link instead.
