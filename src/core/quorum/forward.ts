@@ -10,7 +10,11 @@ import { deadlineMsMin } from "../base/limits.ts";
 import type { PutCommand, Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { LateCheck } from "../requests/late-writes.ts";
-import { PendingCommand, timeoutCheckIntervalMs } from "../requests/pending-request.ts";
+import {
+  PendingCommand,
+  requestDefaultsOf,
+  timeoutCheckIntervalMs,
+} from "../requests/pending-request.ts";
 import { readCandidatesOf } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
 
@@ -18,6 +22,7 @@ import { Trace } from "../requests/trace.ts";
 export class PendingForward extends PendingCommand<PutCommand> {
   /** Nodes tried so far. The last one is the current target. */
   readonly #triedNodes: NodeId[] = [];
+  readonly #fullNodes: NodeId[] = [];
   #trace: Trace | undefined;
   #sentAt: Millis = 0;
   /** True if a node that was tried earlier may have applied the write. */
@@ -41,6 +46,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     }
     this.#trace?.add(now, from, `rejected: ${result.code}`);
     this.#lastFailure = result;
+    if (result.code === "DISK_FULL") this.#fullNodes.push(from);
     if (result.applied !== "no") this.#mayBeApplied = true;
     if (from === this.#triedNodes.at(-1)) this.#tryNextOwner(now);
   }
@@ -77,7 +83,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
       const receiver = startedOf(target) ?? 0;
       const fields = peerClocks.toForward(now, target, command);
       effects.send(target, { kind: "forward", request: this.id, started, receiver, ...fields });
-    } else if (this.#lastFailure === undefined || this.#lastFailure.code === "NOT_READY")
+    } else if (this.#lastFailure === undefined || this.#allowsFallback(this.#lastFailure))
       this.#coordinateLocally(now, deadlineMs);
     else this.#finish(now, this.deps.self, this.#lastFailure);
   }
@@ -92,6 +98,22 @@ export class PendingForward extends PendingCommand<PutCommand> {
     const untried = nodes.filter((node) => node !== self && !this.#triedNodes.includes(node));
     if (fastest !== undefined && untried.includes(fastest)) return fastest;
     return untried[0];
+  }
+
+  /** A full owner counts as down, unless all are full: then no owner can take the hints. */
+  #allowsFallback({ code }: Failed): boolean {
+    if (code !== "DISK_FULL") return code === "NOT_READY";
+    const { liveness, self } = this.deps;
+    const { key, strict, w = requestDefaultsOf(this.deps, key.bucket).w } = this.command;
+    const ring = this.deps.ring();
+    const partition = ring.partitionOf(key);
+    const owners = ring.localOwners(partition);
+    if (strict || owners.every((node) => this.#fullNodes.includes(node))) return false;
+    const fallbacks = ring
+      .preferenceList(partition)
+      .filter((node) => !owners.includes(node) && liveness.isLive(node));
+    // With fewer, the write would fail too, and its outcome would be unknown.
+    return fallbacks.includes(self) && fallbacks.length >= w;
   }
 
   /** Coordinates the write as a fallback node, because no owner is reachable and ready. */
