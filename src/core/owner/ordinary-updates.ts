@@ -305,14 +305,22 @@ function keepingDots(put: PutCommand, stored: StoredKey, plan: Plan, now: Millis
   };
 }
 
-/** Removes the expired siblings from the put's context. Another owner may have extended them. */
+/**
+ * Removes the expired siblings from the put's context. Another owner may have extended them.
+ * Their expiry times become 1, 2, … ms in the same order, so that a slow clock hides them too.
+ */
 function keepingExpired(put: PutCommand, { versions, visible }: StoredKey): PutCommand {
   const expired = versions.siblings.filter((one) => !visible.includes(one));
   if (expired.length === 0 || stampOf(versions) !== undefined) return put;
   const expiredIds = contextOf({ ...noVersions, siblings: expired }).operations;
   const operations = put.context!.operations.filter((id) => !containsOperation(expiredIds, id));
   const context = contextOf({ ...noVersions, operations, siblings: visible });
-  return { ...put, context, kept: versions };
+  const siblings = versions.siblings.map((one) => {
+    if (visible.includes(one)) return one;
+    const earlier = expired.filter(({ expiresAt }) => expiresAt < one.expiresAt);
+    return withExpiry(one, earlier.length + 1, one.expirySetAt);
+  });
+  return { ...put, context, kept: { ...versions, siblings } };
 }
 
 /** A `modify` is a set with a condition. */

@@ -171,6 +171,23 @@ describe("just after the old expiry time, an owner that missed an expire", () =>
   );
 });
 
+test.each([
+  ["an increment", add(1)],
+  ["a modify", modify],
+])("a slow clock does not show the expired value beside %s", (_, step) =>
+  runInBucket("siblings", {}, async (s) => {
+    const slow = s.ownersOf("k")[1]!;
+    const [bucket, behind] = [await s.via([s.ownersOf("k")[0]]), await s.via([slow])];
+    s.cluster.clockOf(slow).jump(-14_000);
+    await s.settle(set(100, 1_000)(bucket));
+    await s.cluster.run(2_000);
+    expect(await s.settle(behind.getNumber("k"))).toBe(100);
+    await s.settle(step(bucket));
+    expect(await s.settle(behind.getNumber("k"))).toBe(1);
+    expect(await s.settle(modify(behind))).toBe(2);
+  }),
+);
+
 test("a counter restarts after each expiry, and stores two expired values", () =>
   runInBucket("siblings", {}, async (s) => {
     const bucket = await s.via([1]);

@@ -1,5 +1,4 @@
 /** The entries of the exemption table that let a call fail, be degraded or be slow. */
-import { keyOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Circumstances } from "./circumstances.ts";
 import { type Span, settleMs } from "./conditions.ts";
@@ -327,7 +326,7 @@ export const progressExemptions = {
   siblings: {
     page: "siblings.md",
     sentence: "Without a resolver, `modify` fails with `CONFLICT` on siblings, even on equal ones.",
-    applies: ({ call: { bucket, keys, kind, start, end, error }, conditions }) => {
+    applies: ({ call: { bucket, keys, kind, end, error }, conditions }) => {
       if (bucket?.isConsistent !== false || !["modify", "increment", "list"].includes(kind ?? ""))
         return false;
       if (error?.code !== "CONFLICT") return false;
@@ -342,15 +341,7 @@ export const progressExemptions = {
             writes.some(
               (other) => other !== write && other.start <= write.end && other.end >= write.start,
             )));
-      // These updates keep an expired value for a late `expire`, and a slow clock still shows it.
-      const mayKeepExpired = (write: KeyCall): boolean =>
-        (write.kind === "increment" || write.kind === "modify") &&
-        writes.some((other) => other.ttlMs && other.start + other.ttlMs <= write.end);
-      const key = keyOf(bucket.name, Buffer.from(keys![0]!.name));
-      return (
-        writes.some(mayMissAnother) ||
-        (writes.some(mayKeepExpired) && conditions.hadWrongClock(key, start, end))
-      );
+      return writes.some(mayMissAnother);
     },
   },
 } satisfies Entries;
