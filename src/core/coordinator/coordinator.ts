@@ -382,9 +382,9 @@ export class Coordinator {
     else if (!this.#mayCoordinate(command)) this.#forward(now, command, answer);
     else {
       this.#coordinate(now, command, (result) => {
-        // The other owners may have space.
+        // Other nodes may have space.
         if (isRefusedByFullDisk(result))
-          this.#forward(this.#now, this.#withRemainingTime(now, command), answer);
+          this.#forward(this.#now, this.#withRemainingTime(now, command), answer, { isFull: true });
         else answer(result);
       });
     }
@@ -393,7 +393,7 @@ export class Coordinator {
   #forwardToReplicaOfRead(now: Millis, command: PutCommand, answer: ResultCallback): void {
     this.#forward(now, command, (result) => {
       if (isRefusedByFullDisk(result) && this.#mayCoordinate(command))
-        this.#coordinate(this.#now, this.#withRemainingTime(now, command), answer);
+        this.#routeRequest(this.#now, this.#withRemainingTime(now, command), answer, true);
       else answer(result);
     });
   }
@@ -403,8 +403,15 @@ export class Coordinator {
     return { ...command, deadlineMs: Math.max(deadlineMsMin, remainingMs) };
   }
 
-  #forward(now: Millis, command: PutCommand, answer: ResultCallback): void {
-    this.#startRequest(now, new PendingForward(this.#deps, ++this.#lastRequestId, command, answer));
+  #forward(
+    now: Millis,
+    command: PutCommand,
+    answer: ResultCallback,
+    { isFull = false } = {},
+  ): void {
+    const request = new PendingForward(this.#deps, ++this.#lastRequestId, command, answer);
+    if (isFull) request.markSelfFull();
+    this.#startRequest(now, request);
   }
 
   #coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void {

@@ -29,6 +29,11 @@ export class PendingForward extends PendingCommand<PutCommand> {
   #mayBeApplied = false;
   #lastFailure: Failed | undefined;
 
+  /** Call before `start` if this node has refused the write with DISK_FULL. */
+  markSelfFull(): void {
+    this.#fullNodes.push(this.deps.self);
+  }
+
   start(now: Millis): Millis {
     this.startedAt = now;
     if (this.command.trace) this.#trace = new Trace(now);
@@ -70,7 +75,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 
   #tryNextOwner(now: Millis): void {
-    const target = this.#chooseOwner();
+    const target = this.#chooseOwner() ?? this.#chooseFallback();
     const deadlineMs = Math.ceil(this.startedAt + this.command.deadlineMs - now);
     if (deadlineMs < deadlineMsMin) this.#failWithTimeout(this.command.deadlineMs);
     else if (target !== undefined) {
@@ -100,20 +105,33 @@ export class PendingForward extends PendingCommand<PutCommand> {
     return untried[0];
   }
 
-  /** A full owner counts as down, unless all are full: then no owner can take the hints. */
+  /** A coordinator stores the write first, so a full node needs another to coordinate. */
+  #chooseFallback(): NodeId | undefined {
+    if (!this.#fullNodes.includes(this.deps.self)) return undefined;
+    const code = this.#lastFailure?.code;
+    if (code !== undefined && code !== "DISK_FULL" && code !== "NOT_READY") return undefined;
+    return this.#fallbacksOfFullOwners().find((node) => !this.#triedNodes.includes(node));
+  }
+
   #allowsFallback({ code }: Failed): boolean {
     if (code !== "DISK_FULL") return code === "NOT_READY";
-    const { liveness, self } = this.deps;
+    return this.#fallbacksOfFullOwners().includes(this.deps.self);
+  }
+
+  /** A full owner counts as down, unless all are full: then no owner can take the hints. */
+  #fallbacksOfFullOwners(): readonly NodeId[] {
+    const { liveness } = this.deps;
     const { key, strict, w = requestDefaultsOf(this.deps, key.bucket).w } = this.command;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
     const owners = ring.localOwners(partition);
-    if (strict || owners.every((node) => this.#fullNodes.includes(node))) return false;
+    const isFull = (node: NodeId): boolean => this.#fullNodes.includes(node);
+    if (strict || owners.every(isFull)) return [];
     const fallbacks = ring
       .preferenceList(partition)
-      .filter((node) => !owners.includes(node) && liveness.isLive(node));
+      .filter((node) => !owners.includes(node) && liveness.isLive(node) && !isFull(node));
     // With fewer, the write would fail too, and its outcome would be unknown.
-    return fallbacks.includes(self) && fallbacks.length >= w;
+    return fallbacks.length >= w ? fallbacks : [];
   }
 
   /** Coordinates the write as a fallback node, because no owner is reachable and ready. */

@@ -212,9 +212,10 @@ describe("a forwarded write", () => {
     ({ full, down, result }) => {
       const cluster = new QuorumCluster(fiveNodes);
       for (const node of full) cluster.node(node).store.failure = "DISK_FULL";
-      for (const node of down) cluster.node(5).dead.add(node);
-      cluster.request(5, cluster.put(cart, "milk"));
-      expect(cluster.results).toMatchObject([result]);
+      for (const node of down) for (const live of [3, 4, 5]) cluster.node(live).dead.add(node);
+      const [fallback, fullOwner] = [5, 3];
+      for (const via of [fallback, fullOwner]) cluster.request(via, cluster.put(cart, "milk"));
+      expect(cluster.results).toMatchObject([result, result]);
     },
   );
 
