@@ -118,15 +118,16 @@ export class PendingForward extends PendingCommand<PutCommand> {
     return this.#fallbacksOfFullOwners().includes(this.deps.self);
   }
 
-  /** A full owner counts as down, unless all are full: then no owner can take the hints. */
+  /** Full owners count as down, unless they form a read quorum, which would miss the write. */
   #fallbacksOfFullOwners(): readonly NodeId[] {
     const { liveness } = this.deps;
-    const { key, strict, w = requestDefaultsOf(this.deps, key.bucket).w } = this.command;
+    const defaults = requestDefaultsOf(this.deps, this.command.key.bucket);
+    const { key, strict, w = defaults.w } = this.command;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
     const owners = ring.localOwners(partition);
     const isFull = (node: NodeId): boolean => this.#fullNodes.includes(node);
-    if (strict || owners.every(isFull)) return [];
+    if (strict || owners.filter(isFull).length >= Math.min(owners.length, defaults.r)) return [];
     const fallbacks = ring
       .preferenceList(partition)
       .filter((node) => !owners.includes(node) && liveness.isLive(node) && !isFull(node));

@@ -197,14 +197,14 @@ describe("a forwarded write", () => {
     const cluster = new QuorumCluster(fiveNodes);
     cluster.link(1, 5, "lost");
     for (const owner of [2, 3]) cluster.node(owner).store.failure = "DISK_FULL";
-    cluster.request(5, cluster.put(cart, "milk", { strict: true }));
+    cluster.request(5, cluster.put(cart, "milk"));
     cluster.run(1_600);
     expect(cluster.results).toMatchObject([{ code: "DISK_FULL", applied: "maybe" }]);
   });
 
   test.each([
     { full: [3], down: [1, 2], result: { kind: "stored", acks: 2 } },
-    { full: [2, 3], down: [1], result: { kind: "stored", acks: 2 } },
+    { full: [2, 3], down: [1], result: { code: "DISK_FULL", applied: "no" } },
     { full: [3], down: [1, 2, 4], result: { code: "DISK_FULL", applied: "no" } },
     { full: [1, 2, 3], down: [], result: { code: "DISK_FULL", applied: "no" } },
   ])(
