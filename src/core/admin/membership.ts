@@ -6,8 +6,10 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
+import { withStalledPeersDown } from "../health/stalled-peers.ts";
 import type { Propose, RingChange } from "../node-context.ts";
 import { admitNode, applyChanges } from "../ring/membership-changes.ts";
+import type { CanReceive } from "../ring/planner.ts";
 import {
   currentMembers,
   type JoinCandidate,
@@ -51,7 +53,7 @@ export function changeMember(kind: MemberChange["kind"]) {
 
 export function handleCommit(deps: MembershipDeps, request: ChangeRequest): void {
   const { now, deadlineMs, args, answer } = request;
-  const change: RingChange = (state) => commitReviewedPlan(state, args["plan"]);
+  const change: RingChange = (state) => commitReviewedPlan(state, args["plan"], canReceiveIn(deps));
   deps.propose(now, change, (outcome) => answer(toReply(outcome)), deadlineMs);
 }
 
@@ -100,8 +102,8 @@ export function handleJoin(
       const message = `address ${address} is in use by node ${id}, which is live`;
       return failed("NODE_ID_IN_USE", message);
     }
-    const apply = args["stage"] === true ? stageJoin : admitNode;
-    return apply(state, candidate, existing?.id);
+    if (args["stage"] === true) return stageJoin(state, candidate, existing?.id);
+    return admitNode(state, candidate, existing?.id, canReceiveIn(deps));
   };
   const done = (outcome: RingState | Failed): void => {
     if ("kind" in outcome) answer(outcome);
@@ -131,16 +133,26 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
   deps.collectReports(deadlineMs, answer, (reports) => {
     const sizes = estimateSizes(deps.ring(), reports);
     const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
+    const canReceive = canReceiveIn(deps);
     const valid = changes.filter((change) => change.kind !== "failed");
-    answer(buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive }));
+    answer(buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive, canReceive }));
   });
 }
 
-function commitReviewedPlan(state: RingState, id: unknown): RingState | Failed {
+function canReceiveIn(deps: MembershipDeps): CanReceive {
+  const { liveness } = withStalledPeersDown(deps);
+  return (node) => liveness.isLive(node);
+}
+
+function commitReviewedPlan(
+  state: RingState,
+  id: unknown,
+  canReceive: CanReceive,
+): RingState | Failed {
   if (state.staged.length === 0) {
     return failed("NOTHING_STAGED", "there are no staged changes to commit");
   }
-  const next = commitStaged(state);
+  const next = commitStaged(state, canReceive);
   if ("kind" in next || id === undefined) return next;
   const current = planIdOf(next);
   if (current === id) return next;

@@ -10,22 +10,31 @@
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { groupBy } from "../base/group-by.ts";
+import { roundShares, sumByRack } from "./shares.ts";
+
+/** A list of nodes for each partition. */
+export type Rows = readonly (readonly number[])[];
 
 /** Partitions, nodes and racks are identified by index. */
 export interface PlacementProblem {
   readonly partitions: number;
   /** Number of replicas of each partition. */
   readonly replicas: number;
-  /** Target replica count of each node. The sum is partitions × replicas. */
-  readonly shares: readonly number[];
+  /** Each node's ideal replica count, which is not rounded. The sum is partitions × replicas. */
+  readonly fairShares: readonly number[];
   /** The rack of each node. */
   readonly racks: readonly number[];
+  /** The current owners of each partition. Of more than `replicas`, the first are preferred. */
+  readonly present: Rows;
+  /** For each partition, the nodes that will own it after its planned move, if any. */
+  readonly pending: Rows;
+}
+
+interface FlowProblem extends PlacementProblem {
+  /** Target replica count of each node. */
+  readonly shares: readonly number[];
   /** For each rack, the maximum number of replicas of a single partition. */
   readonly rackMax: readonly number[];
-  /** The current owners of each partition. */
-  readonly present: readonly (readonly number[])[];
-  /** For each partition, the nodes that will own it after its planned move, if any. */
-  readonly pending: readonly (readonly number[])[];
 }
 
 /** Gives a replica of some partition to a node. Without `from`, the replica is an unplaced one. */
@@ -39,41 +48,39 @@ interface Step {
 const plannedMoveCost = 1 << 16;
 const newMoveCost = plannedMoveCost + 1;
 const infiniteDistance = 0x7fffffff;
-/** To continue unfinished moves or to use more racks, a plan may copy this many times the minimum. */
-const copiesRatioMax = 1.5;
 
-/**
- * Unfinished moves divide every owner set in two, and a plan from that state would keep the parts. So
- * unless a node leaves, a change continues from the targets of those moves, within a limit on its cost.
- */
-export function placeReplicas(problem: PlacementProblem): number[][] {
-  const { present, pending, replicas } = problem;
-  if (pending.every((row) => row.length === 0)) return solve(problem, copiesRatioMax);
-  const minimal = solve(problem, 1);
-  const targets = pending.map((row, p) => (row.length > 0 ? row : present[p]!));
-  if (targets.some((row) => row.length !== replicas)) return minimal;
-  const continued = solve({ ...problem, present: targets, pending: [] }, copiesRatioMax);
-  // The remaining moves may only spread replicas over racks, which the minimal plan would cancel.
-  if (countCopies(targets, continued) === 0) return continued;
-  const copiesMax = copiesRatioMax * countCopies(present, minimal);
-  return countCopies(present, continued) <= copiesMax ? continued : minimal;
+/** Returns the receiving node of each replica that must be copied. */
+export function listReceivers(present: Rows, rows: Rows): number[] {
+  return rows.flatMap((row, p) => row.filter((node) => !present[p]!.includes(node)));
 }
 
-function countCopies(present: PlacementProblem["present"], rows: readonly number[][]): number {
-  return rows.flatMap((row, p) => row.filter((node) => !present[p]!.includes(node))).length;
+export function countCopies(present: Rows, rows: Rows): number {
+  return listReceivers(present, rows).length;
 }
 
-function solve(problem: PlacementProblem, copiesRatio: number): number[][] {
-  const placement = new PlacementSolver(problem);
+/** Returns the number of replicas of each node. */
+export function countReplicas(rows: Rows, nodeCount: number): number[] {
+  const counts = new Array<number>(nodeCount).fill(0);
+  for (const row of rows) for (const node of row) counts[node]! += 1;
+  return counts;
+}
+
+/** To use more racks, the result may copy up to `copiesRatio` times the minimum. */
+export function placeReplicas(problem: PlacementProblem, copiesRatio: number): number[][] {
+  const { partitions, replicas, fairShares, racks, present } = problem;
+  const held = countReplicas(present, racks.length);
+  const shares = roundShares(fairShares, held, racks, partitions, replicas);
+  const rackMax = sumByRack(shares, racks).map((total) => Math.ceil(total / partitions));
+  const placement = new PlacementSolver({ ...problem, shares, rackMax });
   placement.keepCurrentReplicas();
   placement.placeAtCost(0);
   const copiesMax = Math.floor(copiesRatio * placement.unplacedCount);
   if (problem.pending.some((nodes) => nodes.length > 0)) placement.placeAtCost(plannedMoveCost);
   placement.placeAtCost(newMoveCost);
   placement.placeRemainingReplicas();
-  if (problem.rackMax.length > 1 && problem.rackMax.some((max) => max > 1)) {
+  if (rackMax.length > 1 && rackMax.some((max) => max > 1)) {
     placement.spreadOverRacks(0, Infinity);
-    const spareCopies = copiesMax - countCopies(problem.present, placement.ownersByPartition());
+    const spareCopies = copiesMax - countCopies(present, placement.ownersByPartition());
     placement.spreadOverRacks(newMoveCost, spareCopies);
   }
   return placement.ownersByPartition();
@@ -86,10 +93,14 @@ export function tieBreakHash(a: number, b: number): number {
   return (mixed ^ (mixed >>> 13)) >>> 0;
 }
 
+/** This order spreads each owner set over the ring, and so over many fallback nodes. */
+export function shuffledPartitions(count: number): number[] {
+  return [...Array(count).keys()].sort((a, b) => tieBreakHash(a, 0) - tieBreakHash(b, 0));
+}
+
 /** The min-cost flow solver. Vertex order: partitions, (partition, rack) pairs, nodes. */
 class PlacementSolver {
-  readonly #problem: PlacementProblem;
-  /** This order spreads each owner set over the ring, and so over many fallback nodes. */
+  readonly #problem: FlowProblem;
   readonly #shuffled: readonly number[];
   readonly #nodeCount: number;
   readonly #rackCount: number;
@@ -106,10 +117,10 @@ class PlacementSolver {
   readonly #predecessor: Int32Array;
   readonly #isQueued: Uint8Array;
 
-  constructor(problem: PlacementProblem) {
+  constructor(problem: FlowProblem) {
     const { partitions, replicas, shares, racks, rackMax, present, pending } = problem;
     this.#problem = problem;
-    this.#shuffled = [...present.keys()].sort((a, b) => tieBreakHash(a, 0) - tieBreakHash(b, 0));
+    this.#shuffled = shuffledPartitions(partitions);
     this.#nodeCount = shares.length;
     this.#rackCount = rackMax.length;
     this.#assignments = new Uint8Array(partitions * this.#nodeCount);

@@ -5,35 +5,41 @@
  * members. With fewer than n members, every member holds one replica. A member's share of the
  * replicas is proportional to its weight. A rack holds at most its proportional share of a
  * partition's replicas, rounded up. With n or more equal racks, that limit is one replica. Within
- * these constraints the plan moves as few replicas as possible, or up to half as many more during
- * earlier moves or to use more racks. It prefers few distinct owner sets.
+ * these constraints the plan moves as few replicas as possible, or up to half as many more for
+ * fewer distinct owner sets or to use more racks.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
-import { placeReplicas, tieBreakHash } from "./min-cost-placement.ts";
+import { tieBreakHash } from "./min-cost-placement.ts";
+import { choosePlacement } from "./placement-choice.ts";
 import { choosePrimaries } from "./primary-balance.ts";
 import type { Member, Move } from "./ring-state.ts";
-import { fairShares, roundShares, sumByRack } from "./shares.ts";
+import { fairShares } from "./shares.ts";
 
 export type Owners = readonly (readonly NodeId[])[];
 
+/** Whether a member can receive replicas now. A join would otherwise wait for it. */
+export type CanReceive = (node: NodeId) => boolean;
+
 /**
  * Returns each partition's owners, grouped by data centre in name order. If several plans cost the
- * same, prefers the plan that preserves most of the existing `moves`.
+ * same, prefers the plan that preserves most of the existing `moves`. With `canReceive`, the plan may
+ * give such members further replicas, to merge owner sets.
  */
 export function planOwners(
   members: readonly Member[],
   n: number,
   present: Owners,
   moves: readonly Move[] = [],
+  canReceive?: CanReceive,
 ): Owners {
   const staying = members.filter(({ state }) => state === "member").sort((a, b) => a.id - b.id);
   assert(staying.length > 0, "a placement needs at least one member");
   const plans = namesOfDataCentres(staying).map((name) => {
     const inDc = staying.filter(({ dc }) => dc === name);
-    return planDataCentre(inDc, n, present, moves);
+    return planDataCentre(inDc, n, present, moves, canReceive);
   });
   return present.map((_, partition) => plans.flatMap((rows) => rows[partition] ?? []));
 }
@@ -59,24 +65,27 @@ function namesOfDataCentres(members: readonly Member[]): readonly string[] {
 }
 
 /** Plans the owners within one data centre. `present` lists each partition's current owners. */
-function planDataCentre(staying: Member[], n: number, present: Owners, moves: readonly Move[]) {
+function planDataCentre(
+  staying: Member[],
+  n: number,
+  present: Owners,
+  moves: readonly Move[],
+  canReceive: CanReceive | undefined,
+): Owners {
   const indexOf = new Map(staying.map(({ id }, index) => [id, index]));
   const indexesOf = (nodes: readonly NodeId[]): number[] =>
     nodes.map((node) => indexOf.get(node)).filter((index) => index !== undefined);
   const kept = present.map(indexesOf);
   const pending = present.map((): number[] => []);
   for (const { partition, to } of moves) pending[partition] = indexesOf(to);
-  const held = staying.map(() => 0);
-  for (const row of kept) for (const index of row) held[index] = (held[index] ?? 0) + 1;
   const partitions = present.length;
   const replicas = Math.min(n, staying.length);
   const rackNames = [...new Set(staying.map(({ rack }) => rack))];
   const racks = staying.map(({ rack }) => rackNames.indexOf(rack));
   const fair = fairShares(staying, partitions, replicas);
-  const shares = roundShares(fair, held, racks, partitions, replicas);
-  const rackMax = sumByRack(shares, racks).map((total) => Math.ceil(total / partitions));
-  const problem = { partitions, replicas, shares, racks, rackMax, present: kept, pending };
-  const rows = placeReplicas(problem).map((row, partition) =>
+  const problem = { partitions, replicas, fairShares: fair, racks, present: kept, pending };
+  const live = canReceive && staying.map(({ id }) => canReceive(id));
+  const rows = choosePlacement(problem, live).map((row, partition) =>
     orderOwners(row, kept[partition] ?? [], partition),
   );
   const owners = rows.map((row) => row.map((index) => staying[index]!.id));

@@ -8,6 +8,7 @@ import type { NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
 import { highestNodeId, isSameSet } from "./check-ring.ts";
 import { applyChanges, withCandidate } from "./membership-changes.ts";
+import type { CanReceive } from "./planner.ts";
 import { normalizeRing, replicaRestoringMoves, withLeftState } from "./reassign.ts";
 import type { JoinCandidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
@@ -41,9 +42,9 @@ export function stageChange(
 }
 
 /** Applies all staged changes in one epoch. */
-export function commitStaged(state: RingState): RingState | Failed {
+export function commitStaged(state: RingState, canReceive?: CanReceive): RingState | Failed {
   if (state.staged.length === 0) return state;
-  const next = applyChanges(state, state.staged);
+  const next = applyChanges(state, state.staged, canReceive);
   if ("kind" in next) return next;
   return { ...next, epoch: state.epoch + 1, staged: [] };
 }

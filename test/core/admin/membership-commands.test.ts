@@ -7,7 +7,7 @@ import type { AdminArguments } from "../../../src/core/admin/handler.ts";
 import type { MembershipDeps } from "../../../src/core/admin/membership.ts";
 import type { StateReport } from "../../../src/core/admin/report.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
-import { forceGeneration } from "../../../src/core/ring/membership-changes.ts";
+import { finishMoves, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { stubContext } from "../harness/node-context.ts";
@@ -234,6 +234,34 @@ describe("plan and commit", () => {
       );
     }
     expect(admin.execute("plan", { changes: [null] }).code).toBe("NODE_UNKNOWN");
+  });
+});
+
+describe.each([false, true])("a sixth node that joins with stage=%s", (stage) => {
+  function receiversOfJoin(down: number[]): number[] {
+    const admin = new AdminHarness(
+      ringOf(
+        [1, 2, 3].map((id) => memberOf(id)),
+        64,
+      ),
+    );
+    for (const id of [4, 5, 6]) {
+      admin.state = finishMoves(admin.state, admin.state.moves);
+      if (id === 6) for (const node of down) admin.down.add(node);
+      admin.execute("join", joinArgs(id, { stage }));
+      if (stage) admin.execute("commit", { plan: admin.execute("plan")["id"] });
+    }
+    const { moves, owners } = admin.state;
+    const added = moves.flatMap(({ partition, to }) =>
+      to.filter((node) => !owners[partition].includes(node)),
+    );
+    return [...new Set(added)].filter((node) => node !== 6);
+  }
+
+  test("moves replicas to three other nodes, unless one of them is down", () => {
+    const receivers = receiversOfJoin([]);
+    expect(receivers).toHaveLength(3);
+    expect(receiversOfJoin([Math.max(...receivers)])).toEqual([]);
   });
 });
 

@@ -178,6 +178,57 @@ test("the ring of an earlier release stays as it is, and a join adds no owner se
   expect(ownerSetsOf(joined).size).toBeLessThanOrEqual(80);
 });
 
+describe("joins beside live nodes", () => {
+  const canReceive = () => true;
+
+  test.each([
+    { n: 3, racks: 1 },
+    { n: 3, racks: 3 },
+    { n: 2, racks: 1 },
+    { n: 5, racks: 1 },
+  ])("give disjoint owner sets at each multiple of n=$n, in $racks racks", ({ n, racks }) => {
+    let owners = planOwners(membersOf(n, racks), n, emptyOwners(256));
+    for (let count = n + 1; count <= 15; count++) {
+      const members = membersOf(count, racks);
+      const next = planOwners(members, n, owners, [], canReceive);
+      expect(movedBetween(owners, next)).toBeLessThanOrEqual(1.5 * movesLowerBound(owners, next));
+      owners = next;
+      if (count % n !== 0) continue;
+      expect(ownerSetsOf(owners).size, `${count} nodes`).toBe(count / n);
+      expect(findRackConflicts(members, owners)).toEqual([]);
+    }
+  });
+
+  test("keep balance, racks and the limit on copies, and a second plan changes nothing", () => {
+    const random = randomFrom(seed);
+    for (let round = 0; round < sized({ short: 30, long: 600 }); round++) {
+      const [n, racks, weights] = [4, 4, 2].map((max) => 1 + pick(random, max));
+      const members = [];
+      let owners = emptyOwners(8 << pick(random, 4));
+      for (let id = 1; id <= 10; id++) {
+        members.push(
+          memberOf(id, { rack: `r${pick(random, racks)}`, weight: 1 + pick(random, weights) }),
+        );
+        const message = `seed ${seed}, round ${round}, ${id} nodes`;
+        const plain = planOwners(members, n, owners);
+        const next = planOwners(members, n, owners, [], canReceive);
+        expectBalanced(members, n, next);
+        expect(movedBetween(owners, next), message).toBeLessThanOrEqual(
+          Math.max(1.5 * movesLowerBound(owners, plain), movedBetween(owners, plain)),
+        );
+        expect(ownerSetsOf(next).size, message).toBeLessThanOrEqual(ownerSetsOf(plain).size);
+        expect(findRackConflicts(members, next).length, message).toBeLessThanOrEqual(
+          findRackConflicts(members, plain).length,
+        );
+        const moves = next.map((to, partition) => ({ partition, to }));
+        expect(movedBetween(next, planOwners(members, n, owners, moves)), message).toBe(0);
+        expect(planOwners(members, n, next, [], canReceive), message).toEqual(next);
+        owners = next;
+      }
+    }
+  });
+});
+
 describe("a random history of joins, leaves and weight changes", () => {
   for (const partitions of [8, 64, 256]) {
     for (const n of [1, 2, 3, 5]) {

@@ -43,7 +43,8 @@ export async function countBursts({
   keysPerNode,
 }: BurstOptions): Promise<Record<string, Counts>> {
   let joined = emptyOwners(partitions);
-  for (let count = 1; count <= nodes; count++) joined = planOwners(membersOf(count), 3, joined);
+  for (let count = 1; count <= nodes; count++)
+    joined = planOwners(membersOf(count), 3, joined, [], () => true);
   const options = {
     nodes,
     partitions,
