@@ -4,12 +4,10 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
-import type { NodeId } from "../base/ids.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
-import { withStalledPeersDown } from "../health/stalled-peers.ts";
 import type { Propose, RingChange } from "../node-context.ts";
 import { admitNode, applyChanges } from "../ring/membership-changes.ts";
-import type { CanReceive } from "../ring/planner.ts";
 import {
   currentMembers,
   type JoinCandidate,
@@ -21,11 +19,13 @@ import {
 import { abortChanges, commitStaged, stageChange, stageJoin } from "../ring/staging.ts";
 import { type ForceDeps, forceRing } from "./force.ts";
 import { type AdminArguments, type AdminRequest, quoteArgument } from "./handler.ts";
+import { canAllOwnersReceive, checkOwnersCanReceive } from "./join-check.ts";
 import { buildPlan, estimateSizes, type Plan, planIdOf } from "./plan.ts";
 
 type MemberChange = Exclude<StagedChange, { readonly kind: "join" }>;
 
 export interface MembershipDeps extends ForceDeps {
+  now(): Millis;
   readonly propose: Propose;
 }
 
@@ -52,9 +52,11 @@ export function changeMember(kind: MemberChange["kind"]) {
 }
 
 export function handleCommit(deps: MembershipDeps, request: ChangeRequest): void {
-  const { now, deadlineMs, args, answer } = request;
-  const change: RingChange = (state) => commitReviewedPlan(state, args["plan"], canReceiveIn(deps));
-  deps.propose(now, change, (outcome) => answer(toReply(outcome)), deadlineMs);
+  const { args, answer } = request;
+  checkOwnersCanReceive(deps, request, (mayRegroup, { now, deadlineMs }) => {
+    const change: RingChange = (state) => commitReviewedPlan(state, args["plan"], mayRegroup);
+    deps.propose(now, change, (outcome) => answer(toReply(outcome)), deadlineMs);
+  });
 }
 
 export function handleAbort(deps: MembershipDeps, { now, deadlineMs, answer }: ChangeRequest) {
@@ -84,7 +86,7 @@ export function handleJoin(
   const { address } = candidate;
   const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
   const { protocol } = args;
-  const change: RingChange = (state) => {
+  const join = (state: RingState, mayRegroup: boolean): RingState | Failed => {
     // Check the joining node's protocol version on every consensus attempt, because the cluster's
     // version may rise during the join.
     const mismatch = protocolMismatch(state, typeof protocol === "number" ? protocol : 1);
@@ -103,7 +105,7 @@ export function handleJoin(
       return failed("NODE_ID_IN_USE", message);
     }
     if (args["stage"] === true) return stageJoin(state, candidate, existing?.id);
-    return admitNode(state, candidate, existing?.id, canReceiveIn(deps));
+    return admitNode(state, candidate, existing?.id, mayRegroup);
   };
   const done = (outcome: RingState | Failed): void => {
     if ("kind" in outcome) answer(outcome);
@@ -113,7 +115,9 @@ export function handleJoin(
       answer({ id: outcome.members.findLast(isJoiner)?.id, ring: outcome });
     }
   };
-  deps.propose(now, change, done, deadlineMs);
+  checkOwnersCanReceive(deps, { now, deadlineMs }, (mayRegroup, time) =>
+    deps.propose(time.now, (state) => join(state, mayRegroup), done, time.deadlineMs),
+  );
 }
 
 /** Previews the changes in the arguments or, if none are given, the staged changes. */
@@ -133,29 +137,27 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
   deps.collectReports(deadlineMs, answer, (reports) => {
     const sizes = estimateSizes(deps.ring(), reports);
     const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
-    const canReceive = canReceiveIn(deps);
+    const mayRegroup = canAllOwnersReceive(deps, reports);
     const valid = changes.filter((change) => change.kind !== "failed");
-    answer(buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive, canReceive }));
+    answer(buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive, mayRegroup }));
   });
-}
-
-function canReceiveIn(deps: MembershipDeps): CanReceive {
-  const { liveness } = withStalledPeersDown(deps);
-  return (node) => liveness.isLive(node);
 }
 
 function commitReviewedPlan(
   state: RingState,
   id: unknown,
-  canReceive: CanReceive,
+  mayRegroup: boolean,
 ): RingState | Failed {
   if (state.staged.length === 0) {
     return failed("NOTHING_STAGED", "there are no staged changes to commit");
   }
-  const next = commitStaged(state, canReceive);
+  const next = commitStaged(state, mayRegroup);
   if ("kind" in next || id === undefined) return next;
   const current = planIdOf(next);
   if (current === id) return next;
+  // An owner may have reported in time for only one of the review and the commit.
+  const other = commitStaged(state, !mayRegroup);
+  if (!("kind" in other) && planIdOf(other) === id) return other;
   const reviewed = typeof id === "string" ? id : quoteArgument(id);
   return failed("PLAN_CHANGED", `the plan changed from ${reviewed} to ${current}; review it again`);
 }

@@ -10,7 +10,7 @@ import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { applyChanges } from "../ring/membership-changes.ts";
 import { moveSyncOf } from "../ring/move-rule.ts";
-import { type CanReceive, findRackConflicts, type Owners } from "../ring/planner.ts";
+import { findRackConflicts, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
 import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
 import { Ring, type RingView } from "../ring/ring.ts";
@@ -66,7 +66,7 @@ export interface PlanInput {
   /** Returns the estimated size of one replica of the partition. */
   replicaBytes(partition: Partition): number | undefined;
   isLive(node: NodeId): boolean;
-  readonly canReceive?: CanReceive;
+  readonly mayRegroup?: boolean;
   /** Number of rebuilding replicas in the cluster. */
   readonly rebuildingReplicas: number;
 }
@@ -93,8 +93,8 @@ export function estimateSizes(
 }
 
 export function buildPlan(input: PlanInput): Plan | Failed {
-  const { state, changes, canReceive } = input;
-  const next = applyChanges(state, changes, canReceive);
+  const { state, changes, mayRegroup } = input;
+  const next = applyChanges(state, changes, mayRegroup);
   if ("kind" in next) return next;
   const target = targetOwners(next);
   const moves = target

@@ -10,7 +10,7 @@ import type { NodeId } from "../base/ids.ts";
 import { epochsPerGeneration, membersMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { checkMemberFields, highestNodeId, isSameSet } from "./check-ring.ts";
-import { type CanReceive, planOwners } from "./planner.ts";
+import { planOwners } from "./planner.ts";
 import {
   idleLeavingNodes,
   normalizeRing,
@@ -28,12 +28,12 @@ export function admitNode(
   state: RingState,
   candidate: JoinCandidate,
   replaces?: NodeId,
-  canReceive?: CanReceive,
+  mayRegroup = false,
 ): RingState | Failed {
   const withJoiner = withCandidate(state, candidate, replaces);
   if ("kind" in withJoiner) return withJoiner;
   const node = highestNodeId(withJoiner.members);
-  return applyChanges(withJoiner, [{ kind: "join", node, replaces }], canReceive);
+  return applyChanges(withJoiner, [{ kind: "join", node, replaces }], mayRegroup);
 }
 
 /** Adds the candidate as a `joining` member, without incrementing the epoch. */
@@ -110,12 +110,12 @@ export function forceGeneration(state: RingState, lost: readonly NodeId[]): Ring
 
 /**
  * Applies all changes in one epoch with one plan, so that no partition moves twice. For a `joining`
- * node, a `leave` or `remove` change cancels the join. With `canReceive`, a join may also merge owner sets.
+ * node, a `leave` or `remove` change cancels the join. With `mayRegroup`, a join may also merge owner sets.
  */
 export function applyChanges(
   state: RingState,
   changes: readonly StagedChange[],
-  canReceive?: CanReceive,
+  mayRegroup = false,
 ): RingState | Failed {
   let next = state;
   let shouldReplan = false;
@@ -134,11 +134,16 @@ export function applyChanges(
   }
   // Other changes would finish later, and an abort could undo a weight whose own moves are done.
   const isOnlyJoining =
-    changes.every(({ kind }) => kind === "join") &&
-    next.members.every((one) => one.state !== "leaving" && one.weightBefore === undefined);
+    changes.every(({ kind }) => kind === "join") && !isLeavingOrReweighting(next);
   return shouldReplan
-    ? reassignOwners(next, next.members, isOnlyJoining ? canReceive : undefined)
+    ? reassignOwners(next, next.members, mayRegroup && isOnlyJoining)
     : normalizeRing({ ...next, epoch: state.epoch + 1 });
+}
+
+export function isLeavingOrReweighting({ members }: RingState): boolean {
+  return members.some(
+    ({ state, weightBefore }) => state === "leaving" || weightBefore !== undefined,
+  );
 }
 
 /** Replacing a member or cancelling a staged join needs no new placement. */

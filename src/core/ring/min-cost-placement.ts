@@ -49,13 +49,8 @@ const plannedMoveCost = 1 << 16;
 const newMoveCost = plannedMoveCost + 1;
 const infiniteDistance = 0x7fffffff;
 
-/** Returns the receiving node of each replica that must be copied. */
-export function listReceivers(present: Rows, rows: Rows): number[] {
-  return rows.flatMap((row, p) => row.filter((node) => !present[p]!.includes(node)));
-}
-
 export function countCopies(present: Rows, rows: Rows): number {
-  return listReceivers(present, rows).length;
+  return rows.flatMap((row, p) => row.filter((node) => !present[p]!.includes(node))).length;
 }
 
 /** Returns the number of replicas of each node. */
@@ -94,8 +89,8 @@ export function tieBreakHash(a: number, b: number): number {
 }
 
 /** This order spreads each owner set over the ring, and so over many fallback nodes. */
-export function shuffledPartitions(count: number): number[] {
-  return [...Array(count).keys()].sort((a, b) => tieBreakHash(a, 0) - tieBreakHash(b, 0));
+export function shuffledPartitions(count: number, seed = 0): number[] {
+  return [...Array(count).keys()].sort((a, b) => tieBreakHash(a, seed) - tieBreakHash(b, seed));
 }
 
 /** The min-cost flow solver. Vertex order: partitions, (partition, rack) pairs, nodes. */

@@ -25,7 +25,8 @@ export function assignToGroups(problem: PlacementProblem, targets: Rows): Rows {
   const shareOf = (nodes: Group): number =>
     nodes.reduce((sum, node) => sum + problem.fairShares[node]!, 0);
   const restCount = rest.length === 0 ? 0 : Math.floor(shareOf(rest) / rest.length);
-  let open = shuffledPartitions(partitions);
+  // In the order of an earlier plan, one owner set would come first, and one node would get every copy.
+  let open = shuffledPartitions(partitions, groupOf.length);
   for (const [index, group] of groups.entries()) {
     // A partition is cheapest for the group that holds it, and a later group may hold it too.
     const affinityOf = (row: Group): number =>

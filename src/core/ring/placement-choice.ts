@@ -5,7 +5,6 @@
 import {
   countCopies,
   countReplicas,
-  listReceivers,
   type PlacementProblem,
   placeReplicas,
   type Rows,
@@ -15,11 +14,8 @@ import { assignToGroups, groupByOwnerSet } from "./node-groups.ts";
 /** For fewer owner sets or to use more racks, a plan may copy this many times the minimum. */
 const copiesRatioMax = 1.5;
 
-/** Tries disjoint groups of nodes only if `live` tells which nodes can receive the extra copies. */
-export function choosePlacement(
-  problem: PlacementProblem,
-  live: readonly boolean[] | undefined,
-): number[][] {
+/** Tries disjoint groups of nodes only with `mayRegroup`. */
+export function choosePlacement(problem: PlacementProblem, mayRegroup: boolean): number[][] {
   const { present, pending, replicas } = problem;
   const startingFrom = (rows: Rows, copiesRatio: number): number[][] =>
     placeReplicas({ ...problem, present: rows, pending: [] }, copiesRatio);
@@ -37,13 +33,9 @@ export function choosePlacement(
     const minimal = placeReplicas(problem, 1);
     if (countCopies(present, best) > copiesRatioMax * countCopies(present, minimal)) best = minimal;
   }
-  if (live === undefined) return best;
+  if (!mayRegroup) return best;
   const grouped = startingFrom(assignToGroups(problem, targets), 1);
-  const receivers = new Set(listReceivers(present, best));
-  const canFinish = listReceivers(present, grouped).every(
-    (node) => live[node] || receivers.has(node),
-  );
-  return canFinish && isBetter(grouped, best, problem) ? grouped : best;
+  return isBetter(grouped, best, problem) ? grouped : best;
 }
 
 /** `rows` wins a tie, because later joins can continue its groups. */

@@ -20,26 +20,23 @@ import { fairShares } from "./shares.ts";
 
 export type Owners = readonly (readonly NodeId[])[];
 
-/** Whether a member can receive replicas now. A join would otherwise wait for it. */
-export type CanReceive = (node: NodeId) => boolean;
-
 /**
  * Returns each partition's owners, grouped by data centre in name order. If several plans cost the
- * same, prefers the plan that preserves most of the existing `moves`. With `canReceive`, the plan may
- * give such members further replicas, to merge owner sets.
+ * same, prefers the plan that preserves most of the existing `moves`. With `mayRegroup`, the plan may
+ * give existing members further replicas, to merge owner sets.
  */
 export function planOwners(
   members: readonly Member[],
   n: number,
   present: Owners,
   moves: readonly Move[] = [],
-  canReceive?: CanReceive,
+  mayRegroup = false,
 ): Owners {
   const staying = members.filter(({ state }) => state === "member").sort((a, b) => a.id - b.id);
   assert(staying.length > 0, "a placement needs at least one member");
   const plans = namesOfDataCentres(staying).map((name) => {
     const inDc = staying.filter(({ dc }) => dc === name);
-    return planDataCentre(inDc, n, present, moves, canReceive);
+    return planDataCentre(inDc, n, present, moves, mayRegroup);
   });
   return present.map((_, partition) => plans.flatMap((rows) => rows[partition] ?? []));
 }
@@ -70,7 +67,7 @@ function planDataCentre(
   n: number,
   present: Owners,
   moves: readonly Move[],
-  canReceive: CanReceive | undefined,
+  mayRegroup: boolean,
 ): Owners {
   const indexOf = new Map(staying.map(({ id }, index) => [id, index]));
   const indexesOf = (nodes: readonly NodeId[]): number[] =>
@@ -84,8 +81,7 @@ function planDataCentre(
   const racks = staying.map(({ rack }) => rackNames.indexOf(rack));
   const fair = fairShares(staying, partitions, replicas);
   const problem = { partitions, replicas, fairShares: fair, racks, present: kept, pending };
-  const live = canReceive && staying.map(({ id }) => canReceive(id));
-  const rows = choosePlacement(problem, live).map((row, partition) =>
+  const rows = choosePlacement(problem, mayRegroup).map((row, partition) =>
     orderOwners(row, kept[partition] ?? [], partition),
   );
   const owners = rows.map((row) => row.map((index) => staying[index]!.id));

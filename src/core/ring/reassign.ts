@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
-import { type CanReceive, type Owners, planOwners } from "./planner.ts";
+import { type Owners, planOwners } from "./planner.ts";
 import {
   currentMembers,
   type Member,
@@ -19,12 +19,12 @@ import {
 export function reassignOwners(
   state: RingState,
   members: readonly Member[],
-  canReceive?: CanReceive,
+  mayRegroup = false,
 ): RingState {
   const present = new Map(currentMembers({ members }).map(({ id, dc }) => [id, dc]));
   const dcByNode = new Map(members.map(({ id, dc }) => [id, dc]));
   const survivors = state.owners.map((row) => row.filter((node) => present.has(node)));
-  const target = planOwners(members, state.n, survivors, state.moves, canReceive);
+  const target = planOwners(members, state.n, survivors, state.moves, mayRegroup);
   const owners = survivors.map((row, partition) => {
     if (row.length === state.owners[partition]?.length) return row;
     // A data centre gains its first owner only through a move, because it may take over buckets.

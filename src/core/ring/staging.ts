@@ -7,9 +7,8 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
 import { highestNodeId, isSameSet } from "./check-ring.ts";
-import { applyChanges, withCandidate } from "./membership-changes.ts";
-import type { CanReceive } from "./planner.ts";
-import { normalizeRing, replicaRestoringMoves, withLeftState } from "./reassign.ts";
+import { applyChanges, isLeavingOrReweighting, withCandidate } from "./membership-changes.ts";
+import { normalizeRing, reassignOwners, replicaRestoringMoves, withLeftState } from "./reassign.ts";
 import type { JoinCandidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 export function stageJoin(
@@ -42,9 +41,9 @@ export function stageChange(
 }
 
 /** Applies all staged changes in one epoch. */
-export function commitStaged(state: RingState, canReceive?: CanReceive): RingState | Failed {
+export function commitStaged(state: RingState, mayRegroup = false): RingState | Failed {
   if (state.staged.length === 0) return state;
-  const next = applyChanges(state, state.staged, canReceive);
+  const next = applyChanges(state, state.staged, mayRegroup);
   if ("kind" in next) return next;
   return { ...next, epoch: state.epoch + 1, staged: [] };
 }
@@ -54,6 +53,7 @@ export function commitStaged(state: RingState, canReceive?: CanReceive): RingSta
  *
  * - A leaving node that still owns partitions becomes a normal member again.
  * - A new member that owns nothing starts leaving, so that it first hands over any writes it holds.
+ *   If only such joins are cancelled, the other members regain their balance.
  * - Weights are restored. Otherwise the next plan would redo the aborted moves.
  * - Removed nodes stay removed, and under-replicated partitions still gain owners.
  */
@@ -72,7 +72,25 @@ export function abortChanges(state: RingState): RingState {
   const areMembersUnchanged = members.every((member, i) => member === state.members[i]);
   if (areMembersUnchanged && state.staged.length === 0 && isSameMoves(moves, state.moves))
     return state;
-  return normalizeRing({ ...state, epoch: state.epoch + 1, members, moves, staged: [] });
+  const next = { ...state, members, moves, staged: [] };
+  // The moves that a join makes between the other members can finish without the new one.
+  if (hasOnlyUnstartedJoins(state, owning)) return reassignOwners(next, members);
+  return normalizeRing({ ...next, epoch: state.epoch + 1 });
+}
+
+/** True if the moves increase only the shares of new members that own nothing yet. */
+function hasOnlyUnstartedJoins(state: RingState, owning: ReadonlySet<NodeId>): boolean {
+  const gains = new Map<NodeId, number>();
+  for (const { partition, to } of state.moves) {
+    for (const node of to) gains.set(node, (gains.get(node) ?? 0) + 1);
+    for (const node of state.owners[partition]!) gains.set(node, (gains.get(node) ?? 0) - 1);
+  }
+  const growing = [...gains].filter(([, gain]) => gain > 0);
+  return (
+    growing.length > 0 &&
+    growing.every(([node]) => !owning.has(node)) &&
+    !isLeavingOrReweighting(state)
+  );
 }
 
 function restoreWeight(member: Member): Member {

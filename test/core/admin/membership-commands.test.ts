@@ -22,6 +22,7 @@ class AdminHarness {
   readonly down = new Set<number>();
   readonly lostVotes = new Set<number>();
   readonly silent = new Set<number>();
+  readonly full = new Set<number>();
   readonly ahead = new Set<number>();
   /** The generation numbers that `ring force` passed to `announceGeneration`, in call order. */
   readonly announced: number[] = [];
@@ -32,6 +33,7 @@ class AdminHarness {
     this.state = state;
     this.#deps = {
       ...stubContext(),
+      now: () => 0,
       effects: { send: () => {}, store: () => {}, notice: () => {} },
       ring: () => new Ring(this.state, self),
       liveness: {
@@ -80,7 +82,7 @@ class AdminHarness {
         {
           epoch: epoch + Number(this.ahead.has(id)),
           hasForgottenVotes: this.lostVotes.has(id),
-          diskFull: false,
+          diskFull: this.full.has(id),
           bytes: 100 * owners.filter((row) => row.includes(id)).length,
           hints: [],
           rebuilding: 0,
@@ -238,30 +240,42 @@ describe("plan and commit", () => {
 });
 
 describe.each([false, true])("a sixth node that joins with stage=%s", (stage) => {
-  function receiversOfJoin(down: number[]): number[] {
-    const admin = new AdminHarness(
-      ringOf(
-        [1, 2, 3].map((id) => memberOf(id)),
-        64,
-      ),
-    );
+  function joinSixth(fault?: "down" | "silent" | "full"): AdminHarness {
+    const members = [1, 2, 3].map((id) => memberOf(id));
+    const admin = new AdminHarness(ringOf(members, 256));
     for (const id of [4, 5, 6]) {
       admin.state = finishMoves(admin.state, admin.state.moves);
-      if (id === 6) for (const node of down) admin.down.add(node);
+      if (id === 6 && fault) admin[fault].add(2);
       admin.execute("join", joinArgs(id, { stage }));
-      if (stage) admin.execute("commit", { plan: admin.execute("plan")["id"] });
+      if (!stage) continue;
+      const plan = admin.execute("plan")["id"];
+      admin.silent.clear();
+      expect(admin.execute("commit", { plan })).toMatchObject({ staged: 0 });
     }
-    const { moves, owners } = admin.state;
-    const added = moves.flatMap(({ partition, to }) =>
-      to.filter((node) => !owners[partition].includes(node)),
-    );
-    return [...new Set(added)].filter((node) => node !== 6);
+    return admin;
   }
 
-  test("moves replicas to three other nodes, unless one of them is down", () => {
-    const receivers = receiversOfJoin([]);
-    expect(receivers).toHaveLength(3);
-    expect(receiversOfJoin([Math.max(...receivers)])).toEqual([]);
+  const receiversOf = ({ moves, owners }: RingState) =>
+    new Set(
+      moves.flatMap(({ partition, to }) => to.filter((node) => !owners[partition].includes(node))),
+    );
+
+  test("also moves replicas to a group of three other nodes", () => {
+    expect(receiversOf(joinSixth().state).size).toBe(4);
+  });
+
+  test.each(["down", "silent", "full"])("is the only receiver if a node is %s", (fault) => {
+    expect([...receiversOf(joinSixth(fault).state)]).toEqual([6]);
+  });
+
+  test("leaves the others balanced if it fails and the join is aborted", () => {
+    const admin = joinSixth();
+    const possible = admin.state.moves.filter(({ to }) => !to.includes(6));
+    admin.state = finishMoves(admin.state, possible);
+    admin.execute("abort");
+    const owners = finishMoves(admin.state, admin.state.moves).owners.flat();
+    const counts = [1, 2, 3, 4, 5].map((id) => owners.filter((node) => node === id).length);
+    expect(counts.sort()).toEqual([153, 153, 154, 154, 154]);
   });
 });
 

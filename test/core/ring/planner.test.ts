@@ -179,7 +179,7 @@ test("the ring of an earlier release stays as it is, and a join adds no owner se
 });
 
 describe("joins beside live nodes", () => {
-  const canReceive = () => true;
+  const mayRegroup = true;
 
   test.each([
     { n: 3, racks: 1 },
@@ -190,7 +190,7 @@ describe("joins beside live nodes", () => {
     let owners = planOwners(membersOf(n, racks), n, emptyOwners(256));
     for (let count = n + 1; count <= 15; count++) {
       const members = membersOf(count, racks);
-      const next = planOwners(members, n, owners, [], canReceive);
+      const next = planOwners(members, n, owners, [], mayRegroup);
       expect(movedBetween(owners, next)).toBeLessThanOrEqual(1.5 * movesLowerBound(owners, next));
       owners = next;
       if (count % n !== 0) continue;
@@ -211,7 +211,7 @@ describe("joins beside live nodes", () => {
         );
         const message = `seed ${seed}, round ${round}, ${id} nodes`;
         const plain = planOwners(members, n, owners);
-        const next = planOwners(members, n, owners, [], canReceive);
+        const next = planOwners(members, n, owners, [], mayRegroup);
         expectBalanced(members, n, next);
         expect(movedBetween(owners, next), message).toBeLessThanOrEqual(
           Math.max(1.5 * movesLowerBound(owners, plain), movedBetween(owners, plain)),
@@ -222,7 +222,7 @@ describe("joins beside live nodes", () => {
         );
         const moves = next.map((to, partition) => ({ partition, to }));
         expect(movedBetween(next, planOwners(members, n, owners, moves)), message).toBe(0);
-        expect(planOwners(members, n, next, [], canReceive), message).toEqual(next);
+        expect(planOwners(members, n, next, [], mayRegroup), message).toEqual(next);
         owners = next;
       }
     }

@@ -91,7 +91,7 @@ class History {
     switch (pick(random, 14)) {
       case 0:
       case 1:
-        return hasRoom ? admitNode(state, this.candidate(), undefined, () => true) : state;
+        return hasRoom ? admitNode(state, this.candidate(), undefined, true) : state;
       case 2:
         return hasRoom ? stageJoin(state, this.candidate()) : state;
       case 3:
@@ -109,7 +109,7 @@ class History {
       case 9:
         return stageChange(state, { kind: "weight", node: id, weight });
       case 10:
-        return commitStaged(state, (node) => node !== id);
+        return commitStaged(state, id % 2 === 0);
       case 11:
         return random() < 0.3 ? abortChanges(state) : state;
       case 12:

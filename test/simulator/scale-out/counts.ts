@@ -44,7 +44,7 @@ export async function countBursts({
 }: BurstOptions): Promise<Record<string, Counts>> {
   let joined = emptyOwners(partitions);
   for (let count = 1; count <= nodes; count++)
-    joined = planOwners(membersOf(count), 3, joined, [], () => true);
+    joined = planOwners(membersOf(count), 3, joined, [], true);
   const options = {
     nodes,
     partitions,
