@@ -27,12 +27,18 @@ import {
   type CpuTarget,
   type CpuWorkload,
   cpuWorkloads,
+  growingWorkloads,
   loadedKeyCount,
   loadKeys,
   redisCallers,
 } from "./workloads.ts";
 
-const allWorkloads = [...transactionWorkloads, ...cpuWorkloads, ...degradedWorkloads];
+const allWorkloads = [
+  ...transactionWorkloads,
+  ...cpuWorkloads,
+  ...degradedWorkloads,
+  ...growingWorkloads,
+];
 
 const cpuUsage = `\
 bench cpu [WORKLOAD…]  compare the server CPU time per key with another build (default: every workload)
@@ -70,10 +76,12 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
   output.print(describeEnvironment(captureEnvironment()));
   const keyLines = [headingsPer("key")];
   const callLines = [[...headingsPer("call"), "replicated writes", "baseline"]];
-  const compare = async (current: CpuTarget, baseline: CpuTarget): Promise<void> => {
-    // Load both at once. Otherwise only the first would be idle before the warm-up.
-    await Promise.all([current, baseline].map(loadKeys));
-    for (const workload of workloads) {
+  const compare = async (
+    current: CpuTarget,
+    baseline: CpuTarget,
+    selected: readonly CpuWorkload[],
+  ): Promise<void> => {
+    for (const workload of selected) {
       output.note(workload.name);
       for (const cluster of [current, baseline]) await workload.prepare?.(cluster);
       await measureRound([current, baseline], workload, warmUpSeconds);
@@ -85,12 +93,17 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
       else keyLines.push(line);
     }
   };
+  const growing = workloads.filter((workload) => growingWorkloads.includes(workload));
+  const fixed = workloads.filter((workload) => !growing.includes(workload));
   await withTempDirectory(options.directory, (directory) =>
     withCluster(join(directory, "current"), currentBuild, nodes, (current) =>
       withCluster(join(directory, "baseline"), baselineBuild, nodes, async (baseline) => {
-        await compare(current, baseline);
+        // Load both at once. Otherwise only the first would be idle before the warm-up.
+        await Promise.all([current, baseline].map(loadKeys));
+        await compare(current, baseline, fixed);
         if (options.measuresRestore)
           output.print(`\n${await compareRestores(current, baseline, { ...options, directory })}`);
+        await compare(current, baseline, growing);
       }),
     ),
   );

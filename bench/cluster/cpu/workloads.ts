@@ -72,7 +72,10 @@ export const cpuWorkloads: readonly CpuWorkload[] = [
       if (value !== redisValue) throw new Error("GET returned another value");
     }),
   ]),
-  // These come last, because the compactions that follow them would count towards other workloads.
+];
+
+/** These run last: the faster build stores more keys, whose compactions would count towards later rows. */
+export const growingWorkloads: readonly CpuWorkload[] = [
   putMany("putMany-100", smallValues),
   putMany("putMany-1000", new ValuePool(1000)),
 ];
