@@ -82,7 +82,7 @@ import {
   toDeleteOperations,
   toPutOperations,
 } from "./write/bulk.ts";
-import { spaceCheck, usableSpace } from "./write/space-check.ts";
+import { spaceCheck, spaceShortage, usableSpace } from "./write/space-check.ts";
 import { type HasStallQueue, type StallQueue, stallQueue } from "./write/stall-queue.ts";
 import { type HasSyncTimes, type SyncTimes, syncTimes } from "./write/sync-latency.ts";
 import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
@@ -137,6 +137,10 @@ export class LsmEngine
 
   [spaceCheck](): void {
     this.#components.diskSpace.checkWriteAllowed("normal");
+  }
+
+  [spaceShortage](): boolean {
+    return this.#components.diskSpace.rejectsPuts;
   }
 
   [stallQueue](): StallQueue | undefined {

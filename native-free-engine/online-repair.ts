@@ -9,6 +9,6 @@ export {
   type TableLoss,
   TableRepair,
 } from "./repair/table-repair.ts";
-export { checkSpaceForPut, measureUsableSpace } from "./write/space-check.ts";
+export { checkSpaceForPut, lacksSpaceForPut, measureUsableSpace } from "./write/space-check.ts";
 export { stallQueueOf } from "./write/stall-queue.ts";
 export { type SyncTimes, syncTimesOf } from "./write/sync-latency.ts";

@@ -2,16 +2,23 @@
 
 /** Keys of the methods. Symbols keep them out of the engine's public names. */
 export const spaceCheck = Symbol("spaceCheck");
+export const spaceShortage = Symbol("spaceShortage");
 export const usableSpace = Symbol("usableSpace");
 
 interface HasSpaceCheck {
   [spaceCheck](): void;
+  [spaceShortage](): boolean;
   [usableSpace](): Promise<number>;
 }
 
 /** Throws DISK_FULL if the engine would refuse a put that does not use the reserved space. */
 export function checkSpaceForPut(engine: object): void {
   (engine as HasSpaceCheck)[spaceCheck]();
+}
+
+/** Whether `checkSpaceForPut` would throw. */
+export function lacksSpaceForPut(engine: object): boolean {
+  return (engine as HasSpaceCheck)[spaceShortage]();
 }
 
 /** Returns the free bytes beyond the reserve, or Infinity if they cannot be measured. */

@@ -326,7 +326,11 @@ export interface KeyRead {
 
 export type StoreOutcome =
   /** A `versions` or `failed` outcome for each key of a `read-batch`, in order. */
-  | { readonly kind: "read-results"; readonly results: readonly StoreOutcome[] }
+  | {
+      readonly kind: "read-results";
+      readonly results: readonly StoreOutcome[];
+      readonly isDiskFull?: boolean;
+    }
   | {
       readonly kind: "versions";
       readonly versions: Versions;

@@ -39,6 +39,8 @@ type ReplicaBody =
       readonly versions: Versions | undefined;
       /** The GC watermark that was applied to the versions. Sent to a peer only on request. */
       readonly watermark?: ReadonlyMap<Actor, number> | undefined;
+      /** The replica refuses puts, so other nodes may have newer versions. */
+      readonly isDiskFull?: true;
       /** Error code. If set, the reply does not count towards the quorum. */
       readonly failure: string | undefined;
     }

@@ -1,6 +1,7 @@
 /** The store's point reads. A read that the engine serves at once allocates no promise. */
 
 import { assert } from "../../native-free-engine/base/assert.ts";
+import { lacksSpaceForPut } from "../../native-free-engine/online-repair.ts";
 import type { Millis, NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import type { KeyRead, StoreOutcome } from "../core/events.ts";
@@ -27,14 +28,19 @@ export class StoreReader {
   /** Starts all reads at once, so that those that wait for a slow disk overlap. */
   readBatch(reads: readonly KeyRead[], done: OutcomeCallback): void {
     assert(reads.length > 0, "a read batch must have at least one key");
-    const { outcomes, clock } = this.#deps;
+    const { outcomes, clock, engine } = this.#deps;
     const now = clock.now();
     const results: StoreOutcome[] = new Array(reads.length);
     let remaining = reads.length;
     const finish = (index: number, result: StoreOutcome): void => {
       results[index] = result;
       remaining -= 1;
-      if (remaining === 0) outcomes.deliver(done, { kind: "read-results", results });
+      if (remaining === 0)
+        outcomes.deliver(done, {
+          kind: "read-results",
+          results,
+          isDiskFull: lacksSpaceForPut(engine),
+        });
     };
     for (let i = 0; i < reads.length; i++) {
       try {

@@ -407,6 +407,7 @@ const readReplyFields: Fields<"read-reply"> = {
   round: safeInteger,
   digest: hash,
   versions: fc.option(versions, { nil: undefined }),
+  isDiskFull: fc.constantFrom(true, undefined),
   failure,
 };
 

@@ -17,6 +17,7 @@ import {
 } from "../requests/pending-request.ts";
 import { readCandidatesOf } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
+import { supports } from "../ring/features.ts";
 
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
 export class PendingForward extends PendingCommand<PutCommand> {
@@ -29,7 +30,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   #mayBeApplied = false;
   #lastFailure: Failed | undefined;
 
-  /** Call before `start` if this node has refused the write with DISK_FULL. */
+  /** Call before `start` if this node may have refused the write with DISK_FULL. */
   markSelfFull(): void {
     this.#fullNodes.push(this.deps.self);
   }
@@ -118,7 +119,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     return this.#fallbacksOfFullOwners().includes(this.deps.self);
   }
 
-  /** Full owners count as down, unless they form a read quorum, which would miss the write. */
+  /** Full owners count as down, unless all are full: then no owner can take the hints. */
   #fallbacksOfFullOwners(): readonly NodeId[] {
     const { liveness } = this.deps;
     const defaults = requestDefaultsOf(this.deps, this.command.key.bucket);
@@ -127,7 +128,10 @@ export class PendingForward extends PendingCommand<PutCommand> {
     const partition = ring.partitionOf(key);
     const owners = ring.localOwners(partition);
     const isFull = (node: NodeId): boolean => this.#fullNodes.includes(node);
-    if (strict || owners.filter(isFull).length >= Math.min(owners.length, defaults.r)) return [];
+    if (strict || owners.every(isFull)) return [];
+    // Reads on an older protocol would stop at r full owners, and miss the write.
+    if (!supports(ring.state, "fullReplicas") && owners.filter(isFull).length >= defaults.r)
+      return [];
     const fallbacks = ring
       .preferenceList(partition)
       .filter((node) => !owners.includes(node) && liveness.isLive(node) && !isFull(node));

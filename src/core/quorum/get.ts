@@ -53,6 +53,7 @@ import {
   needsReadRepair,
   type ReplicaRead,
   type VoteCount,
+  voteOf,
   watermarkOf,
 } from "./read-replies.ts";
 
@@ -150,6 +151,7 @@ export class PendingGet extends PendingBatch {
     const agrees = (reply: ReadReply, index: number): boolean => {
       if (!isExpected || reply.failure !== undefined || reply.replicaState !== "current")
         return false;
+      if (reply.isDiskFull && !this.isStrict) return false;
       if (reply.versions !== undefined || reply.watermark !== undefined) return isFirst;
       const full = fullReplies[index];
       return full !== undefined && isSameHash(full.digest, reply.digest);
@@ -287,6 +289,7 @@ export class PendingGet extends PendingBatch {
     }
     read.state = "answered";
     read.replicaState = message.replicaState;
+    read.isDiskFull = message.isDiskFull === true;
     read.digest = message.digest;
     read.versions = message.versions;
     read.watermark = message.watermark;
@@ -294,20 +297,40 @@ export class PendingGet extends PendingBatch {
     this.trace?.add(now, read.node, describeReply(message));
   }
 
-  /** A write that only a skipped owner has is reported again when the other owners store it. */
-  #expectsHealthyOwner(): boolean {
+  #countExpectedFromHealthyNodes(): number {
     const { health } = this.deps;
     const isCounted = ({ node, state }: ReplicaRead): boolean =>
       state !== "waiting" ||
       !(repliesLate(health, node, "disk") || health.causeOf(node) === "flapping");
-    return countVotes(this.reads.filter(isCounted)).expected > 0;
+    return countVotes(this.reads.filter(isCounted)).expected;
+  }
+
+  #hasFullDiskReply(): boolean {
+    return !this.isStrict && this.reads.some(({ isDiskFull }) => isDiskFull);
+  }
+
+  /**
+   * Other nodes store the puts of a full replica, so a sloppy read also queries one in its place.
+   * Returns true while the read should wait for such a reply. It succeeds without one.
+   */
+  #queryNodesWithSpace(now: Millis): boolean {
+    if (!this.#hasFullDiskReply()) return false;
+    const { strong } = countVotes(this.reads, (read) => (read.isDiskFull ? "weak" : voteOf(read)));
+    if (strong >= this.quorumSize) return false;
+    while (strong + this.#countExpectedFromHealthyNodes() < this.quorumSize)
+      if (!this.#queryNext(now, true)) break;
+    for (const { state, node } of this.reads)
+      if (state === "waiting") this.deps.health.expectReply(now, node);
+    return this.#countExpectedFromHealthyNodes() > 0;
   }
 
   #checkQuorum(now: Millis): void {
     this.#fetchMismatches(now);
     let count = this.#countVotes();
     if (count.strong >= this.quorumSize && this.#hasPendingOwnerQuorum()) {
-      if (!this.#isForWatch || !this.#expectsHealthyOwner()) this.#succeed(now);
+      if (this.#queryNodesWithSpace(now)) return;
+      // A write that only a skipped owner has is reported again when the other owners store it.
+      if (!this.#isForWatch || this.#countExpectedFromHealthyNodes() === 0) this.#succeed(now);
       return;
     }
     while (count.strong + count.expected < this.quorumSize) {
@@ -393,6 +416,7 @@ export class PendingGet extends PendingBatch {
         isOverdue: false,
         mayBeLost: false,
         replicaState: "current",
+        isDiskFull: false,
         digest: emptyDigest,
         versions: undefined,
         watermark: undefined,
@@ -455,7 +479,8 @@ export class PendingGet extends PendingBatch {
   #checkTimeouts(now: Millis): void {
     const { liveness, tuning } = this.deps;
     const overdueAfterMs = replicaTimeoutOf(this.deps, this.group.deadlineMs);
-    let isChanged = false;
+    // The wait for a node with space ends with a verdict on its health.
+    let isChanged = this.#hasFullDiskReply();
     for (const read of this.reads) {
       if (read.state === "starting" && now - read.sentAt >= tuning.notReadyRetryMs) {
         this.#retryRead(now, read);

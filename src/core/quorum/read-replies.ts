@@ -21,6 +21,7 @@ export interface ReplicaRead {
   /** The node was unresponsive during the read, so the request may be lost although it has recovered. */
   mayBeLost: boolean;
   replicaState: ReplicaStatus;
+  isDiskFull: boolean;
   digest: Hash;
   versions: Versions | undefined;
   watermark?: ReadonlyMap<Actor, number> | undefined;

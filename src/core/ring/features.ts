@@ -68,6 +68,8 @@ const protocolOfFeature = {
   lockFreeReads: 5,
   /** The reply to a watch's poll has the states of the changed keys. */
   watchStates: 5,
+  /** A read reply says that the replica's disk is full. */
+  fullReplicas: 5,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;
