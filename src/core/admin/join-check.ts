@@ -17,32 +17,34 @@ interface Timing {
 /** The share of a command's time that the reports may take. */
 const reportTimeFraction = 0.2;
 
+/** `unknown`: no owner is known to be down, stalled or full, but some did not report in time. */
+export type CanReceive = "yes" | "no" | "unknown";
+
 export function canAllOwnersReceive(
   context: NodeContext,
   reports: ReadonlyMap<NodeId, StateReport>,
-): boolean {
+): CanReceive {
   const { liveness } = withStalledPeersDown(context);
-  const owners = new Set(context.ring().state.owners.flat());
-  return [...owners].every(
-    (node) => liveness.isLive(node) && reports.get(node)?.diskFull === false,
-  );
+  const owners = [...new Set(context.ring().state.owners.flat())];
+  if (owners.some((node) => !liveness.isLive(node) || reports.get(node)?.diskFull)) return "no";
+  return owners.every((node) => reports.has(node)) ? "yes" : "unknown";
 }
 
 /** `done` also gets the time that remains for the command. */
 export function checkOwnersCanReceive(
   deps: ForceDeps & { now(): Millis },
   { now, deadlineMs }: Timing,
-  done: (canReceive: boolean, remaining: Timing) => void,
+  done: (canReceive: CanReceive, remaining: Timing) => void,
 ): void {
-  const finish = (canReceive: boolean): void =>
+  const finish = (canReceive: CanReceive): void =>
     done(canReceive, { now: deps.now(), deadlineMs: now + deadlineMs - deps.now() });
   const { state } = deps.ring();
   // Up to n members hold every partition already.
-  if (currentMembers(state).length <= state.n) finish(false);
+  if (currentMembers(state).length <= state.n) finish("unknown");
   else
     deps.collectReports(
       reportTimeFraction * deadlineMs,
-      () => finish(false),
+      () => finish("unknown"),
       (reports) => finish(canAllOwnersReceive(deps, reports)),
     );
 }

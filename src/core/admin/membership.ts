@@ -19,7 +19,7 @@ import {
 import { abortChanges, commitStaged, stageChange, stageJoin } from "../ring/staging.ts";
 import { type ForceDeps, forceRing } from "./force.ts";
 import { type AdminArguments, type AdminRequest, quoteArgument } from "./handler.ts";
-import { canAllOwnersReceive, checkOwnersCanReceive } from "./join-check.ts";
+import { type CanReceive, canAllOwnersReceive, checkOwnersCanReceive } from "./join-check.ts";
 import { buildPlan, estimateSizes, type Plan, planIdOf } from "./plan.ts";
 
 type MemberChange = Exclude<StagedChange, { readonly kind: "join" }>;
@@ -53,8 +53,8 @@ export function changeMember(kind: MemberChange["kind"]) {
 
 export function handleCommit(deps: MembershipDeps, request: ChangeRequest): void {
   const { args, answer } = request;
-  checkOwnersCanReceive(deps, request, (mayRegroup, { now, deadlineMs }) => {
-    const change: RingChange = (state) => commitReviewedPlan(state, args["plan"], mayRegroup);
+  checkOwnersCanReceive(deps, request, (canReceive, { now, deadlineMs }) => {
+    const change: RingChange = (state) => commitReviewedPlan(state, args["plan"], canReceive);
     deps.propose(now, change, (outcome) => answer(toReply(outcome)), deadlineMs);
   });
 }
@@ -115,8 +115,8 @@ export function handleJoin(
       answer({ id: outcome.members.findLast(isJoiner)?.id, ring: outcome });
     }
   };
-  checkOwnersCanReceive(deps, { now, deadlineMs }, (mayRegroup, time) =>
-    deps.propose(time.now, (state) => join(state, mayRegroup), done, time.deadlineMs),
+  checkOwnersCanReceive(deps, { now, deadlineMs }, (canReceive, time) =>
+    deps.propose(time.now, (state) => join(state, canReceive === "yes"), done, time.deadlineMs),
   );
 }
 
@@ -137,7 +137,7 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
   deps.collectReports(deadlineMs, answer, (reports) => {
     const sizes = estimateSizes(deps.ring(), reports);
     const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
-    const mayRegroup = canAllOwnersReceive(deps, reports);
+    const mayRegroup = canAllOwnersReceive(deps, reports) === "yes";
     const valid = changes.filter((change) => change.kind !== "failed");
     answer(buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive, mayRegroup }));
   });
@@ -146,17 +146,17 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
 function commitReviewedPlan(
   state: RingState,
   id: unknown,
-  mayRegroup: boolean,
+  canReceive: CanReceive,
 ): RingState | Failed {
   if (state.staged.length === 0) {
     return failed("NOTHING_STAGED", "there are no staged changes to commit");
   }
-  const next = commitStaged(state, mayRegroup);
+  const next = commitStaged(state, canReceive === "yes");
   if ("kind" in next || id === undefined) return next;
   const current = planIdOf(next);
   if (current === id) return next;
   // An owner may have reported in time for only one of the review and the commit.
-  const other = commitStaged(state, !mayRegroup);
+  const other = commitStaged(state, canReceive === "unknown");
   if (!("kind" in other) && planIdOf(other) === id) return other;
   const reviewed = typeof id === "string" ? id : quoteArgument(id);
   return failed("PLAN_CHANGED", `the plan changed from ${reviewed} to ${current}; review it again`);

@@ -279,6 +279,22 @@ describe.each([false, true])("a sixth node that joins with stage=%s", (stage) =>
   });
 });
 
+test.each([
+  ["full", { code: "PLAN_CHANGED" }],
+  ["down", { code: "PLAN_CHANGED" }],
+  ["silent", { staged: 0 }],
+])("a commit of moves to an owner that is %s since the review gives %o", (fault, result) => {
+  const members = [1, 2, 3].map((id) => memberOf(id));
+  const admin = new AdminHarness(ringOf(members, 256));
+  for (const id of [4, 5, 6]) {
+    admin.state = finishMoves(admin.state, admin.state.moves);
+    admin.execute("join", joinArgs(id, { stage: id === 6 }));
+  }
+  const plan = admin.execute("plan")["id"];
+  admin[fault].add(2);
+  expect(admin.execute("commit", { plan })).toMatchObject(result);
+});
+
 test("plan warns if a node that must receive replicas is down", () => {
   const admin = createHarness(5);
   const changes = [{ kind: "leave", node: 4 }];
