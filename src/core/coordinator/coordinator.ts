@@ -379,21 +379,20 @@ export class Coordinator {
       (command.kind === "get" || command.kind === "range") && command.watchDc !== undefined;
     if (isWatchRead && mayForward && this.watches.forwardRead(now, command, answer)) return;
     if (!mayForward || command.kind !== "put") this.#coordinate(now, command, answer);
+    else if (!this.#mayCoordinate(command)) this.#forward(now, command, answer);
     else {
-      const onResult: ResultCallback = (result) => {
+      this.#coordinate(now, command, (result) => {
         // Other nodes may have space.
         if (isRefusedByFullDisk(result))
           this.#forward(this.#now, this.#withRemainingTime(now, command), answer, { isFull: true });
         else answer(result);
-      };
-      if (this.#mayCoordinate(command)) this.#coordinate(now, command, onResult);
-      else this.#forward(now, command, onResult);
+      });
     }
   }
 
   #forwardToReplicaOfRead(now: Millis, command: PutCommand, answer: ResultCallback): void {
     this.#forward(now, command, (result) => {
-      if (isRefusedByFullDisk(result))
+      if (isRefusedByFullDisk(result) && this.#mayCoordinate(command))
         this.#routeRequest(this.#now, this.#withRemainingTime(now, command), answer, true);
       else answer(result);
     });

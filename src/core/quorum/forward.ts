@@ -15,9 +15,8 @@ import {
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
-import { readCandidatesOf } from "../requests/placement.ts";
+import { liveFallbacksOf, readCandidatesOf } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
-import { supports } from "../ring/features.ts";
 
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
 export class PendingForward extends PendingCommand<PutCommand> {
@@ -30,7 +29,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   #mayBeApplied = false;
   #lastFailure: Failed | undefined;
 
-  /** Call before `start` if this node may have refused the write with DISK_FULL. */
+  /** Call before `start` if this node has refused the write with DISK_FULL. */
   markSelfFull(): void {
     this.#fullNodes.push(this.deps.self);
   }
@@ -106,12 +105,16 @@ export class PendingForward extends PendingCommand<PutCommand> {
     return untried[0];
   }
 
-  /** A coordinator stores the write first, so a full node needs another to coordinate. */
+  /** A coordinator stores the write first, and this node may be full too, so it asks the others first. */
   #chooseFallback(): NodeId | undefined {
-    if (!this.#fullNodes.includes(this.deps.self)) return undefined;
+    const { self } = this.deps;
     const code = this.#lastFailure?.code;
-    if (code !== undefined && code !== "DISK_FULL" && code !== "NOT_READY") return undefined;
-    return this.#fallbacksOfFullOwners().find((node) => !this.#triedNodes.includes(node));
+    const wasUnavailable = code === undefined || code === "NOT_READY";
+    if (code !== "DISK_FULL" && !(wasUnavailable && this.#fullNodes.includes(self)))
+      return undefined;
+    return this.#fallbacksOfFullOwners().find(
+      (node) => node !== self && !this.#triedNodes.includes(node),
+    );
   }
 
   #allowsFallback({ code }: Failed): boolean {
@@ -119,7 +122,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     return this.#fallbacksOfFullOwners().includes(this.deps.self);
   }
 
-  /** Full owners count as down, unless all are full: then no owner can take the hints. */
+  /** Full owners count as down, unless they form a read quorum: scans and `clear` would miss the write. */
   #fallbacksOfFullOwners(): readonly NodeId[] {
     const { liveness } = this.deps;
     const defaults = requestDefaultsOf(this.deps, this.command.key.bucket);
@@ -128,13 +131,11 @@ export class PendingForward extends PendingCommand<PutCommand> {
     const partition = ring.partitionOf(key);
     const owners = ring.localOwners(partition);
     const isFull = (node: NodeId): boolean => this.#fullNodes.includes(node);
-    if (strict || owners.every(isFull)) return [];
-    // Reads on an older protocol would stop at r full owners, and miss the write.
-    if (!supports(ring.state, "fullReplicas") && owners.filter(isFull).length >= defaults.r)
-      return [];
-    const fallbacks = ring
-      .preferenceList(partition)
-      .filter((node) => !owners.includes(node) && liveness.isLive(node) && !isFull(node));
+    if (strict || owners.filter(isFull).length >= Math.min(owners.length, defaults.r)) return [];
+    // Reads query no other fallback nodes.
+    const fallbacks = liveFallbacksOf({ ring, partition, liveness }).filter(
+      (node) => !isFull(node),
+    );
     // With fewer, the write would fail too, and its outcome would be unknown.
     return fallbacks.length >= w ? fallbacks : [];
   }

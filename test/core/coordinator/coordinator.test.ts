@@ -208,7 +208,7 @@ describe("a forwarded write", () => {
     { full: [3], down: [1, 2, 4], result: { code: "DISK_FULL", applied: "no" } },
     { full: [1, 2, 3], down: [], result: { code: "DISK_FULL", applied: "no" } },
   ])(
-    "gives $result if owners $full are full and nodes $down are down, before protocol 5",
+    "gives $result if owners $full are full and nodes $down are down",
     ({ full, down, result }) => {
       const cluster = new QuorumCluster(fiveNodes);
       for (const node of full) cluster.node(node).store.failure = "DISK_FULL";

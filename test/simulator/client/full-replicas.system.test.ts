@@ -7,15 +7,16 @@ import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 const options = { nodes: 6 };
 const states = ["healthy", "full", "down"];
-/** Every combination that has a full owner, and another that could take hints. */
+/** Every combination that has a full owner, and accepts puts. */
 const ownerStates = states
   .flatMap((a) => states.flatMap((b) => states.map((c) => [a, b, c])))
-  .filter((all) => all.includes("full") && all.some((state) => state !== "full"));
+  .filter((all) => all.includes("full"))
+  .filter((all) => all.includes("healthy") || all.indexOf("full") === all.lastIndexOf("full"));
 
-function firstFallbackOf(s: BucketScenario): number {
+function fallbacksOf(s: BucketScenario): number[] {
   const ring = new Ring(s.cluster.ring, 1);
   const nodes = ring.preferenceList(ring.partitionOf(keyOf(s.kind, Buffer.from("k"))));
-  return nodes.find((node) => !s.ownersOf("k").includes(node));
+  return nodes.filter((node) => !s.ownersOf("k").includes(node));
 }
 
 async function expectSetsToBeRead(s: BucketScenario, r: number): Promise<void> {
@@ -38,7 +39,7 @@ test.each(ownerStates)("every node reads the last set if the owners are %s, %s a
     }
     await s.cluster.run(15_000);
     for (const r of [2, 1]) await expectSetsToBeRead(s, r);
-    await fill(s, firstFallbackOf(s));
+    await fill(s, fallbacksOf(s)[0]);
     for (const r of [2, 1]) await expectSetsToBeRead(s, r);
   }),
 );
@@ -55,12 +56,32 @@ test("a read succeeds with a full replica while the node in its place does not r
     expect(s.cluster.timeline.now - startedAt).toBeLessThan(1_000);
   }));
 
-test("on protocol 4, a set fails if its full owners form a read quorum", () =>
-  runInBucket("siblings", { ...options, protocol: 4 }, async (s) => {
-    const [first, second, third] = s.ownersOf("k");
-    for (const owner of [first, second]) await fill(s, owner);
-    s.cluster.crash(third);
+test.each([
+  { reader: "scans", fullOwners: 2, fullFallbacks: 0 },
+  { reader: "reads", fullOwners: 1, fullFallbacks: 3 },
+])("a set fails if $reader would miss it", ({ fullOwners, fullFallbacks }) =>
+  runInBucket("siblings", { nodes: 8 }, async (s) => {
+    const owners = s.ownersOf("k");
+    for (const node of [...owners.slice(0, fullOwners), ...fallbacksOf(s).slice(0, fullFallbacks)])
+      await fill(s, node);
+    for (const node of owners.slice(fullOwners)) s.cluster.crash(node);
     await s.cluster.run(15_000);
-    const bucket = await s.via([firstFallbackOf(s)]);
-    await expect(s.settle(bucket.set("k", 1))).rejects.toMatchObject({ code: "DISK_FULL" });
+    for (const node of s.cluster.live) {
+      const result = s.settle((await s.via([node])).set("k", 1));
+      await expect(result).rejects.toMatchObject({ code: "DISK_FULL", applied: "no" });
+    }
+  }),
+);
+
+test("a full replica does not report its disk on protocol 4", () =>
+  runInBucket("siblings", { protocol: 4 }, async (s) => {
+    await fill(s, 2);
+    const flags = [];
+    const { intercept } = s.cluster;
+    s.cluster.intercept = (from, to, message) => {
+      if (from === 2 && message.kind === "read-reply") flags.push(message.isDiskFull);
+      return intercept(from, to, message);
+    };
+    await s.settle((await s.via([1])).get("k", { r: 3 }));
+    expect(flags).toEqual([undefined]);
   }));
