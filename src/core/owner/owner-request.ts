@@ -120,12 +120,28 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const others = isForced ? noNodes : this.#triedNodes.filter((node) => node !== self);
     if ((this.#chooseOwner(others) ?? self) === self) return false;
     this.hasMetLock = false;
-    if (this.#route.isOrigin) {
+    const refusal = this.#refusalByNextLeader(now);
+    if (refusal !== undefined) this.#reply(refusal);
+    else if (this.#route.isOrigin) {
       this.#triedNodes = others;
       if (isForced) this.#refusedBy = noNodes;
       this.#tryNextOwner(now);
     } else this.#reply(failed("NOT_READY", `node ${self} is not the key's first owner; retry`));
     return true;
+  }
+
+  /**
+   * The next leader refuses a write that has waited here for long, but only at the head of its queue.
+   * The client's repeat would then wait for a second turn.
+   */
+  #refusalByNextLeader(now: Millis): Failed | undefined {
+    const { command } = this;
+    if (this.#route.home === undefined || command.kind !== "update") return undefined;
+    if (!this.#route.isOrigin || command.sent?.caller !== "first") return undefined;
+    const check = new LateCheck(this.deps, now);
+    const sent = { ...command.sent, arrivedAt: now };
+    const verdict = check.verdict(sent, { kind: "consistent", writtenAt: 0 });
+    return verdict === "refuse" ? check.refusal(sent) : undefined;
   }
 
   onTimer(now: Millis): Millis {
