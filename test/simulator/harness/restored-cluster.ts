@@ -5,6 +5,7 @@ import { converge } from "../checkers/convergence.ts";
 import { ClientNetwork } from "../client/client-network.ts";
 import { RealClients } from "../client/real-clients.ts";
 import { restoreNode } from "../faults/restore.ts";
+import { catchUpMs } from "../model/conditions.ts";
 import { isWrite, type KeyCall, ModelBucket, ModelKey, mayBeApplied } from "../model/history.ts";
 import { replicationMs } from "../model/key-rules.ts";
 import { type Checkpoint, Model } from "../model/model.ts";
@@ -42,6 +43,8 @@ export async function restoreCluster(
       else cluster.destroy(id);
     }
     await cluster.start();
+    // Until the nodes have their hints, a read of an absent key is degraded.
+    await cluster.run(catchUpMs);
     const operator = new Operator();
     if (!(await operator.finish(cluster)))
       throw new Error(`the restored ring did not stabilize\n${describeRing(cluster)}`);
