@@ -99,7 +99,11 @@ export class Router {
     tried: readonly NodeConnection[],
     now: number,
   ): Connection | undefined {
-    const { position, preferred } = request;
+    const { position, preferred, command } = request;
+    if (tried.length > 1 && (command?.kind === "range" || command?.kind === "scan")) {
+      const owner = this.#hiddenOwnerConnection(tried);
+      if (owner !== undefined) return owner;
+    }
     const ring = this.#ring;
     const cutOff = this.#hasDisputedNodes ? this.#cutOffNodes(position) : undefined;
     if (!this.#options.isAware || ring === undefined || position === undefined) {
@@ -147,6 +151,22 @@ export class Router {
 
   isSuspect(connection: Connection): boolean {
     return connection.isUnresponsive || this.#isDown(connection);
+  }
+
+  /** A listing needs a quorum of every partition's owners, which a network fault can hide from most nodes. */
+  #hiddenOwnerConnection(tried: readonly NodeConnection[]): Connection | undefined {
+    const hidden = (this.#ring?.owners ?? []).flatMap((row) => {
+      const local = row.filter((node) => this.#dcSelector.isLocal(node));
+      const down = local.filter((node) => this.#downNodes.has(node));
+      return 2 * down.length > local.length ? down : [];
+    });
+    if (hidden.length === 0) return undefined;
+    return this.#roundRobinConnections().find(
+      (one) =>
+        hidden.includes(this.#nodeByAddress.get(one.address) ?? 0) &&
+        !one.isUnresponsive &&
+        !tried.includes(one),
+    );
   }
 
   /** A request without a key, such as a listing, may need every partition. */

@@ -531,3 +531,15 @@ test.each(["aware", "any"])(
       expect(results.filter(({ degraded }) => degraded)).toEqual([]);
     }),
 );
+
+test("a scan reaches the owners, although most nodes report them as down", () =>
+  runInBucket("siblings", { nodes: 9, n: 1, r: 1, w: 1, partitions: 4 }, async (s) => {
+    const owners = s.cluster.ring.owners.flat();
+    const bucket = (await s.network.connect({})).bucket("siblings");
+    await s.settle(bucket.set("k", "v"));
+    for (const node of s.cluster.ids.filter((id) => !owners.includes(id)))
+      for (const owner of owners) cutLinks([0, 1], [1, 0])(s, [owner, node]);
+    await s.cluster.run(15_000);
+    const page = await s.settle(bucket.scan()[Symbol.asyncIterator]().next());
+    expect(Buffer.from(page.value[0]).toString()).toBe("k");
+  }));
