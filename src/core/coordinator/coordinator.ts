@@ -136,7 +136,10 @@ export class Coordinator {
           request.id = ++this.#lastRequestId;
           this.#pendingRequests.add(request.id, request);
         },
-        coordinate: (now, command, answer) => this.#coordinate(now, command, answer),
+        coordinate: (now, command, answer) =>
+          command.kind === "put"
+            ? this.#coordinateUnlessFull(now, command, answer)
+            : this.#coordinate(now, command, answer),
         request: (now, command, answer) => this.request(now, command, answer),
       },
     };
@@ -380,14 +383,16 @@ export class Coordinator {
     if (isWatchRead && mayForward && this.watches.forwardRead(now, command, answer)) return;
     if (!mayForward || command.kind !== "put") this.#coordinate(now, command, answer);
     else if (!this.#mayCoordinate(command)) this.#forward(now, command, answer);
-    else {
-      this.#coordinate(now, command, (result) => {
-        // Other nodes may have space.
-        if (isRefusedByFullDisk(result))
-          this.#forward(this.#now, this.#withRemainingTime(now, command), answer, { isFull: true });
-        else answer(result);
-      });
-    }
+    else this.#coordinateUnlessFull(now, command, answer);
+  }
+
+  #coordinateUnlessFull(now: Millis, command: PutCommand, answer: ResultCallback): void {
+    this.#coordinate(now, command, (result) => {
+      // Other nodes may have space.
+      if (isRefusedByFullDisk(result))
+        this.#forward(this.#now, this.#withRemainingTime(now, command), answer, result);
+      else answer(result);
+    });
   }
 
   #forwardToReplicaOfRead(now: Millis, command: PutCommand, answer: ResultCallback): void {
@@ -403,14 +408,9 @@ export class Coordinator {
     return { ...command, deadlineMs: Math.max(deadlineMsMin, remainingMs) };
   }
 
-  #forward(
-    now: Millis,
-    command: PutCommand,
-    answer: ResultCallback,
-    { isFull = false } = {},
-  ): void {
+  #forward(now: Millis, command: PutCommand, answer: ResultCallback, ownRefusal?: Result): void {
     const request = new PendingForward(this.#deps, ++this.#lastRequestId, command, answer);
-    if (isFull) request.markSelfFull();
+    if (ownRefusal !== undefined) request.markSelfFull(ownRefusal);
     this.#startRequest(now, request);
   }
 

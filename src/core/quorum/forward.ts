@@ -28,9 +28,11 @@ export class PendingForward extends PendingCommand<PutCommand> {
   /** True if a node that was tried earlier may have applied the write. */
   #mayBeApplied = false;
   #lastFailure: Failed | undefined;
+  #ownRefusal: Result | undefined;
 
   /** Call before `start` if this node has refused the write with DISK_FULL. */
-  markSelfFull(): void {
+  markSelfFull(refusal: Result): void {
+    this.#ownRefusal = refusal;
     this.#fullNodes.push(this.deps.self);
   }
 
@@ -88,9 +90,10 @@ export class PendingForward extends PendingCommand<PutCommand> {
       const receiver = startedOf(target) ?? 0;
       const fields = peerClocks.toForward(now, target, command);
       effects.send(target, { kind: "forward", request: this.id, started, receiver, ...fields });
-    } else if (this.#lastFailure === undefined || this.#allowsFallback(this.#lastFailure))
-      this.#coordinateLocally(now, deadlineMs);
-    else this.#finish(now, this.deps.self, this.#lastFailure);
+    } else if (this.#lastFailure !== undefined && !this.#allowsFallback(this.#lastFailure))
+      this.#finish(now, this.deps.self, this.#lastFailure);
+    else if (this.#ownRefusal !== undefined) this.#finish(now, this.deps.self, this.#ownRefusal);
+    else this.#coordinateLocally(now, deadlineMs);
   }
 
   /** Picks an untried owner: the client's preferred node, or else the lowest-latency node. */
@@ -105,16 +108,17 @@ export class PendingForward extends PendingCommand<PutCommand> {
     return untried[0];
   }
 
-  /** A coordinator stores the write first, and this node may be full too, so it asks the others first. */
+  /** Picks a fallback node after a refusal with DISK_FULL, unless this node can still try itself. */
   #chooseFallback(): NodeId | undefined {
-    const { self } = this.deps;
+    if (this.#fullNodes.length === 0) return undefined;
     const code = this.#lastFailure?.code;
-    const wasUnavailable = code === undefined || code === "NOT_READY";
-    if (code !== "DISK_FULL" && !(wasUnavailable && this.#fullNodes.includes(self)))
-      return undefined;
-    return this.#fallbacksOfFullOwners().find(
-      (node) => node !== self && !this.#triedNodes.includes(node),
-    );
+    if (code !== undefined && code !== "DISK_FULL" && code !== "NOT_READY") return undefined;
+    const { self } = this.deps;
+    const ring = this.deps.ring();
+    const fallbacks = this.#fallbacksOfFullOwners();
+    const readNodes = [...ring.localOwners(ring.partitionOf(this.command.key)), ...fallbacks];
+    if (readNodes.includes(self) && this.#ownRefusal === undefined) return undefined;
+    return fallbacks.find((node) => !this.#triedNodes.includes(node));
   }
 
   #allowsFallback({ code }: Failed): boolean {

@@ -89,7 +89,7 @@ export interface RequestTable {
   addPart(part: PendingRequest): void;
   /** Gives the request a new ID. Call only from `onTimer`, because timers hold the ID. */
   renumber(request: PendingRequest): void;
-  /** Coordinates the command on this node, without forwarding it. */
+  /** Coordinates the command on this node. Forwards only a put that the full disk refuses. */
   coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void;
   /** Runs a read as a client's. */
   request(now: Millis, command: CommandOf<"get">, answer: ResultCallback): void;

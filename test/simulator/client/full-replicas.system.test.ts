@@ -44,6 +44,38 @@ test.each(ownerStates)("every node reads the last set if the owners are %s, %s a
   }),
 );
 
+test("a full fallback node forwards a set while all owners are down", () =>
+  runInBucket("siblings", options, async (s) => {
+    await fill(s, fallbacksOf(s)[0]);
+    for (const owner of s.ownersOf("k")) s.cluster.crash(owner);
+    await s.cluster.run(15_000);
+    await expectSetsToBeRead(s, 2);
+  }));
+
+test("a full node tries the next fallback node if the first does not reply", () =>
+  runInBucket("siblings", { nodes: 8 }, async (s) => {
+    const [full, ...down] = s.ownersOf("k");
+    const [silent, , , entry] = fallbacksOf(s);
+    for (const node of [full, entry]) await fill(s, node);
+    for (const node of down) s.cluster.crash(node);
+    await s.cluster.run(15_000);
+    const bucket = await s.via([entry]);
+    s.cluster.freeze(silent);
+    await s.settle(bucket.set("k", 1));
+    expect((await s.settle(bucket.get("k"))).values).toEqual([1]);
+  }));
+
+test("a full fallback node does not count itself towards w", () =>
+  runInBucket("siblings", { nodes: 5 }, async (s) => {
+    const [full, ...down] = s.ownersOf("k");
+    const [entry] = fallbacksOf(s);
+    for (const node of [full, entry]) await fill(s, node);
+    for (const node of down) s.cluster.crash(node);
+    await s.cluster.run(15_000);
+    const result = s.settle((await s.via([entry])).set("k", 1));
+    await expect(result).rejects.toMatchObject({ code: "DISK_FULL", applied: "no" });
+  }));
+
 test("a read succeeds with a full replica while the node in its place does not reply", () =>
   runInBucket("siblings", {}, async (s) => {
     const [first, , third] = s.ownersOf("k");
