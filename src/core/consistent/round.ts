@@ -37,6 +37,7 @@ export class Round {
   readonly spec: RoundSpec;
   readonly startedAt: Millis;
   readonly votes: Vote[] = [];
+  asksOnlyFullOwners = false;
   #quorums: { readonly ring: RingView; readonly value: Quorums } | undefined;
 
   constructor(spec: RoundSpec, now: Millis) {

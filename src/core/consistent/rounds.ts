@@ -11,6 +11,7 @@ import { unionOf } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 import type { BallotAcceptor } from "./acceptor.ts";
+import { FullOwners } from "./full-owners.ts";
 import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
 
 export interface RoundsDeps extends NodeContext {
@@ -33,6 +34,7 @@ interface UnsentBatch {
 export class Rounds {
   readonly #deps: RoundsDeps;
   readonly #running = new NumberTable<Round>();
+  readonly #fullOwners = new FullOwners();
   #unsent: UnsentBatch[] = [];
   #lastId: number;
 
@@ -61,12 +63,15 @@ export class Rounds {
       vote.reply = reply;
       vote.isInFlight = false;
       vote.epoch = epoch;
+      if (reply.failure === "DISK_FULL") this.#fullOwners.recordRefusal(now, from);
+      if (round.asksOnlyFullOwners) this.#sendToNewOwners(now, round);
       this.#check(now, round);
     }
   }
 
   /** Call on each tick and after a ring change. */
   checkAll(now: Millis): void {
+    this.#fullOwners.expire(now);
     for (const id of this.#running.keys()) {
       const round = this.#running.get(id);
       if (round === undefined) continue;
@@ -135,7 +140,9 @@ export class Rounds {
         for (const { node, reply, sentAt } of round.votes)
           if (reply === undefined) liveness.recordSlowRequest(node, sentAt);
     }
-    for (const node of asked) {
+    const full = this.#fullOwners.askedFirstIn(round, ring, liveness);
+    round.asksOnlyFullOwners = full !== undefined;
+    for (const node of full ?? asked) {
       if (round.voteOf(node) !== undefined || !liveness.isLive(node)) continue;
       round.votes.push({ node, sentAt: now, isInFlight: true, reply: undefined, epoch: 0 });
       this.#send(node, request);

@@ -114,6 +114,25 @@ test("a write that only a minority has space for may be applied", async () => {
   expect(await scenario.call(a, remove)).toMatchObject({ outcome: "ok" });
 });
 
+test.each([0, 2])("later writes are not applied while only owner %i has space", async (rank) => {
+  const scenario = await Scenario.start();
+  const [leader] = scenario.owners;
+  const full = scenario.owners.toSpliced(rank, 1);
+  await scenario.call(leader, set(10));
+  for (const node of full) await fill(scenario, node);
+  await scenario.call(leader, set(123_456));
+  await scenario.call(leader, remove);
+  const elections = electionCount(scenario);
+  for (const node of scenario.owners) {
+    const result = await scenario.settle(send(scenario, node, set(123_457)));
+    expect(result).toMatchObject({ code: "DISK_FULL", applied: "no" });
+    expect(await scenario.call(node, get)).toMatchObject({ outcome: "ok", result: undefined });
+  }
+  expect(electionCount(scenario)).toBe(elections);
+  await fill(scenario, full[1], 1 << 29);
+  expect(await scenario.call(leader, set(11))).toMatchObject({ outcome: "ok" });
+});
+
 describe.each([
   { state: "below the reserve", freeBytes: belowReserve },
   { state: "without any space", freeBytes: 0 },

@@ -201,6 +201,20 @@ test("a read-only transaction succeeds on full disks, while its keys are deleted
     expect(await valuesOf(s, reply)).toEqual([undefined, undefined, 1]);
   }));
 
+test("puts that a full majority refuses do not repeat a read of absent keys", () =>
+  runTransactions(async (s) => {
+    const [name] = s.names;
+    for (const node of [2, 3]) await fill(s, node);
+    await s.cluster.settle(s.recorder.send(1, name, set(123_456)));
+    await write(s, name, remove);
+    s.cluster.intercept = (from, to, message, send) => {
+      const isDelayed = steps("read", [1])(from, to, message);
+      if (isDelayed) void s.recorder.send(1, name, set(123_457)).then(send);
+      return isDelayed;
+    };
+    expect(await valuesOf(s, read(s, s.names))).toEqual([undefined, undefined, undefined]);
+  }));
+
 test("a read-only transaction takes locks if a key changes in every pass", () =>
   runTransactions(async (s) => {
     s.cluster.intercept = (from, to, message, send) => {

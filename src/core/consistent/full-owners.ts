@@ -1,0 +1,48 @@
+/**
+ * Remembers which owners have refused a value for lack of space. If every majority includes one of them,
+ * a value goes to them first. A refused value is then stored nowhere, and its leader keeps the term.
+ */
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { BallotRequest } from "../messages.ts";
+import type { LivenessView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
+import { isRestamped } from "../versions/ballots.ts";
+import { hasJointMajority, type Round } from "./round.ts";
+
+/** An accepted write does not end this time, because a full owner accepts a record that shrinks. */
+const fullForMs = 10_000;
+
+export class FullOwners {
+  readonly #refusedAt = new Map<NodeId, Millis>();
+
+  recordRefusal(now: Millis, node: NodeId): void {
+    this.#refusedAt.set(node, now);
+  }
+
+  expire(now: Millis): void {
+    for (const [node, at] of this.#refusedAt)
+      if (now - at >= fullForMs) this.#refusedAt.delete(node);
+  }
+
+  /** Returns the only owners that the round should ask for now, or undefined to ask all. */
+  askedFirstIn(round: Round, ring: RingView, liveness: LivenessView): NodeId[] | undefined {
+    if (this.#refusedAt.size === 0 || !needsSpace(round.spec.request)) return undefined;
+    if (round.votes.some(({ reply }) => reply?.status === "ok")) return undefined;
+    const quorums = round.quorumsIn(ring);
+    if (hasJointMajority(quorums, (node) => liveness.isLive(node) && !this.#refusedAt.has(node)))
+      return undefined;
+    const full = [...quorums.owners, ...quorums.pending.flat()].filter(
+      (node) => liveness.isLive(node) && this.#refusedAt.has(node),
+    );
+    return full.length > 0 ? full : undefined;
+  }
+}
+
+/** Tombstones and restamps may use the reserved space. */
+function needsSpace(request: BallotRequest): boolean {
+  return (
+    request.kind === "write" &&
+    request.versions.siblings.length > 0 &&
+    !isRestamped(request.versions)
+  );
+}
