@@ -525,7 +525,9 @@ export class Leader {
           endWrite(queue, true);
         }
         // Only the key's next batch waits for the local write, because it reads the local record.
-        return isCommitted && (round.voteOf(self)?.reply !== undefined || this.#hasSlowDisk);
+        if (!isCommitted) return false;
+        const own = round.voteOf(self);
+        return own === undefined || own.reply !== undefined || this.#hasSlowDisk;
       },
       onEnd: (at, round) => {
         // The record may now be on a minority, although it has this term's ballot.
