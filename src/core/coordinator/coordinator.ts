@@ -342,7 +342,7 @@ export class Coordinator {
     else if (command.kind === "put" && command.readFirst !== undefined)
       coordinateSet(this.#setDeps, command, answer);
     else if (command.kind === "put" && mayForward && this.#needsReplicaOfRead(command))
-      this.#forwardToReplicaOfRead(now, command, answer);
+      this.#forward(now, command, answer);
     else this.#routeRequest(now, command, answer, mayForward);
   }
 
@@ -391,14 +391,6 @@ export class Coordinator {
       // Other nodes may have space.
       if (isRefusedByFullDisk(result))
         this.#forward(this.#now, this.#withRemainingTime(now, command), answer, result);
-      else answer(result);
-    });
-  }
-
-  #forwardToReplicaOfRead(now: Millis, command: PutCommand, answer: ResultCallback): void {
-    this.#forward(now, command, (result) => {
-      if (isRefusedByFullDisk(result) && this.#mayCoordinate(command))
-        this.#routeRequest(this.#now, this.#withRemainingTime(now, command), answer, true);
       else answer(result);
     });
   }

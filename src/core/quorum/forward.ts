@@ -113,17 +113,20 @@ export class PendingForward extends PendingCommand<PutCommand> {
     if (this.#fullNodes.length === 0) return undefined;
     const code = this.#lastFailure?.code;
     if (code !== undefined && code !== "DISK_FULL" && code !== "NOT_READY") return undefined;
-    const { self } = this.deps;
-    const ring = this.deps.ring();
-    const fallbacks = this.#fallbacksOfFullOwners();
-    const readNodes = [...ring.localOwners(ring.partitionOf(this.command.key)), ...fallbacks];
-    if (readNodes.includes(self) && this.#ownRefusal === undefined) return undefined;
-    return fallbacks.find((node) => !this.#triedNodes.includes(node));
+    if (this.#mayReplaceFullNode()) return undefined;
+    return this.#fallbacksOfFullOwners().find((node) => !this.#triedNodes.includes(node));
   }
 
   #allowsFallback({ code }: Failed): boolean {
-    if (code !== "DISK_FULL") return code === "NOT_READY";
-    return this.#fallbacksOfFullOwners().includes(this.deps.self);
+    return code === "DISK_FULL" ? this.#mayReplaceFullNode() : code === "NOT_READY";
+  }
+
+  /** True if this node may have space, and reads would find the write on it. */
+  #mayReplaceFullNode(): boolean {
+    if (this.#ownRefusal !== undefined) return false;
+    const ring = this.deps.ring();
+    const owners = ring.localOwners(ring.partitionOf(this.command.key));
+    return [...owners, ...this.#fallbacksOfFullOwners()].includes(this.deps.self);
   }
 
   /** Full owners count as down, unless they form a read quorum: scans and `clear` would miss the write. */

@@ -76,6 +76,23 @@ test("a full fallback node does not count itself towards w", () =>
     await expect(result).rejects.toMatchObject({ code: "DISK_FULL", applied: "no" });
   }));
 
+test("an owner stores a put that it forwarded to a silent owner and a full one", () =>
+  runInBucket("siblings", options, async (s) => {
+    const [full, silent, entry] = s.ownersOf("k");
+    await fill(s, full);
+    s.cluster.freeze(silent);
+    const result = await s.cluster.runRequest(entry, {
+      kind: "put",
+      key: keyOf(s.kind, Buffer.from("k")),
+      // A number goes to the replica that served its read.
+      value: Buffer.from("12"),
+      fastest: silent,
+      operation: { at: Math.floor(s.cluster.timeline.now), nonce: 1, retried: false },
+      deadlineMs: 4_000,
+    });
+    expect(result).toMatchObject({ kind: "stored" });
+  }));
+
 test("a read succeeds with a full replica while the node in its place does not reply", () =>
   runInBucket("siblings", {}, async (s) => {
     const [first, , third] = s.ownersOf("k");
