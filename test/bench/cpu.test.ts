@@ -1,15 +1,16 @@
 /** Tests the arguments and the input data of `bench cpu`. */
 import { gunzipSync } from "node:zlib";
 import { expect, test } from "vitest";
+import { needsRound, rowsOver } from "../../bench/cluster/cpu/limit.ts";
 import { buildBackup } from "../../bench/cluster/cpu/restore.ts";
 import { parseCpuOptions } from "../../bench/cluster/cpu/suite.ts";
 import { checksumBytes, signature } from "../../bin/backup/format.ts";
 import { TokenOrder } from "../../bin/backup/token-order.ts";
 
-test("selects workloads, and warms up for twice the duration", () => {
+test("selects workloads, and warms up for four times the duration", () => {
   expect(parseCpuOptions(["set-64", "--baseline", "old", "--seconds", "3"])).toMatchObject({
     workloads: [{ name: "set-64", callers: 64 }],
-    warmUpSeconds: 6,
+    warmUpSeconds: 12,
   });
 });
 
@@ -19,6 +20,24 @@ test.each([
   [["getMany"], false],
 ])("with the workloads %j, measuresRestore is %s", (names, measuresRestore) => {
   expect(parseCpuOptions([...names, "--baseline", "old"])).toMatchObject({ measuresRestore });
+});
+
+test.each([
+  ["without a limit", undefined, [0.9, 1.3], 3],
+  ["far below the limit", 1.1, [0.5], 5],
+  ["far above the limit", 1.1, [2], 5],
+  ["with one high round in three", 1.1, [1.3, 1, 1], 15],
+  ["with one low round in three", 1.1, [1, 1.3, 1.3], 15],
+  ["at the limit", 1.1, [0.9, 1.3], 28],
+])("a row %s gets the rounds that decide it", (_, limit, cycle, count) => {
+  const ratios = [];
+  while (needsRound(ratios, { rounds: 3, limit })) ratios.push(cycle[ratios.length % cycle.length]);
+  expect(ratios).toHaveLength(count);
+});
+
+test("a row is over the limit if its median is", () => {
+  const rows = { low: [1, 1.1, 3], high: [0.1, 1.2, 1.2] };
+  expect(rowsOver(new Map(Object.entries(rows)), 1.1)).toEqual(["high"]);
 });
 
 test("the backup of the restore workload is in token order, as that of kvctl is", () => {
@@ -32,6 +51,8 @@ test.each([
   [[], "needs --baseline"],
   [["sets", "--baseline", "old"], "unknown workload sets"],
   [["--baseline", "old", "--nodes", "2"], "--nodes"],
+  [["--baseline", "old", "--limit", "10%"], "--limit must be a ratio"],
+  [["--baseline", "old", "--limit", ""], "--limit must be a ratio"],
 ])("refuses %j", (argv, message) => {
   expect(() => parseCpuOptions(argv)).toThrow(message);
 });

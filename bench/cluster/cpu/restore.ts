@@ -14,6 +14,7 @@ import { sleep } from "../faults/recording.ts";
 import { readChildrenCpuMs, readProcessUsage } from "../process-usage.ts";
 import { waitUntilStable } from "../stores/everwrite.ts";
 import { baselineBuild, currentBuild, type EverwriteBuild } from "../stores/everwrite-build.ts";
+import { needsRound, type RoundsOptions } from "./limit.ts";
 
 export const restoreWorkload = "restore";
 
@@ -22,10 +23,9 @@ interface RestoreTarget {
   readonly pids: readonly number[];
 }
 
-interface RestoreOptions {
+interface RestoreOptions extends RoundsOptions {
   /** Holds the backup file. */
   readonly directory: string;
-  readonly rounds: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
 }
@@ -45,19 +45,23 @@ const valueBytes = 1000;
 /** Flushes that a restore has started may end in this time, and count towards it. */
 const settleMs = 200;
 
-/** Returns a table of this build's medians, and of its ratios to the baseline. */
+/** Returns a table of this build's medians and ratios, and each round's ratio of the nodes' CPU time. */
 export async function compareRestores(
   current: RestoreTarget,
   baseline: RestoreTarget,
-  { directory, rounds, seconds, warmUpSeconds }: RestoreOptions,
-): Promise<string> {
+  options: RestoreOptions,
+): Promise<{ table: string; nodeRatios: number[] }> {
+  const { directory, seconds, warmUpSeconds } = options;
   const file = join(directory, "restore.backup");
   const sides = [
     { target: current, build: currentBuild, samples: [] as Sample[] },
     { target: baseline, build: baselineBuild, samples: [] as Sample[] },
   ] as const;
+  const [{ samples: ours }, { samples: theirs }] = sides;
+  const ratiosOf = (field: keyof Sample): number[] =>
+    ours.map((sample, i) => sample[field] / theirs[i]![field]);
   // Round 0 warms the nodes up.
-  for (let round = 0; round <= rounds; round++) {
+  for (let round = 0; needsRound(ratiosOf("nodesUs"), options); round++) {
     const keys = keysPerSecond * (round === 0 ? warmUpSeconds : seconds);
     const backup = { file, bucket: `restore-${round}`, keys };
     writeFileSync(file, buildBackup(backup.bucket, keys));
@@ -66,14 +70,14 @@ export async function compareRestores(
       if (round > 0) samples.push(sample);
     }
   }
-  const [{ samples: ours }, { samples: theirs }] = sides;
   const lines = (Object.keys(labels) as (keyof Sample)[]).map((field) => {
     const figure = medianAndRange(ours.map((sample) => sample[field]))!;
-    const ratio = medianAndRange(ours.map((sample, i) => sample[field] / theirs[i]![field]))!;
+    const ratio = medianAndRange(ratiosOf(field))!;
     const range = `${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)}`;
     return [labels[field], formatFigure(figure.median), `${ratio.median.toFixed(2)} (${range})`];
   });
-  return alignColumns([[restoreWorkload, "µs a key", "ratio"], ...lines]);
+  const header = [`${restoreWorkload} (rounds: ${ours.length})`, "µs a key", "ratio"];
+  return { table: alignColumns([header, ...lines]), nodeRatios: ratiosOf("nodesUs") };
 }
 
 /** Builds the file that `kvctl backup create` writes for one bucket; see docs/formats/backup.md. */

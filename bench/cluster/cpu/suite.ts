@@ -20,6 +20,7 @@ import {
   useBaselineBuild,
 } from "../stores/everwrite-build.ts";
 import { degradedWorkloads } from "./degraded.ts";
+import { addedRoundsMax, decidingLead, needsRound, rowsOver } from "./limit.ts";
 import { countReplicatedWrites, writeCountingFlags } from "./replicated-writes.ts";
 import { compareRestores, restoreWorkload } from "./restore.ts";
 import { transactionWorkloads } from "./transactions.ts";
@@ -48,8 +49,10 @@ ${allWorkloads.map(({ name }) => `  ${name}`).join("\n")}
 --baseline D           package directory of the other build, 0.3.0 or later (required)
 --nodes 3              nodes in each of the two clusters, which use durability sync
 --rounds 5             number of rounds; within a round, the builds take turns every 0.5 s
+--limit R              exit 1 if a row takes over R times the baseline's CPU time, such as 1.1; adds up to
+                       ${addedRoundsMax} rounds to a row, until one side of R has ${decidingLead} more than the other
 --seconds 2            load on each build in a round
---warm-up S            seconds of load before a workload's first round (default: twice --seconds)
+--warm-up S            seconds of load before a workload's first round (default: 4 × --seconds)
 --dir D                server data directory (default: the system's temporary directory)`;
 
 const sliceSeconds = 0.5;
@@ -70,25 +73,31 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
     return 0;
   }
   if (process.platform !== "linux") throw new Error("bench cpu reads /proc, so it needs Linux");
-  const { workloads, nodes, rounds, seconds, warmUpSeconds } = options;
+  const { workloads, nodes, limit, seconds, warmUpSeconds } = options;
   useBaselineBuild(options.baseline);
   mkdirSync(options.directory, { recursive: true });
   output.print(describeEnvironment(captureEnvironment()));
   const keyLines = [headingsPer("key")];
   const callLines = [[...headingsPer("call"), "replicated writes", "baseline"]];
+  const ratiosByRow = new Map<string, readonly number[]>();
   const compare = async (
     current: CpuTarget,
     baseline: CpuTarget,
     selected: readonly CpuWorkload[],
   ): Promise<void> => {
     for (const workload of selected) {
-      output.note(workload.name);
-      for (const cluster of [current, baseline]) await workload.prepare?.(cluster);
-      await measureRound([current, baseline], workload, warmUpSeconds);
+      const clusters = [current, baseline];
+      for (const cluster of clusters) await workload.prepare?.(cluster);
+      // The code that recovers from a round's fault also needs several runs to become warm.
+      for (let left = warmUpSeconds; left > 0; left -= seconds)
+        await measureRound(clusters, workload, Math.min(seconds, left), 0);
       const samples: Sample[][] = [];
-      while (samples.length < rounds)
-        samples.push(await measureRound([current, baseline], workload, seconds));
-      const line = [workload.name, ...summarize(samples)];
+      while (needsRound(ratiosOf(samples, "cpuUs"), options))
+        samples.push(await measureRound(clusters, workload, seconds, samples.length));
+      const ratios = ratiosOf(samples, "cpuUs");
+      ratiosByRow.set(workload.name, ratios);
+      output.note(`${workload.name}: ${ratios.map((ratio) => ratio.toFixed(2)).join(" ")}`);
+      const line = [workload.name, `${samples.length}`, ...summarize(samples)];
       if (workload.countsWrites) callLines.push([...line, ...summarizeWrites(samples)]);
       else keyLines.push(line);
     }
@@ -101,8 +110,11 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
         // Load both at once. Otherwise only the first would be idle before the warm-up.
         await Promise.all([current, baseline].map(loadKeys));
         await compare(current, baseline, fixed);
-        if (options.measuresRestore)
-          output.print(`\n${await compareRestores(current, baseline, { ...options, directory })}`);
+        if (options.measuresRestore) {
+          const restores = await compareRestores(current, baseline, { ...options, directory });
+          ratiosByRow.set(restoreWorkload, restores.nodeRatios);
+          output.print(`\n${restores.table}`);
+        }
         await compare(current, baseline, growing);
       }),
     ),
@@ -112,7 +124,10 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
   output.print(
     "- figures: medians of this build; ratios: to the baseline, median and range of the rounds",
   );
-  return 0;
+  if (limit === undefined) return 0;
+  const over = rowsOver(ratiosByRow, limit);
+  output.print(`over the limit of ${limit}: ${over.join(", ") || "none"}`);
+  return over.length === 0 ? 0 : 1;
 }
 
 /** Returns undefined for `--help`. */
@@ -121,6 +136,7 @@ export function parseCpuOptions(argv: readonly string[]) {
     baseline: { type: "string" },
     nodes: { type: "string", default: "3" },
     rounds: { type: "string", default: "5" },
+    limit: { type: "string" },
     seconds: { type: "string", default: "2" },
     "warm-up": { type: "string" },
     dir: { type: "string", default: tmpdir() },
@@ -134,7 +150,10 @@ export function parseCpuOptions(argv: readonly string[]) {
   if (values.baseline === undefined)
     throw new UsageError("bench cpu needs --baseline, the directory of another Everwrite build");
   const seconds = parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 });
-  const warmUp = values["warm-up"] ?? `${2 * seconds}`;
+  const warmUp = values["warm-up"] ?? `${4 * seconds}`;
+  const limit = values.limit === undefined ? undefined : Number(values.limit);
+  if (limit !== undefined && !(limit > 0 && Number.isFinite(limit)))
+    throw new UsageError(`--limit must be a ratio above 0, such as 1.1, got ${values.limit}`);
   return {
     workloads: allWorkloads.filter(
       ({ name }) => positionals.length === 0 || positionals.includes(name),
@@ -143,8 +162,9 @@ export function parseCpuOptions(argv: readonly string[]) {
     baseline: values.baseline,
     nodes: parseIntegerFlag("nodes", values.nodes, { min: 3, max: 16 }),
     rounds: parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 }),
+    limit,
     seconds,
-    warmUpSeconds: parseIntegerFlag("warm-up", warmUp, { min: 1, max: 7200 }),
+    warmUpSeconds: parseIntegerFlag("warm-up", warmUp, { min: 1, max: 14_400 }),
     directory: values.dir,
   };
 }
@@ -200,6 +220,7 @@ async function measureRound(
   clusters: readonly CpuTarget[],
   workload: CpuWorkload,
   seconds: number,
+  round: number,
 ): Promise<Sample[]> {
   const readCpuMs = ({ pids }: CpuTarget): number[] =>
     pids.map((pid) => readProcessUsage(pid).cpuMs);
@@ -217,7 +238,7 @@ async function measureRound(
   }));
   const slices = workload.beginRound === undefined ? seconds / sliceSeconds : 1;
   for (let slice = 0; slice < slices; slice++) {
-    for (const { cluster, loads } of slice % 2 === 0 ? sides : sides.toReversed()) {
+    for (const { cluster, loads } of (round + slice) % 2 === 0 ? sides : sides.toReversed()) {
       const endRound = await workload.beginRound?.(cluster);
       const load = await closedLoop({
         callers: workload.callers,
@@ -250,7 +271,7 @@ function sum(values: readonly number[]): number {
 
 function headingsPer(unit: string): string[] {
   const figures = [`µs a ${unit}`, "busiest node", `${unit}s/s`, "p99.9 ms"];
-  return ["", ...figures.flatMap((figure) => [figure, "ratio"])];
+  return ["", "rounds", ...figures.flatMap((figure) => [figure, "ratio"])];
 }
 
 function summarizeWrites(rounds: readonly (readonly Sample[])[]): string[] {
@@ -260,10 +281,14 @@ function summarizeWrites(rounds: readonly (readonly Sample[])[]): string[] {
 }
 
 /** Each round has the sample of this build, and then that of the baseline. */
+function ratiosOf(rounds: readonly (readonly Sample[])[], field: keyof Sample): number[] {
+  return rounds.map(([ours, theirs]) => ours![field] / theirs![field]);
+}
+
 function summarize(rounds: readonly (readonly Sample[])[]): string[] {
   return (["cpuUs", "busiestUs", "keysPerSecond", "p999Ms"] as const).flatMap((field) => {
     const figure = medianAndRange(rounds.map(([current]) => current![field]))!;
-    const ratio = medianAndRange(rounds.map(([ours, theirs]) => ours![field] / theirs![field]))!;
+    const ratio = medianAndRange(ratiosOf(rounds, field))!;
     const range = `${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)}`;
     return [formatFigure(figure.median), `${ratio.median.toFixed(2)} (${range})`];
   });
