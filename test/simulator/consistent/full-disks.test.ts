@@ -133,6 +133,42 @@ test.each([0, 2])("later writes are not applied while only owner %i has space", 
   expect(await scenario.call(leader, set(11))).toMatchObject({ outcome: "ok" });
 });
 
+test("a write is copied to another data centre if its leader leaves before voting", async () => {
+  const remote = 5;
+  const scenario = await Scenario.start({ nodes: 5, dcOf: (id) => (id < remote ? "dc1" : "dc2") });
+  const { cluster } = scenario;
+  const [leader, ...others] = scenario.owners;
+  for (const node of others) await fill(scenario, node);
+  const refusal = await scenario.settle(send(scenario, leader, set(10)));
+  expect(refusal).toMatchObject({ code: "DISK_FULL" });
+  await scenario.call(leader, remove);
+  for (const node of others) await fill(scenario, node, 1 << 29);
+
+  // The leader votes only after an owner that was full has accepted, so delay those replies.
+  const replies: (() => void)[] = [];
+  cluster.intercept = (_from, to, { kind }, deliver) => {
+    const isDelayed = to === leader && kind === "ballot-replies";
+    if (isDelayed) replies.push(deliver);
+    return isDelayed;
+  };
+  const written = scenario.recorder.send(leader, scenario.name, set(11), 20_000);
+  await cluster.runUntil(() => replies.length === others.length);
+  await cluster.admin(others[0], "leave", { node: leader });
+  const hasMoved = (): boolean => cluster.haveNewestRing && !scenario.owners.includes(leader);
+  expect(await cluster.pollUntil(hasMoved, 8_000)).toBe(true);
+
+  // Anti-entropy delivers the write too, so check the messages instead of the remote replica.
+  let isCopied = false;
+  cluster.intercept = (from, to, { kind }) => {
+    isCopied ||= from === leader && to === remote && kind === "write";
+    return false;
+  };
+  // The later replies answer resends. They may be fenced, which would end the round anyway.
+  for (const deliver of replies.slice(0, others.length)) deliver();
+  expect(await scenario.settle(written)).toMatchObject({ outcome: "ok" });
+  expect(await cluster.runUntil(() => isCopied, 500), "copied").toBe(true);
+});
+
 describe.each([
   { state: "below the reserve", freeBytes: belowReserve },
   { state: "without any space", freeBytes: 0 },
