@@ -14,7 +14,7 @@ test("capacity follows the busiest node, and compares the same rounds without th
   const counts = { frames: 0.5, batches: 0.25, fsyncs: Number.NaN, totalUs: 300, eventLoopUs: 100 };
   const row = (label, times) => ({
     label,
-    samples: times.map((busiestUs) => ({ ...counts, busiestUs })),
+    samples: times.map((busiestUs) => ({ ...counts, busiestUs, nodeUs: [busiestUs] })),
   });
   const table = formatTable("set", [
     row("three", [900, 400, 800, 600]),
@@ -23,6 +23,23 @@ test("capacity follows the busiest node, and compares the same rounds without th
   expect(table.replace(/ +/g, " ")).toContain(
     "six 0.500 0.250 - 300 200 100 700 5000 2.00 (1.50–4.00)",
   );
+});
+
+test("work that the nodes do in different rounds lowers only the ratio by round", () => {
+  const counts = { frames: 0, batches: 0, fsyncs: 0, totalUs: 0, eventLoopUs: 0 };
+  const row = (...rounds) => ({
+    label: "",
+    samples: [[900, 1], ...rounds].map((nodeUs) => ({
+      ...counts,
+      nodeUs,
+      busiestUs: Math.max(...nodeUs),
+    })),
+  });
+  const table = formatTable("set", [
+    row([160, 160], [100, 100], [100, 100]),
+    row([50, 50], [80, 50], [50, 80]),
+  ]);
+  expect(table).toMatch(/1\.25 \(1\.25–3\.20\) +2\.00\n/);
 });
 
 test.each([

@@ -19,6 +19,8 @@ export interface Layout {
 
 /** Costs per key. The counts are NaN for a build that lacks them. */
 export interface Sample extends NodeIo {
+  /** The CPU time of each node. */
+  readonly nodeUs: readonly number[];
   readonly totalUs: number;
   readonly busiestUs: number;
   /** The highest time of an event loop, which excludes the threads of V8's compiler. */
@@ -95,15 +97,16 @@ export class Deployment {
   async takeSample(): Promise<Sample> {
     const [keys, before, io] = [this.#keyCount, this.#ioBefore!, await this.#readIo()];
     const toUsPerKey = (ms: number): number => (1000 * ms) / keys;
-    const totals = this.#totalMs.splice(0).map(toUsPerKey);
+    const nodeUs = this.#totalMs.splice(0).map(toUsPerKey);
     this.#keyCount = 0;
     this.#ioBefore = io;
     return {
       frames: (io.frames - before.frames) / keys,
       batches: (io.batches - before.batches) / keys,
       fsyncs: (io.fsyncs - before.fsyncs) / keys,
-      totalUs: totals.reduce((sum, us) => sum + us),
-      busiestUs: Math.max(...totals),
+      nodeUs,
+      totalUs: nodeUs.reduce((sum, us) => sum + us),
+      busiestUs: Math.max(...nodeUs),
       eventLoopUs: toUsPerKey(Math.max(...this.#eventLoopMs.splice(0))),
     };
   }

@@ -20,11 +20,14 @@ export interface Row {
   readonly samples: readonly Sample[];
 }
 
+type Figure = Exclude<keyof Sample, "nodeUs">;
+
 const turnSecondsPerNode = 0.25;
 
 const legend = `\
 - per key, as medians: frames that the nodes send, batches that they send to replicas, and WAL fsyncs
 - capacity: keys a second at which the busiest node would use one core; ratio: to the first row, by round
+- all rounds: that ratio for the node with the most CPU time in all rounds together
 - warm-up: the busiest node before the rounds; event loop: without V8's compiler and other threads`;
 
 export async function runScaleOutSuite(
@@ -111,11 +114,11 @@ export function formatTable(title: string, rows: readonly Row[]): string {
     "warm-up µs",
     "capacity",
     "ratio",
+    "all rounds",
   ];
   const lines = rows.map(({ label, samples: [warmUp, ...rounds] }) => {
-    const median = (name: keyof Sample): number =>
-      medianAndRange(rounds.map((one) => one[name]))!.median;
-    const count = (name: keyof Sample): string =>
+    const median = (name: Figure): number => medianAndRange(rounds.map((one) => one[name]))!.median;
+    const count = (name: Figure): string =>
       Number.isNaN(warmUp![name]) ? "-" : median(name).toFixed(3);
     const times = [
       median("totalUs"),
@@ -131,7 +134,19 @@ export function formatTable(title: string, rows: readonly Row[]): string {
       ...[count("frames"), count("batches"), count("fsyncs")],
       ...[...times, 1e6 / median("busiestUs")].map(formatFigure),
       `${ratio.median.toFixed(2)} (${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)})`,
+      (busiestOverAll(rows[0]!.samples.slice(1)) / busiestOverAll(rounds)).toFixed(2),
     ];
   });
   return alignColumns([header, ...lines]);
+}
+
+/**
+ * A node flushes or compiles in only some rounds. The more nodes a cluster has, the more often the
+ * busiest of one round is such a node, although it is no busier over time.
+ */
+function busiestOverAll(rounds: readonly Sample[]): number {
+  const totals = rounds[0]!.nodeUs.map((_, node) =>
+    rounds.reduce((sum, { nodeUs }) => sum + nodeUs[node]!, 0),
+  );
+  return Math.max(...totals);
 }
