@@ -5,6 +5,7 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import { withStalledPeersDown } from "../health/stalled-peers.ts";
 import type { NodeContext } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import { currentMembers } from "../ring/ring-state.ts";
 import type { ForceDeps } from "./force.ts";
 import type { StateReport } from "./report.ts";
@@ -20,20 +21,35 @@ const reportTimeFraction = 0.2;
 /** `unknown`: no owner is known to be down, stalled or full, but some did not report in time. */
 export type CanReceive = "yes" | "no" | "unknown";
 
+/** `joinDc` is the data centre of a joining node that the ring does not list yet. */
 export function canAllOwnersReceive(
   context: NodeContext,
   reports: ReadonlyMap<NodeId, StateReport>,
+  joinDc?: string,
 ): CanReceive {
   const { liveness } = withStalledPeersDown(context);
-  const owners = [...new Set(context.ring().state.owners.flat())];
+  const owners = ownersOfChangingDcs(context.ring(), joinDc);
   if (owners.some((node) => !liveness.isLive(node) || reports.get(node)?.diskFull)) return "no";
   return owners.every((node) => reports.has(node)) ? "yes" : "unknown";
+}
+
+/** A join leaves the owners of a data centre alone unless a node joins it, or its replicas are moving. */
+function ownersOfChangingDcs(ring: RingView, joinDc: string | undefined): NodeId[] {
+  const { members, owners, moves } = ring.state;
+  const changing = [
+    ...members.filter(({ state }) => state === "joining").map(({ id }) => id),
+    ...moves.flatMap(({ partition, to }) =>
+      to.filter((node) => !owners[partition]!.includes(node)),
+    ),
+  ];
+  const dcs = new Set([joinDc, ...changing.map((node) => ring.dcOf(node))]);
+  return [...new Set(owners.flat())].filter((node) => dcs.has(ring.dcOf(node)));
 }
 
 /** `done` also gets the time that remains for the command. */
 export function checkOwnersCanReceive(
   deps: ForceDeps & { now(): Millis },
-  { now, deadlineMs }: Timing,
+  { now, deadlineMs, joinDc }: Timing & { readonly joinDc?: string },
   done: (canReceive: CanReceive, remaining: Timing) => void,
 ): void {
   const finish = (canReceive: CanReceive): void =>
@@ -45,6 +61,6 @@ export function checkOwnersCanReceive(
     deps.collectReports(
       reportTimeFraction * deadlineMs,
       () => finish("unknown"),
-      (reports) => finish(canAllOwnersReceive(deps, reports)),
+      (reports) => finish(canAllOwnersReceive(deps, reports, joinDc)),
     );
 }

@@ -115,7 +115,7 @@ export function handleJoin(
       answer({ id: outcome.members.findLast(isJoiner)?.id, ring: outcome });
     }
   };
-  checkOwnersCanReceive(deps, { now, deadlineMs }, (canReceive, time) =>
+  checkOwnersCanReceive(deps, { now, deadlineMs, joinDc: candidate.dc }, (canReceive, time) =>
     deps.propose(time.now, (state) => join(state, canReceive === "yes"), done, time.deadlineMs),
   );
 }

@@ -240,12 +240,15 @@ describe("plan and commit", () => {
 });
 
 describe.each([false, true])("a sixth node that joins with stage=%s", (stage) => {
-  function joinSixth(fault?: "down" | "silent" | "full"): AdminHarness {
+  /** The fault hits node 2, or else the only node of another data centre. */
+  function joinSixth(fault?: "down" | "silent" | "full", isRemote = false): AdminHarness {
     const members = [1, 2, 3].map((id) => memberOf(id));
+    if (isRemote) members.push({ ...memberOf(4), dc: "remote" });
     const admin = new AdminHarness(ringOf(members, 256));
-    for (const id of [4, 5, 6]) {
+    for (const count of [1, 2, 3]) {
+      const id = members.length + count;
       admin.state = finishMoves(admin.state, admin.state.moves);
-      if (id === 6 && fault) admin[fault].add(2);
+      if (count === 3 && fault) admin[fault].add(isRemote ? 4 : 2);
       admin.execute("join", joinArgs(id, { stage }));
       if (!stage) continue;
       const plan = admin.execute("plan")["id"];
@@ -266,6 +269,10 @@ describe.each([false, true])("a sixth node that joins with stage=%s", (stage) =>
 
   test.each(["down", "silent", "full"])("is the only receiver if a node is %s", (fault) => {
     expect([...receiversOf(joinSixth(fault).state)]).toEqual([6]);
+  });
+
+  test.each(["down", "silent", "full"])("ignores a %s node of another data centre", (fault) => {
+    expect(receiversOf(joinSixth(fault, true).state).size).toBe(4);
   });
 
   test("leaves the others balanced if it fails and the join is aborted", () => {
