@@ -5,6 +5,8 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { BallotRequest } from "../messages.ts";
 import type { LivenessView } from "../node-context.ts";
+import { liveByLatency } from "../requests/placement.ts";
+import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isRestamped } from "../versions/ballots.ts";
 import { hasJointMajority, type Round } from "./round.ts";
@@ -31,10 +33,17 @@ export class FullOwners {
     const quorums = round.quorumsIn(ring);
     if (hasJointMajority(quorums, (node) => liveness.isLive(node) && !this.#refusedAt.has(node)))
       return undefined;
-    const full = [...quorums.owners, ...quorums.pending.flat()].filter(
-      (node) => liveness.isLive(node) && this.#refusedAt.has(node),
+    const owners = liveByLatency(
+      quorums.pending.reduce(unionOf, quorums.owners),
+      ring.self,
+      liveness,
     );
-    return full.length > 0 ? full : undefined;
+    // Ask only enough of them to rule out a majority. A slow refusal leaves the outcome unknown.
+    const asked: NodeId[] = [];
+    const isUnasked = (node: NodeId): boolean => !asked.includes(node);
+    for (const node of owners)
+      if (this.#refusedAt.has(node) && hasJointMajority(quorums, isUnasked)) asked.push(node);
+    return asked.length > 0 ? asked : undefined;
   }
 }
 

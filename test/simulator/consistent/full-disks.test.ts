@@ -70,6 +70,25 @@ describe("with every disk below the reserve", () => {
     expect(electionCount(scenario)).toBe(elections);
   });
 
+  test.each([1, 2])("a write is refused as not applied while owner %i is slow", async (rank) => {
+    const scenario = await Scenario.start();
+    const { cluster, owners } = scenario;
+    await scenario.call(owners[0], set(10));
+    await fillAll(scenario);
+    await scenario.call(owners[0], set(123_456));
+    cluster.intercept = (from, _to, _message, deliver) => {
+      if (from === owners[rank]) cluster.timeline.after(450, deliver);
+      return from === owners[rank];
+    };
+    await cluster.run(3_000);
+    const elections = electionCount(scenario);
+    for (let i = 0; i < 4; i++) {
+      const result = await scenario.settle(send(scenario, owners[0], set(123_456)));
+      expect(result).toMatchObject({ code: "DISK_FULL", applied: "no" });
+    }
+    expect(electionCount(scenario)).toBe(elections);
+  });
+
   test("a read and a delete succeed in the batch of a refused write", async () => {
     const scenario = await Scenario.start();
     const [a] = scenario.owners;
