@@ -29,6 +29,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
   #mayBeApplied = false;
   #lastFailure: Failed | undefined;
   #ownRefusal: Result | undefined;
+  #overload: Failed | undefined;
 
   /** Call before `start` if this node has refused the write with DISK_FULL. */
   markSelfFull(refusal: Result): void {
@@ -54,6 +55,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     this.#trace?.add(now, from, `rejected: ${result.code}`);
     this.#lastFailure = result;
     if (result.code === "DISK_FULL") this.#fullNodes.push(from);
+    if (result.code === "OVERLOADED") this.#overload = result;
     if (result.applied !== "no") this.#mayBeApplied = true;
     if (from === this.#triedNodes.at(-1)) this.#tryNextOwner(now);
   }
@@ -174,7 +176,9 @@ export class PendingForward extends PendingCommand<PutCommand> {
   #finish(now: Millis, from: NodeId, result: Result): void {
     this.#trace?.add(now, from, result.kind === "failed" ? result.code : "stored the write");
     this.#trace?.append("trace" in result ? result.trace : undefined, this.#sentAt);
-    this.reply(this.#toClientResult(result));
+    // An overloaded node may have space, and the caller backs off only if it learns of the overload.
+    const isFull = result.kind === "failed" && result.code === "DISK_FULL";
+    this.reply(this.#toClientResult(isFull ? (this.#overload ?? result) : result));
   }
 
   #toClientResult(result: Result): Result {

@@ -26,6 +26,7 @@ import {
 } from "../requests/pending-request.ts";
 import {
   hasSameQuorums,
+  liveByLatency,
   liveFallbacksOf,
   type ReadCandidates,
   readCandidatesOf,
@@ -318,10 +319,23 @@ export class PendingGet extends PendingBatch {
     const { strong } = countVotes(this.reads, (read) => (read.isDiskFull ? "weak" : voteOf(read)));
     if (strong >= this.quorumSize) return false;
     while (strong + this.#countExpectedFromHealthyNodes() < this.quorumSize)
-      if (!this.#queryNext(now, true)) break;
+      if (!this.#queryNext(now, true) && !this.#addRemoteOwners()) break;
     for (const { state, node } of this.reads)
       if (state === "waiting") this.deps.health.expectReply(now, node);
     return this.#countExpectedFromHealthyNodes() > 0;
+  }
+
+  /** If every live local owner is full, only other data centres have the latest writes. */
+  #addRemoteOwners(): boolean {
+    const { ring, reads, deps } = this;
+    const isFullOrFailed = ({ isOwner, isDiskFull, state }: ReplicaRead): boolean =>
+      !isOwner || isDiskFull || state === "failed";
+    if (reads.some(({ isRemote }) => isRemote) || !reads.every(isFullOrFailed)) return false;
+    const remote = ring.remoteReplicas(ring.partitionOf(this.#command.key)).flat();
+    const added = liveByLatency(remote, deps.self, deps.liveness).slice(0, this.owners.length);
+    const nodes = [...this.candidates.nodes, ...added];
+    this.candidates = { ...this.candidates, nodes, remoteOwners: added.length };
+    return added.length > 0;
   }
 
   #checkQuorum(now: Millis): void {

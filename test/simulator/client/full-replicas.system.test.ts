@@ -122,6 +122,43 @@ test.each([
   }),
 );
 
+test("a put backs off while the only owner with space is overloaded", () =>
+  runInBucket("siblings", { ...options, quorumTuning: { requestsMax: 1 } }, async (s) => {
+    const { cluster } = s;
+    const [busy, ...full] = s.ownersOf("k");
+    const key = keyOf(s.kind, Buffer.from("k"));
+    for (const node of full) await fill(s, node);
+    const bucket = await s.via(cluster.ids);
+    cluster.intercept = (_from, to, { kind }, send) => {
+      if (to !== busy || kind !== "read-reply") return false;
+      cluster.timeline.after(100, send);
+      return true;
+    };
+    for (let i = 0; i < 20; i++) {
+      const read = cluster.request(busy, { kind: "get", key, r: 3, deadlineMs: 2_000 });
+      await expect(s.settle(bucket.put("k", i))).resolves.toBeDefined();
+      await s.settle(read);
+      await cluster.run(300);
+    }
+  }));
+
+test.each([3, 6])("a data centre of %i full nodes reads the writes of another", (count) => {
+  const dcOf = (node: number): string => (node <= 5 ? "free" : "full");
+  return runInBucket("siblings", { nodes: 5 + count, dcOf }, async (s) => {
+    const keys = [..."abcdefgh"];
+    const writer = await s.via([1]);
+    await s.settle(writer.set("a", "old"));
+    await s.cluster.run(2_000);
+    for (const node of s.cluster.ids.slice(5)) await fill(s, node);
+    for (const key of keys) await s.settle(writer.set(key, key, { w: 3 }));
+    const reader = await s.via([6]);
+    const results = await s.settle(reader.getMany(keys));
+    expect(results.map(({ values }) => values)).toEqual(keys.map((key) => [key]));
+    for (const node of s.cluster.ids.slice(0, 5)) s.cluster.freeze(node);
+    expect((await s.settle(reader.get("a"))).values).toEqual(["old"]);
+  });
+});
+
 test("a full replica does not report its disk on protocol 4", () =>
   runInBucket("siblings", { protocol: 4 }, async (s) => {
     await fill(s, 2);
