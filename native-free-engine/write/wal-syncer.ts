@@ -20,7 +20,7 @@ interface WalSyncerDeps {
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
   readonly syncLatency: SyncLatencyMonitor;
-  /** Delays each sync by `syncDelayTurns` event-loop turns. */
+  /** Delays each sync by up to `syncDelayTurns` event-loop turns. */
   readonly groupsByTurn: boolean;
   readonly syncsInline: boolean;
   readonly onFailure: (error: EngineError) => void;
@@ -31,6 +31,11 @@ interface WalSyncerDeps {
  * messages and reads more requests, whose writes then share the sync.
  */
 const syncDelayTurns = 6;
+/**
+ * After this many syncs without a write during the wait or the sync, the wait is a single turn. A
+ * single writer has no sync to share, and the empty turns would add to the CPU time of each write.
+ */
+const quietSyncsMin = 8;
 
 export class WalSyncer {
   readonly #deps: WalSyncerDeps;
@@ -38,6 +43,7 @@ export class WalSyncer {
   #unsyncedSegments: Segment[] = [];
   #waiters: { readonly sequence: number; readonly deferred: Deferred }[] = [];
   #runningSync: Promise<void> | undefined;
+  #quietSyncCount = 0;
   #failure: EngineError | undefined;
 
   constructor(deps: WalSyncerDeps) {
@@ -56,6 +62,7 @@ export class WalSyncer {
       return;
     }
     this.#waiters.push({ sequence, deferred });
+    if (this.#runningSync !== undefined) this.#quietSyncCount = 0;
     this.#startSync();
   }
 
@@ -116,7 +123,9 @@ export class WalSyncer {
 
   /** Never blocks, because a server must answer its peers and probes while its disk is stalled. */
   async #syncAfterDelay(): Promise<void> {
-    for (let turn = 0; turn < syncDelayTurns; turn += 1) await this.#deps.clock.sleep(0);
+    const turns = this.#quietSyncCount < quietSyncsMin ? syncDelayTurns : 1;
+    this.#quietSyncCount += 1;
+    for (let turn = 0; turn < turns; turn += 1) await this.#deps.clock.sleep(0);
     if (this.#failure === undefined) await this.#syncInThreadPool();
   }
 

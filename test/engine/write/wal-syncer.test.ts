@@ -27,8 +27,9 @@ function manualSegment(firstSequence: number) {
   return { segment, log, running };
 }
 
-function createSyncer({ isFast = false, syncsInline = true } = {}) {
+function createSyncer({ isFast = false, syncsInline = true, groupsByTurn = false } = {}) {
   let durable = 0;
+  let turns = 0;
   const syncs = new WalSyncer({
     host: {
       markDurable: (sequence) => {
@@ -36,10 +37,11 @@ function createSyncer({ isFast = false, syncsInline = true } = {}) {
       },
       durableSequence: () => durable,
     },
-    clock: { elapsed: () => 0 } as never,
+    clock: { elapsed: () => 0, sleep: async () => void turns++ } as never,
     budget: { shouldYield: () => false } as never,
     syncLatency: { isFast: () => isFast, start: () => {}, finish: () => {} } as never,
     syncsInline,
+    groupsByTurn,
     onFailure: (error) => {
       throw error;
     },
@@ -51,7 +53,7 @@ function createSyncer({ isFast = false, syncsInline = true } = {}) {
     syncs.requestSync(target.segment.memtable.firstSequence + target.log.writtenBytes, deferred);
     return deferred.promise;
   };
-  return { syncs, write, durable: () => durable };
+  return { syncs, write, durable: () => durable, turns: () => turns };
 }
 
 const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -76,6 +78,24 @@ test("a write to a new WAL during a sync of the old WAL is acknowledged", async 
   next.running[0]?.resolve();
   await nextTurn();
   expect([acknowledged, durable()]).toEqual([["first", "second", "third", "fourth"], 120]);
+});
+
+test("a single writer soon waits one turn for its sync, and concurrent writers six again", async () => {
+  const { write, turns } = createSyncer({ groupsByTurn: true });
+  const log = manualSegment(0);
+  const turnsOf = async (writers: number): Promise<number> => {
+    const before = turns();
+    const writes = Array.from({ length: writers }, () => write(log, 10));
+    await nextTurn();
+    log.running.shift()?.resolve();
+    await Promise.all(writes);
+    await nextTurn();
+    return turns() - before;
+  };
+  const counts = [];
+  for (let i = 0; i < 10; i++) counts.push(await turnsOf(1));
+  for (const writers of [2, 2, 1]) counts.push(await turnsOf(writers));
+  expect(counts).toEqual([6, 6, 6, 6, 6, 6, 6, 6, 1, 1, 1, 6, 6]);
 });
 
 test("a write issued during a sync waits for the next sync", async () => {
