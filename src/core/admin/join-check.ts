@@ -18,7 +18,7 @@ interface Timing {
 /** The share of a command's time that the reports may take. */
 const reportTimeFraction = 0.2;
 
-/** `unknown`: no owner is known to be down, stalled or full, but some did not report in time. */
+/** `unknown`: no checked owner is known to be down, stalled or full, but some did not report in time. */
 export type CanReceive = "yes" | "no" | "unknown";
 
 /** `joinDc` is the data centre of a joining node that the ring does not list yet. */
@@ -33,7 +33,7 @@ export function canAllOwnersReceive(
   return owners.every((node) => reports.has(node)) ? "yes" : "unknown";
 }
 
-/** A join leaves the owners of a data centre alone unless a node joins it, or its replicas are moving. */
+/** The planner regroups a data centre only if a node joins it, or its replicas are moving. */
 function ownersOfChangingDcs(ring: RingView, joinDc: string | undefined): NodeId[] {
   const { members, owners, moves } = ring.state;
   const changing = [

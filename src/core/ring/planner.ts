@@ -81,7 +81,11 @@ function planDataCentre(
   const racks = staying.map(({ rack }) => rackNames.indexOf(rack));
   const fair = fairShares(staying, partitions, replicas);
   const problem = { partitions, replicas, fairShares: fair, racks, present: kept, pending };
-  const rows = choosePlacement(problem, mayRegroup).map((row, partition) =>
+  // Only the owners of such a data centre are known to be able to receive (admin/join-check.ts).
+  const isChanging =
+    new Set(kept.flat()).size < staying.length ||
+    pending.some((row, partition) => row.some((index) => !kept[partition]!.includes(index)));
+  const rows = choosePlacement(problem, mayRegroup && isChanging).map((row, partition) =>
     orderOwners(row, kept[partition] ?? [], partition),
   );
   const owners = rows.map((row) => row.map((index) => staying[index]!.id));

@@ -469,3 +469,12 @@ test("a plan for 100 nodes and 256 partitions takes under 100 ms of CPU time", (
   const { user, system } = process.cpuUsage(before);
   expect((user + system) / 1000 / plans).toBeLessThan(100);
 });
+
+test("a data centre that no node joins is rebalanced without regrouping", () => {
+  const members = membersOf(6);
+  const before = members.map((one) => ({ ...one, weight: one.id === 6 ? 0.1 : 1 }));
+  let owners = Array.from({ length: 256 }, () => []);
+  for (let count = 1; count <= 6; count++)
+    owners = planOwners(before.slice(0, count), 3, owners, [], true);
+  expect(planOwners(members, 3, owners, [], true)).toEqual(planOwners(members, 3, owners));
+});
