@@ -1,6 +1,6 @@
 /**
  * Remembers which owners have refused a value for lack of space. If every majority includes one of them,
- * a value goes to them first. A refused value is then stored nowhere, and its leader keeps the term.
+ * a value first goes to enough of them. A refused value is then stored nowhere, and its leader keeps the term.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { BallotRequest } from "../messages.ts";
@@ -13,6 +13,8 @@ import { hasJointMajority, type Round } from "./round.ts";
 
 /** An accepted write does not end this time, because a full owner accepts a record that shrinks. */
 const fullForMs = 10_000;
+/** After this time without a result, a round asks the other full owners too. */
+const askAllFullAfterMs = 100;
 
 export class FullOwners {
   readonly #refusedAt = new Map<NodeId, Millis>();
@@ -27,7 +29,12 @@ export class FullOwners {
   }
 
   /** Returns the only owners that the round should ask for now, or undefined to ask all. */
-  askedFirstIn(round: Round, ring: RingView, liveness: LivenessView): NodeId[] | undefined {
+  askedFirstIn(
+    now: Millis,
+    round: Round,
+    ring: RingView,
+    liveness: LivenessView,
+  ): NodeId[] | undefined {
     if (this.#refusedAt.size === 0 || !needsSpace(round.spec.request)) return undefined;
     if (round.votes.some(({ reply }) => reply?.status === "ok")) return undefined;
     const quorums = round.quorumsIn(ring);
@@ -41,8 +48,10 @@ export class FullOwners {
     // Ask only enough of them to rule out a majority. A slow refusal leaves the outcome unknown.
     const asked: NodeId[] = [];
     const isUnasked = (node: NodeId): boolean => !asked.includes(node);
+    const isOverdue = now - round.startedAt >= askAllFullAfterMs;
     for (const node of owners)
-      if (this.#refusedAt.has(node) && hasJointMajority(quorums, isUnasked)) asked.push(node);
+      if (this.#refusedAt.has(node) && (isOverdue || hasJointMajority(quorums, isUnasked)))
+        asked.push(node);
     return asked.length > 0 ? asked : undefined;
   }
 }

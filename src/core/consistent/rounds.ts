@@ -140,7 +140,7 @@ export class Rounds {
         for (const { node, reply, sentAt } of round.votes)
           if (reply === undefined) liveness.recordSlowRequest(node, sentAt);
     }
-    const full = this.#fullOwners.askedFirstIn(round, ring, liveness);
+    const full = this.#fullOwners.askedFirstIn(now, round, ring, liveness);
     round.asksOnlyFullOwners = full !== undefined;
     for (const node of full ?? asked) {
       if (round.voteOf(node) !== undefined || !liveness.isLive(node)) continue;

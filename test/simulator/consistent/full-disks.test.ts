@@ -89,6 +89,22 @@ describe("with every disk below the reserve", () => {
     expect(electionCount(scenario)).toBe(elections);
   });
 
+  test.each([1, 2])(
+    "a write is refused before its deadline if owner %i misses it",
+    async (rank) => {
+      const scenario = await Scenario.start();
+      const { cluster, owners } = scenario;
+      await scenario.call(owners[0], set(10));
+      await fillAll(scenario);
+      await scenario.call(owners[0], set(123_456));
+      scenario.drop((_from, to, { kind }) => to === owners[rank] && kind === "ballot-requests");
+      const startedAt = cluster.timeline.now;
+      const result = await scenario.settle(send(scenario, owners[0], set(123_456)));
+      expect(result).toMatchObject({ code: "DISK_FULL" });
+      expect(cluster.timeline.now - startedAt).toBeLessThan(1_000);
+    },
+  );
+
   test("a read and a delete succeed in the batch of a refused write", async () => {
     const scenario = await Scenario.start();
     const [a] = scenario.owners;
