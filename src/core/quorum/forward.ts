@@ -176,14 +176,16 @@ export class PendingForward extends PendingCommand<PutCommand> {
   #finish(now: Millis, from: NodeId, result: Result): void {
     this.#trace?.add(now, from, result.kind === "failed" ? result.code : "stored the write");
     this.#trace?.append("trace" in result ? result.trace : undefined, this.#sentAt);
-    // An overloaded node may have space, and the caller backs off only if it learns of the overload.
-    const isFull = result.kind === "failed" && result.code === "DISK_FULL";
-    this.reply(this.#toClientResult(isFull ? (this.#overload ?? result) : result));
+    this.reply(this.#toClientResult(result));
   }
 
   #toClientResult(result: Result): Result {
     if (this.#trace && "trace" in result) return { ...result, trace: this.#trace.text() };
-    return this.#mayBeApplied ? asUncertain(result) : result;
+    // An overloaded node may have space, and the caller backs off only if it learns of the overload.
+    const isFull =
+      result.kind === "failed" && result.code === "DISK_FULL" && result.applied === "no";
+    const reported = isFull ? (this.#overload ?? result) : result;
+    return this.#mayBeApplied ? asUncertain(reported) : reported;
   }
 
   protected override reply(result: Result): void {

@@ -330,9 +330,10 @@ export class PendingGet extends PendingBatch {
     const { ring, reads, deps } = this;
     const isFullOrFailed = ({ isOwner, isDiskFull, state }: ReplicaRead): boolean =>
       !isOwner || isDiskFull || state === "failed";
-    if (reads.some(({ isRemote }) => isRemote) || !reads.every(isFullOrFailed)) return false;
+    if (!this.#hasFullDiskReply() || !reads.every(isFullOrFailed)) return false;
+    if (reads.some(({ isRemote }) => isRemote)) return false;
     const remote = ring.remoteReplicas(ring.partitionOf(this.#command.key)).flat();
-    const added = liveByLatency(remote, deps.self, deps.liveness).slice(0, this.owners.length);
+    const added = liveByLatency(remote, deps.self, deps.liveness);
     const nodes = [...this.candidates.nodes, ...added];
     this.candidates = { ...this.candidates, nodes, remoteOwners: added.length };
     return added.length > 0;
@@ -348,7 +349,7 @@ export class PendingGet extends PendingBatch {
       return;
     }
     while (count.strong + count.expected < this.quorumSize) {
-      if (!this.#queryNext(now, !this.#hasFullRead())) break;
+      if (!this.#queryNext(now, !this.#hasFullRead()) && !this.#addRemoteOwners()) break;
       count = this.#countVotes();
     }
     // The reply of a node that has just stopped being an owner counts only as a weak vote.

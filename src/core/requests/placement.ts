@@ -295,7 +295,7 @@ function countCopies(
 
 /**
  * The nodes that a read may query, in order: live owners (this node first, then by latency),
- * fallback nodes if an owner is down, and remote owners if all local ones are down.
+ * fallback nodes if an owner is down, and remote owners if no local one is live and has space.
  */
 export interface ReadCandidates {
   readonly nodes: readonly NodeId[];

@@ -159,6 +159,21 @@ test.each([3, 6])("a data centre of %i full nodes reads the writes of another", 
   });
 });
 
+test("a full owner reads from another data centre while the other owners are down", () =>
+  runInBucket("siblings", { nodes: 9, dcOf: (node) => (node <= 3 ? "a" : "b") }, async (s) => {
+    const ring = new Ring(s.cluster.ring, 4);
+    const key = keyOf(s.kind, Buffer.from("k"));
+    const [full, ...down] = ring.localOwners(ring.partitionOf(key));
+    const writer = await s.via([1]);
+    await s.settle(writer.set("k", "old"));
+    await s.cluster.run(2_000);
+    for (const node of s.cluster.ids.slice(3)) await fill(s, node);
+    for (const node of down) s.cluster.crash(node);
+    await s.cluster.run(15_000);
+    await s.settle(writer.set("k", "new", { w: 3 }));
+    expect((await s.settle((await s.via([full])).get("k"))).values).toEqual(["new"]);
+  }));
+
 test("a full replica does not report its disk on protocol 4", () =>
   runInBucket("siblings", { protocol: 4 }, async (s) => {
     await fill(s, 2);
