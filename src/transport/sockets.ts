@@ -17,7 +17,6 @@ import {
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import { acknowledgeMs } from "./redial-policy.ts";
 import { readRefusal } from "./refusal.ts";
-import { encodeSmallFrame, type MaskingKey, smallPayloadBytesMax } from "./small-frames.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
 const { WebSocket, WebSocketServer } = process.versions["bun"] === undefined ? Ws : loadWsByPath();
@@ -129,7 +128,6 @@ export function dial(options: DialOptions): Socket {
     .filter((one) => one.protocol === protocol && one.version >= versionMin)
     .map(({ name }) => name);
   const scheme = tls === undefined ? "ws" : "wss";
-  const maskingKey = protocol === "peer" ? "zero" : "random";
   const socket = new WebSocket(`${scheme}://${localStream ? "localhost" : address}/`, offered, {
     headers,
     ...(localStream && { createConnection: () => localStream as IncomingMessage["socket"] }),
@@ -143,7 +141,7 @@ export function dial(options: DialOptions): Socket {
     // RFC 6455 requires random masking keys to protect HTTP proxies, and clients comply. Nodes
     // connect directly and use a zero key, for which `ws` skips its byte-by-byte XOR at both ends.
     // docs/benchmarks.md gives the measured cost of masking.
-    ...(maskingKey === "zero" ? { generateMask: (mask: Buffer) => void mask.fill(0) } : {}),
+    ...(protocol === "peer" ? { generateMask: (mask: Buffer) => void mask.fill(0) } : {}),
   });
   let upgradeResponse: IncomingMessage | undefined;
   const classifyError = (error: Error): DialFailure =>
@@ -152,7 +150,6 @@ export function dial(options: DialOptions): Socket {
     socket,
     address,
     options,
-    maskingKey,
     !!localStream,
     classifyError,
   );
@@ -214,13 +211,7 @@ export class UpgradeHandler {
           events?.onClose(reason, code);
         },
       };
-      const connection = new WebSocketConnection(
-        opened,
-        remote,
-        forwarded,
-        "none",
-        !!admitted.isLocal,
-      );
+      const connection = new WebSocketConnection(opened, remote, forwarded, !!admitted.isLocal);
       this.#openConnections.add(connection);
       acknowledgeReads(opened, socket);
       events = admitted.attach(connection);
@@ -260,7 +251,6 @@ type NodeStream = IncomingMessage["socket"] & {
 class WebSocketConnection implements Socket {
   readonly #socket: Ws.WebSocket;
   readonly #events: SocketEvents;
-  readonly #maskingKey: MaskingKey;
   /** The OS closes a local connection if its other end dies. Silence only means that it is paused. */
   readonly #isLocal: boolean;
   #isCloseReported = false;
@@ -274,13 +264,11 @@ class WebSocketConnection implements Socket {
     socket: Ws.WebSocket,
     remote: string,
     events: SocketEvents,
-    maskingKey: MaskingKey,
     isLocal: boolean,
     classifyError = genericFailure,
   ) {
     this.#socket = socket;
     this.#events = events;
-    this.#maskingKey = maskingKey;
     this.#isLocal = isLocal;
     let failure: DialFailure | undefined;
     socket.on("message", (bytes: Buffer, isBinary: boolean) => {
@@ -335,12 +323,7 @@ class WebSocketConnection implements Socket {
   }
 
   send(bytes: Uint8Array): void {
-    if (this.#socket.readyState !== WebSocket.OPEN) return;
-    const [stream, key] = [this.#stream, this.#maskingKey];
-    // Without compression, `ws` queues no frame, so both kinds of write keep their order.
-    if (stream && key !== "random" && bytes.length <= smallPayloadBytesMax)
-      stream.write(encodeSmallFrame(bytes, key));
-    else this.#socket.send(bytes);
+    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(bytes);
   }
 
   pause(): void {

@@ -9,7 +9,6 @@ import {
   type MainListener,
 } from "../../src/server/listener/listener.ts";
 import { formatAddress } from "../../src/transport/address.ts";
-import { smallPayloadBytesMax } from "../../src/transport/small-frames.ts";
 import {
   dial,
   type Protocol,
@@ -195,25 +194,6 @@ test.each([
     expect(frames.toString("hex")).toMatch(/^(8283.{14}){2}$/);
     if (keys === "zero") expect(frames.toString("hex")).toBe("828300000000010203".repeat(2));
     else expect(frames.subarray(2, 6)).not.toEqual(frames.subarray(11, 15));
-  },
-);
-
-test.each(["client", "peer"] as const)(
-  "a %s connection keeps small and large frames in order, in both directions",
-  async (protocol) => {
-    const node = await startServer();
-    const client = dialClient(node.address, {}, protocol);
-    await client.opened;
-    const limit = smallPayloadBytesMax;
-    const payloads = [0, 125, limit + 1, 126, 127, 70_000, limit, 1].map((length) =>
-      Uint8Array.from({ length: length + 3 }, (_, i) => i + length).subarray(3),
-    );
-    for (const payload of payloads)
-      for (const socket of [client.socket, node.sockets[0]]) socket.send(payload);
-    for (const { received } of [node, client]) {
-      await until(() => received.length === payloads.length);
-      expect(received).toEqual(payloads);
-    }
   },
 );
 
