@@ -11,6 +11,8 @@ const budgetPerTurnMs = 1;
  * clock costs as much as one unit.
  */
 const unitsPerClockCheck = 16;
+/** Each 4 KiB that a call copies counts as one more work unit. */
+export const log2BytesPerWorkUnit = 12;
 const throttleDelayMs = 2;
 
 export class EventLoopBudget {

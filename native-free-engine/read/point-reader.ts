@@ -18,7 +18,7 @@ import {
 import type { BlobReader } from "../blob/reader.ts";
 import { type BlobReference, readReference } from "../blob/reference.ts";
 import type { Clock } from "../env/clock.ts";
-import type { EventLoopBudget } from "../env/event-loop-budget.ts";
+import { type EventLoopBudget, log2BytesPerWorkUnit } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { retryWhileBusy } from "../env/retries.ts";
 import { isBusyError } from "../errors.ts";
@@ -40,8 +40,6 @@ export interface StoredEntry {
 /** Above this many keys or value bytes, getMany works in steps and lets the event loop run. */
 const syncGetManyKeysMax = 256;
 const syncGetManyBytesMax = 256 << 10;
-/** When deciding whether to yield to the event loop, each 4 KiB copied counts as one operation. */
-const log2BytesPerWorkUnit = 12;
 /** Shared by all synchronous lookups. Each lookup overwrites it. */
 const sharedResult = newLookupResult();
 /** Stands for a blob that the caller does not need. */

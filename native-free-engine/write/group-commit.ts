@@ -15,7 +15,7 @@ import { readU32 } from "../base/bytes.ts";
 import { type ChangeLog, toLatin1 } from "../base/change-log.ts";
 import { queueMicrotask } from "../base/real-timers.ts";
 import type { Clock } from "../env/clock.ts";
-import type { EventLoopBudget } from "../env/event-loop-budget.ts";
+import { type EventLoopBudget, log2BytesPerWorkUnit } from "../env/event-loop-budget.ts";
 import { TransientRetries } from "../env/retries.ts";
 import { type EngineError, isResourceShortage, transientWriteError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
@@ -495,7 +495,9 @@ export class GroupCommit {
   #acknowledge(deferred: Deferred, bytes: number, operations: number): void {
     // Call `shouldYield` even during a stall: it updates the timestamp that `DiskSpaceMonitor` uses
     // to schedule its free-space checks.
-    const shouldYield = this.#eventLoopBudget.shouldYield(operations);
+    const shouldYield = this.#eventLoopBudget.shouldYield(
+      operations + (bytes >>> log2BytesPerWorkUnit),
+    );
     const stallMsPerByte = this.#host.stallMsPerByte();
     this.#accumulatedDelayMs =
       stallMsPerByte === 0 ? 0 : this.#accumulatedDelayMs + bytes * stallMsPerByte;

@@ -1,163 +1,167 @@
 /**
  * Tests that engine calls do not starve the event loop. Calls served from memory yield after 1 ms,
  * and long work runs in slices. On a slow disk, only the first read may be synchronous.
+ *
+ * The tests count event-loop turns on a model clock, which advances when it is read. They cannot measure
+ * time: a virtual machine charges its host's pauses, of 100 ms or so, to the running thread's CPU time.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { Engine } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openEngine } from "../../../native-free-engine/index.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
-import { cpuMs, longestBlockMs } from "./loop-probe.ts";
+import { countTurns, mostCallsInOneTurn } from "./loop-probe.ts";
 
-/** The longest time for which a workload may keep a timer from firing. */
-const blockMsMax = 70;
-/** CPU time of each loop. A loop that never yields exceeds `blockMsMax`. */
-const loadMs = 100;
 const entries = 60_000;
-const deleted = 400_000;
 const megabyte = new Uint8Array(1 << 20);
 
-const scratch = mkdtempSync(join(tmpdir(), "everwrite-fairness-"));
-const emptyDbPath = join(scratch, "small");
-let engine: Engine;
-let deletions: Engine;
-let versions: Engine;
+type Call = (i: number) => Promise<unknown>;
 
-beforeAll(async () => {
-  engine = await openEngine(join(scratch, "entries"));
-  for (let from = 0; from < entries; from += 1000) {
-    const value = "v".repeat(20);
-    await engine.batch(keysFrom(from, 1000).map((key) => ({ type: "put", key, value })));
-  }
-  await engine.flush();
-  for (let i = 0; i < 8; i++) await engine.put(`large-${i}`, megabyte);
-  await (await openEngine(emptyDbPath)).close();
-  // Use a 64 MiB memtable to avoid flushes, which would drop the deleted entries that the scans
-  // must skip.
-  deletions = await openEngine(join(scratch, "deletions"), { memtableBytes: 64 << 20 });
-  for (let from = 0; from < deleted; from += 1000) {
-    const keys = Array.from({ length: 1000 }, (_, k) => keyOf(from + k));
-    await deletions.batch(keys.map((key) => ({ type: "del", key })));
-  }
-  versions = await openEngine(join(scratch, "versions"), { memtableBytes: 64 << 20 });
-  for (let i = 0; i < deleted; i += 1000) {
-    const put = { type: "put" as const, key: "one", value: "" };
-    await versions.batch(Array.from({ length: 1000 }, () => put));
-  }
+test("the probes report work that awaits without yielding", async () => {
+  expect(await mostCallsInOneTurn(async () => {}, { calls: 100, callers: 4 })).toBe(100);
+  expect(await countTurns(async () => {})).toBe(0);
 });
 
-afterAll(async () => {
-  await engine.close();
-  await deletions.close();
-  await versions.close();
-  rmSync(scratch, { recursive: true, force: true });
-});
-
-test("the probe reports a loop that awaits without yielding", async () => {
-  const blockMs = await longestBlockMs(async () => {
-    for (const until = cpuMs() + 2 * loadMs; cpuMs() < until; ) await undefined;
-  });
-  expect(blockMs).toBeGreaterThan(blockMsMax);
-});
-
-describe("a timer fires on time", () => {
-  const loops: Record<string, (i: number) => Promise<unknown>> = {
-    "get of a key in a table": (i) => engine.get(keyOf(i % entries)),
-    "get of an absent key": (i) => engine.get(`absent-${i}`),
-    "get of a value of 1 MiB": (i) => engine.get(`large-${i % 8}`),
-    has: (i) => engine.has(keyOf(i % entries)),
-    "getMany of 100 keys": (i) => engine.getMany(keysFrom(i * 100, 100)),
-    "getMany of 20,000 keys": (i) => engine.getMany(keysFrom(i * 1000, 20_000)),
-    "getMany of values of 1 MiB": () =>
-      engine.getMany(Array.from({ length: 64 }, (_, k) => `large-${k % 8}`)),
-    put: (i) => engine.put(keyOf(i % entries), "again"),
-    "put, synced": (i) => engine.put(keyOf(i % entries), "again", { sync: true }),
-    "put of values of 1 MiB": (i) => engine.put(`large-${i % 8}`, megabyte),
-    delete: (i) => engine.delete(`absent-${i}`),
-    "batch of 1,000": (i) =>
-      engine.batch(keysFrom(i * 1000, 1000).map((key) => ({ type: "put", key, value: "b" }))),
-    "snapshot and scan of one entry": async (i) => {
-      const snapshot = engine.snapshot();
-      const scan = engine.scan({ snapshot, gte: keyOf(i % entries), limit: 1 });
-      await scan.nextMany(1);
-      await scan.close();
-      await snapshot.close();
-    },
-    "read-only openEngine": async () => (await openEngine(emptyDbPath, { readOnly: true })).close(),
+test("a real timer fires during for (;;) await get, and during read-only opens", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "everwrite-fairness-"));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const firesDuring = async (call: () => Promise<unknown>, callsMax: number): Promise<boolean> => {
+    let hasFired = false;
+    setTimeout(() => (hasFired = true), 1);
+    for (let i = 0; i < callsMax && !hasFired; i++) await call();
+    return hasFired;
   };
-  for (const [name, call] of Object.entries(loops)) {
-    test(`during for (;;) await ${name}`, async () => {
-      const blockMs = await longestBlockMs(async () => {
-        const until = cpuMs() + loadMs;
-        for (let i = 0; cpuMs() < until; i++) await call(i);
-      });
-      expect(blockMs).toBeLessThanOrEqual(blockMsMax);
+  const db = await openEngine(directory);
+  expect(await firesDuring(() => db.get("absent"), 1e6).finally(() => db.close())).toBe(true);
+  const reopen = async () => (await openEngine(directory, { readOnly: true })).close();
+  expect(await firesDuring(reopen, 1000)).toBe(true);
+});
+
+describe("with entries in a table", () => {
+  const clockReadsPerMs = 20;
+  let engine: Engine;
+  beforeAll(async () => {
+    const { db, clock } = await openWithFullMemtable();
+    engine = db;
+    clock.stepMs = 1 / clockReadsPerMs;
+    await engine.flush();
+    for (let i = 0; i < 8; i++) await engine.put(`large-${i}`, megabyte);
+  });
+  afterAll(() => engine.close());
+
+  const scanOf = async (limit: number, i: number): Promise<void> => {
+    const snapshot = engine.snapshot();
+    const scan = engine.scan({ snapshot, gte: keyOf((i * 97) % entries), limit });
+    await scan.nextMany(limit);
+    await scan.close();
+    await snapshot.close();
+  };
+  const batchOf1000: Call = (i) =>
+    engine.batch(keysFrom(i * 1000, 1000).map((key) => ({ type: "put", key, value: "b" })));
+
+  // The engine reads the clock after each large call, and after 16 small ones. Callers that it has
+  // deferred start on a new budget, so one turn can hold a little more than two budgets.
+  const large = 2.5 * clockReadsPerMs;
+  const small = 16 * large;
+  const loops: [name: string, callsPerTurnMax: number, call: Call, callers?: number][] = [
+    ["get of a key in a table", small, (i) => engine.get(keyOf(i))],
+    ["get of an absent key", small, (i) => engine.get(`absent-${i}`)],
+    ["get of a value of 1 MiB", large, (i) => engine.get(`large-${i % 8}`)],
+    ["has", small, (i) => engine.has(keyOf(i))],
+    ["getMany of 100 keys", large, (i) => engine.getMany(keysFrom(i * 100, 100))],
+    ["scan of one entry", 2 * large, (i) => scanOf(1, i)],
+    ["scan of 100 entries by 128 callers", 2 * large, (i) => scanOf(100, i), 128],
+    ["put", small, (i) => engine.put(keyOf(i), "again")],
+    ["put, synced", small, (i) => engine.put(keyOf(i), "again", { sync: true })],
+    ["put by 128 callers", 8 * small, (i) => engine.put(keyOf(i), "many"), 128],
+    ["delete", small, (i) => engine.delete(`absent-${i}`)],
+    ["batch of 1,000", large, batchOf1000],
+    ["put of a value of 1 MiB", large, (i) => engine.put(`large-${i % 8}`, megabyte)],
+  ];
+  for (const [name, callsPerTurnMax, call, callers = 1] of loops) {
+    test(`for (;;) await ${name} yields within ${callsPerTurnMax} calls`, async () => {
+      const calls = 2 * callsPerTurnMax;
+      expect(await mostCallsInOneTurn(call, { calls, callers })).toBeLessThanOrEqual(
+        callsPerTurnMax,
+      );
     });
   }
 
-  const concurrentCalls: Record<string, (i: number) => Promise<unknown>> = {
-    put: (i) => engine.put(keyOf(i % entries), "many"),
-    "scan 100 entries": async (i) => {
-      const scan = engine.scan({ gte: keyOf(i % entries), limit: 100 });
-      await scan.nextMany(100);
-      await scan.close();
-    },
-  };
-  test.each(Object.keys(concurrentCalls))("while many callers %s at once", async (name) => {
-    const blockMs = await longestBlockMs(async () => {
-      const until = cpuMs() + loadMs;
-      const caller = async (from: number): Promise<void> => {
-        for (let i = from; cpuMs() < until; i++) await concurrentCalls[name]?.(i * 97);
-      };
-      await Promise.all(Array.from({ length: 128 }, (_, from) => caller(from)));
-    });
-    expect(blockMs).toBeLessThanOrEqual(blockMsMax);
-  });
-
-  const scans: Record<string, () => Promise<number>> = {
-    "nextMany(1e6)": async () => (await engine.scan().nextMany(1e6)).length,
-    "nextMany(1e6) backward": async () =>
-      (await engine.scan({ reverse: true }).nextMany(1e6)).length,
-    "nextMany(1e6) over values of 1 MiB": async () => {
-      const large = await engine.scan({ gte: "large-", lt: "large-~" }).nextMany(1e6);
-      return large.length * entries;
-    },
+  const keyRange = { gte: "key-", lt: "key-~" };
+  const longReads: Record<string, () => Promise<unknown[]>> = {
+    getMany: () => engine.getMany(keysFrom(0, entries)),
+    "nextMany(1e6)": () => engine.scan(keyRange).nextMany(1e6),
+    "nextMany(1e6) backward": () => engine.scan({ ...keyRange, reverse: true }).nextMany(1e6),
     "for await": async () => {
-      let count = 0;
-      for await (const _ of engine.scan()) count += 1;
-      return count;
+      const pairs = [];
+      for await (const pair of engine.scan(keyRange)) pairs.push(pair);
+      return pairs;
     },
   };
-  for (const [name, scan] of Object.entries(scans)) {
-    test(`during a long scan by ${name}`, async () => {
-      const blockMs = await longestBlockMs(async () => {
-        expect(await scan()).toBeGreaterThanOrEqual(entries);
-      });
-      expect(blockMs).toBeLessThanOrEqual(blockMsMax);
+  test.each(Object.keys(longReads))("a long read by %s yields repeatedly", async (name) => {
+    // Sorts the memtable, which also yields.
+    await scanOf(1, 0);
+    const turns = await countTurns(async () => {
+      expect((await longReads[name]!()).length).toBe(entries);
     });
-  }
-
-  for (const reverse of [false, true]) {
-    test(`while a ${reverse ? "reverse" : "forward"} scan skips tombstones`, async () => {
-      const blockMs = await longestBlockMs(async () => {
-        expect(await deletions.scan({ reverse }).nextMany(10)).toEqual([]);
-      });
-      expect(blockMs).toBeLessThanOrEqual(blockMsMax);
-    });
-
-    test(`while a ${reverse ? "reverse" : "forward"} scan skips versions of one key`, async () => {
-      const blockMs = await longestBlockMs(async () => {
-        expect(await versions.scan({ reverse }).nextMany(10)).toHaveLength(1);
-      });
-      expect(blockMs).toBeLessThanOrEqual(blockMsMax);
-    });
-  }
+    expect(turns).toBeGreaterThanOrEqual(entries / 2048);
+  });
 });
+
+describe("a read of a few values of 1 MiB yields between them", () => {
+  const keys = keysFrom(0, 8);
+  const reads: Record<string, (db: Engine) => Promise<unknown[]>> = {
+    getMany: (db) => db.getMany(keys),
+    nextMany: (db) => db.scan().nextMany(1e6),
+  };
+  test.each(Object.keys(reads))("in %s", async (name) => {
+    const { db, clock } = await openInMemory();
+    for (const key of keys) await db.put(key, megabyte);
+    clock.stepMs = 2;
+    const turns = await countTurns(async () => {
+      expect((await reads[name]!(db)).length).toBe(keys.length);
+    });
+    expect(turns).toBeGreaterThanOrEqual(keys.length - 2);
+    await db.close();
+  });
+});
+
+test.each(["forward", "reverse"])(
+  "a %s scan yields while it skips tombstones",
+  async (direction) => {
+    const { db, clock } = await openInMemory();
+    await db.batch(keysFrom(0, entries).map((key) => ({ type: "del", key })));
+    // Sorts the memtable, which also yields.
+    await db.scan({ gte: "z" }).nextMany(1);
+    clock.stepMs = 2;
+    const turns = await countTurns(async () => {
+      expect(await db.scan({ reverse: direction === "reverse" }).nextMany(10)).toEqual([]);
+    });
+    await db.close();
+    expect(turns).toBeGreaterThan(entries / 8192);
+  },
+);
+
+test.each(["forward", "reverse"])(
+  "a %s scan skips 60,000 versions of a key in one step",
+  async (direction) => {
+    const { db, clock } = await openInMemory();
+    await db.batch(Array.from({ length: entries }, () => ({ type: "put", key: "one", value: "" })));
+    await db.scan({ gte: "z" }).nextMany(1);
+    clock.stepMs = 2;
+    // An iterator that visited the versions would yield after every 4,096.
+    const turns = await countTurns(async () => {
+      expect(await db.scan({ reverse: direction === "reverse" }).nextMany(10)).toHaveLength(1);
+    });
+    await db.close();
+    expect(turns).toBeLessThan(3);
+  },
+);
 
 describe("sorting a full memtable", () => {
   const firstReads: Record<string, (engine: Engine) => Promise<unknown>> = {
@@ -175,16 +179,7 @@ describe("sorting a full memtable", () => {
       // Each clock read advances time by 2 ms, so the engine soon exceeds its time budget and must
       // yield to the event loop.
       clock.stepMs = 2;
-      let turns = 0;
-      let isDone = false;
-      const turn = (): void => {
-        turns += 1;
-        if (!isDone) setImmediate(turn);
-      };
-      setImmediate(turn);
-      await first(db);
-      isDone = true;
-      expect(turns).toBeGreaterThan(entries / 2048);
+      expect(await countTurns(() => first(db))).toBeGreaterThan(entries / 2048);
       await db.close();
     });
   }
@@ -239,8 +234,8 @@ describe("on a disk with 5 ms read latency", () => {
   }
 });
 
-/** Opens an engine with all entries in a memtable that is not yet sorted. */
-async function openWithFullMemtable() {
+/** The memtable is so large that the engine does not flush it, which would drop obsolete entries. */
+async function openInMemory() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const db = await openWithEnv(
@@ -252,6 +247,12 @@ async function openWithFullMemtable() {
       newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
     },
   );
+  return { db, clock };
+}
+
+/** Opens an engine with all entries in a memtable that is not yet sorted. */
+async function openWithFullMemtable() {
+  const { db, clock } = await openInMemory();
   for (let from = 0; from < entries; from += 1000) {
     const puts = keysFrom(from, 1000).map((key) => ({ type: "put" as const, key, value: "" }));
     await db.batch(puts);
