@@ -41,6 +41,9 @@ const allWorkloads = [
   ...growingWorkloads,
 ];
 
+/** V8 compiles a function after a number of calls, and a single caller makes few. */
+const singleCallerWarmUpFactor = 3;
+
 const cpuUsage = `\
 bench cpu [WORKLOAD…]  compare the server CPU time per key with another build (default: every workload)
 ${allWorkloads.map(({ name }) => `  ${name}`).join("\n")}
@@ -52,7 +55,8 @@ ${allWorkloads.map(({ name }) => `  ${name}`).join("\n")}
 --limit R              exit 1 if a row takes over R times the baseline's CPU time, such as 1.1; adds up to
                        ${addedRoundsMax} rounds to a row, until one side of R has ${decidingLead} more than the other
 --seconds 2            load on each build in a round
---warm-up S            seconds of load before a workload's first round (default: 4 × --seconds)
+--warm-up S            seconds of load before a workload's first round (default: 4 × --seconds);
+                       ${singleCallerWarmUpFactor} times as long for a single caller
 --dir D                server data directory (default: the system's temporary directory)`;
 
 const sliceSeconds = 0.5;
@@ -88,8 +92,9 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
     for (const workload of selected) {
       const clusters = [current, baseline];
       for (const cluster of clusters) await workload.prepare?.(cluster);
+      const warmUpFactor = workload.callers === 1 ? singleCallerWarmUpFactor : 1;
       // The code that recovers from a round's fault also needs several runs to become warm.
-      for (let left = warmUpSeconds; left > 0; left -= seconds)
+      for (let left = warmUpFactor * warmUpSeconds; left > 0; left -= seconds)
         await measureRound(clusters, workload, Math.min(seconds, left), 0);
       const samples: Sample[][] = [];
       while (needsRound(ratiosOf(samples, "cpuUs"), options))
@@ -104,21 +109,21 @@ export async function runCpuSuite(argv: readonly string[], output: BenchOutput):
   };
   const growing = workloads.filter((workload) => growingWorkloads.includes(workload));
   const fixed = workloads.filter((workload) => !growing.includes(workload));
-  await withTempDirectory(options.directory, (directory) =>
-    withCluster(join(directory, "current"), currentBuild, nodes, (current) =>
-      withCluster(join(directory, "baseline"), baselineBuild, nodes, async (baseline) => {
-        // Load both at once. Otherwise only the first would be idle before the warm-up.
-        await Promise.all([current, baseline].map(loadKeys));
-        await compare(current, baseline, fixed);
-        if (options.measuresRestore) {
-          const restores = await compareRestores(current, baseline, { ...options, directory });
-          ratiosByRow.set(restoreWorkload, restores.nodeRatios);
-          output.print(`\n${restores.table}`);
-        }
-        await compare(current, baseline, growing);
-      }),
-    ),
-  );
+  if (fixed.length > 0 || options.measuresRestore) {
+    await withLoadedClusters(options.directory, nodes, async (current, baseline, directory) => {
+      await compare(current, baseline, fixed);
+      if (!options.measuresRestore) return;
+      const restores = await compareRestores(current, baseline, { ...options, directory });
+      ratiosByRow.set(restoreWorkload, restores.nodeRatios);
+      output.print(`\n${restores.table}`);
+    });
+  }
+  // New clusters, so that these rows do not pay for the compaction of the restored data.
+  if (growing.length > 0) {
+    await withLoadedClusters(options.directory, nodes, (current, baseline) =>
+      compare(current, baseline, growing),
+    );
+  }
   for (const lines of [callLines, keyLines])
     if (lines.length > 1) output.print(`\n${alignColumns(lines)}`);
   output.print(
@@ -167,6 +172,22 @@ export function parseCpuOptions(argv: readonly string[]) {
     warmUpSeconds: parseIntegerFlag("warm-up", warmUp, { min: 1, max: 14_400 }),
     directory: values.dir,
   };
+}
+
+function withLoadedClusters(
+  parent: string,
+  nodes: number,
+  use: (current: CpuTarget, baseline: CpuTarget, directory: string) => Promise<void>,
+): Promise<void> {
+  return withTempDirectory(parent, (directory) =>
+    withCluster(join(directory, "current"), currentBuild, nodes, (current) =>
+      withCluster(join(directory, "baseline"), baselineBuild, nodes, async (baseline) => {
+        // Load both at once. Otherwise only the first would be idle before the warm-up.
+        await Promise.all([current, baseline].map(loadKeys));
+        await use(current, baseline, directory);
+      }),
+    ),
+  );
 }
 
 async function withCluster(
