@@ -4,7 +4,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import type { Round, Vote } from "./round.ts";
 
 /** How long a refused write waits for the remaining owners. Below the delay of a resend. */
-const refusalWaitMs = 400;
+export const refusalWaitMs = 400;
 
 /** True if the round failed for lack of space. A fenced round may succeed in the next term. */
 export function isShortOfSpace(round: Round): boolean {

@@ -9,12 +9,11 @@ import { liveByLatency } from "../requests/placement.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isRestamped } from "../versions/ballots.ts";
+import { refusalWaitMs } from "./failed-writes.ts";
 import { hasJointMajority, type Round } from "./round.ts";
 
 /** An accepted write does not end this time, because a full owner accepts a record that shrinks. */
 const fullForMs = 10_000;
-/** After this time without a result, a round asks the other full owners too. */
-const askAllFullAfterMs = 100;
 
 export class FullOwners {
   readonly #refusedAt = new Map<NodeId, Millis>();
@@ -46,10 +45,11 @@ export class FullOwners {
       liveness,
     );
     // Ask only enough of them to rule out a majority. A slow refusal leaves the outcome unknown.
-    const asked: NodeId[] = [];
+    // Keep those already asked, because the order of latencies can change during the round.
+    const asked = owners.filter((node) => this.#refusedAt.has(node) && round.voteOf(node));
     const isUnasked = (node: NodeId): boolean => !asked.includes(node);
-    const isOverdue = now - round.startedAt >= askAllFullAfterMs;
-    for (const node of owners)
+    const isOverdue = now - round.startedAt >= refusalWaitMs;
+    for (const node of owners.filter(isUnasked))
       if (this.#refusedAt.has(node) && (isOverdue || hasJointMajority(quorums, isUnasked)))
         asked.push(node);
     return asked.length > 0 ? asked : undefined;

@@ -70,21 +70,32 @@ describe("with every disk below the reserve", () => {
     expect(electionCount(scenario)).toBe(elections);
   });
 
-  test.each([1, 2])("a write is refused as not applied while owner %i is slow", async (rank) => {
+  test.each<[string, (rank: number, nowMs: number) => number]>([
+    ["owner 1 is slow", (rank) => (rank === 1 ? 450 : 0)],
+    ["owner 2 is slow", (rank) => (rank === 2 ? 450 : 0)],
+    ["both other owners reply in 150 ms", () => 150],
+    [
+      "the faster owner changes",
+      (rank, nowMs) => (Math.floor(nowMs / 300) % 2 === rank - 1 ? 20 : 80),
+    ],
+  ])("a write is refused as not applied while %s", async (_, delayMsOf) => {
     const scenario = await Scenario.start();
     const { cluster, owners } = scenario;
     await scenario.call(owners[0], set(10));
     await fillAll(scenario);
     await scenario.call(owners[0], set(123_456));
     cluster.intercept = (from, _to, _message, deliver) => {
-      if (from === owners[rank]) cluster.timeline.after(450, deliver);
-      return from === owners[rank];
+      const rank = owners.indexOf(from);
+      const delayMs = rank > 0 ? delayMsOf(rank, cluster.timeline.now) : 0;
+      if (delayMs > 0) cluster.timeline.after(delayMs, deliver);
+      return delayMs > 0;
     };
     await cluster.run(3_000);
     const elections = electionCount(scenario);
-    for (let i = 0; i < 4; i++) {
+    for (const until = cluster.timeline.now + 5_000; cluster.timeline.now < until; ) {
       const result = await scenario.settle(send(scenario, owners[0], set(123_456)));
       expect(result).toMatchObject({ code: "DISK_FULL", applied: "no" });
+      await cluster.run(30);
     }
     expect(electionCount(scenario)).toBe(elections);
   });
