@@ -287,6 +287,8 @@ export class Node implements EffectSink {
     this.#coordinator = new Coordinator({
       handovers: this.#handovers,
       checkForward: (command) => this.#checkUnsavedRing(command),
+      cannotSaveRing: () =>
+        this.#epochs.isRingOutdated || this.#health.causeOf(this.#self) === "stalled-disk",
       probes,
       peerClocks: this.#gossip.peerClocks,
       onForwardedTransaction: (command, answer) => {

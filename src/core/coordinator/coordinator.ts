@@ -265,14 +265,20 @@ export class Coordinator {
 
   /**
    * Processes the replies that were deferred because their sender had a newer ring. A reply stays
-   * deferred until this node installs that ring or the request is answered.
+   * deferred until this node installs that ring or the request is answered. If the ring cannot be
+   * saved, a sloppy read continues without the reply, instead of waiting until its deadline.
    */
   deliverDeferred(now: Millis): void {
     if (this.#deferredReplies.length === 0) return;
     const replies = this.#deferredReplies;
     this.#deferredReplies = [];
+    const cannotSaveRing = this.#deps.cannotSaveRing?.();
     for (const reply of replies) {
-      if (!this.#deferIfNewerEpoch(reply)) this.receive(now, reply.from, reply.message);
+      const { from, message } = reply;
+      const isSloppy = !this.#pendingRequests.get(message.request)?.isStrict;
+      if (cannotSaveRing && isSloppy && message.kind === "read-reply")
+        this.receive(now, from, { ...message, failure: "has a newer ring" });
+      else if (!this.#deferIfNewerEpoch(reply)) this.receive(now, from, message);
     }
   }
 

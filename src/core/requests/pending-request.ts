@@ -55,6 +55,8 @@ export interface CoordinatorDeps extends NodeContext {
   readonly hasOlderPeers?: () => boolean;
   /** Returns the error for a forwarded command that another owner should run. */
   readonly checkForward?: (command: Command) => Failed | undefined;
+  /** Whether a full or stalled disk keeps this node from installing a newer ring. */
+  readonly cannotSaveRing?: () => boolean;
   readonly probes: OwnerProbes;
   /** Keeps two owners from applying ordinary updates at once. */
   readonly handovers: {

@@ -174,6 +174,32 @@ test("a full owner reads from another data centre while the other owners are dow
     expect((await s.settle((await s.via([full])).get("k"))).values).toEqual(["new"]);
   }));
 
+test.each(["full", "stalled"])(
+  "a read does not wait for a ring that a %s disk cannot save",
+  (disk) =>
+    runInBucket("siblings", { nodes: 5 }, async (s) => {
+      const { cluster } = s;
+      const [owner, ...down] = s.ownersOf("k");
+      const [entry] = fallbacksOf(s);
+      const bucket = await s.via([entry]);
+      await s.settle(bucket.set("k", 1, { w: 3 }));
+      if (disk === "full") await fill(s, entry, 0);
+      else cluster.setSyncDelay(entry, Number.POSITIVE_INFINITY);
+      const client = await s.network.connect({ routing: "any" }, [owner]);
+      await s.settle(client.createBucket("other", { resolver: "lww" }));
+      for (const node of down) cluster.crash(node);
+      await cluster.run(15_000);
+      expect(cluster.ringOf(entry).epoch).toBeLessThan(cluster.ringOf(owner).epoch);
+      const key = keyOf(s.kind, Buffer.from("k"));
+      const startedAt = cluster.timeline.now;
+      const result = await s.settle(
+        cluster.request(entry, { kind: "get", key, deadlineMs: 5_000 }),
+      );
+      expect(result).toMatchObject({ kind: "found", values: [expect.anything()] });
+      expect(cluster.timeline.now - startedAt).toBeLessThan(100);
+    }),
+);
+
 test("a full replica does not report its disk on protocol 4", () =>
   runInBucket("siblings", { protocol: 4 }, async (s) => {
     await fill(s, 2);
