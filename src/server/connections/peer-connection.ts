@@ -62,7 +62,7 @@ const backoffMsMax = 1_000;
 /** The reconnect backoff is reset after a connection has stayed open for this long. */
 const stableAfterMs = 1_000;
 /** How long messages stay queued for the first connection. */
-const initialQueueMsMax = 2_000;
+export const initialQueueMsMax = 2_000;
 
 export class PeerConnection {
   readonly #deps: PeerConnectionDeps;

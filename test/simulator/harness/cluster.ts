@@ -37,6 +37,7 @@ import {
   type SimIncarnation,
   type UntimedEvent,
 } from "./host.ts";
+import { InitialQueues } from "./initial-queues.ts";
 import { KeyTraffic } from "./key-traffic.ts";
 import { Network } from "./network.ts";
 import { Timeline } from "./timeline.ts";
@@ -76,6 +77,7 @@ export class SimCluster {
     false;
   readonly #options: Required<SimClusterOptions>;
   readonly wire: Wire;
+  readonly #initialQueues: InitialQueues;
   readonly #driver: SimDriver;
   readonly #newDisk: DiskFactory;
   readonly #hosts = new Map<NodeId, Host>();
@@ -98,6 +100,7 @@ export class SimCluster {
     this.#initialRing = resumed?.ring ?? buildInitialRing(resolved);
     this.newestRing = this.#initialRing;
     for (const id of currentMemberIds(this.#initialRing)) this.#addHost(id);
+    this.#initialQueues = new InitialQueues(this.timeline, this.ids);
     this.network.isCrossDc = (from, to) => this.#dcOf(from) !== this.#dcOf(to);
     this.monitor = new InvariantMonitor({
       exemptions: this.exemptions,
@@ -125,7 +128,8 @@ export class SimCluster {
       },
       onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
       post: (from, to, message) => {
-        const send = (): void => this.#post(from, to, message);
+        const send = (): void =>
+          this.#initialQueues.send(from, to, () => this.#post(from, to, message));
         if (!this.intercept(from, to, message, send)) this.connections.send(from, to, send);
       },
     });
@@ -348,6 +352,7 @@ export class SimCluster {
     }
     host.incarnation = incarnation;
     this.#driver.start(host, incarnation);
+    this.#initialQueues.onStarted(id);
     this.#setLinks(id, true);
   }
 
@@ -584,6 +589,7 @@ export class SimCluster {
     host.diskState.syncDelayMs = 0;
     host.diskState.isFailing = false;
     this.connections.onExit(host.id);
+    this.#initialQueues.onExit(host.id);
     this.monitor.onCrash(host.id);
     this.network.onCrash(host.id);
     this.#setLinks(host.id, false);
