@@ -82,7 +82,7 @@ export function passesLock(command: OwnerCommand): boolean {
 
 /**
  * Runs every `decide` and `unlock`, and then grants or refuses `lock` steps. The outcome covers the
- * tasks at `indices`. The others must wait.
+ * tasks at `indices`. The others must wait. No step runs on a free key whose first task is no step.
  */
 export function applySteps(
   now: Millis,
@@ -102,6 +102,9 @@ export function applySteps(
     hasChanged.push(key.lock !== before);
   };
   const steps = tasks.map(({ command }) => stepOf(command));
+  // Later steps could not change a free key, and their round would delay its first request.
+  if (lock === undefined && steps[0] === undefined)
+    return { indices, results, hasChanged, record: undefined };
   steps.forEach((step, index) => {
     if (step?.kind === "decide") run(index, () => key.decide(step));
     else if (step?.kind === "unlock") run(index, () => key.unlock(step));

@@ -271,3 +271,18 @@ test("a delayed copy does not undo a delete after tombstone GC", async () => {
   await cluster.run(100);
   expect(isEmpty(await versionsAt(cluster, 4, keyNamed(scenario.name)))).toBe(true);
 });
+
+test("a read of a free key does not wait for the round of a later step", async () => {
+  const scenario = await Scenario.start();
+  const { cluster, recorder, name } = scenario;
+  const [leader] = scenario.owners;
+  await scenario.call(leader, set(10));
+  const command = commandFor(cluster, name, increment, 1_000, 4_000);
+  assert(command.kind === "update");
+  const step = { kind: "unlock", attempt: command.operation, written: undefined } as const;
+  const order: string[] = [];
+  const read = recorder.send(leader, name, get).then(() => order.push("read"));
+  const unlock = cluster.request(leader, { ...command, update: step });
+  await scenario.settle(Promise.all([read, unlock.then(() => order.push("unlock"))]));
+  expect(order).toEqual(["read", "unlock"]);
+});
