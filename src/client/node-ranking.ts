@@ -115,14 +115,16 @@ export function cutOffNodes(
   viewOf: (node: NodeId) => readonly NodeId[] | undefined,
   down: ReadonlySet<NodeId>,
 ): readonly NodeId[] {
-  // Every node reports one that is passed over, even that node itself. Its own view shows whom it reaches.
+  // Every node reports one that is passed over, even that node itself. Its own view shows whom it
+  // reaches, except among the nodes that are passed over too.
+  const isPassedOver = (node: NodeId): boolean => viewOf(node)?.includes(node) === true;
   const isOnlyPassedOver = (owner: NodeId, by: NodeId): boolean =>
-    viewOf(owner)?.includes(owner) === true && !viewOf(owner)!.includes(by);
+    isPassedOver(owner) && (isPassedOver(by) || !viewOf(owner)!.includes(by));
   const missedBy = (node: NodeId): readonly NodeId[] =>
     viewOf(node)?.filter((one) => owners.includes(one) && !isOnlyPassedOver(one, node)) ?? owners;
   const reachesMajority = (node: NodeId): boolean => 2 * missedBy(node).length < owners.length;
   return owners
-    .filter((owner) => !down.has(owner) && reachesMajority(owner))
+    .filter((owner) => (!down.has(owner) || isPassedOver(owner)) && reachesMajority(owner))
     .flatMap((owner) => viewOf(owner)!)
     .filter((node) => !reachesMajority(node));
 }

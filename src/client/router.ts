@@ -146,7 +146,14 @@ export class Router {
     const nonOwners = this.#roundRobinConnections().filter(
       (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );
-    return this.#pickLiveFirst([...liveOwners, ...downOwners, ...nonOwners], tried, now);
+    const all = [...liveOwners, ...downOwners, ...nonOwners];
+    if (cutOff === undefined || live.length > 0) return this.#pickLiveFirst(all, tried, now);
+    const picked = this.#pickLiveFirst(all, tried, now, cutOff);
+    if (picked === undefined || !this.#isAmong(cutOff, picked)) return picked;
+    // An owner that is only passed over reaches a majority, so its reads are not degraded.
+    const isConnected = (one: Connection): boolean =>
+      !one.isUnresponsive && !this.#isAmong(cutOff, one) && !tried.includes(one);
+    return downOwners.find(isConnected) ?? picked;
   }
 
   isSuspect(connection: Connection): boolean {
@@ -162,10 +169,7 @@ export class Router {
     });
     if (hidden.length === 0) return undefined;
     return this.#roundRobinConnections().find(
-      (one) =>
-        hidden.includes(this.#nodeByAddress.get(one.address) ?? 0) &&
-        !one.isUnresponsive &&
-        !tried.includes(one),
+      (one) => this.#isAmong(hidden, one) && !one.isUnresponsive && !tried.includes(one),
     );
   }
 
@@ -190,8 +194,7 @@ export class Router {
     cutOff: readonly NodeId[] = [],
   ): Connection | undefined {
     const down = all.filter((one) => this.isSuspect(one));
-    const isCutOff = ({ address }: Connection): number =>
-      Number(cutOff.includes(this.#nodeByAddress.get(address) ?? 0));
+    const isCutOff = (one: Connection): number => Number(this.#isAmong(cutOff, one));
     const live = all.filter((one) => !down.includes(one));
     if (cutOff.length > 0)
       live.sort((a, b) => this.#rankOf(a) - this.#rankOf(b) || isCutOff(a) - isCutOff(b));
@@ -256,6 +259,10 @@ export class Router {
     this.#roundRobinIndex = (this.#roundRobinIndex + 1) % all.length;
     const rotated = [...all.slice(this.#roundRobinIndex), ...all.slice(0, this.#roundRobinIndex)];
     return rotated.sort((a, b) => this.#rankOf(a) - this.#rankOf(b));
+  }
+
+  #isAmong(nodes: readonly NodeId[], { address }: Connection): boolean {
+    return nodes.includes(this.#nodeByAddress.get(address) ?? 0);
   }
 
   #isDown({ address }: Connection): boolean {

@@ -543,3 +543,27 @@ test("a scan reaches the owners, although most nodes report them as down", () =>
     const page = await s.settle(bucket.scan()[Symbol.asyncIterator]().next());
     expect(Buffer.from(page.value[0]).toString()).toBe("k");
   }));
+
+test("a client prefers an owner that is passed over to a node that reaches only one owner", () =>
+  runInBucket("siblings", { ...options, nodes: 4 }, async (s) => {
+    const { cluster } = s;
+    const [dead, paused, full] = s.ownersOf("k");
+    const other = cluster.ids.find((id) => !s.ownersOf("k").includes(id));
+    const bucket = await s.via(cluster.ids, { routing: undefined });
+    await fill(s, full);
+    await s.settle(bucket.set("k", 1));
+    await s.settle(bucket.delete("k"));
+    cluster.crash(dead);
+    cluster.network.cut(full, other);
+    cluster.network.cut(other, full);
+    await cluster.run(3_000);
+    cluster.freeze(paused);
+    await cluster.run(2_500);
+    cluster.thaw(paused);
+    await cluster.run(5_000);
+    expect([paused, full].map((node) => cluster.coreOf(other).health.causeOf(node))).toEqual([
+      "recovering",
+      "poorly-connected",
+    ]);
+    expect(await s.settle(bucket.get("k"))).toMatchObject({ values: [], degraded: false });
+  }));
