@@ -20,7 +20,7 @@ import { BlobReadBatch } from "../blob/read-batch.ts";
 import type { BlobReader } from "../blob/reader.ts";
 import { readReference } from "../blob/reference.ts";
 import type { Clock } from "../env/clock.ts";
-import type { EventLoopBudget } from "../env/event-loop-budget.ts";
+import { type EventLoopBudget, log2BytesPerWorkUnit } from "../env/event-loop-budget.ts";
 import { retryWhileBusy } from "../env/retries.ts";
 import { argumentError, EngineError } from "../errors.ts";
 import type { KeySpan } from "../sstable/block-columns.ts";
@@ -31,8 +31,6 @@ const workUnitsPerBatch = 8;
 /** Passing this many work units to `shouldYield` forces it to check the elapsed time. */
 const unitsPerClockCheck = 16;
 const entriesPerClockCheck = 64;
-/** Between clock checks, each 4 KiB of a value counts as one more entry. */
-const log2BytesPerEntry = 12;
 /** Limits on each batch that `for await` fetches. */
 const batchEntriesMax = 1024;
 const batchBytesMax = 1 << 20;
@@ -233,7 +231,7 @@ export class EngineScan implements Scan {
       }
       pairs.push(pair);
       bytes += this.#emptyValue === undefined ? pair[1].length : valueBytesAt(iterator.current);
-      unchecked += pair[1].length >>> log2BytesPerEntry;
+      unchecked += pair[1].length >>> log2BytesPerWorkUnit;
       // Do not advance the iterator once the scan has reached its `limit`.
       if (pairs.length < this.#remainingEntryCount) iterator.next();
       if (bytes >= bytesMax) break;
