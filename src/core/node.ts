@@ -369,6 +369,10 @@ export class Node implements EffectSink {
     return !this.#startupContact.isDone;
   }
 
+  get hasRequests(): boolean {
+    return this.#coordinator.inFlight > 0 || !this.#transactions.isDrained;
+  }
+
   /** True if the node has no unfinished work in `role`. */
   isDrained(role: DrainRole): boolean {
     if (role === "coordinator") return this.#coordinator.isDrained && this.#transactions.isDrained;

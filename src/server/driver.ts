@@ -30,6 +30,8 @@ import type { NodeCounters } from "./metrics/counters.ts";
 export interface Core {
   start(now: Millis, wallOffsetMs: Millis): readonly Effect[];
   step(event: Event): readonly Effect[];
+  /** True while a request of a client waits for a reply or a timer. */
+  readonly hasRequests: boolean;
 }
 
 export interface DriverDeps {
@@ -311,9 +313,11 @@ export class Driver {
 
 /** Tick intervals. An idle node ticks less often, because wake-ups dominate its CPU use. */
 const activeTickMs = 10;
-/** The next interval, by the number of ticks without activity: after 1 s, and after 11 s. */
+/** The ticks at that interval after the last activity. Fewer suffice if no request is pending. */
+const activeTickCount = { withRequests: 100, withoutRequests: 10 } as const;
+/** The next interval, by the number of ticks without activity. The second follows after 10 s. */
 const idleTickMsByCount: ReadonlyMap<number, Millis> = new Map([
-  [100, 50],
+  [activeTickCount.withRequests, 50],
   [300, idleTickMs],
 ]);
 
@@ -337,7 +341,7 @@ function isPoll(message: Message): boolean {
   return message.kind === "forward-reply" && message.result.kind === "changes";
 }
 
-type TickerDeps = Pick<DriverDeps, "clock" | "cpuMs" | "repeat" | "counters">;
+type TickerDeps = Pick<DriverDeps, "core" | "clock" | "cpuMs" | "repeat" | "counters">;
 
 class Ticker {
   readonly #deps: TickerDeps;
@@ -381,7 +385,11 @@ class Ticker {
     const lateMs = now - this.#dueAt;
     this.#deps.counters.recordTickDelay(lateMs);
     this.#dueAt = now + this.#intervalMs;
-    this.#ticksSinceActivity += 1;
+    if (
+      ++this.#ticksSinceActivity === activeTickCount.withoutRequests &&
+      !this.#deps.core.hasRequests
+    )
+      this.#ticksSinceActivity = activeTickCount.withRequests;
     const nextMs = idleTickMsByCount.get(this.#ticksSinceActivity);
     if (nextMs !== undefined && this.#intervalMs > 0) this.#schedule(nextMs);
     this.#tick(this.#intervalMs, this.#cpuSampler.sample(now, lateMs));

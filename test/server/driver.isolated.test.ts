@@ -26,6 +26,7 @@ function createDriver(
     readonly deliverOutcomes?: () => void;
     readonly beforeFlush?: (action: () => void) => void;
     readonly cpuMs?: () => number;
+    readonly hasRequests?: boolean;
     readonly onFailure?: (error: unknown, during: string) => void;
   } = {},
 ): DriverFixture {
@@ -33,6 +34,7 @@ function createDriver(
   const done: string[] = [];
   const core: Core = {
     start: () => options.started ?? [],
+    hasRequests: options.hasRequests ?? true,
     step: (event) => {
       events.push(event);
       return step(event);
@@ -168,6 +170,15 @@ test("ticks arrive every 10 ms with monotonic time", () => {
   expect(events).toHaveLength(10);
   const times = events.map(({ now }) => now);
   expect(times).toEqual([...times].sort((a, b) => a - b));
+});
+
+test("without a pending request, ticks slow to 50 ms after 100 ms", () => {
+  useFakeTimers();
+  const { driver, events } = createDriver(() => [], { hasRequests: false });
+  driver.start();
+  vi.advanceTimersByTime(1_000);
+  driver.stop();
+  expect(events).toHaveLength(10 + 18);
 });
 
 test("a tick reports the CPU time since the previous read", () => {

@@ -160,6 +160,9 @@ function withLoopCheck(core: Core): Core {
   let steps = 0;
   return {
     start: (now, wallOffsetMs) => core.start(now, wallOffsetMs),
+    get hasRequests() {
+      return core.hasRequests;
+    },
     step: (event) => {
       steps = event.now === instant ? steps + 1 : 0;
       instant = event.now;
