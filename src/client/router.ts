@@ -150,10 +150,10 @@ export class Router {
     if (cutOff === undefined || live.length > 0) return this.#pickLiveFirst(all, tried, now);
     const picked = this.#pickLiveFirst(all, tried, now, cutOff);
     if (picked === undefined || !this.#isAmong(cutOff, picked)) return picked;
-    // An owner that is only passed over reaches a majority, so its reads are not degraded.
-    const isConnected = (one: Connection): boolean =>
-      !one.isUnresponsive && !this.#isAmong(cutOff, one) && !tried.includes(one);
-    return downOwners.find(isConnected) ?? picked;
+    // The chosen node reaches too few owners, so its reads would be degraded.
+    const isBetter = (one: Connection): boolean =>
+      this.#isOnlyPassedOver(one, now) && !this.#isAmong(cutOff, one) && !tried.includes(one);
+    return downOwners.find(isBetter) ?? picked;
   }
 
   isSuspect(connection: Connection): boolean {
@@ -259,6 +259,12 @@ export class Router {
     this.#roundRobinIndex = (this.#roundRobinIndex + 1) % all.length;
     const rotated = [...all.slice(this.#roundRobinIndex), ...all.slice(0, this.#roundRobinIndex)];
     return rotated.sort((a, b) => this.#rankOf(a) - this.#rankOf(b));
+  }
+
+  /** True if the node replies quickly, and misses no node that most others reach. */
+  #isOnlyPassedOver({ address, isUnresponsive, avoidUntil }: Connection, now: number): boolean {
+    if (isUnresponsive || avoidUntil > now) return false;
+    return this.#endpoints.get(address)?.down?.every((node) => this.#downNodes.has(node)) === true;
   }
 
   #isAmong(nodes: readonly NodeId[], { address }: Connection): boolean {

@@ -567,3 +567,27 @@ test("a client prefers an owner that is passed over to a node that reaches only 
     ]);
     expect(await s.settle(bucket.get("k"))).toMatchObject({ values: [], degraded: false });
   }));
+
+test("a client does not prefer a passed-over owner on the smaller side of a partition", () =>
+  runInBucket("siblings", { ...options, nodes: 6 }, async (s) => {
+    const { cluster } = s;
+    const [isolated, connected, dead] = s.ownersOf("k");
+    const minority = [isolated, cluster.ids.find((id) => !s.ownersOf("k").includes(id))];
+    const bucket = await s.via(cluster.ids, { routing: undefined });
+    const writer = await s.via([connected]);
+    await s.settle(bucket.set("k", 1));
+    for (const node of [isolated, connected]) {
+      cluster.freeze(node);
+      await cluster.run(2_500);
+      cluster.thaw(node);
+    }
+    cluster.crash(dead);
+    for (const one of minority)
+      for (const other of cluster.ids.filter((id) => !minority.includes(id))) {
+        cluster.network.cut(one, other);
+        cluster.network.cut(other, one);
+      }
+    await cluster.run(4_000);
+    await s.settle(writer.set("k", 2));
+    expect(await s.settle(bucket.get("k"))).toMatchObject({ values: [2] });
+  }));
