@@ -138,15 +138,18 @@ describe("one deadline covers", () => {
   test("the read and the write of a delete", async () => {
     const { node, client } = await connectToFakeNode();
     node.answer = () => "silence";
-    const outcome = client.delete("key", { timeoutMs: 300 }).catch((error: unknown) => error);
+    const outcome = client.delete("key", { timeoutMs: 60_000 }).catch((error: unknown) => error);
     await expect.poll(() => node.requests.length).toBe(1);
     const now = performance.now.bind(performance);
-    const later = vi.spyOn(performance, "now").mockImplementation(() => now() + 150);
+    const later = vi.spyOn(performance, "now").mockImplementation(() => now() + 20_000);
     const request = node.requests[0]?.request ?? 0;
     node.broadcast({ kind: "result", request, result: found("value"), signedContext: undefined });
-    expect(await outcome).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
+    await expect.poll(() => node.commands.at(-1)?.kind).toBe("put");
+    later.mockImplementation(() => now() + 60_000);
+    const error = await outcome;
     later.mockRestore();
-    expect(node.commands[1]?.deadlineMs).toBeLessThanOrEqual(150);
+    expect(error).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
+    expect(node.commands.at(-1)?.deadlineMs).toBeLessThanOrEqual(40_000);
   });
 
   test("a getMany with more keys than requestsMax", async () => {
