@@ -299,11 +299,12 @@ function oldestTimeToKeep(siblings: readonly Sibling[], value: Uint8Array | unde
 /**
  * Whether the change is a last-write-wins delete, and the sibling is older by both the coordinators'
  * and the clients' clocks. If the coordinator kept the sibling, the result would not be a tombstone,
- * and `mergeLww` could not apply this rule on any replica.
+ * and `mergeLww` could not apply this rule on any replica. A tombstone that is only written again, as
+ * for a duplicate delete, has a new ID but an earlier `writtenAt`.
  */
 function losesToDelete({ time, operation }: Sibling, change: Change): boolean {
   if (change.value !== undefined || !change.dropsLosers || operation === undefined) return false;
-  return time < change.time && isNewerThanAll(change.operation, [operation]);
+  return time < (change.writtenAt ?? change.time) && isNewerThanAll(change.operation, [operation]);
 }
 
 export function isExpired({ expiresAt }: Sibling, now: Millis): boolean {
