@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { mergeLww } from "../../../src/core/versions/lww-merge.ts";
 import {
   applyWrite,
+  contextOf,
   emptyContext,
   merge,
   noVersions,
@@ -59,4 +60,14 @@ test.each([
 ])("a delete's coordinator keeps an unseen value that $why", ({ time, startedAt, isLww }) => {
   const value = write(noVersions, "v", time, startedAt);
   expect(write(value, undefined, 100, 100, isLww).siblings).toHaveLength(1);
+});
+
+test("a tombstone that is written again keeps a value that its read did not see", () => {
+  const value = write(tombstone, "v", 110);
+  const change = { operation: { at: 120, nonce: 3, retried: false }, time: 120, writtenAt: 0 };
+  const rewrite = { ...change, expiresAt: 0, value: undefined, dropsLosers: true };
+  const dot = { actor: "d".repeat(16), counter: 2 };
+  const rewritten = (base: Versions) => applyWrite(base, contextOf(tombstone), dot, rewrite);
+  expect(rewritten(value).versions.siblings).toEqual(value.siblings);
+  expect(mergeLww(rewritten(tombstone).versions, value, 200).siblings).toHaveLength(1);
 });
