@@ -1,9 +1,10 @@
 /**
  * Redis pub/sub in a random run, also through nodes that start, join or leave. A subscriber must get
- * a gap-free run of each publisher's messages. No command may get an error reply, and only a fault or
- * a node's departure may close a connection.
+ * a gap-free run of each publisher's messages. No command may get an error reply, unless its node stops
+ * during a pause. Only a fault or a node's departure may close a connection.
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { ClusterError } from "../../../src/errors.ts";
 import type { SessionSubscriber } from "../../../src/server/redis/subscriber.ts";
 import { faultConditions, settleMs } from "../model/conditions.ts";
 import type { Operation } from "./key-operations.ts";
@@ -45,8 +46,11 @@ export const pubsubOperations: Record<string, Operation> = {
       const core = cluster.hostOf(id)?.incarnation?.node;
       return core === undefined || core.isRetiring || (core.ring.selfState ?? "left") === "left";
     };
-    const onErrorReply = (error: Error): never => {
-      fail(`or publisher got the reply ${error.message}`);
+    const onErrorReply = (node: NodeId) => (error: ClusterError) => {
+      // A node that is told to stop ends its requests after a time, and a pause can use all of it.
+      const wasPaused = model.conditions.heldAt([node], ["paused"], start, cluster.timeline.now);
+      if (error.code !== "CLOSED" || !wasPaused)
+        fail(`or publisher got the reply ${error.message}`);
       throw error;
     };
 
@@ -63,7 +67,7 @@ export const pubsubOperations: Record<string, Operation> = {
         for (let number = 0; number < messagesPerPublisher; number++) {
           const command = ["publish", channel, `${publisher} ${number}`];
           const commands = number % 4 === 3 ? [["multi"], command, ["exec"]] : [command];
-          const text = await send(() => run(...commands).catch(onErrorReply));
+          const text = await send(() => run(...commands).catch(onErrorReply(attempt.via![0]!)));
           if (text === "" && session.subscriber.sink === undefined) return;
           const reply = text.replace(/^\*1\r\n/, "");
           acknowledged[publisher] = number + 1;
@@ -88,7 +92,9 @@ export const pubsubOperations: Record<string, Operation> = {
             disconnectCause = isDeparting(via[0]!) ? "departure" : "other";
           },
         };
-        await run([caller.pick(["subscribe", "psubscribe"])!, channel]).catch(onErrorReply);
+        await run([caller.pick(["subscribe", "psubscribe"])!, channel]).catch(
+          onErrorReply(via[0]!),
+        );
       }),
     );
     if (outcome === "ok") {
