@@ -205,7 +205,8 @@ export class Elections {
     this.#partitions.forEach((state, partition) => {
       if (!ring.holds(partition)) state.election = undefined;
     });
-    for (const partition of ring.heldPartitions()) {
+    // The next epoch may give this node any partition, while a former owner still has writes in flight.
+    for (let partition = 0; partition < ring.partitions; partition++) {
       if (isSameSet(previous.owners(partition), ring.owners(partition))) continue;
       const earlier = this.formerOwnersOf(now, partition);
       const nodes = unionOf(formerLeadersOf(previous, ring, partition), earlier);

@@ -72,6 +72,26 @@ test("the fence of a second move waits for the write of a leader that the first 
   expect(await scenario.settle(write)).toMatchObject({ outcome: "ok", result: 2 });
 });
 
+test("a pending owner that had no part in the first move also waits for the removed leader", async () => {
+  const scenario = await start("aaaaa");
+  const { cluster } = scenario;
+  const [leader, second] = scenario.owners;
+  scenario.drop((_from, _to, { kind }) => kind === "filled");
+  await cluster.admin(second, "leave", { node: leader });
+  await cluster.run(2_000);
+  await scenario.call(leader, set(1));
+  let isFencing = false;
+  scenario.drop((from, _to, message) => {
+    if (message.kind !== "ballot-requests") return false;
+    isFencing ||= from !== leader && !scenario.owners.includes(from);
+    return from === leader && !isFencing;
+  });
+  const write = scenario.recorder.send(leader, scenario.name, increment, 20_000);
+  await cluster.pollUntil(() => cluster.ring.moves.length === 0, 20_000);
+  await cluster.admin(second, "leave", { node: second });
+  expect(await scenario.settle(write)).toMatchObject({ outcome: "ok", result: 2 });
+});
+
 test("a write that its owners accepted before a move began needs no pending owner", async () => {
   const scenario = await start("aaa");
   const { cluster } = scenario;
