@@ -194,6 +194,11 @@ export class CallDispatcher {
       return;
     }
     if (call.attempts.length > 0) return;
+    // A set's first attempt refuses a key that a hedged copy, or a later write, has reached first.
+    if (failed.code === "CONFLICT" && isSet(call) && call.mayBeApplied && !attempt.isRepeat) {
+      this.#send(call, attempt.connection, now, true);
+      return;
+    }
     if (!maySendAgain) {
       this.#fail(call, callFailedError(call, failed));
       return;
@@ -370,4 +375,8 @@ function backoffDelayMs(tries: number): number {
 /** Load shedding: true if a call was never sent and has at most a quarter of its timeout left. */
 function shouldShed({ attemptCount, deadline, request }: Call, now: number): boolean {
   return attemptCount === 0 && !isLate(deadline - now, request.timeoutMs);
+}
+
+function isSet({ request: { command } }: Call): boolean {
+  return command.kind === "put" && command.readFirst !== undefined;
 }

@@ -50,6 +50,19 @@ describe("hedging", () => {
     },
   );
 
+  test("a set is repeated if its first attempt conflicts after its hedged copy has failed", async () => {
+    const { calls, connections } = createDispatcher(2);
+    const outcome = trackOutcome(calls.run(requestFor({ ...putCommand, readFirst: {} })));
+    connections[0].lastReceivedAt = performance.now();
+    await advanceTime(30);
+    connections[1].answer(failed("WRITE_TIMEOUT", "too few acks", { applied: "maybe" }));
+    connections[0].answer(failed("CONFLICT", "the key may have been written"));
+    expect(connections[0].sent).toHaveLength(2);
+    connections[0].answer(stored);
+    await nextMicrotask();
+    expect(outcome.result).toBe(stored);
+  });
+
   test("a write that only a silent node has not refused fails with DISK_FULL", async () => {
     const { calls, connections } = createDispatcher(2);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));
