@@ -41,6 +41,9 @@ const leaseMs = unresponsiveMs / 2;
 
 const noTargets: readonly NodeId[] = [];
 const refusedWritesMax = 4_096;
+/** A copy of a claim that arrives this soon after the reply was sent before that reply arrived. */
+const claimCrossingMs = 500;
+const answeredClaimsMax = 4_096;
 /** With a stalled disk, this many batches may wait. Otherwise they would fill the memory. */
 const stalledBatchesMax = 64;
 
@@ -53,6 +56,8 @@ export class BallotAcceptor {
   readonly #lastRequestAt = new Map<NodeId, Millis>();
   /** The leader may report these as not applied, so a duplicate must not be stored once there is space. */
   readonly #refusedWrites = new Map<string, true>();
+  /** When this node stepped down for a claim, by claimant and ID. */
+  readonly #answeredClaims = new Map<string, Millis>();
 
   constructor(deps: AcceptorDeps) {
     this.#deps = deps;
@@ -68,7 +73,7 @@ export class BallotAcceptor {
   }
 
   serve(now: Millis, from: NodeId, requests: readonly BallotRequest[], send: ReplySink): void {
-    const { promises, ring, stepDown } = this.#deps;
+    const { promises, ring } = this.#deps;
     const replies: BallotReply[] = [];
     const unsaved: BallotRequest[] = [];
     const reads: RequestOf<"read">[] = [];
@@ -85,7 +90,7 @@ export class BallotAcceptor {
       else if (request.kind === "claim" && partition < ring().partitions) {
         // A former owner may still have writes in flight.
         const status = isReady ? "ok" : "not-ready";
-        stepDown(now, partition, from, (later) => send(later, [this.#reply(request, status)]));
+        this.#stepDown(now, from, request, (later) => send(later, [this.#reply(request, status)]));
       } else if (!isReady || request.kind === "claim")
         replies.push(this.#reply(request, "not-ready"));
       else if (!promises.raise(partition, request.ballot)) unsaved.push(request);
@@ -111,6 +116,18 @@ export class BallotAcceptor {
     if (reads.length > 0) this.#read(reads, send);
     if (writes.length > 0) this.#write(writes, send);
     if (replies.length > 0) send(now, replies);
+  }
+
+  /** A leader can delay its reply until the claim is resent. The copy must not end its next term too. */
+  #stepDown(now: Millis, from: NodeId, claim: BallotRequest, done: (now: Millis) => void): void {
+    const name = `${from}:${claim.id}`;
+    const answeredAt = this.#answeredClaims.get(name);
+    if (answeredAt !== undefined && now - answeredAt < claimCrossingMs) done(now);
+    else
+      this.#deps.stepDown(now, claim.partition, from, (later) => {
+        setBounded(this.#answeredClaims, name, later, answeredClaimsMax);
+        done(later);
+      });
   }
 
   get #isOverrun(): boolean {

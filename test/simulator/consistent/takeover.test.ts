@@ -1,5 +1,7 @@
 /** Which owner serves a request that the leader has refused. */
 import { expect, test } from "vitest";
+import { noBallot } from "../../../src/core/versions/ballots.ts";
+import { keyNamed } from "./recorder.ts";
 import { carriesRecords, increment, Scenario } from "./scenario.ts";
 
 test("a refused request skips an owner that cannot reach the leader", async () => {
@@ -24,4 +26,25 @@ test("a refused request skips an owner that cannot reach the leader", async () =
     { outcome: "ok", result: 3 },
   ]);
   expect(recorder.check()).toEqual([]);
+});
+
+test("a copy of a claim that crosses its reply does not depose the leader again", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const [leader, claimant] = scenario.owners;
+  await scenario.call(leader, increment);
+  await cluster.run(1_000);
+  const partition = cluster.coreOf(leader).ring.partitionOf(keyNamed(scenario.name));
+  const requests = [{ kind: "claim", id: 1, partition, ballot: noBallot }] as const;
+  const leadsAfterClaim = async () => {
+    const message = { kind: "ballot-requests", requests } as const;
+    cluster.inject(leader, { kind: "message", from: claimant, epoch: cluster.ring.epoch, message });
+    await cluster.run(200);
+    const leads = cluster.coreOf(leader).leaderCount > 0;
+    await scenario.call(leader, increment);
+    return leads;
+  };
+  expect([await leadsAfterClaim(), await leadsAfterClaim()]).toEqual([false, true]);
+  await cluster.run(500);
+  expect(await leadsAfterClaim()).toBe(false);
 });
