@@ -4,8 +4,8 @@
  *
  * Hints never expire. A hint is deleted once it is durable on the recipient, unless the hint has
  * changed since it was sent. A leaving node transfers undeliverable hints to another node. When
- * this node has no hints for a peer, it sends `no-hints`, so the peer can tell that it has caught
- * up.
+ * this node has no hints for a peer, or a full disk keeps it from delivering more, it sends
+ * `no-hints`, so the peer can tell that it has caught up.
  *
  * Each target has one batch in flight, and the next follows as soon as its hints are deleted. Batches
  * grow while replies are quick. A node that is busy with clients sends smaller ones, and pauses.
@@ -77,6 +77,8 @@ class HintTargetState {
   batchPages = 1;
   /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
+  /** A full disk has kept a delivered batch from being deleted, so no further one can follow. */
+  isStuck = false;
   batchInFlight: HintBatch | undefined;
   noHintsSendCount = 0;
   nextNoHintsAt: Millis = 0;
@@ -179,6 +181,7 @@ export class HintedHandoff {
       target.reachableSince = now;
       target.failureCount = 0;
       target.batchPages = 1;
+      target.isStuck = false;
       target.restartNoHints(now);
       target.nextSendAt = now + this.#deps.random.below(tuning.jitterMs + 1);
       this.#nextHintCountAt = now;
@@ -219,8 +222,9 @@ export class HintedHandoff {
       for (const [node, target] of this.#targets) {
         target.hintCount = keys.get(node) ?? 0;
         if (target.hintCount === 0) target.lastEmptyAt = now;
-        if (target.hintCount > 0) target.restartNoHints(now);
-        else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
+        if (target.hintCount > 0 && !target.isStuck) target.restartNoHints(now);
+        else if (target.hintCount === 0 && !this.#deps.ring().isMember(node))
+          this.#targets.delete(node);
         // Send `no-hints` only if the hint count started after the target became reachable. An
         // earlier count may have missed hints that were stored while the target was down.
         else if (now >= target.reachableSince) this.#sendNoHints(at, node, target);
@@ -364,6 +368,7 @@ export class HintedHandoff {
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
     this.#deps.effects.store(work, (outcome, now) => {
+      target.isStuck = outcome.kind === "failed" && outcome.code === "DISK_FULL";
       if (outcome.kind === "failed") {
         this.#backOff(now, target);
         return;

@@ -168,6 +168,19 @@ describe("hints", () => {
     expect(cluster.hasEntries(2, entries)).toBe(true);
   });
 
+  test("that a full disk cannot delete do not keep their target waiting", () => {
+    const cluster = createCluster();
+    const entries = storeHints(cluster, 20);
+    cluster.store(4).failing.add("drop-hints");
+    cluster.start();
+    cluster.run(4_000);
+    expect([cluster.hasEntries(2, entries), hintCount(cluster, 4, 2)]).toEqual([true, 20]);
+    const kinds = cluster.sent.flatMap(({ from, to, message }) =>
+      from === 4 && to === 2 && message.kind.endsWith("hints") ? [message.kind] : [],
+    );
+    expect([...new Set(kinds)]).toEqual(["hints", "no-hints"]);
+  });
+
   test("are delivered again if they change during delivery", () => {
     const cluster = createCluster();
     const [entry] = storeHints(cluster, 1);
