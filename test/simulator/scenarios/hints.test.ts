@@ -28,7 +28,7 @@ test("a restarted node delivers its hints to a target that is already up", async
   const [first, absent] = ownersOf(cluster, "a") as [NodeId, NodeId];
   cluster.crash(absent);
   await cluster.run(6_000);
-  expect(await put(cluster, first, "a", "kept")).toMatchObject({ kind: "stored" });
+  expect(await put(cluster, first, "a", "kept", { w: 3 })).toMatchObject({ kind: "stored" });
   const holders = hintHoldersFor(cluster, absent);
   expect(holders.length).toBeGreaterThan(0);
   for (const holder of holders) cluster.crash(holder, 0);
@@ -87,7 +87,7 @@ test("a node frozen for two minutes loses no hint and sends no late acknowledgem
   const [first, absent] = ownersOf(cluster, "a") as [NodeId, NodeId];
   cluster.crash(absent);
   await cluster.run(6_000);
-  expect(await put(cluster, first, "a", "kept")).toMatchObject({ kind: "stored" });
+  expect(await put(cluster, first, "a", "kept", { w: 3 })).toMatchObject({ kind: "stored" });
   const [holder = 0] = hintHoldersFor(cluster, absent).filter((node) => node !== first);
   // Freeze the node that holds the hint while it is coordinating another write.
   const pending = put(cluster, holder, "b", "late");
