@@ -1,8 +1,8 @@
 /** Which owner serves a request that the leader has refused. */
-import { expect, test } from "vitest";
+import { assert, expect, test } from "vitest";
 import { noBallot } from "../../../src/core/versions/ballots.ts";
-import { keyNamed } from "./recorder.ts";
-import { carriesRecords, increment, Scenario } from "./scenario.ts";
+import { commandFor, keyNamed } from "./recorder.ts";
+import { carriesRecords, get, increment, Scenario } from "./scenario.ts";
 
 test("a refused request skips an owner that cannot reach the leader", async () => {
   const scenario = await Scenario.start();
@@ -47,4 +47,28 @@ test("a copy of a claim that crosses its reply does not depose the leader again"
   expect([await leadsAfterClaim(), await leadsAfterClaim()]).toEqual([false, true]);
   await cluster.run(500);
   expect(await leadsAfterClaim()).toBe(false);
+});
+
+test("a request that waits for a lock returns to the owner that refused it, once that one leads", async () => {
+  const scenario = await Scenario.start();
+  const { cluster, recorder, name } = scenario;
+  const [first, second] = scenario.owners;
+  const command = commandFor(cluster, name, increment, 1_000, 4_000);
+  assert(command.kind === "update");
+  const { key, operation: attempt } = command;
+  const lock = { attempt, primary: key.bytes, waits: true, ageMs: 0, valueBytesMax: 1_000 };
+  scenario.block((_from, to, { kind }) => to === first && kind === "forward");
+  await scenario.settle(cluster.request(second, { ...command, update: { kind: "lock", ...lock } }));
+  const read = recorder.send(second, name, get, 4_000);
+  await cluster.run(200);
+  const forwarded: string[] = [];
+  scenario.drop((from, to, message) => {
+    if (from === second && to === first && message.kind === "forward")
+      forwarded.push(message.command.kind);
+    return false;
+  });
+  void recorder.send(first, name, get, 4_000);
+  await cluster.run(400);
+  expect(forwarded).toEqual(["get"]);
+  expect(await scenario.settle(read)).toMatchObject({ outcome: "ok" });
 });
