@@ -194,7 +194,8 @@ export class CallDispatcher {
       return;
     }
     if (call.attempts.length > 0) return;
-    // A set's first attempt refuses a key that a hedged copy, or a later write, has reached first.
+    // A set's first attempt fails if it finds its hedged copy or a later write. A repeat is marked
+    // `retried`, and succeeds in both cases.
     if (failed.code === "CONFLICT" && isSet(call) && call.mayBeApplied && !attempt.isRepeat) {
       this.#send(call, attempt.connection, now, true);
       return;

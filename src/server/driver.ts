@@ -315,7 +315,7 @@ export class Driver {
 const activeTickMs = 10;
 /** The ticks at that interval after the last activity. Fewer suffice if no request is pending. */
 const activeTickCount = { withRequests: 100, withoutRequests: 10 } as const;
-/** The next interval, by the number of ticks without activity. The second follows after 10 s. */
+/** The next interval, by the number of ticks without activity: 50 ms for 10 s, then `idleTickMs`. */
 const idleTickMsByCount: ReadonlyMap<number, Millis> = new Map([
   [activeTickCount.withRequests, 50],
   [300, idleTickMs],

@@ -41,7 +41,7 @@ const leaseMs = unresponsiveMs / 2;
 
 const noTargets: readonly NodeId[] = [];
 const refusedWritesMax = 4_096;
-/** A copy of a claim that arrives this soon after the reply was sent before that reply arrived. */
+/** For this long after the reply to a claim, a resent copy gets a reply without another step-down. */
 const claimCrossingMs = 500;
 const answeredClaimsMax = 4_096;
 /** With a stalled disk, this many batches may wait. Otherwise they would fill the memory. */

@@ -82,7 +82,7 @@ export function passesLock(command: OwnerCommand): boolean {
 
 /**
  * Runs every `decide` and `unlock`, and then grants or refuses `lock` steps. The outcome covers the
- * tasks at `indices`. The others must wait. No step runs on a free key whose first task is no step.
+ * tasks at `indices`. The others must wait. On a free key, steps also wait for an earlier request.
  */
 export function applySteps(
   now: Millis,
