@@ -218,6 +218,7 @@ export class CallDispatcher {
       this.#connections.isSuspect?.(connection);
     if (policy === "elsewhere" && isUntried && !isFutile && call.failoverCount < failoversMax) {
       call.failoverCount += 1;
+      if (now - attempt.sentAt > call.request.timeoutMs / 2) call.slowFailure = failed;
       this.#send(call, connection, now);
     } else if (
       (policy === "later" && call.attemptCount < attemptsMax) ||

@@ -131,6 +131,8 @@ export class Call {
   /** True if an earlier attempt failed but may still have taken effect. */
   mayBeApplied = false;
   lastFailure: Failed | undefined;
+  /** The failure of an attempt that took over half of the timeout, and was retried on another node. */
+  slowFailure: Failed | undefined;
 
   constructor(request: CallRequest, now: number, resolve: Call["resolve"], reject: Call["reject"]) {
     this.request = request;
@@ -246,10 +248,16 @@ export function callFailedError(call: Call, failure: Failed): ClusterError {
   const namesKey = isAboutValues && command.kind !== "atomic";
   const detail = namesKey ? withKey(command.key.bytes, message) : message;
   const text = knownCode === code ? detail : `${code}: ${detail}`;
-  return new ClusterError(knownCode, text, {
+  return new ClusterError(knownCode, withSlowFailure(call, text), {
     applied: applied === "no" ? appliedStatusOf(call) : applied,
     index,
   });
+}
+
+/** The attempts after a slow one may fail only for lack of time, so their errors omit the cause. */
+function withSlowFailure({ slowFailure }: Call, message: string): string {
+  if (slowFailure === undefined || message.includes(slowFailure.message)) return message;
+  return `${message}; an earlier attempt failed: ${slowFailure.message}`;
 }
 
 export function callAbortedError(call: Call): ClusterError {
@@ -274,7 +282,7 @@ export function callTimeoutError(
   if (call.attempts.length > 0) {
     // The silent node was only the last resort.
     if (call.lastFailure?.code === "DISK_FULL") return callFailedError(call, call.lastFailure);
-    const message = `the node did not reply within ${timeoutMs} ms`;
+    const message = withSlowFailure(call, `the node did not reply within ${timeoutMs} ms`);
     return !isReadOnly(command) && isWrite(command)
       ? new ClusterError("WRITE_TIMEOUT", `${message}; the write may still be applied`)
       : new ClusterError("READ_TIMEOUT", message, { applied });

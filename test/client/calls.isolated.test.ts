@@ -47,6 +47,36 @@ describe("call deadline", () => {
     expect(outcome.error).toMatchObject({ code: "READ_TIMEOUT" });
   });
 
+  test.each([
+    [
+      "times out",
+      undefined,
+      "READ_TIMEOUT",
+      "the node did not reply within 1000 ms; an earlier attempt failed: no voters",
+    ],
+    [
+      "fails differently",
+      "too late",
+      "QUORUM_UNAVAILABLE",
+      "too late; an earlier attempt failed: no voters",
+    ],
+    ["fails in the same way", "no voters", "QUORUM_UNAVAILABLE", "no voters"],
+  ])(
+    "the error of a slow attempt is reported if the last attempt %s",
+    async (_, last, code, message) => {
+      const { calls, connections } = createDispatcher(3, { hedge: false });
+      const command = { kind: "admin", name: "bucket-create", arguments: "{}", deadlineMs: 0 };
+      const outcome = trackOutcome(calls.run(requestFor(command, { timeoutMs: 1000 })));
+      await advanceTime(800);
+      connections[0].answer(refusal("QUORUM_UNAVAILABLE", { message: "no voters" }));
+      await advanceTime(150);
+      connections[1].answer(refusal("QUORUM_UNAVAILABLE", { message: "no answer" }));
+      if (last) connections[2].answer(refusal("QUORUM_UNAVAILABLE", { message: last }));
+      await advanceTime(55);
+      expect(outcome.error).toMatchObject({ code, message });
+    },
+  );
+
   test("NO_ENDPOINT lists the endpoints tried and reports applied: no", async () => {
     const { calls, connections } = createDispatcher(1);
     connections[0].isUsable = false;
