@@ -5,7 +5,6 @@
  */
 
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
-import { idleTickMs } from "../core/base/timeouts.ts";
 import type { Command, Result } from "../core/commands.ts";
 import type {
   BatchedRequest,
@@ -20,11 +19,9 @@ import type { Message } from "../core/messages.ts";
 import type { PubSubCall } from "../core/pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "../core/redis/run.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
-import type { NodeClock } from "./clock.ts";
-import { CpuSampler } from "./cpu-sampler.ts";
 import { ClusterLog } from "./logging/cluster-log.ts";
 import { type Log, throttleLog } from "./logging/log.ts";
-import type { NodeCounters } from "./metrics/counters.ts";
+import { Ticker, type TickerDeps } from "./ticker.ts";
 
 /** The node's state machine. Each call returns the I/O actions (effects) to perform. */
 export interface Core {
@@ -34,16 +31,10 @@ export interface Core {
   readonly hasRequests: boolean;
 }
 
-export interface DriverDeps {
+export interface DriverDeps extends TickerDeps {
   readonly self: NodeId;
   readonly core: Core;
-  readonly clock: NodeClock;
-  /** Returns the total CPU time of the process. */
-  cpuMs(): Millis;
-  /** Calls `action` every `everyMs`. Returns a function that cancels the timer. */
-  repeat(everyMs: Millis, action: () => void): () => void;
   readonly log: Log;
-  readonly counters: NodeCounters;
   readonly store: {
     run(work: StoreWork, done: (outcome: StoreOutcome) => void): void;
     /** Delivers the outcomes that are ready now, instead of in a microtask. */
@@ -311,16 +302,6 @@ export class Driver {
   }
 }
 
-/** Tick intervals. An idle node ticks less often, because wake-ups dominate its CPU use. */
-const activeTickMs = 10;
-/** The ticks at that interval after the last activity. Fewer suffice if no request is pending. */
-const activeTickCount = { withRequests: 100, withoutRequests: 10 } as const;
-/** The next interval, by the number of ticks without activity: 50 ms for 10 s, then `idleTickMs`. */
-const idleTickMsByCount: ReadonlyMap<number, Millis> = new Map([
-  [activeTickCount.withRequests, 50],
-  [300, idleTickMs],
-]);
-
 /** Even idle nodes send these kinds of message, so sending one does not count as activity. */
 const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
   "ping",
@@ -339,59 +320,4 @@ const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["ki
 function isPoll(message: Message): boolean {
   if (message.kind === "forward") return message.command.kind === "changes";
   return message.kind === "forward-reply" && message.result.kind === "changes";
-}
-
-type TickerDeps = Pick<DriverDeps, "core" | "clock" | "cpuMs" | "repeat" | "counters">;
-
-class Ticker {
-  readonly #deps: TickerDeps;
-  readonly #tick: (everyMs: Millis, cpuMs: Millis) => void;
-  readonly #cpuSampler: CpuSampler;
-  #cancelTimer: (() => void) | undefined;
-  #intervalMs = 0;
-  #dueAt = 0;
-  #ticksSinceActivity = 0;
-
-  /** Calls `tick` periodically. `everyMs` is the time until the next call. */
-  constructor(deps: TickerDeps, tick: (everyMs: Millis, cpuMs: Millis) => void) {
-    this.#deps = deps;
-    this.#tick = tick;
-    this.#cpuSampler = new CpuSampler(deps.cpuMs);
-  }
-
-  start(): void {
-    this.#schedule(activeTickMs);
-  }
-
-  stop(): void {
-    this.#cancelTimer?.();
-    this.#intervalMs = 0;
-  }
-
-  markActive(): void {
-    this.#ticksSinceActivity = 0;
-    if (this.#intervalMs > activeTickMs) this.#schedule(activeTickMs);
-  }
-
-  #schedule(everyMs: Millis): void {
-    this.#cancelTimer?.();
-    this.#intervalMs = everyMs;
-    this.#dueAt = this.#deps.clock.now() + everyMs;
-    this.#cancelTimer = this.#deps.repeat(everyMs, () => this.#onTimer());
-  }
-
-  #onTimer(): void {
-    const now = this.#deps.clock.now();
-    const lateMs = now - this.#dueAt;
-    this.#deps.counters.recordTickDelay(lateMs);
-    this.#dueAt = now + this.#intervalMs;
-    if (
-      ++this.#ticksSinceActivity === activeTickCount.withoutRequests &&
-      !this.#deps.core.hasRequests
-    )
-      this.#ticksSinceActivity = activeTickCount.withRequests;
-    const nextMs = idleTickMsByCount.get(this.#ticksSinceActivity);
-    if (nextMs !== undefined && this.#intervalMs > 0) this.#schedule(nextMs);
-    this.#tick(this.#intervalMs, this.#cpuSampler.sample(now, lateMs));
-  }
 }
