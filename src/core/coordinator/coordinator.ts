@@ -266,7 +266,7 @@ export class Coordinator {
   /**
    * Processes the replies that were deferred because their sender had a newer ring. A reply stays
    * deferred until this node installs that ring or the request is answered. If the ring cannot be
-   * saved, a sloppy read continues without the reply, instead of waiting until its deadline.
+   * saved, a sloppy read uses the reply, which may be a fallback node's with the newest value.
    */
   deliverDeferred(now: Millis): void {
     if (this.#deferredReplies.length === 0) return;
@@ -276,9 +276,8 @@ export class Coordinator {
     for (const reply of replies) {
       const { from, message } = reply;
       const isSloppy = !this.#pendingRequests.get(message.request)?.isStrict;
-      if (cannotSaveRing && isSloppy && message.kind === "read-reply")
-        this.receive(now, from, { ...message, failure: "has a newer ring" });
-      else if (!this.#deferIfNewerEpoch(reply)) this.receive(now, from, message);
+      if ((cannotSaveRing && isSloppy) || !this.#deferIfNewerEpoch(reply))
+        this.receive(now, from, message);
     }
   }
 
