@@ -151,6 +151,7 @@ export type StoreWork =
   | {
       readonly kind: "read-hints";
       readonly target: NodeId;
+      readonly after?: Key | undefined;
       readonly bytes: number;
       readonly limit?: number;
     }

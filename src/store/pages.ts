@@ -98,14 +98,19 @@ export class PageReader {
     return { kind: "leaf", digests };
   }
 
-  async readHintPage({ target, bytes, limit }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
+  async readHintPage(work: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
+    const { target, after, bytes, limit } = work;
     const { hints } = this.#context;
     const range = rangeOfHints(target);
     const updateScanStartKey = hints.scanStartKeyUpdater(target);
     const page = new Page(bytes, limit);
-    const gte = hints.scanStartKey(target) ?? range.gte;
+    const gte =
+      after === undefined
+        ? (hints.scanStartKey(target) ?? range.gte)
+        : successorKey(encodeRecordKey(after, target));
     const isLast = await this.#fill(page, { ...range, gte, lowPriority: true });
-    if (page.firstEngineKey !== undefined) updateScanStartKey(page.firstEngineKey);
+    if (after === undefined && page.firstEngineKey !== undefined)
+      updateScanStartKey(page.firstEngineKey);
     return { kind: "hints", entries: page.entries, isLast };
   }
 

@@ -133,6 +133,10 @@ test("a page of hints ends at its limit", async () => {
     await runWork(store, keepHintWork({ key: keyFrom(`key ${i}`), versions: remoteWrite("x") }));
   const page = await runWork(store, { kind: "read-hints", target, bytes: 1 << 20, limit: 70 });
   expect(page).toMatchObject({ entries: { length: 70 }, isLast: false });
+  const work = { kind: "read-hints", target, bytes: 1 << 20, limit: 10 };
+  const later = await runWork(store, { ...work, after: page.entries[59].key });
+  expect(later.entries).toEqual(page.entries.slice(60));
+  expect((await runWork(store, work)).entries).toEqual(page.entries.slice(0, 10));
   await closeStore(opened);
 });
 

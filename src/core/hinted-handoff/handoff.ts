@@ -4,14 +4,15 @@
  *
  * Hints never expire. A hint is deleted once it is durable on the recipient, unless the hint has
  * changed since it was sent. A leaving node transfers undeliverable hints to another node. When
- * this node has no hints for a peer, or a full disk keeps it from delivering more, it sends
- * `no-hints`, so the peer can tell that it has caught up.
+ * this node has delivered all hints for a peer, it sends `no-hints`, so the peer can tell that it
+ * has caught up. A node whose disk is too full to delete hints still delivers them all.
  *
  * Each target has one batch in flight, and the next follows as soon as its hints are deleted. Batches
  * grow while replies are quick. A node that is busy with clients sends smaller ones, and pauses.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import { pageBytesTarget } from "../base/limits.ts";
 import type { StoreWork } from "../events.ts";
 import type { HintMessage } from "../messages.ts";
@@ -77,8 +78,8 @@ class HintTargetState {
   batchPages = 1;
   /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
-  /** A full disk has kept a delivered batch from being deleted, so no further one can follow. */
-  isStuck = false;
+  /** The hints up to this key, or all, are delivered, but the disk is too full to delete them. */
+  deliveredThrough: Key | "all" | undefined;
   batchInFlight: HintBatch | undefined;
   noHintsSendCount = 0;
   nextNoHintsAt: Millis = 0;
@@ -95,6 +96,8 @@ interface HintBatch {
   readonly request: RequestId;
   readonly entries: readonly Entry[];
   readonly sentAt: Millis;
+  /** The last key before any hint that was left for another batch. */
+  readonly completeThrough: Key | undefined;
   /** Whether a larger batch would have held more hints. */
   readonly canGrow: boolean;
 }
@@ -181,7 +184,7 @@ export class HintedHandoff {
       target.reachableSince = now;
       target.failureCount = 0;
       target.batchPages = 1;
-      target.isStuck = false;
+      target.deliveredThrough = undefined;
       target.restartNoHints(now);
       target.nextSendAt = now + this.#deps.random.below(tuning.jitterMs + 1);
       this.#nextHintCountAt = now;
@@ -222,7 +225,7 @@ export class HintedHandoff {
       for (const [node, target] of this.#targets) {
         target.hintCount = keys.get(node) ?? 0;
         if (target.hintCount === 0) target.lastEmptyAt = now;
-        if (target.hintCount > 0 && !target.isStuck) target.restartNoHints(now);
+        if (target.hintCount > 0 && target.deliveredThrough !== "all") target.restartNoHints(now);
         else if (target.hintCount === 0 && !this.#deps.ring().isMember(node))
           this.#targets.delete(node);
         // Send `no-hints` only if the hint count started after the target became reachable. An
@@ -246,9 +249,14 @@ export class HintedHandoff {
     const { pagesMin, keysMax } = isInRemoteDc(this.#deps.ring(), node) ? remoteBatch : localBatch;
     const pages = Math.max(pagesMin, Math.floor(target.batchPages * this.#deps.share()));
     const bytes = pages * pageBytesTarget;
-    const work = { kind: "read-hints", target: node, bytes, limit: keysMax } as const;
+    // Once all hints are delivered, the first batch is repeated until it can be deleted.
+    const after = target.deliveredThrough === "all" ? undefined : target.deliveredThrough;
+    const work = { kind: "read-hints", target: node, after, bytes, limit: keysMax } as const;
     this.#deps.effects.store(work, (outcome, at) => {
       if (outcome.kind !== "hints") {
+        this.#backOff(at, target);
+      } else if (outcome.entries.length === 0 && after !== undefined) {
+        if (target.deliveredThrough === after) target.deliveredThrough = "all";
         this.#backOff(at, target);
       } else if (outcome.entries.length === 0) {
         target.hintCount = 0;
@@ -296,6 +304,7 @@ export class HintedHandoff {
       request,
       entries,
       sentAt: now,
+      completeThrough: entries.findLast((entry, i) => entry === batch[i])?.key,
       canGrow,
     };
     this.#deps.effects.send(to, { kind: "hints", request, entries, keepFor });
@@ -317,7 +326,7 @@ export class HintedHandoff {
     this.#deps.effects.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
     if (now - sent.sentAt > quickReplyMs) target.batchPages = Math.max(1, target.batchPages / 2);
     else if (sent.canGrow) target.batchPages = Math.min(batchPagesMax, 2 * target.batchPages);
-    this.#deleteHints(sent.sentAt, node, target, sent.entries);
+    this.#deleteHints(sent.sentAt, node, target, sent.entries, sent.completeThrough);
   }
 
   /**
@@ -364,12 +373,17 @@ export class HintedHandoff {
     node: NodeId,
     target: HintTargetState,
     entries: readonly Entry[],
+    completeThrough?: Key,
   ): void {
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
     this.#deps.effects.store(work, (outcome, now) => {
-      target.isStuck = outcome.kind === "failed" && outcome.code === "DISK_FULL";
-      if (outcome.kind === "failed") {
+      // If the target has been down since this batch was read, earlier keys may have new hints.
+      const mayAdvance = target.deliveredThrough !== "all" && since >= target.reachableSince;
+      if (outcome.kind !== "failed") target.deliveredThrough = undefined;
+      else if (outcome.code === "DISK_FULL" && mayAdvance && completeThrough !== undefined)
+        target.deliveredThrough = completeThrough;
+      else {
         this.#backOff(now, target);
         return;
       }

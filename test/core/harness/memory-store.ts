@@ -182,7 +182,9 @@ export class MemoryStore {
         return { kind: "counts", hints: hints.filter(({ keys }) => keys > 0) };
       }
       case "read-hints": {
-        const kept = [...(this.hints.get(work.target)?.values() ?? [])];
+        const kept = [...(this.hints.get(work.target)?.values() ?? [])]
+          .filter(({ key }) => work.after === undefined || compareKeys(key, work.after) > 0)
+          .sort((a, b) => compareKeys(a.key, b.key));
         const page = pageOf(kept.slice(0, work.limit), work.bytes);
         return { kind: "hints", entries: page, isLast: page.length === kept.length };
       }

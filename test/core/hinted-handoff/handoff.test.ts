@@ -168,17 +168,23 @@ describe("hints", () => {
     expect(cluster.hasEntries(2, entries)).toBe(true);
   });
 
-  test("that a full disk cannot delete do not keep their target waiting", () => {
+  test("that a full disk cannot delete are all delivered before no-hints", () => {
     const cluster = createCluster();
-    const entries = storeHints(cluster, 20);
+    const entries = storeHints(cluster, 600);
     cluster.store(4).failing.add("drop-hints");
     cluster.start();
     cluster.run(4_000);
-    expect([cluster.hasEntries(2, entries), hintCount(cluster, 4, 2)]).toEqual([true, 20]);
+    expect([cluster.hasEntries(2, entries), hintCount(cluster, 4, 2)]).toEqual([true, 600]);
     const kinds = cluster.sent.flatMap(({ from, to, message }) =>
       from === 4 && to === 2 && message.kind.endsWith("hints") ? [message.kind] : [],
     );
-    expect([...new Set(kinds)]).toEqual(["hints", "no-hints"]);
+    expect(kinds.indexOf("no-hints")).toBeGreaterThanOrEqual(3);
+    const sentCount = batches(cluster, 4, 2).length;
+    cluster.run(30_000);
+    expect(batches(cluster, 4, 2).length - sentCount).toBeLessThan(8);
+    cluster.store(4).failing.clear();
+    cluster.run(31_000);
+    expect(hintCount(cluster, 4, 2)).toBe(0);
   });
 
   test("are delivered again if they change during delivery", () => {
