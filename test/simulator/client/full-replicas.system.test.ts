@@ -200,6 +200,50 @@ test.each(["full", "stalled"])(
     }),
 );
 
+test.each(["full", "down"])(
+  "an owner that cannot save a ring reads from fallback nodes while a second owner is %s",
+  (state) =>
+    runInBucket("siblings", { nodes: 5 }, async (s) => {
+      const { cluster } = s;
+      const [first, second, third] = s.ownersOf("k");
+      const bucket = await s.via([first]);
+      await s.settle(bucket.set("k", 1, { w: 3 }));
+      await fill(s, first, 0);
+      await cluster.admin(third, "bucket-create", { name: "other", resolver: "lww" });
+      await cluster.run(2_000);
+      if (state === "full") await fill(s, second);
+      else for (const node of [second, third]) cluster.crash(node);
+      await cluster.run(15_000);
+      await s.settle((await s.via([fallbacksOf(s)[0]])).set("k", 2));
+      await cluster.run(1_000);
+      if (state === "full") cluster.crash(third);
+      await cluster.run(15_000);
+      expect((await s.settle(bucket.get("k"))).values).toEqual([2]);
+    }),
+);
+
+test("restarted owners get every hint of a node that has no space to delete them", () =>
+  runInBucket("siblings", { nodes: 4 }, async (s) => {
+    const { cluster } = s;
+    const [first, ...others] = s.ownersOf("k");
+    const [fallback] = fallbacksOf(s);
+    const keys = [];
+    for (let i = 0; keys.length < 600; i++)
+      if (!s.ownersOf(`k${i}`).includes(fallback)) keys.push(`k${i}`);
+    for (const node of others) cluster.crash(node);
+    await cluster.run(15_000);
+    const writer = await s.via([first]);
+    await s.settle(Promise.all(keys.map((key) => writer.set(key, 1))));
+    await cluster.run(3_000);
+    await fill(s, fallback, 0);
+    cluster.crash(first);
+    for (const node of others) await cluster.restart(node);
+    await cluster.run(8_000);
+    const reader = await s.via([others[0]]);
+    const reads = await s.settle(Promise.all(keys.map((key) => reader.get(key))));
+    expect(reads.filter(({ value, degraded }) => value !== 1 || degraded)).toHaveLength(0);
+  }));
+
 test("a full replica does not report its disk on protocol 4", () =>
   runInBucket("siblings", { protocol: 4 }, async (s) => {
     await fill(s, 2);
