@@ -31,9 +31,9 @@ bench scale-out [WORKLOAD…]  capacity by number of nodes (default: ${names.joi
 --control              also run as many nodes as separate clusters of three, which scale perfectly
 --baseline D           also measure the build in this package directory, 0.3.0 or later
 --rounds 3             number of rounds
---seconds 2            load in a round, in seconds for each node; the clusters take turns
+--seconds 3            load in a round, in seconds for each node; the clusters take turns
 --warm-up 6            load before a workload's first round, in seconds for each node
---age 270              minimum of the first workload's warm-up, in seconds; tombstone GC starts after 120
+--age 450              minimum of the first workload's warm-up, in seconds; tombstone GC starts after 120
 --dir D                server data directory (default: the system's temporary directory)`;
 
 /** Returns undefined for `--help`. */
@@ -44,9 +44,9 @@ export function parseScaleOutOptions(argv: readonly string[]): ScaleOutOptions |
     control: { type: "boolean", default: false },
     baseline: { type: "string" },
     rounds: { type: "string", default: "3" },
-    seconds: { type: "string", default: "2" },
+    seconds: { type: "string", default: "3" },
     "warm-up": { type: "string", default: "6" },
-    age: { type: "string", default: "270" },
+    age: { type: "string", default: "450" },
     dir: { type: "string", default: tmpdir() },
     help: { type: "boolean", short: "h" },
   });
