@@ -53,7 +53,7 @@ export class CatchUp {
     const { ring, liveness, health } = this.#context;
     // Reads of absent keys wait for a node that is not catching up, which would be the slow one.
     const cause = health.causeOf(node);
-    if (cause === "slow-node" || cause === "stalled-disk") return false;
+    if (cause === "slow-node" || cause === "slow-link" || cause === "stalled-disk") return false;
     return ring().isMember(node) && liveness.isLive(node);
   }
 }

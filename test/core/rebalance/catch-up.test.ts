@@ -5,6 +5,7 @@ test.each([
   [undefined, false],
   ["recovering", false],
   ["slow-node", true],
+  ["slow-link", true],
   ["stalled-disk", true],
 ])(
   "a restarted node lacks the hints of a peer that is %s: done after 5 s is %s",
