@@ -153,6 +153,7 @@ class ClusterClient
       calls,
       timeoutMs,
       ring: () => pool.ring,
+      clockLagMs: () => pool.clockLagMs,
       updateQueue: new UpdateQueue(),
       incrementer: new Incrementer(),
       watches: new ClientWatches(pool),

@@ -17,10 +17,9 @@ import {
   type Result,
   versionRequiredByCommand,
 } from "../core/commands.ts";
-import type { ClientMessage, Message } from "../core/messages.ts";
+import type { ClientMessage, Message, MessageOf } from "../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
 import { protocolSupports, supports } from "../core/ring/features.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
 import { Redialer } from "../transport/redialer.ts";
 import {
@@ -53,7 +52,7 @@ export interface ConnectionDeps {
   readonly keepAlive: KeepAlive;
   /** Called on close. `code` is the node's error code or TLS_FAILED, if either applies. */
   onClose(reason: string, code: string | undefined): void;
-  onRingUpdate(state: RingState, down: readonly number[]): void;
+  onRingUpdate(news: MessageOf<"ring-news">): void;
 }
 
 /** The connection accepts no requests while more bytes than this are unsent. */
@@ -289,7 +288,7 @@ export class Connection {
           protocolSupports(this.#socket.version, "requestBatches") &&
           supports(message.state, "requestBatches");
         this.#minRoundTripMs = Math.min(this.#minRoundTripMs, performance.now() - this.#openedAt);
-        this.#deps.onRingUpdate(message.state, message.down);
+        this.#deps.onRingUpdate(message);
         break;
       case "go-away":
         this.#isLeaving = true;

@@ -6,11 +6,13 @@
 
 import {
   clearTimeout,
+  dateNow,
   performance,
   queueMicrotask,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
 import type { NodeId } from "../core/base/ids.ts";
+import type { MessageOf } from "../core/messages.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { type ClusterCode, type ClusterError, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
@@ -79,6 +81,8 @@ export class ConnectionPool implements ConnectionSource {
   #members: readonly Member[] = [];
   #isClosed = false;
   #hasSeenRollback = false;
+  /** The wall time that a node last sent, minus `performance.now()`. */
+  #nodeClockOffsetMs: number | undefined;
 
   constructor(options: ConnectionPoolOptions) {
     this.#options = options;
@@ -94,6 +98,12 @@ export class ConnectionPool implements ConnectionSource {
 
   get ring(): RingState | undefined {
     return this.#ring;
+  }
+
+  /** How far this process's wall clock is behind that of the nodes, or 0 if they do not send it. */
+  get clockLagMs(): number {
+    const offsetMs = this.#nodeClockOffsetMs;
+    return offsetMs === undefined ? 0 : performance.now() + offsetMs - dateNow();
   }
 
   /** Call once the pool has a ring. */
@@ -223,7 +233,7 @@ export class ConnectionPool implements ConnectionSource {
         tls,
         keepAlive: this.#keepAlive,
         onClose: (reason, code) => this.#onClose(endpoint, reason, code),
-        onRingUpdate: (state, down) => this.#onRingUpdate(endpoint, state, down),
+        onRingUpdate: (news) => this.#onRingUpdate(endpoint, news),
       });
     } catch (error) {
       // An invalid address in the ring throws here. Report the error as a closed connection, so
@@ -258,7 +268,7 @@ export class ConnectionPool implements ConnectionSource {
     return this.#router.isMember(address) || this.#options.endpoints.includes(address);
   }
 
-  #onRingUpdate(endpoint: EndpointState, state: RingState, down: readonly NodeId[]): void {
+  #onRingUpdate(endpoint: EndpointState, { state, down, wallTime }: MessageOf<"ring-news">): void {
     if (this.#ring !== undefined && state.clusterId !== this.#ring.clusterId) {
       endpoint.connection?.abort(
         `${endpoint.address} belongs to cluster ${state.clusterId.slice(0, 8)}…, ` +
@@ -275,6 +285,7 @@ export class ConnectionPool implements ConnectionSource {
       this.#hasSeenRollback = true;
     endpoint.down = down;
     endpoint.ring = state;
+    if (wallTime !== undefined) this.#nodeClockOffsetMs = wallTime - performance.now();
     if (isNewerRing(state, this.#ring) || this.#isRingLost()) this.#applyRing(state);
     this.#updateDownNodes();
     this.#options.onChange();

@@ -10,6 +10,7 @@ import { supports } from "../core/ring/features.ts";
 import { addToDecimal, isPnCounter } from "../core/updates/counter.ts";
 import { readDigestOf } from "../core/updates/read-digest.ts";
 import type { Condition, Update } from "../core/updates/update.ts";
+import { isReliableOperationAge } from "../core/versions/future-operations.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Found, IncrementOptions, Stored } from "./api.ts";
 import type { Incrementer } from "./increment.ts";
@@ -30,6 +31,8 @@ export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
   readonly incrementer: Incrementer;
   readonly watches: ClientWatches;
+  /** How far the client's wall clock is behind that of the nodes. */
+  clockLagMs(): number;
   /** The clock by which values expire. Default: the real one. */
   readonly wallTime?: (() => number) | undefined;
 }
@@ -163,7 +166,12 @@ export class KeyUpdate {
     if (choice === "update" || choice === "queued-delete") return atOwner();
     // A delete always reads first. A retry with `readFirst` may supersede nothing, and would then
     // report success without deleting.
-    if (choice === "set" && value !== undefined) {
+    // So does a client with a wrong clock, whose retried set would never supersede anything.
+    if (
+      choice === "set" &&
+      value !== undefined &&
+      isReliableOperationAge(this.#deps.clockLagMs())
+    ) {
       const { r, w, strict, trace, signal } = this.#options;
       const { ttlMs, expiresAt } = expiry;
       const readFirst = { r: checkedQuorum("r", r) };

@@ -403,7 +403,13 @@ export type ClientMessage =
       /** The client's monotonic time. Releases before 0.4.0 omit it. */
       readonly clock?: Millis;
     }
-  | { readonly kind: "ring-news"; readonly state: RingState; readonly down: readonly NodeId[] }
+  | {
+      readonly kind: "ring-news";
+      readonly state: RingState;
+      readonly down: readonly NodeId[];
+      /** The node's clock. Releases before 0.5.0 omit it. */
+      readonly wallTime?: Millis;
+    }
   /** The node is shutting down, so the client must stop sending it requests. */
   | { readonly kind: "go-away" };
 

@@ -101,7 +101,7 @@ export const extensionFields: readonly Field[] = [
     read: (r) => ({ r: r.varint() || undefined }),
   }),
   property(9, result("stored"), "degraded", flag),
-  property(11, message("pong", "watch-ring"), "wallTime", varint),
+  property(11, message("pong", "watch-ring", "ring-news"), "wallTime", varint),
   property(13, forwardedWrite, "sent", {
     write: (w, { at, deadlineAt }) => {
       time.write(w, at);

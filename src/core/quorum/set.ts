@@ -14,7 +14,7 @@
 
 import { asUncertain, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import { deadlineMsMax, deadlineMsMin } from "../base/limits.ts";
+import { deadlineMsMin } from "../base/limits.ts";
 import {
   copyPut,
   type PutCommand,
@@ -26,7 +26,7 @@ import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
 import { isPnCounter } from "../updates/counter.ts";
 import { baseOfOverwrite, withExpiredResets } from "../updates/counter-base.ts";
-import { operationAheadMsMax } from "../versions/future-operations.ts";
+import { isReliableOperationAge } from "../versions/future-operations.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
 
@@ -102,10 +102,7 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       });
     }
     if (set.readFirst?.isOnlyAttempt) return write(context, fastest);
-    // Tombstone GC removes operation IDs after clients stop retrying, so their absence proves
-    // nothing about an older set. Replicas may also drop an ID that is far in the future.
-    const ageMs = deps.wallTime() - operation.at;
-    const isRecent = ageMs <= deadlineMsMax && -ageMs <= operationAheadMsMax - deadlineMsMax;
+    const isRecent = isReliableOperationAge(deps.wallTime() - operation.at);
     if (isRecent && isNewerThanAll(operation, context.operations)) write(context, fastest);
     else if (operation.retried) {
       // Another attempt may be stored, so write under the same ID and supersede nothing. The second

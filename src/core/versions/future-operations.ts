@@ -4,10 +4,19 @@
  * make every later write look like a late attempt.
  */
 import type { Millis } from "../base/ids.ts";
+import { deadlineMsMax } from "../base/limits.ts";
 import type { Change, Versions } from "./versions.ts";
 
 /** An operation ID that is further ahead than this is not relied on. */
 export const operationAheadMsMax = 600_000;
+
+/**
+ * Whether replicas keep an operation ID of this age, by their clock. Tombstone GC removes IDs after
+ * clients stop retrying, and an ID that is far in the future may be dropped.
+ */
+export function isReliableOperationAge(ageMs: Millis): boolean {
+  return ageMs <= deadlineMsMax && -ageMs <= operationAheadMsMax - deadlineMsMax;
+}
 
 /**
  * Drops an ID only if it is ahead of two clocks: this node's (`now`), and that of the client that

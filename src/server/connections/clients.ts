@@ -196,7 +196,7 @@ export class Clients {
       client.writeAges.setClientClock(message.wallTime, performance.now());
     if (message.clock !== undefined)
       client.writeAges.setMonotonicClock(message.clock, performance.now());
-    connection.send({ kind: "ring-news", state: this.#ring, down: this.#downNodes });
+    connection.send(this.#ringNews());
     return undefined;
   }
 
@@ -248,8 +248,13 @@ export class Clients {
     return failed("INVALID_ARGUMENT", `request ID ${id} is already in use`);
   }
 
+  #ringNews(): MessageOf<"ring-news"> {
+    const wallTime = Math.max(0, Math.round(this.#deps.requests.wallTime()));
+    return { kind: "ring-news", state: this.#ring, down: this.#downNodes, wallTime };
+  }
+
   #notifyRingWatchers(): void {
-    const update = { kind: "ring-news", state: this.#ring, down: this.#downNodes } as const;
+    const update = this.#ringNews();
     for (const connection of this.#connections.keys())
       if (connection.isWatchingRing) connection.send(update);
   }

@@ -119,7 +119,7 @@ export class RequestService {
   readonly drainListeners: (() => void)[] = [];
   readonly #log: Log;
   readonly #logRefusal: (fields: object) => void;
-  readonly #wallTime: () => Millis;
+  readonly wallTime: () => Millis;
   readonly #pauses = new PauseDetector();
   /** The commands that the core has not answered yet. */
   readonly #submitted = new NumberTable<ClientRequest | ResultCallback>();
@@ -137,7 +137,7 @@ export class RequestService {
 
   constructor(log: Log, wallTime: () => Millis = () => dateNow()) {
     this.#log = log;
-    this.#wallTime = wallTime;
+    this.wallTime = wallTime;
     this.#logRefusal = throttleLog(
       (fields, suppressed) => log.audit("command.refused", { ...fields, suppressed }),
       refusalLogIntervalMs,
@@ -322,7 +322,7 @@ export class RequestService {
 
   /** Returns the estimator for a new connection whose client chooses its own operation IDs. */
   newWriteAgeEstimator(): WriteAgeEstimator {
-    return new WriteAgeEstimator(this.#pauses, performance.now(), this.#wallTime());
+    return new WriteAgeEstimator(this.#pauses, performance.now(), this.wallTime());
   }
 
   /** How long a request that is read now may have waited in its socket while this node was paused. */

@@ -166,6 +166,18 @@ test.each([-24 * hourMs, -3_000, hourMs])("a client can write with a clock offse
   }),
 );
 
+test.each([-hourMs, hourMs])("a hedged set replaces the value with a clock offset of %i ms", (ms) =>
+  run({}, async (s) => {
+    const bucket = (await s.via([1, 2, 3])).bucket("plain", utf8);
+    await s.settle(bucket.set("k", "old"));
+    s.network.globals.clock.setOffset(ms);
+    for (const node of [1, 2, 3]) s.network.holdRequests(node, 60);
+    await s.settle(bucket.set("k", "new"));
+    await s.cluster.run(1_000);
+    expect((await s.settle(bucket.get("k", { r: 3 }))).values).toEqual(["new"]);
+  }),
+);
+
 describe.each(["update", "increment", "expire"] as const)("a client's %s", (method) => {
   test("is not applied after its later delete", () =>
     run({}, async (s) => {
