@@ -153,7 +153,7 @@ class ClusterClient
       calls,
       timeoutMs,
       ring: () => pool.ring,
-      clockLagMs: () => pool.clockLagMs,
+      checkClock: () => pool.clock.check(),
       updateQueue: new UpdateQueue(),
       incrementer: new Incrementer(),
       watches: new ClientWatches(pool),

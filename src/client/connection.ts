@@ -76,7 +76,7 @@ export class Connection {
   readonly #redialer: Redialer;
   readonly #inFlightLimit = new RequestWindow();
   /** `watch-ring` serves as the ping. It omits the time, which a frozen node would read late. */
-  readonly #silence = new SilenceTimer(() => this.#enqueue({ kind: "watch-ring" }), pingAfterMs);
+  readonly #silence = new SilenceTimer(() => this.requestRing(), pingAfterMs);
   #sendProgress = 0;
   #lastRequestId = 0;
   /** Messages that wait for the flush at the end of this event-loop turn. */
@@ -182,6 +182,10 @@ export class Connection {
       });
     }
     return request;
+  }
+
+  requestRing(): void {
+    this.#enqueue({ kind: "watch-ring" });
   }
 
   cancel(request: number): void {

@@ -6,7 +6,6 @@
 
 import {
   clearTimeout,
-  dateNow,
   performance,
   queueMicrotask,
   setTimeout,
@@ -18,6 +17,7 @@ import { type ClusterCode, type ClusterError, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { dial } from "../transport/sockets.ts";
 import type { ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
+import { ClockCheck } from "./clock-check.ts";
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
 import { DataCentreSelector } from "./node-ranking.ts";
@@ -71,6 +71,8 @@ export interface ConnectionPoolOptions {
 }
 
 export class ConnectionPool implements ConnectionSource {
+  /** Asks a random node, so that one with a wrong clock does not supply every sample. */
+  readonly clock = new ClockCheck(() => this.connectionForPoll(0)?.requestRing());
   readonly #options: ConnectionPoolOptions;
   readonly #endpoints = new Map<string, EndpointState>();
   readonly #keepAlive = new KeepAlive(keepAliveMs);
@@ -81,8 +83,6 @@ export class ConnectionPool implements ConnectionSource {
   #members: readonly Member[] = [];
   #isClosed = false;
   #hasSeenRollback = false;
-  /** The wall time that a node last sent, minus `performance.now()`. */
-  #nodeClockOffsetMs: number | undefined;
 
   constructor(options: ConnectionPoolOptions) {
     this.#options = options;
@@ -98,12 +98,6 @@ export class ConnectionPool implements ConnectionSource {
 
   get ring(): RingState | undefined {
     return this.#ring;
-  }
-
-  /** How far this process's wall clock is behind that of the nodes, or 0 if they do not send it. */
-  get clockLagMs(): number {
-    const offsetMs = this.#nodeClockOffsetMs;
-    return offsetMs === undefined ? 0 : performance.now() + offsetMs - dateNow();
   }
 
   /** Call once the pool has a ring. */
@@ -285,7 +279,7 @@ export class ConnectionPool implements ConnectionSource {
       this.#hasSeenRollback = true;
     endpoint.down = down;
     endpoint.ring = state;
-    if (wallTime !== undefined) this.#nodeClockOffsetMs = wallTime - performance.now();
+    if (wallTime !== undefined) this.clock.recordSample(wallTime);
     if (isNewerRing(state, this.#ring) || this.#isRingLost()) this.#applyRing(state);
     this.#updateDownNodes();
     this.#options.onChange();

@@ -10,7 +10,6 @@ import { supports } from "../core/ring/features.ts";
 import { addToDecimal, isPnCounter } from "../core/updates/counter.ts";
 import { readDigestOf } from "../core/updates/read-digest.ts";
 import type { Condition, Update } from "../core/updates/update.ts";
-import { isReliableOperationAge } from "../core/versions/future-operations.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Found, IncrementOptions, Stored } from "./api.ts";
 import type { Incrementer } from "./increment.ts";
@@ -31,8 +30,8 @@ export interface UpdateDeps extends ClientDeps {
   readonly updateQueue: UpdateQueue;
   readonly incrementer: Incrementer;
   readonly watches: ClientWatches;
-  /** How far the client's wall clock is behind that of the nodes. */
-  clockLagMs(): number;
+  /** Returns false if the client's wall clock is too far from that of the nodes for `readFirst`. */
+  checkClock(): boolean;
   /** The clock by which values expire. Default: the real one. */
   readonly wallTime?: (() => number) | undefined;
 }
@@ -166,30 +165,29 @@ export class KeyUpdate {
     if (choice === "update" || choice === "queued-delete") return atOwner();
     // A delete always reads first. A retry with `readFirst` may supersede nothing, and would then
     // report success without deleting.
-    // So does a client with a wrong clock, whose retried set would never supersede anything.
-    if (
-      choice === "set" &&
-      value !== undefined &&
-      isReliableOperationAge(this.#deps.clockLagMs())
-    ) {
-      const { r, w, strict, trace, signal } = this.#options;
-      const { ttlMs, expiresAt } = expiry;
-      const readFirst = { r: checkedQuorum("r", r) };
-      const timeoutMs = this.#inClient.remainingMs();
-      const options = { readFirst, w, strict, trace, signal, timeoutMs, ttlMs, expiresAt };
-      try {
-        return await this.#bucketOrSession.put(this.#key, value, options);
-      } catch (error) {
-        // After a contention error no attempt was applied, so a new operation is safe.
-        if (!isContentionError(error)) throw error;
-      }
-    }
-    // Outside the owner's queue, a concurrent increment would keep all the earlier counts.
-    return this.#inClient.run(async (found) =>
-      found.values.some(isPnCounter) && supports(ring, "ownerSets")
-        ? atOwner()
-        : resultOf(await this.#inClient.write(value, found, expiry), found.values.length > 0),
-    );
+    const isSet = choice === "set" && value !== undefined;
+    // With a wrong clock, such a retry replaces only counters, so the client reads first too.
+    const hasWrongClock = isSet && !this.#deps.checkClock();
+    const stored = isSet && !hasWrongClock && (await this.#trySetAtNode(value, expiry));
+    if (stored) return stored;
+    return this.#inClient.run(async (found) => {
+      if (!found.values.some(isPnCounter) || !supports(ring, "ownerSets"))
+        return resultOf(await this.#inClient.write(value, found, expiry), found.values.length > 0);
+      // Outside the owner's queue, a concurrent increment would keep all the earlier counts. Only a
+      // node can bypass an owner that does not answer.
+      return (hasWrongClock && (await this.#trySetAtNode(value, expiry))) || atOwner();
+    });
+  }
+
+  /** Leaves the read to the node. Returns undefined if no attempt was applied because of contention. */
+  #trySetAtNode(value: Uint8Array, { ttlMs, expiresAt }: Expiry): Promise<Stored | undefined> {
+    const { r, w, strict, trace, signal } = this.#options;
+    const readFirst = { r: checkedQuorum("r", r) };
+    const timeoutMs = this.#inClient.remainingMs();
+    const options = { readFirst, w, strict, trace, signal, timeoutMs, ttlMs, expiresAt };
+    return this.#bucketOrSession
+      .put(this.#key, value, options)
+      .catch((error: unknown) => (isContentionError(error) ? undefined : Promise.reject(error)));
   }
 
   /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */

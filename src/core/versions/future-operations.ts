@@ -8,7 +8,7 @@ import { deadlineMsMax } from "../base/limits.ts";
 import type { Change, Versions } from "./versions.ts";
 
 /** An operation ID that is further ahead than this is not relied on. */
-export const operationAheadMsMax = 600_000;
+const operationAheadMsMax = 600_000;
 
 /**
  * Whether replicas keep an operation ID of this age, by their clock. Tombstone GC removes IDs after

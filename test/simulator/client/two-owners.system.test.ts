@@ -64,20 +64,24 @@ describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
   );
 });
 
-test("a set that bypasses the owner replaces the counts that it read", () =>
-  runInBucket("siblings", { nodes: 4 }, async (s) => {
-    const owners = s.ownersOf("k");
-    const counting = await s.via([owners[0]]);
-    const resetting = await s.via(s.cluster.ids.filter((id) => !owners.includes(id)));
-    await s.settle(counting.increment("k", 10_000));
-    s.cluster.intercept = (_from, _to, message) =>
-      message.kind === "forward" && message.command.kind === "update";
-    const reset = resetting.set("k", 500);
-    await s.cluster.run(300);
-    await s.settle(counting.increment("k"));
-    await s.settle(reset);
-    expect(await s.settle(counting.getNumber("k"))).toBe(501);
-  }));
+test.each([0, -120_000])(
+  "a set that bypasses the owner replaces the counts that it read, with a clock offset of %i ms",
+  (ms) =>
+    runInBucket("siblings", { nodes: 4 }, async (s) => {
+      s.network.globals.clock.setOffset(ms);
+      const owners = s.ownersOf("k");
+      const counting = await s.via([owners[0]]);
+      const resetting = await s.via(s.cluster.ids.filter((id) => !owners.includes(id)));
+      await s.settle(counting.increment("k", 10_000));
+      s.cluster.intercept = (_from, _to, message) =>
+        message.kind === "forward" && message.command.kind === "update";
+      const reset = resetting.set("k", 500);
+      await s.cluster.run(300);
+      await s.settle(counting.increment("k"));
+      await s.settle(reset);
+      expect(await s.settle(counting.getNumber("k"))).toBe(501);
+    }),
+);
 
 describe.each(["siblings", "lww"] as const)("in a %s bucket, an expire", (kind) => {
   test.each<[string, Step, number[]]>([
