@@ -242,6 +242,7 @@ export class Node implements EffectSink {
       ...repairContext,
     });
     this.#handoff = new HintedHandoff({
+      onHints: (now, from) => replicaState.onHintBatch(now, from),
       onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
       ...context,
     });
@@ -287,8 +288,10 @@ export class Node implements EffectSink {
     this.#coordinator = new Coordinator({
       handovers: this.#handovers,
       checkForward: (command) => this.#checkUnsavedRing(command),
-      cannotSaveRing: () =>
-        this.#epochs.isRingOutdated || this.#health.causeOf(this.#self) === "stalled-disk",
+      unsavableRing: () =>
+        this.#epochs.isRingOutdated || this.#health.causeOf(this.#self) === "stalled-disk"
+          ? this.#epochs.unsavedRing
+          : undefined,
       probes,
       peerClocks: this.#gossip.peerClocks,
       onForwardedTransaction: (command, answer) => {

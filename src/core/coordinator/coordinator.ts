@@ -266,18 +266,22 @@ export class Coordinator {
   /**
    * Processes the replies that were deferred because their sender had a newer ring. A reply stays
    * deferred until this node installs that ring or the request is answered. If the ring cannot be
-   * saved, a sloppy read uses the reply, which may be a fallback node's with the newest value.
+   * saved, a sloppy read uses the reply, which may be a fallback node's with the newest value. For a
+   * key that has moved, it counts as a failure instead, so that the client tries another node.
    */
   deliverDeferred(now: Millis): void {
     if (this.#deferredReplies.length === 0) return;
     const replies = this.#deferredReplies;
     this.#deferredReplies = [];
-    const cannotSaveRing = this.#deps.cannotSaveRing?.();
+    const unsavable = this.#deps.unsavableRing?.();
     for (const reply of replies) {
       const { from, message } = reply;
-      const isSloppy = !this.#pendingRequests.get(message.request)?.isStrict;
-      if ((cannotSaveRing && isSloppy) || !this.#deferIfNewerEpoch(reply))
-        this.receive(now, from, message);
+      const pending = this.#pendingRequests.get(message.request);
+      const isSloppyGet = pending instanceof PendingGet && !pending.isStrict;
+      if (unsavable !== undefined && isSloppyGet && message.kind === "read-reply") {
+        const hasMoved = pending.hasOtherOwnersIn(unsavable, message.request);
+        this.receive(now, from, hasMoved ? { ...message, failure: "has a newer ring" } : message);
+      } else if (!this.#deferIfNewerEpoch(reply)) this.receive(now, from, message);
     }
   }
 

@@ -60,6 +60,7 @@ const quickReplyMs = tuning.timeoutMs / 5;
 const timeShareMin = 0.02;
 
 export interface HintedHandoffDeps extends NodeContext {
+  onHints(now: Millis, from: NodeId): void;
   /** Called when peer `from` has no hints for this node. `since` is this node's start time. */
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
 }
@@ -78,11 +79,20 @@ class HintTargetState {
   batchPages = 1;
   /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
-  /** The hints up to this key, or all, are delivered, but the disk is too full to delete them. */
+  /** The hints up to this key, or all, are delivered or have moved, but the disk is too full to delete them. */
   deliveredThrough: Key | "all" | undefined;
   batchInFlight: HintBatch | undefined;
   noHintsSendCount = 0;
   nextNoHintsAt: Millis = 0;
+
+  /** Makes the next batch start after `key`, which ends a batch that was read at `readAt`. */
+  trySkip(readAt: Millis, key: Key | undefined): boolean {
+    // If the target has been down since that read, earlier keys may have new hints.
+    if (readAt < this.reachableSince) return false;
+    if (key === undefined || this.deliveredThrough === "all") return false;
+    this.deliveredThrough = key;
+    return true;
+  }
 
   restartNoHints(now: Millis): void {
     this.noHintsSendCount = 0;
@@ -132,8 +142,10 @@ export class HintedHandoff {
   }
 
   receive(now: Millis, from: NodeId, message: HintMessage): void {
-    if (message.kind === "hints") this.#receiver.receive(from, message);
-    else if (message.kind === "no-hints") this.#deps.onNoHints(now, from, message.since);
+    if (message.kind === "hints") {
+      this.#deps.onHints(now, from);
+      this.#receiver.receive(from, message);
+    } else if (message.kind === "no-hints") this.#deps.onNoHints(now, from, message.since);
     else this.#onBatchReply(now, from, message.request, message.stored);
   }
 
@@ -266,8 +278,16 @@ export class HintedHandoff {
         const { entries } = outcome;
         const canGrow = !outcome.isLast && entries.length < keysMax;
         const moved = entries.filter(({ key }) => hintRecipientsOf(ring, node, key).length === 0);
-        if (moved.length > 0) this.#reassignHints(at, node, target, moved);
-        else this.#sendBatch(now, node, target, entries, canGrow);
+        if (moved.length === 0) this.#sendBatch(now, node, target, entries, canGrow);
+        else
+          this.#reassignHints(at, node, target, moved, (later) => {
+            // Without space to readdress the moved hints, deliver those that the target still needs.
+            const rest = entries.filter((entry) => !moved.includes(entry));
+            if (rest.length > 0) this.#sendBatch(now, node, target, rest, false);
+            else if (ring.isMember(node) && target.trySkip(now, entries.at(-1)?.key))
+              target.isBusy = false;
+            else this.#backOff(later, target);
+          });
       }
     });
   }
@@ -337,6 +357,7 @@ export class HintedHandoff {
     node: NodeId,
     target: HintTargetState,
     entries: readonly Entry[],
+    onAllFailed: (now: Millis) => void,
   ): void {
     const { effects, self } = this.#deps;
     const ring = this.#deps.ring();
@@ -347,7 +368,7 @@ export class HintedHandoff {
       waiting -= 1;
       if (waiting > 0) return;
       if (reassigned.length > 0) this.#deleteHints(now, node, target, reassigned);
-      else this.#backOff(at, target);
+      else onAllFailed(at);
     };
     for (const entry of entries) {
       const replicas = newOwnersOf(ring, node, entry.key);
@@ -378,12 +399,8 @@ export class HintedHandoff {
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
     this.#deps.effects.store(work, (outcome, now) => {
-      // If the target has been down since this batch was read, earlier keys may have new hints.
-      const mayAdvance = target.deliveredThrough !== "all" && since >= target.reachableSince;
       if (outcome.kind !== "failed") target.deliveredThrough = undefined;
-      else if (outcome.code === "DISK_FULL" && mayAdvance && completeThrough !== undefined)
-        target.deliveredThrough = completeThrough;
-      else {
+      else if (outcome.code !== "DISK_FULL" || !target.trySkip(since, completeThrough)) {
         this.#backOff(now, target);
         return;
       }

@@ -34,9 +34,10 @@ import {
 import { Trace } from "../requests/trace.ts";
 import { toFoundResult } from "../requests/visible.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
-import { unionOf } from "../ring/check-ring.ts";
+import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
+import type { RingState } from "../ring/ring-state.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { isEmpty, type Versions } from "../versions/versions.ts";
@@ -176,6 +177,12 @@ export class PendingGet extends PendingBatch {
     if (!this.isAnswered && this.hedgeAt !== 0 && now >= this.hedgeAt) this.#hedge(now);
     const next = Math.min(this.#deadlineAt, now + timeoutCheckIntervalMs);
     return this.hedgeAt === 0 ? next : Math.min(next, this.hedgeAt);
+  }
+
+  /** Whether the key of `request` has other owners in a newer ring. */
+  hasOtherOwnersIn({ owners }: RingState, request: RequestId): boolean {
+    const partition = this.ring.partitionOf(this.gets[request - this.id]!.command.key);
+    return !isSameSet(this.ring.owners(partition), owners[partition]!);
   }
 
   override finishEarly(): void {

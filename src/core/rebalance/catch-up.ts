@@ -9,10 +9,13 @@ const liveTimeoutMs = 600_000;
 const isolatedTimeoutMs = 60_000;
 /** How long to wait for hints from unreachable or slow peers if all other peers have delivered theirs. */
 const unreachableTimeoutMs = 5_000;
+/** Twice the time for which handoff sizes a batch. */
+const batchIntervalMsMax = 2_000;
 
 export class CatchUp {
   readonly #context: NodeContext;
   readonly #peersWithNoHints = new Set<NodeId>();
+  readonly #lastBatchAt = new Map<NodeId, Millis>();
   /** A live member that may still have hints. Cached to avoid scanning all members on each tick. */
   #awaitedPeer: NodeId | undefined;
   #startedAt: Millis = 0;
@@ -26,6 +29,10 @@ export class CatchUp {
     this.#startedAt = now;
   }
 
+  batchArrived(now: Millis, from: NodeId): void {
+    if (!this.isDone) this.#lastBatchAt.set(from, now);
+  }
+
   hintsDelivered(from: NodeId): void {
     this.#peersWithNoHints.add(from);
   }
@@ -33,27 +40,30 @@ export class CatchUp {
   /** Ends catch-up if all hints arrived or the wait timed out. True only if this call ended it. */
   tryFinish(now: Millis): boolean {
     if (this.isDone) return false;
-    this.isDone = now - this.#startedAt >= this.#timeoutMs();
+    this.isDone = now - this.#startedAt >= this.#timeoutMs(now);
     return this.isDone;
   }
 
-  #timeoutMs(): Millis {
-    if (this.#mayStillSendHints(this.#awaitedPeer)) return liveTimeoutMs;
+  #timeoutMs(now: Millis): Millis {
+    if (this.#mayStillSendHints(now, this.#awaitedPeer)) return liveTimeoutMs;
     const ring = this.#context.ring();
     const peers = ring.state.members.filter(({ id }) => id !== ring.self && ring.isMember(id));
     const pending = peers.filter(({ id }) => !this.#peersWithNoHints.has(id));
     if (pending.length === 0) return Number.NEGATIVE_INFINITY;
-    this.#awaitedPeer = pending.find(({ id }) => this.#mayStillSendHints(id))?.id;
+    this.#awaitedPeer = pending.find(({ id }) => this.#mayStillSendHints(now, id))?.id;
     if (this.#awaitedPeer !== undefined) return liveTimeoutMs;
     return pending.length < peers.length ? unreachableTimeoutMs : isolatedTimeoutMs;
   }
 
-  #mayStillSendHints(node: NodeId | undefined): boolean {
+  #mayStillSendHints(now: Millis, node: NodeId | undefined): boolean {
     if (node === undefined || this.#peersWithNoHints.has(node)) return false;
     const { ring, liveness, health } = this.#context;
     // Reads of absent keys wait for a node that is not catching up, which would be the slow one.
     const cause = health.causeOf(node);
-    if (cause === "slow-node" || cause === "slow-link" || cause === "stalled-disk") return false;
+    if (cause === "slow-node" || cause === "stalled-disk") return false;
+    // The hints themselves can congest a link, so wait while they keep arriving.
+    const lastBatchAt = this.#lastBatchAt.get(node) ?? this.#startedAt;
+    if (cause === "slow-link" && now - lastBatchAt > batchIntervalMsMax) return false;
     return ring().isMember(node) && liveness.isLive(node);
   }
 }

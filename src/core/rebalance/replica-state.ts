@@ -228,6 +228,10 @@ export class ReplicaState implements ReplicaStateView {
     this.#checkHintsReceived(now);
   }
 
+  onHintBatch(now: Millis, from: NodeId): void {
+    this.#catchUp.batchArrived(now, from);
+  }
+
   /** Starts a rebuild because the partition's data is lost or cannot be trusted. */
   markLost(now: Millis, partition: Partition): void {
     if (this.#completeFlags === undefined) {

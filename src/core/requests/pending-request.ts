@@ -10,7 +10,7 @@ import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { BucketResolver } from "../ring/ring-state.ts";
+import type { BucketResolver, RingState } from "../ring/ring-state.ts";
 import type { KeyTask } from "./key-queues.ts";
 import type { OwnerProbes } from "./owner-probes.ts";
 import type { ReplicaBacklogs } from "./replica-backlogs.ts";
@@ -55,8 +55,8 @@ export interface CoordinatorDeps extends NodeContext {
   readonly hasOlderPeers?: () => boolean;
   /** Returns the error for a forwarded command that another owner should run. */
   readonly checkForward?: (command: Command) => Failed | undefined;
-  /** Whether a full or stalled disk keeps this node from installing a newer ring. */
-  readonly cannotSaveRing?: () => boolean;
+  /** Returns the newer ring that a full or stalled disk keeps this node from installing. */
+  readonly unsavableRing?: () => RingState | undefined;
   readonly probes: OwnerProbes;
   /** Keeps two owners from applying ordinary updates at once. */
   readonly handovers: {

@@ -242,6 +242,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
       ...common,
       share,
       startedOf: (node) => this.nodes.get(node)?.started,
+      onHints: (now, from) => replicaState.onHintBatch(now, from),
       onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
     });
     return { exchanges, handoff, replicaState, transfers, completeness, formerOwnerCleanup };

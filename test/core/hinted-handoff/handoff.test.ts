@@ -263,6 +263,28 @@ describe("hints", () => {
     expect(hintCount(cluster, 4, 2)).toBe(50);
   });
 
+  test("for moved keys do not hold back the others on a full disk", () => {
+    const cluster = createCluster();
+    cluster.start(1, 3, 4);
+    for (const key of keysIn(0, 4, 300))
+      cluster.store(4).storeHint(2, cluster.put(1, key, "moved", [1]));
+    const entries = storeHints(cluster, 300);
+    for (const kind of ["store-hints", "drop-hints"]) cluster.store(4).failing.add(kind);
+    cluster.change((state) => ({ owners: state.owners.with(0, [1, 3]) }));
+    cluster.start(2);
+    cluster.run(5_000);
+    const sent = cluster.sent.flatMap(({ from, to, message }) =>
+      from === 4 && to === 2 ? [message] : [],
+    );
+    const end = sent.findIndex(({ kind }) => kind === "no-hints");
+    expect(end).toBeGreaterThan(0);
+    const delivered = sent
+      .slice(0, end)
+      .flatMap((one) => (one.kind === "hints" ? one.entries : []));
+    expect(new Set(delivered.map(({ key }) => toMapKey(key))).size).toBe(entries.length);
+    expect(hintCount(cluster, 4, 2)).toBe(600);
+  });
+
   test("on a leaving node move to another fallback node while their target is down", () => {
     for (const dc of ["dc1", "far away"]) {
       const cluster = createCluster();

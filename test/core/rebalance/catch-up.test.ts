@@ -1,6 +1,18 @@
 import { expect, test } from "vitest";
 import { CatchUp } from "../../../src/core/rebalance/catch-up.ts";
 
+function waitForNode3(cause: string | undefined): CatchUp {
+  const members = [1, 2, 3].map((id) => ({ id }));
+  const catchUp = new CatchUp({
+    ring: () => ({ self: 1, state: { members }, isMember: () => true }),
+    liveness: { isLive: () => true },
+    health: { causeOf: (node: number) => (node === 3 ? cause : undefined) },
+  } as never);
+  catchUp.start(0);
+  catchUp.hintsDelivered(2);
+  return catchUp;
+}
+
 test.each([
   [undefined, false],
   ["recovering", false],
@@ -10,14 +22,13 @@ test.each([
 ])(
   "a restarted node lacks the hints of a peer that is %s: done after 5 s is %s",
   (cause, isDone) => {
-    const members = [1, 2, 3].map((id) => ({ id }));
-    const catchUp = new CatchUp({
-      ring: () => ({ self: 1, state: { members }, isMember: () => true }),
-      liveness: { isLive: () => true },
-      health: { causeOf: (node: number) => (node === 3 ? cause : undefined) },
-    } as never);
-    catchUp.start(0);
-    catchUp.hintsDelivered(2);
+    const catchUp = waitForNode3(cause);
     expect([catchUp.tryFinish(4_999), catchUp.tryFinish(5_000)]).toEqual([false, isDone]);
   },
 );
+
+test("a restarted node waits for a congested peer while its hints keep arriving", () => {
+  const catchUp = waitForNode3("slow-link");
+  catchUp.batchArrived(4_500, 3);
+  expect([catchUp.tryFinish(6_500), catchUp.tryFinish(6_501)]).toEqual([false, true]);
+});

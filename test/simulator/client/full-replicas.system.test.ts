@@ -222,6 +222,25 @@ test.each(["full", "down"])(
     }),
 );
 
+test("a node that cannot save a ring does not read a moved key from its former owner", () =>
+  runInBucket("siblings", { nodes: 3, n: 1, r: 1, w: 1 }, async (s) => {
+    const { cluster } = s;
+    const bucket = await s.via([1]);
+    const names = Array.from({ length: 100 }, (_, i) => `k${i}`);
+    const keys = names.filter((name) => !s.ownersOf(name).includes(3));
+    await s.settle(Promise.all(keys.map((name) => bucket.set(name, 1))));
+    cluster.intercept = (_from, _to, { kind }) => kind === "filled";
+    await cluster.join(1, { dc: cluster.ring.members[0].dc });
+    await cluster.run(3_000);
+    await fill(s, 3, 0);
+    cluster.intercept = () => false;
+    await cluster.run(20_000);
+    const moved = keys.find((name) => s.ownersOf(name).includes(4));
+    await s.settle(bucket.set(moved, 2));
+    const get = { kind: "get", key: keyOf(s.kind, Buffer.from(moved)), deadlineMs: 5_000 };
+    expect(await s.settle(cluster.request(3, get))).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+  }));
+
 test("restarted owners get every hint of a node that has no space to delete them", () =>
   runInBucket("siblings", { nodes: 4 }, async (s) => {
     const { cluster } = s;
