@@ -72,7 +72,7 @@ export interface ConnectionPoolOptions {
 
 export class ConnectionPool implements ConnectionSource {
   /** Asks a random node, so that one with a wrong clock does not supply every sample. */
-  readonly clock = new ClockCheck(() => this.connectionForPoll(0)?.requestRing());
+  readonly clock = new ClockCheck(() => this.#router.randomConnection()?.requestRing());
   readonly #options: ConnectionPoolOptions;
   readonly #endpoints = new Map<string, EndpointState>();
   readonly #keepAlive = new KeepAlive(keepAliveMs);

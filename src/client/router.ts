@@ -85,7 +85,10 @@ export class Router {
   /** Returns the connection to the node, or else to one that can forward a poll. Ignores load. */
   connectionForPoll(node: NodeId): Connection | undefined {
     const direct = this.#endpointOf(node)?.connection;
-    if (direct?.isUp) return direct;
+    return direct?.isUp ? direct : this.randomConnection();
+  }
+
+  randomConnection(): Connection | undefined {
     const up = [...this.#endpoints.values()].flatMap(({ connection }) =>
       connection?.isUp ? [connection] : [],
     );
