@@ -47,11 +47,13 @@ const tuning = {
   stepDownMs: 600,
   /** The least time that its writes then get to finish, if a new term has used up `stepDownMs`. */
   drainMs: 200,
-  /**
-   * A new leader ignores claims for this long, or for two of its round trips, so that rivals
-   * each serve some requests.
-   */
+  /** A new leader ignores claims for this long, so that rivals each serve some requests. */
   termMsMin: 100,
+  /**
+   * It also ignores them for this many of its round trips: a key's first read and two writes. With
+   * fewer, each step of a transaction needs an election. With more, the rival's steps wait longer.
+   */
+  termRoundTrips: 3,
   /** How long after a change of owners the earlier owners get claims. */
   formerOwnersMs: 10_000,
   /** The mean delay before a node that lost an election, or stepped down, tries again. */
@@ -130,7 +132,10 @@ export class Elections {
   /** Starts an election, unless one is running or it is too early. */
   campaign(now: Millis, partition: Partition): void {
     const state = this.#stateOf(partition);
-    if (state.election !== undefined || now < state.notBefore) return;
+    if (state.election !== undefined) return;
+    // A waiting claimant goes first. Otherwise each candidate could delay its reply to the other.
+    this.answerClaims(now);
+    if (now < state.notBefore) return;
     const { rounds, ring, self, effects, probes, health } = this.#deps;
     const election: Leadership["election"] = { phase: "claim", hasYielded: state.hasYielded };
     state.hasYielded = false;
@@ -152,7 +157,7 @@ export class Elections {
           state.term = new Term(
             ballot,
             epoch,
-            later + Math.max(tuning.termMsMin, 2 * (later - at)),
+            later + Math.max(tuning.termMsMin, tuning.termRoundTrips * (later - at)),
           );
           effects.notice({ kind: "elected", partition });
           this.#deps.onElected();
@@ -251,7 +256,8 @@ export class Elections {
     const { term, election } = state;
     const isOwnClaim = claimant === this.#deps.self;
     const isOverdue = now >= deadlineAt;
-    const isNew = election !== undefined || (term?.isEnded === false && now < term.protectedUntil);
+    const isServing = term?.isEnded === false && term.epoch === this.#deps.ring().state.epoch;
+    const isNew = election !== undefined || (isServing && now < term.protectedUntil);
     if (isNew && !isOwnClaim && !isOverdue) return false;
     if (term !== undefined) term.isEnded = true;
     if (!isOwnClaim) this.#backOff(now, state);

@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import type { SimCluster } from "../harness/cluster.ts";
 import { healthyNetwork } from "../harness/network.ts";
-import { join, leave, problemsDuring } from "./owner-changes.ts";
-import { Scenario } from "./scenario.ts";
+import { join, leave, problemsDuring, waitUntilStable } from "./owner-changes.ts";
+import { increment, Scenario } from "./scenario.ts";
 
 interface Case {
   readonly name: string;
@@ -84,6 +84,37 @@ test.each(distantCases)("no call fails over slow links: $name, seed $seed", asyn
     await cluster.admin(node, "bucket-create", { name: `leases${node}`, consistent: true });
   cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 60, delayMsMax: 70 };
   expect(await problemsDuring(scenario, () => leave(cluster, ...leaving))).toEqual([]);
+});
+
+test("the transactions of two data centres that share a quorum get similar shares", async () => {
+  const scenario = await Scenario.start({ dcOf: (id) => (id === 1 ? "a" : "b") });
+  const { cluster, recorder } = scenario;
+  await cluster.admin(2, "bucket-create", { name: "leases", consistent: true });
+  await waitUntilStable(cluster);
+  cluster.network.crossDcConditions = { ...healthyNetwork, delayMsMin: 70, delayMsMax: 100 };
+  // The move cannot complete without its sync.
+  scenario.drop((_from, _to, { kind }) => /^(transfer|tree)-/.test(kind));
+  await cluster.admin(2, "leave", { node: 1 });
+  const endAt = cluster.timeline.now + 30_000;
+  const repeat = async (call: () => Promise<unknown>) => {
+    let count = 0;
+    for (; cluster.timeline.now < endAt; count++) await call().then(() => cluster.pause(100));
+    return count;
+  };
+  const load = async (node: number, bucket: string) => {
+    const names = [0, 1, 2, 3].map((at) => scenario.keyIn(at).replace("locks", bucket));
+    const [transactions] = await Promise.all([
+      repeat(() => recorder.transact(node, names, increment, 5_000)),
+      ...Array.from({ length: 8 }, (_, i) =>
+        repeat(() => recorder.send(node, `${bucket}/x${10 + i}`, increment, 5_000)),
+      ),
+    ]);
+    return transactions;
+  };
+  const counts = await scenario.settle(Promise.all([load(1, "locks"), load(2, "leases")]));
+  expect(cluster.isStable).toBe(false);
+  expect(recorder.failures).toEqual([]);
+  expect(Math.max(...counts) / Math.min(...counts)).toBeLessThan(1.25);
 });
 
 test("after a change of owners, the leaders of two data centres keep their terms", async () => {
