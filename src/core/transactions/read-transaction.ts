@@ -13,7 +13,7 @@ import { findBucket } from "../ring/buckets.ts";
 import { checkValueBytes, keysOf, type TransactionInput } from "../updates/atomic.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
 import type { StepSender } from "./steps.ts";
-import { expirySkewMsMax } from "./transaction.ts";
+import { expirySkewMsMax, keysHeldFailure } from "./transaction.ts";
 
 export interface ReadTransactionDeps extends Pick<NodeContext, "ring">, StepSender {
   /** The time of the current event. */
@@ -37,6 +37,8 @@ export class ReadTransaction {
   readonly keys: readonly Key[];
   /** The result of `toMapKey` for each key. */
   readonly names: readonly string[];
+  /** True if it still waited for another transaction's lock after half of its timeout. */
+  isDelayedByLocks = false;
   readonly #deps: ReadTransactionDeps;
   readonly #command: AtomicCommand;
   readonly #deadlineAt: Millis;
@@ -111,6 +113,8 @@ export class ReadTransaction {
     this.#valueBytes += valueBytesOf(found) - valueBytesOf(old);
     this.#hasChanged ||= old !== found;
     this.#isContended ||= old !== undefined && found?.hasWaited === true;
+    if (found?.hasWaited && this.#remainingMs < this.#command.deadlineMs / 2)
+      this.isDelayedByLocks = true;
     if (found === undefined) this.#large.push({ index, bytes: result.valueBytes! });
   }
 
@@ -151,6 +155,8 @@ export class ReadTransaction {
     const problem = `too few of a key's owners answered within ${this.#command.deadlineMs} ms`;
     if ((isTimeout || failure.retry === "later") && this.#remainingMs > 2 * retryMs + deadlineMsMin)
       this.#nextPassAt = this.#deps.now() + retryMs;
+    else if (isTimeout && this.isDelayedByLocks)
+      this.#done(keysHeldFailure({ command: this.#command }));
     else
       this.#done(isTimeout ? failed("QUORUM_UNAVAILABLE", problem) : { ...failure, applied: "no" });
   }

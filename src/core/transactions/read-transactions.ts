@@ -6,8 +6,11 @@ import { deadlineMsMin, requestsMax } from "../base/limits.ts";
 import { type AtomicCommand, isReadOnly, type ResultCallback } from "../commands.ts";
 import { supports } from "../ring/features.ts";
 import { ReadTransaction, type ReadTransactionDeps } from "./read-transaction.ts";
+import type { Transaction } from "./transaction.ts";
 
-type RunWithLocks = (command: AtomicCommand, answer: ResultCallback) => void;
+/** What a transaction keeps from its reads. Leaders grant a lock to the oldest transaction first. */
+type Progress = Pick<Transaction, "arrivedAt" | "hasWaited">;
+type RunWithLocks = (command: AtomicCommand, progress: Progress, answer: ResultCallback) => void;
 
 interface Waiting {
   readonly answer: ResultCallback;
@@ -58,7 +61,7 @@ export class ReadTransactions {
       this.#count(read, -read.keys.length);
       this.#mayStartMore = true;
       if (result !== undefined) answer(result);
-      else this.#fallBack(command, deadlineAt, answer);
+      else this.#fallBack(command, { arrivedAt: now, hasWaited: read.isDelayedByLocks }, answer);
     });
     // A transaction that started later could time out after its work was done.
     const refuseAt = now + command.deadlineMs / 2;
@@ -94,15 +97,12 @@ export class ReadTransactions {
   }
 
   /** A lock needs disk space, so on full disks the transaction continues without locks. */
-  #fallBack(command: AtomicCommand, deadlineAt: Millis, answer: ResultCallback): void {
-    const withTimeLeft = (): AtomicCommand => ({
-      ...command,
-      deadlineMs: Math.max(deadlineMsMin, Math.floor(deadlineAt - this.#deps.now())),
-    });
-    this.#runWithLocks(withTimeLeft(), (result) => {
+  #fallBack(command: AtomicCommand, progress: Progress, answer: ResultCallback): void {
+    this.#runWithLocks(command, progress, (result) => {
+      const deadlineMs = Math.floor(progress.arrivedAt + command.deadlineMs - this.#deps.now());
       const isDiskFull = result.kind === "failed" && result.code === "DISK_FULL";
-      if (isDiskFull && deadlineAt - this.#deps.now() > deadlineMsMin)
-        this.request(withTimeLeft(), answer);
+      if (isDiskFull && deadlineMs > deadlineMsMin)
+        this.request({ ...command, deadlineMs }, answer);
       else answer(result);
     });
   }

@@ -31,7 +31,7 @@ export class Transaction {
   groupSizeMax = 1;
   /** The number of groups that have left it out, because one of its keys refused. */
   skippedCount = 0;
-  /** True once it has waited for another transaction at its coordinator. */
+  /** True once it has waited for another transaction at its coordinator, or in its reads without locks. */
   hasWaited = false;
   /** True on both nodes once it has been forwarded, which happens at most once. */
   isForwarded = false;
@@ -65,7 +65,7 @@ export function byArrival(a: Transaction, b: Transaction): number {
   return a.sequence - b.sequence;
 }
 
-export function keysHeldFailure({ command }: Transaction): Failed {
+export function keysHeldFailure({ command }: Pick<Transaction, "command">): Failed {
   const problem = `other transactions held the keys for ${command.deadlineMs} ms`;
   return failed("CONFLICT", `${problem}; retry, or raise the timeout`);
 }

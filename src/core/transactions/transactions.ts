@@ -67,9 +67,11 @@ export class Transactions {
     };
     this.#scheduler = new Scheduler(this.#transactionDeps);
     this.#forwarding = new Forwarding(deps, (transaction) => this.#scheduler.add(transaction));
-    this.#reads = new ReadTransactions(this.#transactionDeps, (command, answer) =>
-      this.#runWithLocks(command, answer),
-    );
+    this.#reads = new ReadTransactions(this.#transactionDeps, (command, progress, answer) => {
+      const transaction = this.#newTransaction(command, answer, progress.arrivedAt);
+      transaction.hasWaited = progress.hasWaited;
+      this.#runWithLocks(transaction);
+    });
   }
 
   get isDrained(): boolean {
@@ -87,7 +89,7 @@ export class Transactions {
     const refusal = this.#validate(command);
     if (refusal !== undefined) answer(refusal);
     else if (this.#reads.accepts(command)) this.#reads.request(command, answer);
-    else this.#runWithLocks(command, answer);
+    else this.#runWithLocks(this.#newTransaction(command, answer));
   }
 
   /** Runs a transaction that another node has forwarded. */
@@ -111,14 +113,17 @@ export class Transactions {
     return validateCommand(command, { n: state.n, partitions });
   }
 
-  #runWithLocks(command: AtomicCommand, answer: ResultCallback): void {
-    const transaction = this.#newTransaction(command, answer);
+  #runWithLocks(transaction: Transaction): void {
     if (!this.#forwarding.forward(this.#deps.now(), transaction)) this.#scheduler.add(transaction);
   }
 
   /** A script runs alone, because it can take seconds. A pipeline's batch of scripts stops at a slow one. */
-  #newTransaction(command: AtomicCommand, answer: ResultCallback): Transaction {
-    const transaction = new Transaction(this.#deps.now(), ++this.#lastSequence, command, answer);
+  #newTransaction(
+    command: AtomicCommand,
+    answer: ResultCallback,
+    arrivedAt: Millis = this.#deps.now(),
+  ): Transaction {
+    const transaction = new Transaction(arrivedAt, ++this.#lastSequence, command, answer);
     const update = command.redis?.update;
     const mayBeSlow =
       update?.transactions.length === 1 && needsThread({ updates: [update], keys: [] });

@@ -240,3 +240,34 @@ test("readers of a locked key fail with CONFLICT or OVERLOADED, and delay no oth
     release();
     await s.cluster.settle(holder);
   }));
+
+test.each([
+  { pass: 1, lost: "read" },
+  { pass: 2, lost: "lock" },
+])("a read-only transaction that locks delay in pass $pass ends in CONFLICT", ({ pass, lost }) =>
+  runTransactions(async (s) => {
+    const { cluster } = s;
+    const reads = holdReads(s);
+    const reply = read(s, s.names.slice(0, 2), 1_000);
+    if (pass === 2) for (const leader of [1, 2]) await reads.deliver(leader);
+    else await cluster.run(200);
+    const commit = s.hold((_from, _to, message) => stepNameOf(message) === "commit");
+    void s.incrementAll(3);
+    await cluster.run(100);
+    reads.release();
+    await cluster.run(350);
+    commit();
+    const ages: number[] = [];
+    cluster.intercept = (from, to, message) => {
+      if (!steps(lost)(from, to, message)) return false;
+      if (lost === "lock") ages.push(message.command.update.ageMs);
+      return true;
+    };
+    expect(await cluster.settle(reply)).toMatchObject({
+      code: "CONFLICT",
+      message: expect.stringContaining("held the keys for 1000 ms"),
+    });
+    if (lost === "lock") expect(ages[0]).toBeGreaterThanOrEqual(650);
+    cluster.intercept = () => false;
+  }),
+);
