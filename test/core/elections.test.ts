@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { Elections, type ElectionsDeps } from "../../src/core/consistent/elections.ts";
 import { Round, type RoundSpec } from "../../src/core/consistent/round.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
-import { noBallot } from "../../src/core/versions/ballots.ts";
+import { fenceAbove, noBallot } from "../../src/core/versions/ballots.ts";
 import { stubContext } from "./harness/node-context.ts";
 import { membersOf, ringWith } from "./harness/rings.ts";
 
@@ -28,26 +28,32 @@ test.each([
   expect(answers).toEqual(isAnswered ? [2] : []);
 });
 
-test("a leader whose epoch has ended answers a waiting claim before it runs again", () => {
-  const state = ringWith(membersOf(3), [[1, 2, 3]]);
-  let ring = new Ring(state, 1);
-  const started: RoundSpec[] = [];
-  const elections = new Elections({
-    ...stubContext(),
-    self: 1,
-    ring: () => ring,
-    probes: { firstOwnerOf: () => 1 },
-    promises: { of: () => noBallot },
-    effects: { notice: () => {} },
-    rounds: { start: (_: number, spec: RoundSpec) => started.push(spec), nextId: () => 1 },
-    onElected: () => {},
-  } as unknown as ElectionsDeps);
-  elections.campaign(0, 0);
-  for (const spec of started) spec.onEnd(1, new Round(spec, 0), true);
-  const answers: number[] = [];
-  elections.stepDown(2, 0, 2, (at) => answers.push(at));
-  ring = new Ring({ ...state, epoch: state.epoch + 1 }, 1);
-  elections.campaign(3, 0);
-  expect(answers).toEqual([3]);
-  expect(started.map(({ request }) => request.kind)).toEqual(["claim", "promise"]);
-});
+test.each(["epoch", "promise"])(
+  "after a newer %s, a leader answers a claim before it runs again",
+  (cause) => {
+    const state = ringWith(membersOf(3), [[1, 2, 3]]);
+    let ring = new Ring(state, 1);
+    let promised = noBallot;
+    const started: RoundSpec[] = [];
+    const elections = new Elections({
+      ...stubContext(),
+      self: 1,
+      ring: () => ring,
+      probes: { firstOwnerOf: () => 1 },
+      promises: { of: () => promised },
+      effects: { notice: () => {} },
+      rounds: { start: (_: number, spec: RoundSpec) => started.push(spec), nextId: () => 1 },
+      onElected: () => {},
+    } as unknown as ElectionsDeps);
+    elections.campaign(0, 0);
+    for (const spec of started) spec.onEnd(1, new Round(spec, 0), true);
+    promised = started[1].request.ballot;
+    const answers: number[] = [];
+    elections.stepDown(2, 0, 2, (at) => answers.push(at));
+    if (cause === "epoch") ring = new Ring({ ...state, epoch: state.epoch + 1 }, 1);
+    else promised = fenceAbove(promised);
+    elections.campaign(3, 0);
+    expect(answers).toEqual([3]);
+    expect(started.map(({ request }) => request.kind)).toEqual(["claim", "promise"]);
+  },
+);

@@ -100,7 +100,7 @@ class Leadership {
 }
 
 interface Claim {
-  readonly state: Leadership;
+  readonly partition: Partition;
   readonly claimant: NodeId;
   readonly deadlineAt: Millis;
   /** When this node stopped starting writes for the claim. */
@@ -132,7 +132,7 @@ export class Elections {
   /** Starts an election, unless one is running or it is too early. */
   campaign(now: Millis, partition: Partition): void {
     const state = this.#stateOf(partition);
-    if (state.election !== undefined) return;
+    if (state.election !== undefined || now < state.notBefore) return;
     // A waiting claimant goes first. Otherwise each candidate could delay its reply to the other.
     this.answerClaims(now);
     if (now < state.notBefore) return;
@@ -234,7 +234,7 @@ export class Elections {
       state.hasYielded = !isLocal;
       this.#backOff(now, state);
     }
-    const claim = { state, claimant, deadlineAt: now + tuning.stepDownMs, done };
+    const claim = { partition, claimant, deadlineAt: now + tuning.stepDownMs, done };
     if (!this.#tryAnswer(now, claim)) this.#claims.push(claim);
   }
 
@@ -252,12 +252,12 @@ export class Elections {
   }
 
   #tryAnswer(now: Millis, claim: Claim): boolean {
-    const { state, claimant, deadlineAt, done } = claim;
+    const { partition, claimant, deadlineAt, done } = claim;
+    const state = this.#stateOf(partition);
     const { term, election } = state;
     const isOwnClaim = claimant === this.#deps.self;
     const isOverdue = now >= deadlineAt;
-    const isServing = term?.isEnded === false && term.epoch === this.#deps.ring().state.epoch;
-    const isNew = election !== undefined || (isServing && now < term.protectedUntil);
+    const isNew = election !== undefined || now < (this.termOf(partition)?.protectedUntil ?? 0);
     if (isNew && !isOwnClaim && !isOverdue) return false;
     if (term !== undefined) term.isEnded = true;
     if (!isOwnClaim) this.#backOff(now, state);
