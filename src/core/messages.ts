@@ -41,7 +41,7 @@ type ReplicaBody =
       readonly watermark?: ReadonlyMap<Actor, number> | undefined;
       /** The replica refuses puts, so other nodes may have newer versions. */
       readonly isDiskFull?: true;
-      /** Error code. If set, the reply does not count towards the quorum. */
+      /** An error code, or the coordinator's reason. If set, the reply does not count towards the quorum. */
       readonly failure: string | undefined;
     }
   | {

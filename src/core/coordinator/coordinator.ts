@@ -266,8 +266,8 @@ export class Coordinator {
   /**
    * Processes the replies that were deferred because their sender had a newer ring. A reply stays
    * deferred until this node installs that ring or the request is answered. If the ring cannot be
-   * saved, a sloppy read uses the reply, which may be a fallback node's with the newest value. For a
-   * key that has moved, it counts as a failure instead, so that the client tries another node.
+   * saved, a sloppy read uses the reply, which may be a fallback node's with the newest value. If it
+   * may miss a move of the key, it counts as a failure instead, so that the client tries another node.
    */
   deliverDeferred(now: Millis): void {
     if (this.#deferredReplies.length === 0) return;
@@ -279,7 +279,8 @@ export class Coordinator {
       const pending = this.#pendingRequests.get(message.request);
       const isSloppyGet = pending instanceof PendingGet && !pending.isStrict;
       if (unsavable !== undefined && isSloppyGet && message.kind === "read-reply") {
-        const hasMoved = pending.hasOtherOwnersIn(unsavable, message.request);
+        const newer = unsavable.epoch >= reply.epoch ? unsavable : undefined;
+        const hasMoved = pending.mayMissMove(from, message, newer);
         this.receive(now, from, hasMoved ? { ...message, failure: "has a newer ring" } : message);
       } else if (!this.#deferIfNewerEpoch(reply)) this.receive(now, from, message);
     }

@@ -38,9 +38,9 @@ import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { isSameHash } from "../versions/digest.ts";
+import { digestOf, isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
-import { isEmpty, type Versions } from "../versions/versions.ts";
+import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
 import { withWatermark } from "../versions/watermark-context.ts";
 import {
   countReplies,
@@ -179,10 +179,15 @@ export class PendingGet extends PendingBatch {
     return this.hedgeAt === 0 ? next : Math.min(next, this.hedgeAt);
   }
 
-  /** Whether the key of `request` has other owners in a newer ring. */
-  hasOtherOwnersIn({ owners }: RingState, request: RequestId): boolean {
-    const partition = this.ring.partitionOf(this.gets[request - this.id]!.command.key);
-    return !isSameSet(this.ring.owners(partition), owners[partition]!);
+  /**
+   * Whether a reply may hide a value, because its key has other owners in the sender's ring, which is
+   * undefined if unknown. A fallback node's hints hide nothing, and may be the newest versions.
+   */
+  mayMissMove(from: NodeId, reply: MessageOf<"read-reply">, newer: RingState | undefined): boolean {
+    const partition = this.ring.partitionOf(this.gets[reply.request - this.id]!.command.key);
+    const owners = this.ring.owners(partition);
+    if (!owners.includes(from) && !isSameHash(reply.digest, digestOf(noVersions))) return false;
+    return newer === undefined || !isSameSet(owners, newer.owners[partition]!);
   }
 
   override finishEarly(): void {

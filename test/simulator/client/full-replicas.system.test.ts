@@ -222,6 +222,29 @@ test.each(["full", "down"])(
     }),
 );
 
+test("an owner that cannot save a ring reads from fallback nodes after a remote join", () =>
+  runInBucket("siblings", { nodes: 5 }, async (s) => {
+    const { cluster } = s;
+    const [first, second, third] = s.ownersOf("k");
+    const [bucket, fallback] = [await s.via([first]), await s.via([fallbacksOf(s)[0]])];
+    await s.settle(bucket.set("k", 1, { w: 3 }));
+    cluster.intercept = (_from, _to, { kind }) => kind === "filled";
+    await cluster.join(third, { dc: "remote" });
+    await cluster.run(3_000);
+    await fill(s, first, 0);
+    cluster.intercept = () => false;
+    await cluster.run(20_000);
+    expect(cluster.ring.owners.every((owners) => owners.includes(6))).toBe(true);
+    cluster.crash(6);
+    await fill(s, second);
+    await cluster.run(15_000);
+    await s.settle(fallback.set("k", 2));
+    await cluster.run(1_000);
+    cluster.crash(third);
+    await cluster.run(15_000);
+    expect((await s.settle(bucket.get("k"))).values).toEqual([2]);
+  }));
+
 test("a node that cannot save a ring does not read a moved key from its former owner", () =>
   runInBucket("siblings", { nodes: 3, n: 1, r: 1, w: 1 }, async (s) => {
     const { cluster } = s;
