@@ -175,7 +175,8 @@ export class KeyUpdate {
         return resultOf(await this.#inClient.write(value, found, expiry), found.values.length > 0);
       // Outside the owner's queue, a concurrent increment would keep all the earlier counts. Only a
       // node can bypass an owner that does not answer.
-      return (hasWrongClock && (await this.#trySetAtNode(value, expiry))) || atOwner();
+      const mayUseNode = hasWrongClock && found.values.every(isPnCounter);
+      return (mayUseNode && (await this.#trySetAtNode(value, expiry))) || atOwner();
     });
   }
 

@@ -178,6 +178,20 @@ test.each([-hourMs, hourMs])("a hedged set replaces the value with a clock offse
   }),
 );
 
+test("a hedged set with a wrong clock replaces a counter and its plain sibling", () =>
+  run({}, async (s) => {
+    const bucket = (await s.via([1, 2, 3])).bucket("plain", utf8);
+    await s.settle(bucket.increment("k"));
+    await s.settle(bucket.put("k", "old"));
+    s.network.globals.clock.setOffset(-hourMs);
+    const set = bucket.set("k", "new");
+    await s.cluster.run(1);
+    for (const node of [1, 2, 3]) s.network.holdRequests(node, 60);
+    await s.settle(set);
+    await s.cluster.run(1_000);
+    expect((await s.settle(bucket.get("k", { r: 3 }))).values).toEqual(["new"]);
+  }));
+
 describe.each(["update", "increment", "expire"] as const)("a client's %s", (method) => {
   test("is not applied after its later delete", () =>
     run({}, async (s) => {
