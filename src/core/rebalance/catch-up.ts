@@ -9,8 +9,8 @@ const liveTimeoutMs = 600_000;
 const isolatedTimeoutMs = 60_000;
 /** How long to wait for hints from unreachable or slow peers if all other peers have delivered theirs. */
 const unreachableTimeoutMs = 5_000;
-/** Twice the time for which handoff sizes a batch. */
-const batchIntervalMsMax = 2_000;
+/** Twice the time for which handoff sizes a batch, plus its longest pause between batches. */
+const batchIntervalMsMax = 4_000;
 
 export class CatchUp {
   readonly #context: NodeContext;

@@ -30,5 +30,5 @@ test.each([
 test("a restarted node waits for a congested peer while its hints keep arriving", () => {
   const catchUp = waitForNode3("slow-link");
   catchUp.batchArrived(4_500, 3);
-  expect([catchUp.tryFinish(6_500), catchUp.tryFinish(6_501)]).toEqual([false, true]);
+  expect([catchUp.tryFinish(8_500), catchUp.tryFinish(8_501)]).toEqual([false, true]);
 });
