@@ -357,18 +357,20 @@ export class HintedHandoff {
     node: NodeId,
     target: HintTargetState,
     entries: readonly Entry[],
-    onAllFailed: (now: Millis) => void,
+    onDiskFull: (now: Millis) => void,
   ): void {
     const { effects, self } = this.#deps;
     const ring = this.#deps.ring();
     const reassigned: Entry[] = [];
     let waiting = entries.length;
+    let isDiskFull = false;
     const onEntryDone = (at: Millis, entry: Entry, isKept: boolean): void => {
       if (isKept) reassigned.push(entry);
       waiting -= 1;
       if (waiting > 0) return;
       if (reassigned.length > 0) this.#deleteHints(now, node, target, reassigned);
-      else onAllFailed(at);
+      else if (isDiskFull) onDiskFull(at);
+      else this.#backOff(at, target);
     };
     for (const entry of entries) {
       const replicas = newOwnersOf(ring, node, entry.key);
@@ -378,8 +380,9 @@ export class HintedHandoff {
       if (replicas.includes(self)) writes.push({ kind: "merge", entries: [entry], round: 0 });
       let [remaining, isKept] = [writes.length, true];
       for (const write of writes) {
-        effects.store(write, ({ kind }, at) => {
-          isKept &&= kind === "durable" || kind === "merged";
+        effects.store(write, (outcome, at) => {
+          isKept &&= outcome.kind === "durable" || outcome.kind === "merged";
+          isDiskFull ||= outcome.kind === "failed" && outcome.code === "DISK_FULL";
           remaining -= 1;
           if (remaining === 0) onEntryDone(at, entry, isKept);
         });
