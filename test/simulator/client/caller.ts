@@ -48,21 +48,23 @@ export class Caller {
   readonly client: Client;
   /** The client's endpoints, if it does not follow the ring. */
   readonly via: readonly NodeId[] | undefined;
+  readonly #dc: string | undefined;
   /** A client queues its calls of one key, so they would not be concurrent. */
   #busyKeys = new Set<ModelKey>();
 
-  constructor(deps: CallerDeps, client: Client, via?: readonly NodeId[]) {
+  constructor(deps: CallerDeps, client: Client, via?: readonly NodeId[], dc?: string) {
     this.model = deps.model;
     this.network = deps.network;
     this.situation = deps.situation;
     this.random = deps.random;
     this.client = client;
     this.via = via;
+    this.#dc = dc;
   }
 
   /** Returns a caller with other choices on the same client. */
   with(deps: CallerDeps): Caller {
-    const caller = new Caller(deps, this.client, this.via);
+    const caller = new Caller(deps, this.client, this.via, this.#dc);
     caller.#busyKeys = this.#busyKeys;
     return caller;
   }
@@ -133,7 +135,7 @@ export class Caller {
   newAttempt(operation: string, access: Attempt["access"]): Attempt {
     const isImpatient = this.chance(this.situation.impatientPercent);
     const timeoutMs = isImpatient ? 100 + this.random.below(900) : deadlineMsDefault;
-    return { operation, access, timeoutMs, via: this.via };
+    return { operation, access, timeoutMs, via: this.via, dc: this.#dc };
   }
 
   handleOf({ name }: ModelBucket): Bucket<string> {

@@ -305,7 +305,8 @@ export class RealClients {
       !this.#model.isFinal || currentMemberIds(ring).includes(id);
     const serving = network.cluster.serving.filter(isUsable);
     const dc = ring.members.find(({ id }) => id === serving[random.below(serving.length)])?.dc;
-    if (random.below(3) > 0) return new Caller(deps, await network.open({ dc }, serving));
+    if (random.below(3) > 0)
+      return new Caller(deps, await network.open({ dc }, serving), undefined, dc);
     const via = random.below(2) === 0 ? serving : [serving[random.below(serving.length)]!];
     return new Caller(deps, await network.open({ routing: "any" }, via), via);
   }

@@ -11,6 +11,8 @@ export interface Attempt {
   readonly timeoutMs: number;
   /** The nodes that the caller can use. Undefined if it follows the ring. */
   readonly via: readonly NodeId[] | undefined;
+  /** The data centre that a caller without `via` uses while it is reachable. */
+  readonly dc?: string | undefined;
   /** For a call that runs a script, the node that loaded it and the members that have it. */
   readonly scriptHolders?: readonly NodeId[];
   readonly bucket?: ModelBucket;

@@ -99,16 +99,15 @@ export class Circumstances {
 
   /** Like `coversAllOwners`, for the owners in the data centre of each node that the call may use. */
   coversLocalOwners(spans: readonly Span[]): boolean {
-    const { via, end } = this.call;
-    if (via === undefined) return this.coversAllOwners(spans);
+    const { via, dc, end } = this.call;
     const isNamed = (id: NodeId): boolean => spans.some(({ node }) => node === id);
-    return this.conditions
-      .ringsDuring(this.#from, end)
-      .some((ring) =>
-        this.#partitionsIn(ring).some((one) =>
-          via.every((node) => new Ring(ring, node).localOwners(one).every(isNamed)),
-        ),
+    return this.conditions.ringsDuring(this.#from, end).some((ring) => {
+      const nodes = via ?? ring.members.filter((one) => one.dc === dc).map(({ id }) => id);
+      if (nodes.length === 0) return this.coversAllOwners(spans);
+      return this.#partitionsIn(ring).some((one) =>
+        nodes.every((node) => new Ring(ring, node).localOwners(one).every(isNamed)),
       );
+    });
   }
 
   hasVoterMajority(spans: readonly Span[]): boolean {

@@ -92,3 +92,17 @@ test("a full owner excuses an ordinary write only in its own data centre", () =>
   expect(through(((node + 1) % 4) + 1)).toBeUndefined();
   expect(through(remote)).toMatch("DISK_FULL");
 });
+
+test.each([
+  ["east", true],
+  ["west", false],
+])("with a full owner in east, a client in %s may get DISK_FULL: %s", (dc, isAllowed) => {
+  const dcOf = (node: number) => (node <= 2 ? "east" : "west");
+  const cluster = new SimCluster({ seed: 1, nodes: 4, n: 1, r: 1, w: 1, dcOf });
+  const conditions = new Conditions(cluster, () => false);
+  const { owners } = cluster.ring;
+  const node = Math.min(...owners[partitionOf(keyOf("b", Buffer.from("k")), owners.length)]);
+  conditions.add("full", 0, { node });
+  const call = callWith(failed("DISK_FULL", { bucket: ordinary, dc }));
+  expect(checkProgress(call, conditions, 5) === undefined).toBe(isAllowed);
+});
