@@ -131,14 +131,18 @@ export const faultExemptions = {
   "flap-after-restarts": {
     page,
     sentence:
-      "If all other owners have just crashed, the next outage of a flapping node is a new fault.",
+      "If all other owners have just crashed or were paused throughout, the next outage of a flapping node is a new fault.",
     // Each owner has then failed, and for one hold-down nothing shows which will fail again.
     applies: (at) => {
       const { faults, conditions, call } = at;
       const flap = faults.find(({ fault }) => fault === "flapping-node");
       if (flap === undefined || at.isSloppy) return false;
       const since = Math.max(flap.from, call.start - holdDownMs);
-      return at.coversAllOwners([flap, ...conditions.during(["down"], since, call.end)]);
+      // An owner that was paused from the start has counted no outage, like one that has restarted.
+      const failed = conditions
+        .during(["down", "paused"], since, call.end)
+        .filter(({ condition, from }) => condition === "down" || from <= flap.from);
+      return at.coversAllOwners([flap, ...failed]);
     },
   },
   burst: {

@@ -106,3 +106,13 @@ test.each([
   const call = callWith(failed("DISK_FULL", { bucket: ordinary, dc }));
   expect(checkProgress(call, conditions, 5) === undefined).toBe(isAllowed);
 });
+
+test.each([
+  [0, true],
+  [9_000, false],
+])("an owner that was paused from %i ms has missed a flap: %s", (from, hasMissed) => {
+  const conditions = conditionsWith([{ fault: "flapping-node", node: 3 }]);
+  conditions.add("down", 11_000, { node: 1, to: 12_000 });
+  conditions.add("paused", from, { node: 2, to: 12_000 });
+  expect(checkProgress(callWith(timedOut()), conditions, 5) === undefined).toBe(hasMissed);
+});
