@@ -292,7 +292,10 @@ export class PendingPut extends PendingWrite {
 
   /** Replies with DISK_FULL if every replica refuses for that reason, so it may wait for more replies. */
   #failWithoutQuorum(): void {
-    const { writes, options } = this.placement;
+    const { options } = this.placement;
+    // The hints of a coordinator that replaces no owner count towards no quorum.
+    const hasUncountedCopy = this.localWrite.ownerSets === 0 && this.localWrite.state === "acked";
+    const writes = this.placement.writes.slice(hasUncountedCopy ? 1 : 0);
     const finished = writes.filter(({ state }) => state !== "waiting");
     if (finished.length === 0 || !finished.every(({ node }) => this.fullNodes.includes(node))) {
       this.#failWithTimeout("and no other replica can be reached");
@@ -300,6 +303,7 @@ export class PendingPut extends PendingWrite {
     }
     if (finished.length < writes.length || this.pendingHintCount > 0) return;
     const mayBeApplied =
+      hasUncountedCopy ||
       this.mayBeStoredLocally ||
       this.written.some(({ isDuplicate }) => isDuplicate) ||
       this.mayHaveStoredHint ||

@@ -76,6 +76,21 @@ test("a full fallback node does not count itself towards w", () =>
     await expect(result).rejects.toMatchObject({ code: "DISK_FULL", applied: "no" });
   }));
 
+test("a node that coordinates for a full owner reports DISK_FULL despite its own hint", () =>
+  runInBucket("siblings", { nodes: 2, n: 1, r: 1, w: 1 }, async (s) => {
+    const [owner] = s.ownersOf("k");
+    await fill(s, owner);
+    s.cluster.intercept = (_from, _to, { kind }) => kind === "forward";
+    const result = await s.cluster.runRequest(3 - owner, {
+      kind: "put",
+      key: keyOf(s.kind, Buffer.from("k")),
+      value: Buffer.from("value"),
+      operation: { at: Math.floor(s.cluster.timeline.now), nonce: 1, retried: false },
+      deadlineMs: 4_000,
+    });
+    expect(result).toMatchObject({ code: "DISK_FULL", applied: "maybe" });
+  }));
+
 test("an owner stores a put that it forwarded to a silent owner and a full one", () =>
   runInBucket("siblings", options, async (s) => {
     const [full, silent, entry] = s.ownersOf("k");
