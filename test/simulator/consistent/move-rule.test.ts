@@ -256,10 +256,16 @@ test("a leader resumes a write that a joining owner has fenced", async () => {
   const scenario = await start("a");
   const { cluster, recorder, name } = scenario;
   await scenario.call(1, increment);
-  scenario.drop((_from, _to, message) => carriesRecords(message));
+  // The fence must not start before the write.
+  scenario.drop(
+    (from, _to, message) =>
+      carriesRecords(message) || (from === 2 && message.kind === "ballot-requests"),
+  );
   await cluster.join(1, { dc: "a" });
   await cluster.run(50);
   const waiting = recorder.send(1, name, increment, 5_000);
+  await cluster.run(300);
+  scenario.drop((_from, _to, message) => carriesRecords(message));
   await cluster.run(2_000);
   scenario.drop(() => false);
   expect(await scenario.settle(waiting)).toMatchObject({ outcome: "ok", result: 2 });
