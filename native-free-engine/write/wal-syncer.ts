@@ -32,7 +32,7 @@ interface WalSyncerDeps {
  */
 const syncDelayTurns = 6;
 /**
- * After this many syncs without a write during the wait or the sync, the wait is a single turn. A
+ * After this many syncs without a write during the wait or the sync, syncs start at once. A
  * single writer has no sync to share, and the empty turns would add to the CPU time of each write.
  */
 const quietSyncsMin = 8;
@@ -123,7 +123,7 @@ export class WalSyncer {
 
   /** Never blocks, because a server must answer its peers and probes while its disk is stalled. */
   async #syncAfterDelay(): Promise<void> {
-    const turns = this.#quietSyncCount < quietSyncsMin ? syncDelayTurns : 1;
+    const turns = this.#quietSyncCount < quietSyncsMin ? syncDelayTurns : 0;
     this.#quietSyncCount += 1;
     for (let turn = 0; turn < turns; turn += 1) await this.#deps.clock.sleep(0);
     if (this.#failure === undefined) await this.#syncInThreadPool();

@@ -80,22 +80,24 @@ test("a write to a new WAL during a sync of the old WAL is acknowledged", async 
   expect([acknowledged, durable()]).toEqual([["first", "second", "third", "fourth"], 120]);
 });
 
-test("a single writer soon waits one turn for its sync, and concurrent writers six again", async () => {
+test("a single writer soon syncs without a delay, and concurrent writers wait six turns again", async () => {
   const { write, turns } = createSyncer({ groupsByTurn: true });
   const log = manualSegment(0);
   const turnsOf = async (writers: number): Promise<number> => {
     const before = turns();
     const writes = Array.from({ length: writers }, () => write(log, 10));
     await nextTurn();
-    log.running.shift()?.resolve();
+    while (log.running.length > 0) {
+      log.running.shift()!.resolve();
+      await nextTurn();
+    }
     await Promise.all(writes);
-    await nextTurn();
     return turns() - before;
   };
   const counts = [];
   for (let i = 0; i < 10; i++) counts.push(await turnsOf(1));
   for (const writers of [2, 2, 1]) counts.push(await turnsOf(writers));
-  expect(counts).toEqual([6, 6, 6, 6, 6, 6, 6, 6, 1, 1, 1, 6, 6]);
+  expect(counts).toEqual([6, 6, 6, 6, 6, 6, 6, 6, 0, 0, 6, 6, 6]);
 });
 
 test("a write issued during a sync waits for the next sync", async () => {
