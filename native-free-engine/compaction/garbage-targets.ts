@@ -89,6 +89,14 @@ export function databaseBytes(version: Version): number {
   return totalTableBytes(version.levels.flat()) + sum(liveBlobFiles(version), ({ bytes }) => bytes);
 }
 
+/**
+ * The database is idle if less than this is written between two full checks. A small database has a
+ * lower limit, or a slow writer would cause a flush and a rewrite of every table every few checks.
+ */
+export function idleWrittenBytesMax({ version, memtableBytes }: GarbageState): number {
+  return Math.min(memtableBytes / 16, Math.max(64 << 10, databaseBytes(version) / 256));
+}
+
 /** Less garbage than this is never reclaimed. A program waits for `close()`, so it keeps more. */
 export function garbageBytesFloor({ load, memtableBytes }: GarbageState): number {
   return load === "closing" ? memtableBytes : memtableBytes / 16;

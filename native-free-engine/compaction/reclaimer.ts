@@ -35,6 +35,7 @@ import {
   databaseBytes,
   type GarbageState,
   garbageBytesFloor,
+  idleWrittenBytesMax,
   type Load,
   selectBlobFiles,
   selectTables,
@@ -59,8 +60,6 @@ const fullCheckPauseFactor = 20;
 const fullCheckPauseMsMax = 40_000;
 /** With `opensLazily`, full checks sample all tables once this many bytes have been written. */
 const lazyWrittenBytesMax = 256 << 10;
-/** The database is idle if less than this fraction of a memtable is written between full checks. */
-const idleMemtableFraction = 1 / 16;
 /** A step of the check in `close()` samples at most this many tables, and 4 times `tableBytes`. */
 const closingTablesMax = 32;
 const closingFullTablesMax = 4;
@@ -216,9 +215,10 @@ export class SpaceReclaimer {
     const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
     const isFull = this.#startFullCheckIfDue(isBusy);
     const isQuiet =
-      tree.sequence - this.#lastFullCheckSequence < idleMemtableFraction * settings.memtableBytes;
+      isFull &&
+      tree.sequence - this.#lastFullCheckSequence < idleWrittenBytesMax(this.#garbageState("idle"));
     if (isFull) this.#lastFullCheckSequence = tree.sequence;
-    const lightLoad = diskSpace.rejectsPuts ? "disk-full" : isFull && isQuiet ? "idle" : "normal";
+    const lightLoad = diskSpace.rejectsPuts ? "disk-full" : isQuiet ? "idle" : "normal";
     const load = isBusy ? "busy" : lightLoad;
     try {
       if (errors.backoffLeftMs("table-garbage") === 0) await this.#checkTables(load, isFull);

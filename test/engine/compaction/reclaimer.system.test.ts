@@ -19,7 +19,7 @@ const scatteredKey = (i: number) => ascendingKey(Math.imul(i, 0x9e3779b1) >>> 0)
 async function open(
   disk = new MemoryDisk(),
   clock = new ModelClock(),
-  { l0Trigger = 4, blobValueBytesMin = 1 << 20, idlePeriods = 1 } = {},
+  { l0Trigger = 4, blobValueBytesMin = 1 << 20, idlePeriods = 1, memtableBytes = 128 << 10 } = {},
 ) {
   const limits = { l0Trigger, l0SlowAt: 16, l0StopAt: 32, baseBytes: 256 << 10, growth: 2 };
   const context = {
@@ -34,7 +34,7 @@ async function open(
     return inner.run(job);
   };
   const options = {
-    memtableBytes: 128 << 10,
+    memtableBytes,
     compression: "none",
     blobValueBytesMin,
   } as const;
@@ -84,6 +84,21 @@ test.each([
     expect(db.stats().sortedRuns).toBe(31);
   },
 );
+
+test("slow overwrites of a small database cause no compaction until they stop", async () => {
+  const { db, wait, usedBytes } = await open(undefined, undefined, { memtableBytes: 4 << 20 });
+  for (let i = 0; i < count; i++) await db.put(ascendingKey(i), value);
+  await db.compact();
+  await wait(20);
+  const { flushes, compactions } = db.stats();
+  for (let i = 0; i < count; i += 4) {
+    await db.put(ascendingKey(i), value);
+    if (i % 8 === 0) await wait(1);
+  }
+  expect(db.stats()).toMatchObject({ flushes, compactions });
+  await wait(30);
+  expect(usedBytes()).toBeLessThan(1.12 * totalBytes);
+});
 
 test("a check looks up a table's sampled keys concurrently, and each of them once", async () => {
   const { db, wait } = await open(undefined, undefined, { idlePeriods: 1e6 });
