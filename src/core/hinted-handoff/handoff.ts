@@ -79,7 +79,7 @@ class HintTargetState {
   batchPages = 1;
   /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
-  /** The hints up to this key, or all, are delivered or have moved, but the disk is too full to delete them. */
+  /** The hints up to this key, or all, are delivered or have moved, but there is no space to delete or readdress them. */
   deliveredThrough: Key | "all" | undefined;
   batchInFlight: HintBatch | undefined;
   noHintsSendCount = 0;
@@ -92,6 +92,12 @@ class HintTargetState {
     if (key === undefined || this.deliveredThrough === "all") return false;
     this.deliveredThrough = key;
     return true;
+  }
+
+  /** Returns to skipped hints only after the last key, or each batch would read them again. */
+  onDeleted(readAt: Millis, key: Key | undefined): void {
+    if (this.deliveredThrough === "all") this.deliveredThrough = undefined;
+    else if (this.deliveredThrough !== undefined) this.trySkip(readAt, key);
   }
 
   restartNoHints(now: Millis): void {
@@ -357,20 +363,18 @@ export class HintedHandoff {
     node: NodeId,
     target: HintTargetState,
     entries: readonly Entry[],
-    onDiskFull: (now: Millis) => void,
+    onAllFailed: (now: Millis) => void,
   ): void {
     const { effects, self } = this.#deps;
     const ring = this.#deps.ring();
     const reassigned: Entry[] = [];
     let waiting = entries.length;
-    let isDiskFull = false;
     const onEntryDone = (at: Millis, entry: Entry, isKept: boolean): void => {
       if (isKept) reassigned.push(entry);
       waiting -= 1;
       if (waiting > 0) return;
       if (reassigned.length > 0) this.#deleteHints(now, node, target, reassigned);
-      else if (isDiskFull) onDiskFull(at);
-      else this.#backOff(at, target);
+      else onAllFailed(at);
     };
     for (const entry of entries) {
       const replicas = newOwnersOf(ring, node, entry.key);
@@ -380,9 +384,8 @@ export class HintedHandoff {
       if (replicas.includes(self)) writes.push({ kind: "merge", entries: [entry], round: 0 });
       let [remaining, isKept] = [writes.length, true];
       for (const write of writes) {
-        effects.store(write, (outcome, at) => {
-          isKept &&= outcome.kind === "durable" || outcome.kind === "merged";
-          isDiskFull ||= outcome.kind === "failed" && outcome.code === "DISK_FULL";
+        effects.store(write, ({ kind }, at) => {
+          isKept &&= kind === "durable" || kind === "merged";
           remaining -= 1;
           if (remaining === 0) onEntryDone(at, entry, isKept);
         });
@@ -402,7 +405,7 @@ export class HintedHandoff {
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
     this.#deps.effects.store(work, (outcome, now) => {
-      if (outcome.kind !== "failed") target.deliveredThrough = undefined;
+      if (outcome.kind !== "failed") target.onDeleted(since, completeThrough);
       else if (outcome.code !== "DISK_FULL" || !target.trySkip(since, completeThrough)) {
         this.#backOff(now, target);
         return;

@@ -285,17 +285,21 @@ describe("hints", () => {
     expect(hintCount(cluster, 4, 2)).toBe(600);
   });
 
-  test("for moved keys are not skipped while only the new owner's hints are full", () => {
+  test("for moved keys do not hold back the others while the new owner's hints are full", () => {
     const cluster = createCluster();
     cluster.start(1, 3, 4);
     for (const key of keysIn(0, 4, 300))
       cluster.store(4).storeHint(2, cluster.put(1, key, "moved", [1]));
+    const entries = storeHints(cluster, 600);
     cluster.store(4).isFullOfHints = true;
     cluster.change((state) => ({ owners: state.owners.with(0, [1, 3]) }));
     cluster.start(2);
     cluster.run(5_000);
+    expect(cluster.hasEntries(2, entries)).toBe(true);
+    expect(hintCount(cluster, 4, 2)).toBe(300);
     const sent = cluster.sent.filter(({ from, to }) => from === 4 && to === 2);
-    expect(sent.map(({ message }) => message.kind)).not.toContain("no-hints");
+    const kinds = sent.map(({ message }) => message.kind);
+    expect(kinds.indexOf("no-hints")).toBeGreaterThan(kinds.lastIndexOf("hints"));
     cluster.store(4).isFullOfHints = false;
     cluster.run(60_000);
     expect(hintCount(cluster, 4, 2)).toBe(0);
