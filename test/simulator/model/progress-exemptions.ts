@@ -131,7 +131,7 @@ export const faultExemptions = {
   "flap-after-restarts": {
     page,
     sentence:
-      "If all other owners have just crashed or were paused throughout, the next outage of a flapping node is a new fault.",
+      "If all other owners have just crashed or were paused since the flapping began, the next outage of a flapping node is a new fault.",
     // Each owner has then failed, and for one hold-down nothing shows which will fail again.
     applies: (at) => {
       const { faults, conditions, call } = at;
