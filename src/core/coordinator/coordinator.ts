@@ -280,8 +280,8 @@ export class Coordinator {
       const isSloppyGet = pending instanceof PendingGet && !pending.isStrict;
       if (unsavable !== undefined && isSloppyGet && message.kind === "read-reply") {
         const newer = unsavable.epoch >= reply.epoch ? unsavable : undefined;
-        const hasMoved = pending.mayMissMove(from, message, newer);
-        this.receive(now, from, hasMoved ? { ...message, failure: "has a newer ring" } : message);
+        const mayMiss = pending.mayMissMove(from, message, newer);
+        this.receive(now, from, mayMiss ? { ...message, failure: "has a newer ring" } : message);
       } else if (!this.#deferIfNewerEpoch(reply)) this.receive(now, from, message);
     }
   }

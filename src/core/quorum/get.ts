@@ -38,9 +38,9 @@ import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { digestOf, isSameHash } from "../versions/digest.ts";
+import { isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
-import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
+import { isEmpty, type Versions } from "../versions/versions.ts";
 import { withWatermark } from "../versions/watermark-context.ts";
 import {
   countReplies,
@@ -181,13 +181,20 @@ export class PendingGet extends PendingBatch {
 
   /**
    * Whether a reply may hide a value, because its key has other owners in the sender's ring, which is
-   * undefined if unknown. A fallback node's hints hide nothing, and may be the newest versions.
+   * undefined if unknown. A fallback node's hints always count, because they may be the newest versions.
    */
   mayMissMove(from: NodeId, reply: MessageOf<"read-reply">, newer: RingState | undefined): boolean {
     const partition = this.ring.partitionOf(this.gets[reply.request - this.id]!.command.key);
     const owners = this.ring.owners(partition);
-    if (!owners.includes(from) && !isSameHash(reply.digest, digestOf(noVersions))) return false;
-    return newer === undefined || !isSameSet(owners, newer.owners[partition]!);
+    if (!owners.includes(from) && !isSameHash(reply.digest, emptyDigest)) return false;
+    if (newer === undefined) return true;
+    const newerOwners = newer.owners[partition]!;
+    // A move in a third data centre changes neither the replicas to query nor the sender's data.
+    const dcs = [this.ring.dcOf(this.deps.self), this.ring.dcOf(from)];
+    const matters = (node: NodeId): boolean =>
+      dcs.includes(this.ring.dcOf(node) ?? newer.members.find(({ id }) => id === node)?.dc);
+    if (!owners.some(matters)) return !isSameSet(owners, newerOwners);
+    return !isSameSet(owners.filter(matters), newerOwners.filter(matters));
   }
 
   override finishEarly(): void {

@@ -258,6 +258,36 @@ test("an owner that cannot save a ring reads from fallback nodes after a remote 
     cluster.crash(third);
     await cluster.run(15_000);
     expect((await s.settle(bucket.get("k"))).values).toEqual([2]);
+    cluster.crash(second);
+    await cluster.run(15_000);
+    const names = Array.from({ length: 100 }, (_, i) => `absent${i}`);
+    const absent = names.find((name) => s.ownersOf(name).every((n) => s.ownersOf("k").includes(n)));
+    const get = { kind: "get", key: keyOf(s.kind, Buffer.from(absent)), deadlineMs: 5_000 };
+    expect(await s.settle(cluster.request(first, get))).toMatchObject({
+      kind: "found",
+      values: [],
+    });
+  }));
+
+test("an owner that cannot save a ring reads from fallback nodes after another owner has left", () =>
+  runInBucket("siblings", { nodes: 5 }, async (s) => {
+    const { cluster } = s;
+    const [first, second, third] = s.ownersOf("k");
+    const fallback = await s.via([fallbacksOf(s)[0]]);
+    await s.settle(fallback.set("k", 1, { w: 3 }));
+    cluster.intercept = (_from, _to, { kind }) => kind === "filled";
+    await cluster.admin(second, "leave", { node: third });
+    await cluster.run(3_000);
+    await fill(s, first, 0);
+    cluster.intercept = () => false;
+    await cluster.run(20_000);
+    expect(s.ownersOf("k")).not.toContain(third);
+    cluster.crash(second);
+    await cluster.run(15_000);
+    await s.settle(fallback.set("k", 2));
+    const get = { kind: "get", key: keyOf(s.kind, Buffer.from("k")), deadlineMs: 5_000 };
+    const { values } = await s.settle(cluster.request(first, get));
+    expect(values?.map((value) => Buffer.from(value).toString())).toEqual(["2"]);
   }));
 
 test("a node that cannot save a ring does not read a moved key from its former owner", () =>
