@@ -6,7 +6,6 @@
 import { failed } from "../base/failure.ts";
 import { frameBytesMax, frameBytesTarget } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
-import { copyToSlab } from "../base/slab.ts";
 import type { Message } from "../messages.ts";
 import { backgroundCodec } from "./background-messages.ts";
 import { readOwnerMessage, writeOwnerMessage } from "./ballot.ts";
@@ -134,9 +133,7 @@ export class FrameWriter {
     const writer = this.#writer;
     // The buffer of a large message becomes the frame, which saves a copy.
     const isLarge = writer.bytes.length > 4 * frameBytesTarget;
-    const frame = isLarge
-      ? writer.bytes.subarray(0, writer.at)
-      : copyToSlab(writer.bytes, writer.at);
+    const frame = isLarge ? writer.bytes.subarray(0, writer.at) : writer.bytes.slice(0, writer.at);
     this.#finishedFrames.push(frame);
     this.#finishedBytes += frame.length;
     this.#messageCount = 0;
