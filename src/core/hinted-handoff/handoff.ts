@@ -67,6 +67,8 @@ export interface HintedHandoffDeps extends NodeContext {
 
 class HintTargetState {
   hintCount = 0;
+  /** The result of the last count. Unlike `hintCount`, deliveries do not lower it. */
+  #storedCount = 0;
   /** When a count last found no hints. */
   lastEmptyAt: Millis = 0;
   isLive = false;
@@ -92,6 +94,14 @@ class HintTargetState {
     if (key === undefined || this.deliveredThrough === "all") return false;
     this.deliveredThrough = key;
     return true;
+  }
+
+  onCounted(count: number): void {
+    // A new hint may follow a whole batch of skipped ones.
+    if (count > this.#storedCount && this.deliveredThrough === "all")
+      this.deliveredThrough = undefined;
+    this.#storedCount = count;
+    this.hintCount = count;
   }
 
   /** Returns to skipped hints only after the last key, or each batch would read them again. */
@@ -241,7 +251,7 @@ export class HintedHandoff {
       const keys = new Map(outcome.hints.map((count) => [count.target, count.keys]));
       for (const node of keys.keys()) this.#getOrAddTarget(node);
       for (const [node, target] of this.#targets) {
-        target.hintCount = keys.get(node) ?? 0;
+        target.onCounted(keys.get(node) ?? 0);
         if (target.hintCount === 0) target.lastEmptyAt = now;
         if (target.hintCount > 0 && target.deliveredThrough !== "all") target.restartNoHints(now);
         else if (target.hintCount === 0 && !this.#deps.ring().isMember(node))

@@ -300,6 +300,9 @@ describe("hints", () => {
     const sent = cluster.sent.filter(({ from, to }) => from === 4 && to === 2);
     const kinds = sent.map(({ message }) => message.kind);
     expect(kinds.indexOf("no-hints")).toBeGreaterThan(kinds.lastIndexOf("hints"));
+    const later = storeHints(cluster, 1, "later");
+    cluster.run(10_000);
+    expect(cluster.hasEntries(2, later)).toBe(true);
     cluster.store(4).isFullOfHints = false;
     cluster.run(60_000);
     expect(hintCount(cluster, 4, 2)).toBe(0);
