@@ -285,6 +285,9 @@ test("an owner that cannot save a ring reads from fallback nodes after another o
     cluster.crash(second);
     await cluster.run(15_000);
     await s.settle(fallback.set("k", 2));
+    // Without the new owner, only a hint has the value.
+    cluster.crash(s.ownersOf("k").find((node) => node !== first && node !== second));
+    await cluster.run(15_000);
     const get = { kind: "get", key: keyOf(s.kind, Buffer.from("k")), deadlineMs: 5_000 };
     const { values } = await s.settle(cluster.request(first, get));
     expect(values?.map((value) => Buffer.from(value).toString())).toEqual(["2"]);
