@@ -39,6 +39,8 @@ export class MutantRunner {
   #root;
   #directory = mkdtempSync(join(tmpdir(), "everwrite-mutants-"));
   #vitest;
+  /** The results of tests without a patch. */
+  #controls = new Map();
 
   constructor(root) {
     this.#root = root;
@@ -46,6 +48,25 @@ export class MutantRunner {
       cpSync(join(root, path), join(this.#directory, path), { recursive: true });
     }
     symlinkSync(join(root, "node_modules"), join(this.#directory, "node_modules"), "dir");
+  }
+
+  /**
+   * Runs the test that the patch names, and then its whole file. A failure counts only if the test
+   * passes without the patch, because a test that needs the build always fails here.
+   */
+  async judge(patch) {
+    const verdict = await this.withPatch(patch, async () => {
+      const named = await this.run(patch.killer, patch.title);
+      const isDecided = named.isKilled || named.isFinal || patch.title === "";
+      return isDecided ? named : this.run(patch.killer, "");
+    });
+    if (verdict === undefined) return { isKilled: false, detail: "the patch does not apply" };
+    if (!verdict.isKilled) return verdict;
+    const title = verdict.title || patch.title;
+    const name = `${patch.killer} ${title}`;
+    if (!this.#controls.has(name)) this.#controls.set(name, await this.run(patch.killer, title));
+    const { isKilled, detail } = this.#controls.get(name);
+    return isKilled ? { isKilled: false, detail: `fails without the patch: ${detail}` } : verdict;
   }
 
   /** Runs `use` with the patch applied. Returns undefined if the patch does not apply. */

@@ -28,7 +28,6 @@ const jobs = Math.max(1, Number(values.jobs ?? Math.min(2, availableParallelism(
 
 const startedAt = Date.now();
 const survivors = [];
-const unexpected = [];
 const width = Math.max(...patches.map(({ name }) => name.length));
 const queue = [...patches];
 await Promise.all(Array.from({ length: Math.min(jobs, patches.length) }, runWorker));
@@ -36,46 +35,20 @@ const seconds = Math.round((Date.now() - startedAt) / 1000);
 const killed = patches.length - survivors.length;
 console.log(`\n${killed} of ${patches.length} mutants killed in ${seconds} s`);
 if (survivors.length > 0) console.log(`survived: ${survivors.join(", ")}`);
-if (unexpected.length > 0) console.log(`killed by an unexpected test: ${unexpected.join(", ")}`);
 process.exitCode = survivors.length > 0 || patches.length === 0 ? 1 : 0;
 
 async function runWorker() {
   const runner = new MutantRunner(root);
   for (let patch = queue.shift(); patch !== undefined; patch = queue.shift()) {
     const patchStartedAt = Date.now();
-    const pending = runner.withPatch(patch, () => findKiller(runner, patch));
-    const verdict = (await pending) ?? { detail: "the patch does not apply" };
-    if (verdict.killer === undefined) survivors.push(patch.name);
-    else if (verdict.killer !== patch.killer) unexpected.push(patch.name);
-    const mark = verdict.killer === undefined ? "SURVIVED " : "killed by";
-    const testFile = verdict.killer ?? patch.killer;
+    const verdict = await runner.judge(values.titles ? { ...patch, title: "" } : patch);
+    if (!verdict.isKilled) survivors.push(patch.name);
+    const mark = verdict.isKilled ? "killed by" : "SURVIVED ";
     const elapsed = `${((Date.now() - patchStartedAt) / 1000).toFixed(1)} s`;
-    console.log(`${patch.name.padEnd(width)}  ${mark}  ${testFile}  ${elapsed}  ${verdict.detail}`);
+    console.log(
+      `${patch.name.padEnd(width)}  ${mark}  ${patch.killer}  ${elapsed}  ${verdict.detail}`,
+    );
     if (values.titles) console.log(`TITLE ${patch.name}: ${verdict.title}`);
   }
   await runner.close();
-}
-
-/**
- * Looks for a test that fails with the patch applied. Tries the test that the patch names, then
- * that test's whole file, then the test files of the other mutants in the same set.
- */
-async function findKiller(runner, patch) {
-  const others = all.filter(({ set }) => set === patch.set).map(({ killer }) => killer);
-  const named = { killer: patch.killer, title: patch.title };
-  const wholeFiles = [...new Set([patch.killer, ...others])].map((killer) => ({
-    killer,
-    title: "",
-  }));
-  let first;
-  for (const { killer, title } of patch.title === "" || values.titles
-    ? wholeFiles
-    : [named, ...wholeFiles]) {
-    const verdict = await runner.run(killer, title);
-    first ??= verdict;
-    if (verdict.isKilled) return { ...verdict, killer };
-    // A mutant that fails to load would do so in every test.
-    if (verdict.isFinal) break;
-  }
-  return { ...first, killer: undefined };
 }
