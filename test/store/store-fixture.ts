@@ -21,7 +21,8 @@ import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 export const partitions = 16;
-let actorCount = 0;
+/** Starts above the node IDs, which `MemoryStore` uses as its actors. */
+let actorCount = 0x1000;
 
 /** Returns unique actor IDs in ascending order. */
 export function newActor(): string {
