@@ -2,7 +2,7 @@
  * Runs tests against mutants (patches that introduce a bug) in a copy of the sources. All mutants
  * share one Vitest instance, which reloads only the patched files to save startup time.
  */
-import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createVitest } from "vitest/node";
@@ -48,11 +48,14 @@ export class MutantRunner {
       cpSync(join(root, path), join(this.#directory, path), { recursive: true });
     }
     symlinkSync(join(root, "node_modules"), join(this.#directory, "node_modules"), "dir");
+    // Redis scripts need their compiled thread. The engine's is omitted, so its jobs run mutated.
+    mkdirSync(join(this.#directory, "dist"));
+    symlinkSync(join(root, "dist/src"), join(this.#directory, "dist/src"), "dir");
   }
 
   /**
    * Runs the test that the patch names, and then its whole file. A failure counts only if the test
-   * passes without the patch, because a test that needs the build always fails here.
+   * passes without the patch, because a test may fail in this copy, or when it runs alone.
    */
   async judge(patch) {
     const verdict = await this.withPatch(patch, async () => {
@@ -66,6 +69,8 @@ export class MutantRunner {
     const name = `${patch.killer} ${title}`;
     if (!this.#controls.has(name)) this.#controls.set(name, await this.run(patch.killer, title));
     const { isKilled, detail } = this.#controls.get(name);
+    // A full sweep can outlast the timeout, while a mutant fails an assertion early.
+    if (isTimeout(detail) && !isTimeout(verdict.detail)) return verdict;
     return isKilled ? { isKilled: false, detail: `fails without the patch: ${detail}` } : verdict;
   }
 
@@ -157,6 +162,10 @@ function toVerdict({ testModules, unhandledErrors }, specifications) {
   const [unhandled] = unhandledErrors;
   const detail = unhandled === undefined ? "" : firstLine(String(unhandled.message ?? unhandled));
   return { isKilled: unhandled !== undefined, isFinal: false, title: "", detail };
+}
+
+function isTimeout(detail) {
+  return detail.startsWith("Error: Test timed out");
 }
 
 function firstLine(text) {
