@@ -157,7 +157,9 @@ async function check(name, directory) {
   publishNames(machines);
   for (const machine of [first, second]) machine.start();
   await second.node.prints("node 2 is ready");
-  await first.node.prints("node 4 is ready");
+  await first.node.prints(" is ready at ");
+  // A retried join can skip an ID.
+  assert.ok(Number(/node (\d+) is ready/.exec(first.node.output)[1]) > 3);
   third.kvctl("status", "--wait", "2m");
   assert.equal(first.kvctl("get", "greeting"), "hello");
   await Promise.all(machines.map((machine) => machine.stop()));

@@ -6,6 +6,11 @@ import { freePorts } from "../compat/ports.mjs";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { spawnKvctl, type TestProcess } from "../support/kvctl-process.mjs";
 
+async function idWhenReady(node: TestProcess): Promise<number> {
+  await node.prints(" is ready at ");
+  return Number(/node (\d+) is ready/.exec(node.output)![1]);
+}
+
 test("one command line covers bootstrap, crashes, a wiped founder and a fourth node", async () => {
   const fixture = new NodeFixture();
   const nodes: TestProcess[] = [];
@@ -43,10 +48,16 @@ test("one command line covers bootstrap, crashes, a wiped founder and a fourth n
   await start(1).prints("node 2 is ready");
   expect(await a.probe("/readyz")).toBe(503);
   start(2);
-  await a.prints("node 4 is ready");
-  await start(3).prints("node 5 is ready");
+  // A join that failed without a voter quorum can commit later. Its retry then takes the next ID.
+  const id = await idWhenReady(a);
+  expect(id).toBeGreaterThan(3);
+  const ids = [2, 3, id, await idWhenReady(start(3))];
 
   const reader = await connect(a.address, { valueEncoding: "utf8" });
-  expect((await reader.get("key").finally(() => reader.close())).values).toEqual(["value"]);
+  onTestFinished(() => reader.close());
+  expect((await reader.get("key")).values).toEqual(["value"]);
+  await expect
+    .poll(async () => (await reader.admin("status")).nodes.map((node) => node.id))
+    .toEqual(ids);
   expect(nodes.flatMap(({ output }) => output.match(/cluster\.founded/g) ?? [])).toHaveLength(1);
 });
