@@ -34,7 +34,7 @@ export const networkPartitions: SimFaultKind = {
 /** Blocks traffic between two groups of nodes. One bridge node can still reach both groups. */
 export const bridgedPartitions: SimFaultKind = {
   name: "bridge",
-  everyMs: 7_000,
+  everyMs: 2_500,
   inject: (cluster, random) => {
     const bridge = pickNode(cluster.ids, random);
     const others = cluster.ids.filter((id) => id !== bridge);
@@ -77,7 +77,7 @@ export const flappingLinks: SimFaultKind = {
 /** Isolates some nodes one by one, then reconnects them in a different order. */
 export const staggeredIsolations: SimFaultKind = {
   name: "swizzle",
-  everyMs: 12_000,
+  everyMs: 4_000,
   inject: (cluster, random) => {
     const chosen = cluster.ids.filter(() => random.below(2) === 0);
     for (const id of chosen) {
