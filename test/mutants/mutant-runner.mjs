@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { createVitest } from "vitest/node";
 import { tierTimeouts } from "../support/timeouts.mjs";
 import { applyPatch } from "./patches.mjs";
+import { isTimeout, toVerdict } from "./verdicts.mjs";
 
 // Run the tests at full size, as `npm run test:long` does.
 process.env.TEST_LONG = "1";
@@ -129,46 +130,4 @@ export class MutantRunner {
 function patternOf(title) {
   const words = title.replaceAll(" > ", " ").replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
   return new RegExp(`^${words}$`);
-}
-
-/**
- * Decides from a Vitest result whether the mutant was killed. Considers only the test files in
- * `specifications`, because the result also includes files from earlier runs.
- */
-function toVerdict({ testModules, unhandledErrors }, specifications) {
-  const ran = testModules.filter(({ moduleId }) =>
-    specifications.some((one) => one.moduleId === moduleId),
-  );
-  const [loadError] = ran.flatMap((module) => module.errors());
-  const tests = ran.flatMap((module) => [...module.children.allTests()]);
-  const failed = tests.find((test) => test.result().state === "failed");
-  const executed = tests.filter((test) => test.result().state !== "skipped").length;
-  // If the test file fails to load, the patch itself is faulty, so the mutant does not count as
-  // killed.
-  if (loadError !== undefined || executed === 0) {
-    const detail = loadError === undefined ? "no such test" : `load error: ${loadError.message}`;
-    return {
-      isKilled: false,
-      isFinal: loadError !== undefined,
-      title: "",
-      detail: firstLine(detail),
-    };
-  }
-  if (failed !== undefined) {
-    const [error] = failed.result().errors ?? [];
-    const detail = `${error?.name ?? ""}: ${error?.message ?? ""}`;
-    return { isKilled: true, isFinal: false, title: failed.fullName, detail: firstLine(detail) };
-  }
-  const [unhandled] = unhandledErrors;
-  const detail = unhandled === undefined ? "" : firstLine(String(unhandled.message ?? unhandled));
-  return { isKilled: unhandled !== undefined, isFinal: false, title: "", detail };
-}
-
-function isTimeout(detail) {
-  return detail.startsWith("Error: Test timed out");
-}
-
-function firstLine(text) {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: matches ANSI colour codes.
-  return (text.replace(/\u001b\[[0-9;]*m/g, "").split("\n")[0] ?? "").trim().slice(0, 160);
 }
