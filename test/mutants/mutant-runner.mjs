@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { createVitest } from "vitest/node";
 import { tierTimeouts } from "../support/timeouts.mjs";
 import { applyPatch } from "./patches.mjs";
-import { isTimeout, toVerdict } from "./verdicts.mjs";
+import { confirmKill, toVerdict } from "./verdicts.mjs";
 
 // Run the tests at full size, as `npm run test:long` does.
 process.env.TEST_LONG = "1";
@@ -69,10 +69,7 @@ export class MutantRunner {
     const title = verdict.title || patch.title;
     const name = `${patch.killer} ${title}`;
     if (!this.#controls.has(name)) this.#controls.set(name, await this.run(patch.killer, title));
-    const { isKilled, detail } = this.#controls.get(name);
-    // A full sweep can outlast the timeout, while a mutant fails an assertion early.
-    if (isTimeout(detail) && !isTimeout(verdict.detail)) return verdict;
-    return isKilled ? { isKilled: false, detail: `fails without the patch: ${detail}` } : verdict;
+    return confirmKill(verdict, this.#controls.get(name));
   }
 
   /** Runs `use` with the patch applied. Returns undefined if the patch does not apply. */

@@ -33,7 +33,16 @@ export function toVerdict({ testModules, unhandledErrors }, specifications) {
   return { isKilled: unhandled !== undefined, isFinal: false, title: "", detail };
 }
 
-export function isTimeout(detail) {
+/** Keeps a kill only if `control`, the same test without the patch, ran and passed. */
+export function confirmKill(verdict, control) {
+  const { isKilled, detail } = control;
+  if (!isKilled && detail === "") return verdict;
+  // A full sweep can outlast the timeout, while a mutant fails an assertion early.
+  if (isTimeout(detail) && !isTimeout(verdict.detail)) return verdict;
+  return { isKilled: false, detail: `fails without the patch: ${detail}` };
+}
+
+function isTimeout(detail) {
   return detail.startsWith("Error: Test timed out");
 }
 
