@@ -14,7 +14,12 @@ test("capacity follows the busiest node, and compares the same rounds without th
   const counts = { frames: 0.5, batches: 0.25, fsyncs: Number.NaN, totalUs: 300, eventLoopUs: 100 };
   const row = (label, times) => ({
     label,
-    samples: times.map((busiestUs) => ({ ...counts, busiestUs, nodeUs: [busiestUs] })),
+    samples: times.map((busiestUs) => ({
+      ...counts,
+      busiestUs,
+      nodeUs: [busiestUs],
+      withBackgroundUs: [busiestUs],
+    })),
   });
   const table = formatTable("set", [
     row("three", [900, 400, 800, 600]),
@@ -32,6 +37,7 @@ test("work that the nodes do in different rounds lowers only the ratio by round"
     samples: [[900, 1], ...rounds].map((nodeUs) => ({
       ...counts,
       nodeUs,
+      withBackgroundUs: nodeUs.map((us) => us + 60),
       busiestUs: Math.max(...nodeUs),
     })),
   });
@@ -39,7 +45,7 @@ test("work that the nodes do in different rounds lowers only the ratio by round"
     row([160, 160], [100, 100], [100, 100]),
     row([50, 50], [80, 50], [50, 80]),
   ]);
-  expect(table).toMatch(/1\.25 \(1\.25–3\.20\) +2\.00\n/);
+  expect(table).toMatch(/1\.25 \(1\.25–3\.20\) +2\.00 +1\.50\n/);
 });
 
 test.each([

@@ -21,6 +21,8 @@ export interface Layout {
 export interface Sample extends NodeIo {
   /** The CPU time of each node. */
   readonly nodeUs: readonly number[];
+  /** The same, plus the time of compaction and other threads between the cluster's turns. */
+  readonly withBackgroundUs: readonly number[];
   readonly totalUs: number;
   readonly busiestUs: number;
   /** The highest time of an event loop, which excludes the threads of V8's compiler. */
@@ -38,6 +40,7 @@ export class Deployment {
   readonly #totalMs: number[] = [];
   readonly #eventLoopMs: number[] = [];
   #ioBefore: NodeIo | undefined;
+  #backgroundMsBefore: readonly number[] | undefined;
   #keyCount = 0;
   #callCount = 0;
 
@@ -76,6 +79,7 @@ export class Deployment {
   async load(workload: Workload, keysPerNode: number, secondsPerNode: number): Promise<void> {
     const clients = this.#clients;
     this.#ioBefore ??= await this.#readIo();
+    this.#backgroundMsBefore ??= this.#readBackgroundMs();
     this.#addCpuTimes(-1);
     const load = await closedLoop({
       callers: this.nodeCount * Math.ceil(keysPerNode / workload.keysPerCall),
@@ -98,6 +102,12 @@ export class Deployment {
     const [keys, before, io] = [this.#keyCount, this.#ioBefore!, await this.#readIo()];
     const toUsPerKey = (ms: number): number => (1000 * ms) / keys;
     const nodeUs = this.#totalMs.splice(0).map(toUsPerKey);
+    const eventLoopMs = this.#eventLoopMs.splice(0);
+    const backgroundMs = this.#readBackgroundMs();
+    const withBackgroundUs = eventLoopMs.map((ms, i) =>
+      toUsPerKey(ms + backgroundMs[i]! - this.#backgroundMsBefore![i]!),
+    );
+    this.#backgroundMsBefore = backgroundMs;
     this.#keyCount = 0;
     this.#ioBefore = io;
     return {
@@ -105,9 +115,10 @@ export class Deployment {
       batches: (io.batches - before.batches) / keys,
       fsyncs: (io.fsyncs - before.fsyncs) / keys,
       nodeUs,
+      withBackgroundUs,
       totalUs: nodeUs.reduce((sum, us) => sum + us),
       busiestUs: Math.max(...nodeUs),
-      eventLoopUs: toUsPerKey(Math.max(...this.#eventLoopMs.splice(0))),
+      eventLoopUs: toUsPerKey(Math.max(...eventLoopMs)),
     };
   }
 
@@ -121,6 +132,13 @@ export class Deployment {
       this.#totalMs[i] = (this.#totalMs[i] ?? 0) + sign * readProcessUsage(server.pid).cpuMs;
       this.#eventLoopMs[i] = (this.#eventLoopMs[i] ?? 0) + sign * readMainThreadCpuMs(server.pid);
     }
+  }
+
+  /** Returns each node's CPU time outside its event loop. */
+  #readBackgroundMs(): number[] {
+    return this.#nodes.map(
+      ({ server: { pid } }) => readProcessUsage(pid).cpuMs - readMainThreadCpuMs(pid),
+    );
   }
 
   async #readIo(): Promise<NodeIo> {

@@ -20,7 +20,8 @@ export interface Row {
   readonly samples: readonly Sample[];
 }
 
-type Figure = Exclude<keyof Sample, "nodeUs">;
+type NodeTimes = "nodeUs" | "withBackgroundUs";
+type Figure = Exclude<keyof Sample, NodeTimes>;
 
 const turnSecondsPerNode = 0.25;
 
@@ -28,6 +29,7 @@ const legend = `\
 - per key, as medians: frames that the nodes send, batches that they send to replicas, and WAL fsyncs
 - capacity: keys a second at which the busiest node would use one core; ratio: to the first row, by round
 - all rounds: that ratio for the node with the most CPU time in all rounds together
+- background: the same, with the work of compaction and other threads between a cluster's turns
 - warm-up: the busiest node before the rounds; event loop: without V8's compiler and other threads`;
 
 export async function runScaleOutSuite(
@@ -115,6 +117,7 @@ export function formatTable(title: string, rows: readonly Row[]): string {
     "capacity",
     "ratio",
     "all rounds",
+    "background",
   ];
   const lines = rows.map(({ label, samples: [warmUp, ...rounds] }) => {
     const median = (name: Figure): number => medianAndRange(rounds.map((one) => one[name]))!.median;
@@ -129,12 +132,15 @@ export function formatTable(title: string, rows: readonly Row[]): string {
     const ratio = medianAndRange(
       rounds.map(({ busiestUs }, i) => rows[0]!.samples[i + 1]!.busiestUs / busiestUs),
     )!;
+    const ratioOverAll = (name: NodeTimes): string =>
+      (busiestOverAll(rows[0]!.samples.slice(1), name) / busiestOverAll(rounds, name)).toFixed(2);
     return [
       label,
       ...[count("frames"), count("batches"), count("fsyncs")],
       ...[...times, 1e6 / median("busiestUs")].map(formatFigure),
       `${ratio.median.toFixed(2)} (${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)})`,
-      (busiestOverAll(rows[0]!.samples.slice(1)) / busiestOverAll(rounds)).toFixed(2),
+      ratioOverAll("nodeUs"),
+      ratioOverAll("withBackgroundUs"),
     ];
   });
   return alignColumns([header, ...lines]);
@@ -144,9 +150,9 @@ export function formatTable(title: string, rows: readonly Row[]): string {
  * A node flushes or compiles in only some rounds. The more nodes a cluster has, the more often the
  * busiest of one round is such a node, although it is no busier over time.
  */
-function busiestOverAll(rounds: readonly Sample[]): number {
-  const totals = rounds[0]!.nodeUs.map((_, node) =>
-    rounds.reduce((sum, { nodeUs }) => sum + nodeUs[node]!, 0),
+function busiestOverAll(rounds: readonly Sample[], name: NodeTimes): number {
+  const totals = rounds[0]![name].map((_, node) =>
+    rounds.reduce((sum, round) => sum + round[name][node]!, 0),
   );
   return Math.max(...totals);
 }
