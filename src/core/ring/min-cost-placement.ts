@@ -47,6 +47,8 @@ interface Step {
 /** A new move costs slightly more than an already planned move, so replanning keeps the latter. */
 const plannedMoveCost = 1 << 16;
 const newMoveCost = plannedMoveCost + 1;
+/** Limits on a node's swaps, relative to its share, tried in order. Lower ones would add owner sets. */
+const swappedFractions = [1 / 8, 1 / 4, 1 / 2];
 const infiniteDistance = 0x7fffffff;
 
 export function countCopies(present: Rows, rows: Rows): number {
@@ -78,6 +80,9 @@ export function placeReplicas(problem: PlacementProblem, copiesRatio: number): n
     const spareCopies = copiesMax - countCopies(present, placement.ownersByPartition());
     placement.spreadOverRacks(newMoveCost, spareCopies);
   }
+  // Only in a leave do the nodes grow, so that swaps add to their final size.
+  if (present.some((row) => row.length < replicas))
+    for (const fraction of swappedFractions) placement.spreadSwaps(fraction);
   return placement.ownersByPartition();
 }
 
@@ -191,6 +196,43 @@ class PlacementSolver {
         this.#freeSlots.every((deficit) => deficit === 0),
       "rack limits must leave room for every replica",
     );
+  }
+
+  /**
+   * A node that receives one replica and gives up another (a swap) stores both for a time. Shortest
+   * paths send all swaps through one node, so this passes some to other nodes, at the same cost.
+   */
+  spreadSwaps(fractionMax: number): void {
+    const { shares, present } = this.#problem;
+    const isNew = (p: number, node: number): boolean =>
+      this.#isAssigned(p, node) && !present[p]!.includes(node);
+    const isGivenUp = (p: number, node: number): boolean =>
+      !this.#isAssigned(p, node) && present[p]!.includes(node);
+    const swaps = shares.map((_, node) =>
+      Math.min(...[isNew, isGivenUp].map((is) => present.filter((_, p) => is(p, node)).length)),
+    );
+    const excessOf = (node: number): number =>
+      swaps[node]! - Math.ceil(fractionMax * shares[node]!);
+    for (let a = 0; a < this.#nodeCount; a++) {
+      for (let b = 0; b < this.#nodeCount && excessOf(a) > 0; b++) {
+        const received = this.#byOwnerSet((p) => isNew(p, a) && this.#isFreeMove(p, a, b));
+        const givenUp = this.#byOwnerSet((p) => isGivenUp(p, a) && this.#isFreeMove(p, b, a));
+        const count = Math.min(excessOf(a), -excessOf(b), received.length, givenUp.length);
+        for (let i = 0; i < count; i++) {
+          this.#move(received[i]!, a, b);
+          this.#move(givenUp[i]!, b, a);
+          swaps[a]! -= 1;
+          swaps[b]! += 1;
+        }
+      }
+    }
+  }
+
+  /** True if the move is possible, costs nothing and keeps the partition's spread over racks. */
+  #isFreeMove(p: number, from: number, to: number): boolean {
+    const { racks } = this.#problem;
+    const keepsRacks = racks[from] === racks[to] || this.#rackLoad(p, to) < this.#rackLoad(p, from);
+    return keepsRacks && this.#canMove(p, from, to) && this.#costOfMove(p, from, to) === 0;
   }
 
   /** Lets pairs of nodes exchange replicas at this cost, if a partition gains a rack. */

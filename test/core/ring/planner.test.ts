@@ -169,6 +169,22 @@ test("after a leave, only the partitions that balance requires have two replicas
   expect(findRackConflicts(members, owners)).toHaveLength(inLargestRack - 256);
 });
 
+test("during a leave from disjoint groups, no node holds over an eighth above its share", () => {
+  let owners = emptyOwners(256);
+  for (let count = 3; count <= 15; count++) {
+    owners = planOwners(membersOf(count), 3, owners, [], true);
+    for (const leaving of membersOf(count)) {
+      const members = membersOf(count).filter(({ id }) => id !== leaving.id);
+      const after = planOwners([...members, { ...leaving, state: "leaving" }], 3, owners);
+      const peaks = countOf(after.map((row, p) => [...new Set([...row, ...owners[p]])]));
+      for (const [node, share] of countOf(after))
+        expect(peaks.get(node)).toBeLessThanOrEqual(Math.ceil(1.125 * share));
+      expect(canImprove(owners, after, members)).toBe(false);
+      expect(ownerSetsOf(after).size).toBeLessThanOrEqual(2 * count);
+    }
+  }
+});
+
 test("the ring of an earlier release stays as it is, and a join adds no owner set to it", () => {
   const owners = scatteredOwners(membersOf(9), 3, 256);
   expect(ownerSetsOf(owners).size).toBe(80);
