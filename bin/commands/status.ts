@@ -145,7 +145,10 @@ function healthLines(cluster: Status): string[] {
   lines.push(...nodes.filter(isSkewed).map(clockSkewLine));
   lines.push(...certificateLines(nodes, Date.now()));
   if (underReplicated > 0) {
-    lines.push(`! ${plural(underReplicated, "partition")} with fewer than ${n} live owners`);
+    const scope = new Set(nodes.map(({ dc }) => dc)).size > 1 ? " in some data centre" : "";
+    lines.push(
+      `! ${plural(underReplicated, "partition")} with fewer than ${n} live owners${scope}`,
+    );
   }
   if (nodes.some(({ protocol }) => (protocol ?? 0) > clusterProtocol)) {
     const until = "until every member is up and upgraded";

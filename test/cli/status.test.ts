@@ -49,6 +49,13 @@ test("status lists nodes with a full disk and is unhealthy", () => {
   expect(statusText(healthy)).not.toMatch(/FULL|disk full/);
 });
 
+test("status says that owners are counted by data centre, if there are several", () => {
+  const short = { ...healthy, underReplicated: 5 };
+  expect(statusText(short)).toMatch(/fewer than 3 live owners$/m);
+  const nodes = [...healthy.nodes, { ...node(4), dc: "dc2" }];
+  expect(statusText({ ...short, nodes })).toContain("fewer than 3 live owners in some data centre");
+});
+
 test("--wait continues while a node is leaving or cannot reach another", () => {
   const leaving = { ...node(4), state: "leaving", partitions: 0 } as const;
   expect(isConverged({ ...healthy, nodes: [...healthy.nodes, leaving] })).toBe(false);
