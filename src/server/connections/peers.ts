@@ -381,7 +381,7 @@ export class Peers {
         onDown: (why, code) => {
           // NOT_READY is normal while a peer starts or stops, and the connection is retried.
           if (code === "NOT_READY") log.debug("peer.not-ready", { node: id });
-          else if (code !== undefined) logRefusal({ node: id, code, why });
+          else if (code !== undefined && !this.#hasLeft()) logRefusal({ node: id, code, why });
           if (code === "NODE_UNKNOWN") this.#deps.onRefusedAsUnknown(id, address);
           // On first contact, these codes mean that the peer is starting, or has yet to close the
           // connections of this node's previous process. Do not report it as down.
@@ -391,6 +391,10 @@ export class Peers {
       });
     const links = { control: link("control"), data: link("data"), bulk: link("bulk") };
     this.#peers.set(id, { address, links, isUp: undefined, isAnnounced: false });
+  }
+
+  #hasLeft(): boolean {
+    return this.#ring.members.some(({ id, state }) => id === this.#deps.self && state === "left");
   }
 
   #updateLinkState(id: NodeId): void {

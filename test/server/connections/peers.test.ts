@@ -393,3 +393,19 @@ test("a blocked lane uses bounded memory and does not block pings", async () => 
   first.peers.send(2, ping(1));
   await until(() => second.received.some(({ message }) => message.kind === "ping"));
 });
+
+test.each([
+  ["knows", true, 0],
+  ["does not know", false, 1],
+])(
+  "a refused node warns only if it is unaware of its leave: it %s",
+  async (_, isKnown, warningCount) => {
+    const network = await createPeerNetwork(2);
+    const afterLeave = { ...network, ring: withNodeLeft(network.ring, 2) };
+    startPeer(afterLeave, 1);
+    const former = startPeer(isKnown ? afterLeave : network, 2);
+    await until(() => former.refusedBy.length > 0);
+    const warnings = network.logged.filter(({ event }) => event === "peer.refuses-us");
+    expect(warnings).toHaveLength(warningCount);
+  },
+);
