@@ -80,7 +80,7 @@ export function placeReplicas(problem: PlacementProblem, copiesRatio: number): n
     const spareCopies = copiesMax - countCopies(present, placement.ownersByPartition());
     placement.spreadOverRacks(newMoveCost, spareCopies);
   }
-  // Only in a leave do the nodes grow, so that swaps add to their final size.
+  // If owners are missing, as in a leave, the other nodes grow and swaps add to their final size.
   if (present.some((row) => row.length < replicas))
     for (const fraction of swappedFractions) placement.spreadSwaps(fraction);
   return placement.ownersByPartition();
