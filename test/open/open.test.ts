@@ -19,7 +19,7 @@ import { locationOf } from "../../src/open/location.ts";
 import { startNode } from "../../src/server/server.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 import { contract } from "../runtimes/app/open-contract.mjs";
-import { eventsUntil, nextEvent } from "../support/watch-events.ts";
+import { eventsUntil } from "../support/watch-events.ts";
 
 const node = { partitions: 4 };
 const newPath = (): string => join(scratch(), "data");
@@ -179,7 +179,11 @@ describe("a shared directory", () => {
     isClosing = false;
     await Promise.all(writers);
     await last.set("done", 1);
-    expect([await last.getNumber("n"), await nextEvent(watch)]).toEqual([count + 2, "put done 1"]);
+    expect(await last.getNumber("n")).toBe(count + 2);
+    // The watch is stale while a slow successor starts.
+    expect((await eventsUntil(watch, "put done 1")).join()).toMatch(
+      /^(stale,(ready,)?)*put done 1$/,
+    );
   });
 
   test("concurrent first opens create one database", async () => {
