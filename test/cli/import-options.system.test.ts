@@ -71,6 +71,8 @@ test("long JSON values are stored or refused without being parsed", async () => 
   writeFileSync(file, lines.join(""));
   const env = { NODE_OPTIONS: "--max-old-space-size=96" };
   const result = await kvctl(["--db", path, "import", file, "--on-error", "skip"], { env });
-  expect(result.stderr).toMatch(/line 1 .*limit 16777216.*\nline 2 .*not JSON.*\nimported 1 entry/);
+  expect(result.stderr).toMatch(
+    /line 1 .*limit 16777216.*\nline 2 .*not JSON.*\n(.* % .*\n)*imported 1 entry/,
+  );
   expect((await run("get", "k")).stdout === objects(2e6)).toBe(true);
 });
