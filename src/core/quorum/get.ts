@@ -169,7 +169,7 @@ export class PendingGet extends PendingBatch {
       if (now - this.answeredAt >= repairWaitMs) this.end();
       return this.answeredAt + repairWaitMs;
     }
-    if (this.isStrict && this.#restartIfMoved(now)) return now;
+    if ((this.isStrict || this.#awaitsFormerOwner(now)) && this.#restartIfMoved(now)) return now;
     const bucket = this.#newConsistentBucket();
     if (bucket === undefined) this.#checkTimeouts(now);
     else this.#fail(bucketPending(bucket));
@@ -261,6 +261,17 @@ export class PendingGet extends PendingBatch {
     const nodes = unionOf(this.candidates.nodes, live);
     this.candidates = { ...this.candidates, nodes };
     while (this.nextCandidateIndex < nodes.length) this.#queryNext(now, true);
+  }
+
+  /** A former owner's reply would only restart the read, and may come too late for that. */
+  #awaitsFormerOwner(now: Millis): boolean {
+    const ring = this.deps.ring();
+    if (ring === this.ring || now >= this.#deadlineAt) return false;
+    const awaited = this.reads.filter(({ isOwner, state }) => isOwner && state === "waiting");
+    return this.gets.some(({ command }) => {
+      const owners = ring.owners(ring.partitionOf(command.key));
+      return awaited.some(({ node }) => !owners.includes(node));
+    });
   }
 
   /** Restarts the read if the key's owners have changed. Returns true if it restarted. */
