@@ -263,15 +263,24 @@ export class PendingGet extends PendingBatch {
     while (this.nextCandidateIndex < nodes.length) this.#queryNext(now, true);
   }
 
-  /** A former owner's reply would only restart the read, and may come too late for that. */
+  /**
+   * True if the quorum depends on a former owner's reply, and the new owners can form one instead.
+   * If the former owner has the new ring, its reply only restarts the read, perhaps too late.
+   */
   #awaitsFormerOwner(now: Millis): boolean {
     const ring = this.deps.ring();
     if (ring === this.ring || now >= this.#deadlineAt) return false;
-    const awaited = this.reads.filter(({ isOwner, state }) => isOwner && state === "waiting");
-    return this.gets.some(({ command }) => {
-      const owners = ring.owners(ring.partitionOf(command.key));
-      return awaited.some(({ node }) => !owners.includes(node));
-    });
+    this.split();
+    const partition = ring.partitionOf(this.#command.key);
+    const others = this.reads.filter(
+      ({ node, isOwner, state }) =>
+        !isOwner || state !== "waiting" || ring.owners(partition).includes(node),
+    );
+    const { strong, expected } = countVotes(others);
+    if (others.length === this.reads.length || strong + expected >= this.quorumSize) return false;
+    const owners = ring.localOwners(partition);
+    const live = owners.filter((node) => this.deps.liveness.isLive(node));
+    return live.length >= Math.min(this.group.quorum, owners.length);
   }
 
   /** Restarts the read if the key's owners have changed. Returns true if it restarted. */

@@ -26,9 +26,14 @@ test.each([[["a"]], [["a", "b", "c"]]])("a read does not wait for former owners:
   expect(valuesOf(cluster).sort()).toEqual(names);
 });
 
-test("a read keeps its requests if only the pending owners change", () => {
+test.each([
+  ["only the pending owners change", [1, 2, 3], []],
+  ["the remaining owners can form its quorum", [1, 2, 4], []],
+  ["the new owners are down", [4, 5, 6], [5, 6]],
+])("a read keeps its requests if %s", (_, owners, down) => {
   const cluster = startReads(["a"]);
-  cluster.node(4).ring = quorumRingOf({ nodes: 6 }, 4);
+  cluster.node(4).ring = quorumRingOf({ nodes: 6, owners }, 4);
+  for (const node of down) cluster.down(node);
   cluster.log.length = 0;
   cluster.run(100);
   expect(cluster.log).toEqual([]);
