@@ -24,7 +24,8 @@ class Owner {
   started: Millis | undefined;
   repliedAt: Millis = Number.NEGATIVE_INFINITY;
   probedAt: Millis = Number.NEGATIVE_INFINITY;
-  isDraining = false;
+  /** The start time of the process that reported that it is stopping. */
+  drainingStarted: Millis | undefined;
   waiters: ((now: Millis) => void)[] = [];
 }
 
@@ -44,7 +45,7 @@ export class OwnerProbes {
     const { self, health } = this.#deps;
     if (node === self) return true;
     const isReached = health.isResponsive(node) || health.relayFor(node) !== undefined;
-    return isReached && !this.#ownerOf(node).isDraining;
+    return isReached && this.#ownerOf(node).drainingStarted === undefined;
   }
 
   /**
@@ -102,14 +103,14 @@ export class OwnerProbes {
     const { effects, started, startedOf } = this.#deps;
     if (message.started < (startedOf(from) ?? 0)) return;
     const owner = this.#ownerOf(from);
+    if (message.started !== owner.drainingStarted) owner.drainingStarted = undefined;
     if (message.kind === "probe") {
-      owner.isDraining ||= message.isDraining;
+      if (message.isDraining) owner.drainingStarted = message.started;
       effects.send(from, { kind: "probe-reply", started, isDraining: message.isDraining });
       return;
     }
     // The peer's earlier requests came on the same connection, so they have all been answered.
     if (message.isDraining) this.#drain?.unconfirmed.delete(from);
-    if (owner.started !== undefined && owner.started !== message.started) owner.isDraining = false;
     owner.started = message.started;
     this.recordReply(now, from);
     for (const onReply of owner.waiters.splice(0)) onReply(now);

@@ -20,3 +20,16 @@ test.each([false, true])(
     expect(onReply).toHaveBeenCalledWith(1_210);
   },
 );
+
+test.each(["probe", "probe-reply"] as const)(
+  "a stop notice that arrives after the restart ends with the new process's %s",
+  (kind) => {
+    const probes = new OwnerProbes(stubContext() as never);
+    probes.onLinkChanged(2);
+    probes.receive(1_000, 2, { kind: "probe", started: 7, isDraining: true });
+    probes.receive(1_010, 2, { kind: "probe", started: 7, isDraining: false });
+    expect(probes.isUsable(2)).toBe(false);
+    probes.receive(1_020, 2, { kind, started: 900, isDraining: false });
+    expect(probes.isUsable(2)).toBe(true);
+  },
+);
