@@ -66,6 +66,7 @@ export class Epochs {
     this.#proposer = new Proposer({
       acceptor: this.#acceptor,
       mayVote: () => this.#mayVote(),
+      isRecovering: () => this.recovery.isRunning && deps.isRollbackChecked(),
       decide: (ring) => this.#saveAndInstallRing(ring, "decided"),
       ...deps,
     });
@@ -83,7 +84,7 @@ export class Epochs {
    */
   startVoteRecovery(): void {
     this.recovery.begin(Number.POSITIVE_INFINITY);
-    this.#proposer.onVotesLost();
+    this.#proposer.abandonBallot();
   }
 
   tick(now: Millis): void {

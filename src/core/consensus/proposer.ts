@@ -24,6 +24,8 @@ export interface ProposerDeps extends NodeContext {
   readonly acceptor: RingAcceptor;
   /** False if this node must abstain because it may have forgotten an earlier vote. */
   mayVote(): boolean;
+  /** True once this node knows that it has lost votes, until it has recovered them. */
+  isRecovering(): boolean;
   /** Saves a ring that a majority accepted, then calls `onInstalled` or `onSaveFailed`. */
   decide(state: RingState): void;
 }
@@ -32,6 +34,8 @@ interface Proposal {
   readonly change: RingChange;
   readonly done: RingCallback;
   readonly deadline: Millis;
+  /** Made during vote recovery. An earlier proposal may be based on rolled-back data, and waits. */
+  readonly mayAbstain: boolean;
   /** The encoded rings already sent to voters in this epoch. Paxos may still choose any of them. */
   proposedRings: Uint8Array[];
   /** Epochs that other nodes won meanwhile. Each raises the ballot, so a busy node starves no other. */
@@ -42,6 +46,8 @@ interface BallotAttempt {
   readonly epoch: number;
   readonly ballot: Ballot;
   readonly startedAt: Millis;
+  /** The other voters must form the majority. */
+  readonly abstains: boolean;
   readonly promises: Map<NodeId, AcceptedProposal | undefined>;
   readonly acceptedBy: Set<NodeId>;
   phase: "reserving" | "promising" | "accepting" | "deciding";
@@ -56,6 +62,8 @@ const resendIntervalMs = 250;
 const promiseSaveTimeoutMs = 5_000;
 const backoffMsMin = 50;
 const backoffMsMax = 1_600;
+/** A node that may have forgotten its ballots skips up to this many rounds, to avoid reusing one. */
+const skippedRoundsMax = 2 ** 28;
 /** Cache for `votersOf`. Without it, that function took 6 % of CPU time in a 40-node cluster. */
 const votersCache = new WeakMap<RingState, readonly NodeId[]>();
 
@@ -63,7 +71,7 @@ export class Proposer {
   readonly #deps: ProposerDeps;
   readonly #proposalQueue: Proposal[] = [];
   #attempt: BallotAttempt | undefined;
-  /** The highest ballot round seen in a rejection. */
+  /** The highest ballot round seen in a rejection, or used without a saved promise. */
   #highestSeenRound = 0;
   /** Number of ballots rejected since the last ring was installed. Determines the backoff. */
   #rejectionCount = 0;
@@ -81,7 +89,15 @@ export class Proposer {
       return;
     }
     const deadline = now + timeoutMs;
-    this.#proposalQueue.push({ change, done, deadline, proposedRings: [], lostEpochs: 0 });
+    const mayAbstain = this.#deps.isRecovering();
+    this.#proposalQueue.push({
+      change,
+      done,
+      deadline,
+      mayAbstain,
+      proposedRings: [],
+      lostEpochs: 0,
+    });
     this.#startNextAttempt(now);
   }
 
@@ -103,6 +119,7 @@ export class Proposer {
       }
       this.#finishProposal(proposal, this.#quorumError(proposal));
     }
+    if (this.#attempt?.abstains && this.#deps.mayVote()) this.abandonBallot();
     const attempt = this.#attempt;
     if (attempt === undefined) this.#startNextAttempt(now);
     else if (now < attempt.resendAt) return;
@@ -129,15 +146,15 @@ export class Proposer {
   }
 
   /**
-   * Called when this node finds that it lost its saved Paxos votes. Abandons the current ballot,
-   * because the node's vote on that ballot may contradict a lost vote.
+   * Called when vote recovery begins, because this node's vote on the current ballot may contradict a
+   * lost vote, and when it ends, because the majority may need that vote.
    */
-  onVotesLost(): void {
+  abandonBallot(): void {
     if (this.#attempt?.phase !== "deciding") this.#attempt = undefined;
   }
 
   #startNextAttempt(now: Millis): void {
-    const { self, acceptor } = this.#deps;
+    const { self, acceptor, random } = this.#deps;
     const [proposal] = this.#proposalQueue;
     if (proposal === undefined || this.#attempt !== undefined || now < this.#backoffUntil) return;
     const voters = this.#voters();
@@ -149,21 +166,27 @@ export class Proposer {
       this.#startNextAttempt(now);
       return;
     }
-    if (!this.#deps.mayVote()) return;
+    const abstains = !this.#deps.mayVote();
+    if (abstains && !(proposal.mayAbstain && this.#isMajority(voters.length - 1))) return;
+    const skipped = abstains ? random.below(skippedRoundsMax) : 0;
     const round =
-      Math.max(this.#highestSeenRound, acceptor.promised.round, proposal.lostEpochs) + 1;
+      Math.max(this.#highestSeenRound, acceptor.promised.round, proposal.lostEpochs) + skipped + 1;
     const attempt: BallotAttempt = {
       epoch: this.#deps.ring().state.epoch + 1,
       ballot: { round, node: self },
       startedAt: now,
+      abstains,
       promises: new Map(),
       acceptedBy: new Set(),
-      phase: "reserving",
+      phase: abstains ? "promising" : "reserving",
       value: undefined,
       resendAt: now + promiseSaveTimeoutMs,
     };
     this.#attempt = attempt;
-    if (voters.length === 1) this.#chooseValue(now, attempt);
+    if (abstains) {
+      this.#highestSeenRound = round;
+      this.#sendPhaseRequests(now, attempt);
+    } else if (voters.length === 1) this.#chooseValue(now, attempt);
     else this.#reserveBallot(now, attempt);
   }
 
@@ -252,6 +275,7 @@ export class Proposer {
   #startAcceptPhase(now: Millis, attempt: BallotAttempt, value: RingState): void {
     attempt.phase = "accepting";
     this.#sendPhaseRequests(now, attempt);
+    if (attempt.abstains) return;
     const { self, acceptor } = this.#deps;
     acceptor.vote(now, attempt.ballot, value, (answer, later) => {
       if (this.#attempt !== attempt) return;

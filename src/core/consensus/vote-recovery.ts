@@ -3,7 +3,8 @@
  *
  * Voting twice could decide two rings for one epoch, so the node abstains until every other voter
  * has promised it a new ballot. The promises block all lower ballots and carry any ring that may
- * have been chosen. This also works with only two voters.
+ * have been chosen. This also works with only two voters. Meanwhile, the node can propose changes to
+ * a majority that excludes it.
  *
  * If another voter is permanently lost, remove it while the rest still form a majority. Without a
  * majority, or if several recovering nodes wait for each other, use `ring force`. It announces a
@@ -73,6 +74,10 @@ export class VoteRecovery {
     return this.#isLoaded && this.#deps.ring().state.epoch + 1 > this.#lastAffectedEpoch;
   }
 
+  get isRunning(): boolean {
+    return this.#isLoaded && !this.isDone;
+  }
+
   /** False while a restart could make this node forget that it must abstain. */
   get isSaved(): boolean {
     return !this.#needsSave && !this.#isSaving;
@@ -106,7 +111,7 @@ export class VoteRecovery {
 
   tick(now: Millis): void {
     if (this.#needsSave && now >= this.#saveRetryAt) this.#saveRecoveryState();
-    if (!this.#isLoaded || this.isDone || this.#isRestoring || now < this.#resendAt) return;
+    if (!this.isRunning || this.#isRestoring || now < this.#resendAt) return;
     this.#resendAt = now + resendIntervalMs;
     const { self, effects, random } = this.#deps;
     const epoch = this.#deps.ring().state.epoch + 1;
@@ -133,7 +138,7 @@ export class VoteRecovery {
   onRejected({ epoch, ballot: by }: MessageOf<"rejected">): void {
     const round = this.#round;
     if (round?.epoch !== epoch || compareBallots(by, round.ballot) <= 0) return;
-    const next = by.round + 1 + this.#deps.random.below(16);
+    const next = by.round + 1 + this.#deps.random.below(ballotRoundMax);
     this.#round = { epoch, ballot: { round: next, node: this.#deps.self }, promises: new Map() };
   }
 

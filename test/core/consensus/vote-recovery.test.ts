@@ -102,6 +102,51 @@ describe("a voter with a rolled-back disk", () => {
     expect(cluster.violations).toEqual([]);
   });
 
+  test("changes the ring with the votes of the others while one voter is down", () => {
+    const cluster = new ConsensusCluster({ members: 5 });
+    cluster.crash(5);
+    cluster.node(3).epochs!.startVoteRecovery();
+    cluster.run(100);
+    const proposal = cluster.propose(3, weightChange(1, 2), 3_000);
+    cluster.run(4_000);
+    expect(isDecided(proposal.outcome)).toBe(true);
+    expect(cluster.node(3).epochs!.recovery.isDone).toBe(false);
+    expect(cluster.violations).toEqual([]);
+  });
+
+  test("does not count its own promise for its proposal", () => {
+    const { cluster, rollBack } = decideWithoutNode2();
+    rollBack();
+    cluster.node(3).epochs!.startVoteRecovery();
+    cluster.run(100);
+    const proposal = cluster.propose(3, weightChange(1, 9), 3_000);
+    cluster.run(4_000);
+    expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
+    expect(cluster.violations).toEqual([]);
+  });
+
+  test("holds back a proposal that it made before it found the rollback", () => {
+    const cluster = new ConsensusCluster({ members: 5 });
+    cluster.crash(5);
+    cluster.run(100);
+    const proposal = cluster.propose(3, weightChange(1, 2), 3_000);
+    cluster.node(3).epochs!.startVoteRecovery();
+    cluster.run(4_000);
+    expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
+  });
+
+  test("finishes its recovery while it keeps proposing", () => {
+    const cluster = new ConsensusCluster({ members: 5 });
+    cluster.crash(5);
+    cluster.node(3).epochs!.startVoteRecovery();
+    for (let i = 0; i < 40; i++) {
+      if (i === 5) cluster.start(5);
+      cluster.propose(3, (state) => state);
+      cluster.run(300);
+    }
+    expect(cluster.node(3).epochs!.recovery.isDone).toBe(true);
+  });
+
   test("votes again in a two-node cluster as soon as its peer replies", () => {
     const cluster = new ConsensusCluster({ members: 2 });
     const rollBack = snapshot(cluster, 2);
@@ -149,7 +194,7 @@ describe("random detected disk rollbacks", () => {
     test(`never decide an epoch twice (seed ${runSeed})`, () => {
       const cluster = new ConsensusCluster({
         seed: runSeed,
-        members: 3,
+        members: i % 2 === 0 ? 3 : 5,
         loss: 10,
         startsNewMembers: false,
       });
@@ -165,7 +210,8 @@ describe("random detected disk rollbacks", () => {
           copies[2]!();
           cluster.node(3).epochs!.startVoteRecovery();
         }
-        if (random.below(10) === 0) {
+        // A real node detects its rollback again after a restart, until the recovery state is saved.
+        if (random.below(10) === 0 && cluster.node(node).epochs!.recovery.isSaved) {
           cluster.crash(node);
           cluster.start(node);
         }
