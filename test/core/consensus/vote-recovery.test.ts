@@ -125,6 +125,53 @@ describe("a voter with a rolled-back disk", () => {
     expect(cluster.violations).toEqual([]);
   });
 
+  test("does not count its own acceptance of its proposal", () => {
+    const cluster = new ConsensusCluster({ members: 5 });
+    cluster.crash(5);
+    const voter = cluster.node(4).epochs!;
+    const receive = voter.receive.bind(voter);
+    voter.receive = (now, from, message) => {
+      if (message.kind !== "accept") receive(now, from, message);
+    };
+    cluster.node(3).epochs!.startVoteRecovery();
+    cluster.run(100);
+    const proposal = cluster.propose(3, weightChange(1, 2), 3_000);
+    cluster.run(4_000);
+    expect(proposal.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "maybe" });
+    expect(cluster.newest.epoch).toBe(1);
+  });
+
+  test("does not reuse a ballot that it has forgotten", () => {
+    const cluster = new ConsensusCluster({ members: 3 });
+    const rollBack = snapshot(cluster, 3);
+    cluster.isCut = () => true;
+    cluster.propose(3, weightChange(1, 2));
+    cluster.run(100);
+    rollBack();
+    cluster.node(3).epochs!.startVoteRecovery();
+    cluster.run(100);
+    const proposal = cluster.propose(3, weightChange(1, 9));
+    cluster.isCut = () => false;
+    cluster.run(4_000);
+    expect(isDecided(proposal.outcome)).toBe(true);
+    expect(cluster.violations).toEqual([]);
+  });
+
+  test("votes for its waiting proposal when its recovery ends", () => {
+    const cluster = new ConsensusCluster({ members: 3 });
+    // The last promise that the recovery needs arrives after its sender has crashed.
+    cluster.delayMs = (from) => (from === 2 ? 800 : 1);
+    cluster.node(3).epochs!.startVoteRecovery();
+    cluster.run(100);
+    cluster.crash(2);
+    const proposal = cluster.propose(3, weightChange(1, 2), 3_000);
+    cluster.run(500);
+    expect(proposal.outcome).toBeUndefined();
+    cluster.run(3_000);
+    expect(isDecided(proposal.outcome)).toBe(true);
+    expect(cluster.violations).toEqual([]);
+  });
+
   test("holds back a proposal that it made before it found the rollback", () => {
     const cluster = new ConsensusCluster({ members: 5 });
     cluster.crash(5);
