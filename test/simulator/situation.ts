@@ -204,6 +204,9 @@ export function chooseSituation(options: RunOptions): Situation {
   const gc = pick<Situation["gc"]>("gc", ["default", isConsistent ? "eager" : "frequent"]);
   const hasSteadyPhase = faults.length > 0 && n >= 3 && nodes >= 3 * dcs;
   const quorum = (n >> 1) + 1;
+  const durability = pick("durability", ["sync", "sync", "sync", "os"] as const);
+  // With "os", slow syncs first show in a write stall, at any time. Results then rightly wait.
+  const slowSyncTuning = durability === "sync" ? longBackPressure : smallBacklog;
   return {
     cluster: {
       seed,
@@ -216,13 +219,13 @@ export function chooseSituation(options: RunOptions): Situation {
       groupsFirstOwners: pick("first owners", [true, false]),
       diskMsMax: pick("disk", [1, 5, 20]),
       memtableBytes: lasting ? 256 << 10 : pick("memtable", [8 << 10, 16 << 10, 64 << 10]),
-      durability: pick("durability", ["sync", "sync", "sync", "os"] as const),
+      durability,
       selfHealing: pick("healing", [true, false, false]),
       gcTuning: gcTunings[gc],
       changeLogBytes: pick("change log", [4 * 64, 16 * 64, 64 << 10]),
       quorumTuning: pick(
         "backlog",
-        lasting === "sync-delay" ? [{}, longBackPressure] : [{}, {}, {}, smallBacklog],
+        lasting === "sync-delay" ? [{}, slowSyncTuning] : [{}, {}, {}, smallBacklog],
       ),
     },
     seconds:
