@@ -41,9 +41,13 @@ export class NarrowLink {
   /** Delivers every queued frame at once. */
   flush(): void {
     const frames = [...this.#queues.values()].flat();
+    this.discard();
+    for (const frame of frames) frame.deliver();
+  }
+
+  discard(): void {
     this.#queues.clear();
     this.#timer += 1;
-    for (const frame of frames) frame.deliver();
   }
 
   #transmit(): void {

@@ -33,3 +33,18 @@ test("a lane of a narrow link delivers in order although its delay varies", asyn
   const frames = Array.from({ length: 20 }, (): [Lane, number] => ["data", 1]);
   expect((await arrivalsOf(frames, 60)).map(([i]) => i)).toEqual([...frames.keys()]);
 });
+
+test.each([
+  ["node", (network: Network) => network.throttle(2, 1)],
+  ["link", (network: Network) => network.limitBandwidth(1, 2, 1)],
+])("the backlog of a limited %s ends with the receiving process", async (_, limit) => {
+  const timeline = new Timeline();
+  const network = new Network(timeline, 1, { ...healthyNetwork, delayMsMin: 0, delayMsMax: 0 });
+  limit(network);
+  const arrivals: number[] = [];
+  network.send(1, 2, new Uint8Array(5_000), () => arrivals.push(timeline.now));
+  network.onCrash(2);
+  network.send(1, 2, new Uint8Array(10), () => arrivals.push(timeline.now));
+  await timeline.runUntil(60_000);
+  expect(arrivals).toEqual([10]);
+});

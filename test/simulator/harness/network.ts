@@ -180,8 +180,13 @@ export class Network {
     this.#linkDelays.set(linkOf(from, to), ms);
   }
 
-  /** Makes the crashed node's recent frames available to `replay`. */
+  /**
+   * Discards the frames that queue for the node, as the reset of a TCP connection does, and makes
+   * the node's recent frames available to `replay`.
+   */
   onCrash(node: NodeId): void {
+    this.#throttles.get(node)?.discard();
+    for (const [link, queue] of this.#narrowLinks) if ((link & 0xffff) === node) queue.discard();
     const past = [
       ...(this.#framesBeforeCrash.get(node) ?? []),
       ...(this.#recentFrames.get(node) ?? []),
