@@ -290,6 +290,7 @@ export class Coordinator {
     this.deliverDeferred(now);
     this.#loadShedder.tick(now);
     this.#advanceTimers(now);
+    this.#ordinaryUpdates.tick(now);
     this.#deps.backlogs.tick(now);
     this.watches.tick(now);
   }

@@ -30,7 +30,7 @@ class PartitionState {
   heldIn: number | undefined;
   runningBatches = 0;
   ask: Ask | undefined;
-  waiters: (() => void)[] = [];
+  waiters = new Set<() => void>();
   /** The ID of each peer's ask that awaits this node's reply. */
   readonly askers = new Map<NodeId, number>();
 }
@@ -55,7 +55,18 @@ export class Handovers {
       state.runningBatches += 1;
       run();
     } else {
-      state.waiters.push(run);
+      state.waiters.add(run);
+      this.#advance(now, partition);
+    }
+  }
+
+  /** Ends a batch, whether or not `run` was called. */
+  cancelBatch(now: Millis, partition: Partition, run: () => void): void {
+    const state = this.#stateOf(partition);
+    if (!state.waiters.delete(run)) this.onBatchEnded(now, partition);
+    else if (state.waiters.size === 0) {
+      // Owners that asked later wait as long as this node's ask is open.
+      state.ask = undefined;
       this.#advance(now, partition);
     }
   }
@@ -111,14 +122,16 @@ export class Handovers {
           effects.send(node, { kind: "handover", partition, id });
         state.askers.clear();
       }
-      if (state.waiters.length === 0) return;
+      if (state.waiters.size === 0) return;
       state.ask = this.#ask(now, partition);
     }
     for (const node of state.ask.unanswered.keys()) if (health.isAwaited(node)) return;
     state.heldIn = state.askers.size === 0 ? state.ask.view : undefined;
     state.ask = undefined;
-    state.runningBatches += state.waiters.length;
-    for (const run of state.waiters.splice(0)) run();
+    const { waiters } = state;
+    state.waiters = new Set();
+    state.runningBatches += waiters.size;
+    for (const run of waiters) run();
   }
 
   #ask(now: Millis, partition: Partition): Ask {

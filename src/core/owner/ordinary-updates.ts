@@ -5,7 +5,8 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis } from "../base/ids.ts";
+import { repliesLate } from "../base/health.ts";
+import type { Millis, Partition } from "../base/ids.ts";
 import { toMapKey } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type {
@@ -63,6 +64,15 @@ export interface OrdinaryUpdatesDeps extends CoordinatorDeps {
 
 type Found = ResultOf<"found">;
 
+interface Batch {
+  readonly queue: KeyQueue;
+  readonly partition: Partition;
+  readonly start: () => void;
+  /** Empty until the read starts. */
+  tasks: readonly KeyTask[];
+  isCancelled: boolean;
+}
+
 /** The updates of one write, applied in order. */
 interface Plan {
   readonly outcomes: readonly (Applied | Failed)[];
@@ -82,6 +92,8 @@ interface Plan {
 export class OrdinaryUpdates {
   readonly #deps: OrdinaryUpdatesDeps;
   readonly #queues = new KeyQueues();
+  /** The batches that this node began as first owner, and that wait for a handover or their read. */
+  readonly #unwritten = new Set<Batch>();
   readonly #counterWriters: CounterWriters;
 
   constructor(deps: OrdinaryUpdatesDeps) {
@@ -100,25 +112,50 @@ export class OrdinaryUpdates {
     if (queue !== undefined) this.#startBatch(queue);
   }
 
+  /** A slow node may get no reply before the deadline, so it passes on the updates it has not written. */
+  tick(now: Millis): void {
+    const { self, health, probes, handovers } = this.#deps;
+    if (!repliesLate(health, self, "memory")) return;
+    // Cancel the reads last, or the waiting batches would ask for another handover.
+    for (const batch of [...this.#unwritten].sort((a, b) => a.tasks.length - b.tasks.length)) {
+      const { queue, partition } = batch;
+      if (probes.firstOwnerOf(partition) === self || !this.#unwritten.delete(batch)) continue;
+      batch.isCancelled = true;
+      queue.tasks = [...batch.tasks, ...queue.tasks];
+      handovers.cancelBatch(now, partition, batch.start);
+      this.#startBatch(queue);
+    }
+  }
+
   #startBatch(queue: KeyQueue): void {
     const { self, ring, now, probes, handovers } = this.#deps;
     const partition = ring().partitionOf(queue.key);
-    if (probes.firstOwnerOf(partition) !== self) handOverTasks(now(), queue);
+    const isFirst = probes.firstOwnerOf(partition) === self;
+    if (!isFirst) handOverTasks(now(), queue);
     if (this.#queues.release(queue)) return;
-    handovers.startBatch(now(), partition, () => {
-      if (this.#queues.release(queue)) handovers.onBatchEnded(now(), partition);
-      else this.#read(queue);
-    });
+    const start = (): void => this.#read(batch);
+    const batch: Batch = { queue, partition, start, tasks: [], isCancelled: false };
+    if (isFirst) this.#unwritten.add(batch);
+    handovers.startBatch(now(), partition, start);
   }
 
-  #read(queue: KeyQueue): void {
+  #read(batch: Batch): void {
+    const { queue, partition } = batch;
+    if (this.#queues.release(queue)) {
+      this.#unwritten.delete(batch);
+      this.#deps.handovers.onBatchEnded(this.#deps.now(), partition);
+      return;
+    }
     // Later tasks wait for the next read, so that each sees the writes from before it began.
     const taken = takeTasksWithSameQuorums(queue);
+    batch.tasks = taken;
     const { key, r, strict } = updateOf(taken[0]!);
     const deadlineMs = this.#remainingMs(taken);
     this.#deps.run(
       { kind: "get", key, r, strict, deadlineMs, trace: false, wantsStored: true },
       (result) => {
+        if (batch.isCancelled) return;
+        this.#unwritten.delete(batch);
         const tasks = taken.filter(({ isAnswered }) => !isAnswered);
         if (result.kind === "found") this.#write(queue, tasks, result);
         else {

@@ -120,7 +120,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const others = isForced ? noNodes : this.#triedNodes.filter((node) => node !== self);
     if ((this.#chooseOwner(others) ?? self) === self) return false;
     this.hasMetLock = false;
-    const refusal = this.#refusalByNextLeader(now);
+    const refusal = this.#refusalByNextOwner(now);
     if (refusal !== undefined) this.#reply(refusal);
     else if (this.#route.isOrigin) {
       this.#triedNodes = others;
@@ -131,12 +131,12 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   /**
-   * The next leader refuses a write that has waited here for long, but only at the head of its queue.
-   * The client's repeat would then wait for a second turn.
+   * The next owner can refuse a write that has waited here for long, but only at the head of its queue.
+   * The client's repeat would then wait for a second turn, and for this node's link if that is slow.
    */
-  #refusalByNextLeader(now: Millis): Failed | undefined {
+  #refusalByNextOwner(now: Millis): Failed | undefined {
     const { command } = this;
-    if (this.#route.home === undefined || command.kind !== "update") return undefined;
+    if (command.kind !== "update") return undefined;
     if (!this.#route.isOrigin || command.sent?.caller !== "first") return undefined;
     const check = new LateCheck(this.deps, now);
     const sent = { ...command.sent, arrivedAt: now };

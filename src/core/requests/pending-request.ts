@@ -61,6 +61,7 @@ export interface CoordinatorDeps extends NodeContext {
   /** Keeps two owners from applying ordinary updates at once. */
   readonly handovers: {
     startBatch(now: Millis, partition: Partition, run: () => void): void;
+    cancelBatch(now: Millis, partition: Partition, run: () => void): void;
     onBatchEnded(now: Millis, partition: Partition): void;
   };
   readonly peerClocks: PeerClocks;

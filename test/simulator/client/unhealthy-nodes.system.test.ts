@@ -397,6 +397,29 @@ test("forwarded reads leave a leader that receives too slowly before they time o
     expect(failures).toEqual([]);
   }));
 
+test.each(["a handover", "their read"])(
+  "updates that wait for %s leave a first owner that receives too slowly",
+  (step) =>
+    runInBucket("siblings", options, async (s) => {
+      const [first, second, third] = s.ownersOf("k");
+      const bucket = await s.via([first, second, third], { routing: "aware" });
+      const peers = [await s.via<string>([second]), await s.via<string>([third])];
+      await s.settle(step === "their read" ? increment(bucket) : bucket.set("k", 1));
+      s.cluster.network.throttle(first, 20);
+      const counts = [];
+      for (let i = 0; i < 20; i++) {
+        peers[i % 2].set(`large${i}`, "x".repeat(80_000)).catch(() => {});
+        await s.cluster.run(200);
+        if (i === 6 || i === 7) counts.push(increment(bucket).catch(({ message }) => message));
+      }
+      expect((await s.settle(Promise.all(counts))).sort()).toEqual([2, 3]);
+      // The late replies must not apply the updates again.
+      s.cluster.network.throttle(first);
+      await s.cluster.run(500);
+      expect(await s.settle(increment(bucket))).toBe(4);
+    }),
+);
+
 test("a leader answers before its own disk has the write", () =>
   runInBucket("consistent", options, async (s) => {
     const [first] = s.ownersOf("k");
