@@ -420,6 +420,21 @@ test.each(["a handover", "their read"])(
     }),
 );
 
+test("a read does not wait for a slow owner while a flapping one is up", () =>
+  runInBucket("siblings", options, async (s) => {
+    const [first, second, third] = s.ownersOf("k");
+    const bucket = await s.via([first]);
+    await s.settle(bucket.set("k", 1));
+    flapping(s, [third]);
+    await s.cluster.run(16_000);
+    distant(s, [second]);
+    await s.cluster.run(6_000);
+    const stop = startLoad(s, [bucket], (one) => one.get("k"));
+    await s.cluster.run(3_000);
+    expect([second, third].map((node) => causesOf(s, node)[0])).toEqual(["slow-node", "flapping"]);
+    expect((await stop()).filter(({ ms, error }) => error || ms > 100)).toEqual([]);
+  }));
+
 test("a leader answers before its own disk has the write", () =>
   runInBucket("consistent", options, async (s) => {
     const [first] = s.ownersOf("k");
