@@ -4,15 +4,10 @@
  */
 import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
-import ts from "typescript";
+import type { Node } from "typescript";
 import { describe, expect, test } from "vitest";
-import {
-  identifiersIn,
-  readSources,
-  repositoryFiles,
-  root,
-  type Source,
-} from "./support/sources.ts";
+import { repositoryFiles } from "./support/repository-files.ts";
+import { identifiersIn, readSources, root, type Source, ts } from "./support/sources.ts";
 
 const sources = readSources();
 const texts = repositoryFiles()
@@ -470,13 +465,13 @@ function findCycle(among: ImportGraph): string[] {
   return [];
 }
 
-function hasTopLevelAwait(statement: ts.Node): boolean {
+function hasTopLevelAwait(statement: Node): boolean {
   if (ts.isFunctionLike(statement)) return false;
   if (ts.isAwaitExpression(statement)) return true;
   if (ts.isForOfStatement(statement) && statement.awaitModifier) return true;
   return ts.forEachChild(statement, (child) => hasTopLevelAwait(child) || undefined) ?? false;
 }
 
-function firstLine(node: ts.Node): string {
+function firstLine(node: Node): string {
   return node.getText().split("\n", 1).join();
 }

@@ -1,7 +1,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { repositoryFiles, root } from "../support/sources.ts";
+import { repositoryFiles } from "../support/repository-files.ts";
+import { root } from "../support/root.ts";
 
 const read = (path: string): string => readFileSync(join(root, path), "utf8");
 

@@ -1,11 +1,14 @@
 /** Checks the byte examples and metadata names in docs/formats/node.md against the code. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
 import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.ts";
 import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
 import { bytesInPage, hex, textOfPage } from "../support/format-page.ts";
-import { readSources } from "../support/sources.ts";
+import { repositoryFiles } from "../support/repository-files.ts";
+import { root } from "../support/root.ts";
 import { closeStore, openStore, runWork } from "./store-fixture.ts";
 
 const path = "docs/formats/node.md";
@@ -93,8 +96,10 @@ test("a GC watermark is saved as documented and survives reopening", async () =>
 
 test("every metadata record is documented", () => {
   const text = textOfPage(path);
-  const sources = readSources(["src"]);
-  const names = sources.flatMap(({ text: code }) =>
+  const sources = repositoryFiles()
+    .filter((file) => file.startsWith("src/"))
+    .map((file) => readFileSync(join(root, file), "utf8"));
+  const names = sources.flatMap((code) =>
     [...code.matchAll(/(?:const \w+RecordName = |"save-meta", name: )"([a-z-]+)"/g)].map(
       ([, name]) => name,
     ),

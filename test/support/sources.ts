@@ -1,7 +1,9 @@
 /** Parses the repository's source files and their imports for architecture tests. */
-import { readdirSync, readFileSync, statSync } from "node:fs";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { dirname, join, normalize } from "node:path/posix";
-import ts from "typescript";
+import type { Identifier, Node, SourceFile, Statement } from "typescript";
+import { allFolders, repositoryFiles } from "./repository-files.ts";
 import { root } from "./root.ts";
 
 export { root };
@@ -20,10 +22,11 @@ export interface Source {
   readonly loads: readonly string[];
   /** Names of the imported packages and Node built-in modules, such as "node:fs". */
   readonly packages: readonly string[];
-  readonly tree: ts.SourceFile;
+  readonly tree: SourceFile;
 }
 
-const allFolders = ["bin", "bench", "examples", "src", "native-free-engine", "test"];
+// Vitest wraps an imported CommonJS package in a proxy, which slows the visit of every syntax node.
+export const ts = createRequire(import.meta.url)("typescript");
 
 export function readSources(folders: readonly string[] = allFolders): Source[] {
   const paths = repositoryFiles().filter(
@@ -34,7 +37,12 @@ export function readSources(folders: readonly string[] = allFolders): Source[] {
 
 function readSource(path: string): Source {
   const text = readFileSync(join(root, path), "utf8");
-  const tree = ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true);
+  const tree = ts.createSourceFile(
+    path,
+    text,
+    { languageVersion: ts.ScriptTarget.Latest, jsDocParsingMode: ts.JSDocParsingMode.ParseNone },
+    true,
+  );
   const imports: string[] = [];
   const packages: string[] = [];
   for (const specifier of specifiersOf(tree)) {
@@ -50,7 +58,7 @@ function readSource(path: string): Source {
 }
 
 /** Returns the module specifiers of all static, dynamic and type imports and of all re-exports. */
-function specifiersOf(tree: ts.Node): string[] {
+function specifiersOf(tree: Node): string[] {
   const found: string[] = [];
   visit(tree, (node) => {
     if (ts.isImportDeclaration(node) || ts.isExportDeclaration(node)) {
@@ -67,7 +75,7 @@ function specifiersOf(tree: ts.Node): string[] {
   return found;
 }
 
-function isLoaded(statement: ts.Statement): boolean {
+function isLoaded(statement: Statement): boolean {
   if (ts.isExportDeclaration(statement)) return !statement.isTypeOnly;
   return (
     ts.isImportDeclaration(statement) &&
@@ -81,7 +89,7 @@ function packageOf(specifier: string): string {
   return specifier.startsWith("@") ? parts.slice(0, 2).join("/") : (parts[0] ?? specifier);
 }
 
-export function visit(node: ts.Node, visitor: (node: ts.Node) => void): void {
+export function visit(node: Node, visitor: (node: Node) => void): void {
   visitor(node);
   ts.forEachChild(node, (child) => visit(child, visitor));
 }
@@ -95,26 +103,10 @@ export function identifiersIn(source: Source): Set<string> {
   return names;
 }
 
-function describeIdentifier(node: ts.Identifier): string {
+function describeIdentifier(node: Identifier): string {
   const { parent } = node;
   if (ts.isPropertyAccessExpression(parent) && parent.name === node) {
     return `${parent.expression.getText()}.${node.text}`;
   }
   return node.text;
-}
-
-/** The build output, caches and results that .gitignore names, and the .git file of a worktree. */
-const ignored =
-  /(^|\/)node_modules\/|^bench\/results\/|\.(tgz|cpuprofile)$|^\.git$|(^|\/)\.(DS_Store$|_)/;
-
-/** Returns the repository's files, relative to its root. Needs no git, so it works in an archive. */
-export function repositoryFiles(): string[] {
-  const nested = [...allFolders, "docs", ".ci", ".github"].flatMap((folder) =>
-    readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map(
-      (name) => `${folder}/${name.replaceAll("\\", "/")}`,
-    ),
-  );
-  return [...readdirSync(root), ...nested].filter(
-    (path) => !ignored.test(path) && statSync(join(root, path)).isFile(),
-  );
 }
