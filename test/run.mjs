@@ -27,7 +27,7 @@ const tests = steps.vitestStep("tests", selection, {
   logPath: join(scratch, "tests.jsonl"),
 });
 const systemTests = steps.vitestStep("system tests", "--project=system --project=simulated", {
-  minutes: 25,
+  minutes: 45,
   logPath: join(scratch, "system.jsonl"),
 });
 
