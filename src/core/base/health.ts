@@ -94,6 +94,8 @@ export interface HealthView {
   isAwaited(node: NodeId): boolean;
   /** Returns a peer that reaches the node, if this one does not. */
   relayFor(node: NodeId): NodeId | undefined;
+  /** True if `from` gets no replies from `to`, and this node has heard from `to` since it learned that. */
+  isRelay(from: NodeId, to: NodeId): boolean;
   /** False if `from` is known to get no replies from `to`. */
   reaches(from: NodeId, to: NodeId): boolean;
   /** Records that a reply is due. Returns how long the node has been silent. */

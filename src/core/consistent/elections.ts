@@ -6,6 +6,7 @@
  *    outcome it may not learn after it is fenced. The claim therefore also goes to the other nodes
  *    that may lead: recent owners, and data centres that share a quorum with this one in a move.
  *    An owner that follows a working leader refuses the claim, until the candidate has its verdict.
+ *    The other owners relay the claim to a leader that the candidate cannot reach.
  * 2. `promise`: a majority promises a higher ballot. Only then does the leader read or write, so an
  *    owner that loses its disk can learn from the others every ballot that it has served.
  */
@@ -234,8 +235,31 @@ export class Elections {
       state.hasYielded = !isLocal;
       this.#backOff(now, state);
     }
-    const claim = { partition, claimant, deadlineAt: now + tuning.stepDownMs, done };
+    const claim: Claim = {
+      partition,
+      claimant,
+      deadlineAt: now + tuning.stepDownMs,
+      done: (at) => this.#relayClaim(at, partition, claimant, done),
+    };
     if (!this.#tryAnswer(now, claim)) this.#claims.push(claim);
+  }
+
+  /** Waits for a leader that the claimant cannot reach. Otherwise its writes in flight would be fenced. */
+  #relayClaim(now: Millis, partition: Partition, claimant: NodeId, done: Claim["done"]): void {
+    const { rounds, promises, health } = this.#deps;
+    const leader = leaderOf(promises.of(partition));
+    const isFormerOwner = this.formerOwnersOf(now, partition).includes(leader);
+    const isLate = (): boolean =>
+      repliesLate(health, leader, "disk") || !(health.isAwaited(leader) || isFormerOwner);
+    if (!health.isRelay(claimant, leader) || isLate()) done(now);
+    else
+      rounds.start(now, {
+        request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
+        only: leader,
+        deadlineAt: now + tuning.stepDownMs + tuning.drainMs,
+        isDone: (_, round) => round.voteOf(leader)?.reply !== undefined || isLate() || undefined,
+        onEnd: done,
+      });
   }
 
   onWriteStarted(partition: Partition): void {

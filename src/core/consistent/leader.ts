@@ -209,7 +209,7 @@ export class Leader {
     if (probes.firstOwnerOf(partition) !== self) {
       // An election waits for this node's disk, and would keep the new leader out meanwhile.
       if (this.#hasSlowDisk) this.#abandonWrite(now, queue);
-      // Across a cut link, this node learns of its successor only from a fenced round.
+      // Across a cut link, this node may learn of its successor only from a fenced round.
       handOverTasks(now, queue, elections.termOf(partition) === undefined);
     }
     if (this.#interrupted.get(queue)?.tasks.every(({ isAnswered }) => isAnswered))

@@ -25,6 +25,8 @@ export interface RoundSpec {
   readonly home?: string | undefined;
   /** Nodes that get the request too, but count towards no majority. */
   readonly others?: readonly NodeId[];
+  /** Asks this node instead of the owners. */
+  readonly only?: NodeId;
   /** Asks only the fastest majority, unless it is slow. With three owners, that halves the messages. */
   readonly asksMajorityFirst?: true;
   /** Decides whether the round is over. Default: `hasMajority`. */

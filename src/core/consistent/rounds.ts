@@ -130,10 +130,11 @@ export class Rounds {
   #sendToNewOwners(now: Millis, round: Round): void {
     const ring = this.#deps.ring();
     const { self, liveness } = this.#deps;
-    const { request, asksMajorityFirst, others } = round.spec;
+    const { request, asksMajorityFirst, others, only } = round.spec;
     const { owners, pending } = round.quorumsIn(ring);
     let asked = pending.reduce(unionOf, others ? [...owners, ...others] : owners);
-    if (asksMajorityFirst && pending.length === 0) {
+    if (only !== undefined) asked = [only];
+    else if (asksMajorityFirst && pending.length === 0) {
       if (now - round.startedAt < askAllAfterMs)
         asked = liveByLatency(owners, self, liveness).slice(0, majorityOf(owners));
       else

@@ -111,6 +111,11 @@ export class Health implements HealthView {
     return this.#peers.get(node)?.relay;
   }
 
+  isRelay(from: NodeId, to: NodeId): boolean {
+    const peer = this.#peers.get(from);
+    return peer !== undefined && this.#reachedFor(peer).some(({ node }) => node === to);
+  }
+
   reaches(from: NodeId, to: NodeId): boolean {
     const missingAt = (node: NodeId): readonly NodeId[] | undefined => {
       if (node === this.#deps.self) return this.#missing;

@@ -241,7 +241,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const next = probes.firstUsable(owners, excluded);
     if (home === undefined || next === undefined || this.#refusedBy.length === 0) return next;
     // The first owner still leads for other requests, and only a claim makes it finish their writes.
-    // An owner that cannot reach it would fence those writes, and their outcome would be unknown.
+    // It then runs again at once, and its claim would miss a candidate that it cannot reach.
     const { health } = this.deps;
     const first = probes.firstUsable(owners)!;
     if (!this.#refusedBy.includes(first) || health.reaches(next, first)) return next;

@@ -32,6 +32,7 @@ export function stubHealth(
     causeOf: () => undefined,
     rankOf: () => 0,
     relayFor: () => undefined,
+    isRelay: () => false,
     reaches: () => true,
     expectReply: () => 0,
     roundTripMs: () => undefined,
