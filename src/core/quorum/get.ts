@@ -36,6 +36,7 @@ import { toFoundResult } from "../requests/visible.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
+import { supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { isSameHash } from "../versions/digest.ts";
@@ -175,6 +176,7 @@ export class PendingGet extends PendingBatch {
     if (bucket === undefined) this.#checkTimeouts(now);
     else this.#fail(bucketPending(bucket));
     if (!this.isAnswered && now >= this.#deadlineAt) this.#onDeadline(now);
+    if (!this.isAnswered) this.#resendLostReads(now);
     if (!this.isAnswered && this.hedgeAt !== 0 && now >= this.hedgeAt) this.#hedge(now);
     const next = Math.min(this.#deadlineAt, now + timeoutCheckIntervalMs);
     return this.hedgeAt === 0 ? next : Math.min(next, this.hedgeAt);
@@ -548,7 +550,7 @@ export class PendingGet extends PendingBatch {
     let isChanged = this.#hasFullDiskReply();
     for (const read of this.reads) {
       if (read.state === "starting" && now - read.sentAt >= tuning.notReadyRetryMs) {
-        this.#retryRead(now, read);
+        this.#retryRead(now, read, "was starting");
       }
       if (read.state !== "waiting") continue;
       if (!read.mayBeLost && !this.deps.health.isResponsive(read.node)) {
@@ -571,11 +573,23 @@ export class PendingGet extends PendingBatch {
     if (isChanged) for (const part of this.split()) part.#checkQuorum(now);
   }
 
-  #retryRead(now: Millis, read: ReplicaRead): void {
+  /** An outage can drop a message and be too short for a verdict. Only a read without alternatives resends. */
+  #resendLostReads(now: Millis): void {
+    const { self, markers } = this.deps;
+    for (const read of this.reads) {
+      if (read.state !== "waiting" || !read.isOverdue || read.node === self) continue;
+      if (this.#countVotes().expected > 0 || !supports(this.ring.state, "markers")) return;
+      const dueAt = read.sentAt + replicaTimeoutOf(this.deps, this.group.deadlineMs);
+      if (markers.poll(now, read.node, "data", dueAt) === "cleared")
+        this.#retryRead(now, read, "lost a message");
+    }
+  }
+
+  #retryRead(now: Millis, read: ReplicaRead, reason: string): void {
     read.state = "waiting";
     read.failure = undefined;
     read.sentAt = now;
-    this.trace?.add(now, read.node, "was starting: asked again");
+    this.trace?.add(now, read.node, `${reason}: asked again`);
     this.#sendRead(read.node, read.wantsFull, now);
   }
 

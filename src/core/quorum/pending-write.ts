@@ -18,10 +18,11 @@ import {
   type WritePlacement,
 } from "../requests/placement.ts";
 import type { Trace } from "../requests/trace.ts";
+import { supports } from "../ring/features.ts";
 
 export type Write = MessageOf<"write">;
 
-/** Minimum resend interval for a pending owner, which may still be starting or lack the new ring. */
+/** Minimum resend interval. A pending owner may still be starting, or lack the new ring. */
 const resendMs = 200;
 
 export abstract class PendingWrite extends PendingBatch {
@@ -100,10 +101,15 @@ export abstract class PendingWrite extends PendingBatch {
   /** Sends the writes to a fallback node for each down or slow replica. Late acks still count. */
   protected checkTimeouts(now: Millis, slowAfterMs: Millis): void {
     if (this.writes.length === 0) return;
-    const { liveness } = this.deps;
+    const { liveness, ring } = this.deps;
     const isSlow = now - this.sentAt >= slowAfterMs;
     for (const write of this.awaited()) {
-      if (this.#isForNewOwner(write)) this.#resendIfCleared(now, write);
+      if (this.#isForNewOwner(write)) this.#resendIfCleared(now, write, this.sentAt + resendMs);
+      else if (isSlow && !this.isAnswered && supports(ring().state, "markers")) {
+        // An outage can drop a message and be too short for a verdict, and a fallback node may not exist.
+        write.overdueAt ??= now;
+        this.#resendIfCleared(now, write, write.overdueAt);
+      }
       const isDown = !liveness.isLive(write.node);
       if (!isDown && (!isSlow || write.isReplaced || this.areFallbacksStopped)) continue;
       // Each key has its own fallback nodes.
@@ -158,8 +164,8 @@ export abstract class PendingWrite extends PendingBatch {
     }
   }
 
-  #resendIfCleared(now: Millis, write: ReplicaWrite): void {
-    const dueAt = (write.resentAt ?? this.sentAt) + resendMs;
+  #resendIfCleared(now: Millis, write: ReplicaWrite, firstDueAt: Millis): void {
+    const dueAt = write.resentAt === undefined ? firstDueAt : write.resentAt + resendMs;
     if (this.deps.markers.poll(now, write.node, "data", dueAt) !== "cleared") return;
     write.resentAt = now;
     this.send(write);

@@ -310,6 +310,8 @@ export class PendingPut extends PendingWrite {
       options.ring.remoteReplicas(options.partition).length > 0 ||
       // A pending owner may get the write again after it has refused the first copy.
       this.isMoving ||
+      // The lost reply to an earlier copy may have been an acknowledgement.
+      writes.some(({ resentAt }) => resentAt !== undefined) ||
       // A node that stores several records for the write reports only the first failure.
       writes.some((write) => targetsOf(write).length > 1);
     const nodes = writes.map(({ node }) => `node ${node}`).join(", ");

@@ -31,8 +31,10 @@ export interface ReplicaWrite {
   state: "waiting" | "acked" | "failed";
   /** The write was redirected to a fallback node or stored as a local hint. */
   isReplaced: boolean;
-  /** When a pending owner was last sent the write again. */
+  /** When the node was last sent the write again. */
   resentAt?: number;
+  /** When the coordinator first found the reply overdue, while the quorum was not met. */
+  overdueAt?: number;
 }
 
 /** The nodes that receive one write, as owners or as holders of hints. */

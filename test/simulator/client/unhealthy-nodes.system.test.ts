@@ -225,6 +225,24 @@ test("an update does not wait for a read that an owner lost just before it recov
     expect(await s.settle(total)).toBe(1);
   }));
 
+describe.each([false, true])("with one owner down and strict %s", (strict) => {
+  test.each(["read", "read-reply", "write", "write-reply"])("a set survives one lost %s", (kind) =>
+    runInBucket("siblings", options, async (s) => {
+      const [first, , third] = s.ownersOf("k");
+      s.cluster.crash(third);
+      await s.cluster.run(6_000);
+      const bucket = await s.via([first]);
+      let count = 0;
+      s.cluster.intercept = (from, to, message) =>
+        from !== to && message.kind === kind && ++count === 1;
+      const startedAt = s.cluster.timeline.now;
+      await s.settle(bucket.set("k", 1, { strict }));
+      expect(count).toBe(2);
+      expect(s.cluster.timeline.now - startedAt).toBeLessThan(2_000);
+    }),
+  );
+});
+
 test("a read is hedged on time while both other owners are in their hold-down", () =>
   runInBucket("siblings", options, async (s) => {
     const { cluster } = s;
