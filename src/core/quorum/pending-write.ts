@@ -22,7 +22,7 @@ import { supports } from "../ring/features.ts";
 
 export type Write = MessageOf<"write">;
 
-/** Minimum resend interval. A pending owner may still be starting, or lack the new ring. */
+/** Minimum resend interval for a pending owner, which may still be starting or lack the new ring. */
 const resendMs = 200;
 
 export abstract class PendingWrite extends PendingBatch {
@@ -104,11 +104,14 @@ export abstract class PendingWrite extends PendingBatch {
     const { liveness, ring } = this.deps;
     const isSlow = now - this.sentAt >= slowAfterMs;
     for (const write of this.awaited()) {
-      if (this.#isForNewOwner(write)) this.#resendIfCleared(now, write, this.sentAt + resendMs);
+      if (this.#isForNewOwner(write))
+        this.#resendIfCleared(now, write, (write.resentAt ?? this.sentAt) + resendMs);
       else if (isSlow && !this.isAnswered && supports(ring().state, "markers")) {
         // An outage can drop a message and be too short for a verdict, and a fallback node may not exist.
         write.overdueAt ??= now;
-        this.#resendIfCleared(now, write, write.overdueAt);
+        const { overdueAt, resentAt } = write;
+        const dueAt = resentAt === undefined ? overdueAt : resentAt + slowAfterMs;
+        this.#resendIfCleared(now, write, dueAt);
       }
       const isDown = !liveness.isLive(write.node);
       if (!isDown && (!isSlow || write.isReplaced || this.areFallbacksStopped)) continue;
@@ -164,8 +167,7 @@ export abstract class PendingWrite extends PendingBatch {
     }
   }
 
-  #resendIfCleared(now: Millis, write: ReplicaWrite, firstDueAt: Millis): void {
-    const dueAt = write.resentAt === undefined ? firstDueAt : write.resentAt + resendMs;
+  #resendIfCleared(now: Millis, write: ReplicaWrite, dueAt: Millis): void {
     if (this.deps.markers.poll(now, write.node, "data", dueAt) !== "cleared") return;
     write.resentAt = now;
     this.send(write);
