@@ -166,8 +166,13 @@ export const keyOperations: Record<string, Operation> = {
   modify: onKey((caller, name, bucket) => {
     const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket)];
     const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
-    return caller.call(attempt, [bucket, key], { kind: "modify", amount }, async () => {
-      const add = (old: string | undefined): string => key.add(old, amount);
+    const valuesRead: (string | undefined)[] = [];
+    const request: KeyRequest = { kind: "modify", amount };
+    return caller.call({ ...attempt, valuesRead }, [bucket, key], request, async () => {
+      const add = (old: string | undefined): string => {
+        valuesRead.push(old);
+        return key.add(old, amount);
+      };
       return {
         values: [numberIn((await caller.handleOf(bucket).modify(key.name, add, { timeoutMs }))!)],
       };

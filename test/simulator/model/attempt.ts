@@ -15,6 +15,8 @@ export interface Attempt {
   readonly dc?: string | undefined;
   /** For a call that runs a script, the node that loaded it and the members that have it. */
   readonly scriptHolders?: readonly NodeId[];
+  /** For `modify`, the value that each run of its function has read. */
+  readonly valuesRead?: readonly (string | undefined)[];
   readonly bucket?: ModelBucket;
   /** Default: the whole bucket. */
   readonly keys?: readonly ModelKey[];
