@@ -97,6 +97,17 @@ export class Circumstances {
       .some((ring) => this.#partitionsIn(ring).some((one) => ring.owners[one]!.every(isNamed)));
   }
 
+  /** Like `coversAllOwners`, but a consistent key has only the owners that can lead it. */
+  coversServingOwners(spans: readonly Span[]): boolean {
+    const isNamed = (id: NodeId): boolean => spans.some(({ node }) => node === id);
+    return this.conditions.ringsDuring(this.#from, this.call.end).some((ring) => {
+      const home = this.#homeIn(ring);
+      const ownersOf = (one: number): readonly NodeId[] =>
+        home === undefined ? ring.owners[one]! : homeOwnersOf(new Ring(ring, 0), one, home);
+      return this.#partitionsIn(ring).some((one) => ownersOf(one).every(isNamed));
+    });
+  }
+
   /** Like `coversAllOwners`, for the owners in the data centre of each node that the call may use. */
   coversLocalOwners(spans: readonly Span[]): boolean {
     const { via, dc, end } = this.call;
@@ -128,6 +139,10 @@ export class Circumstances {
     );
   }
 
+  #homeIn({ buckets }: RingState): string | undefined {
+    return buckets.find(({ name }) => name === this.call.bucket?.name)?.consistency?.home;
+  }
+
   #quorumsIn(ring: RingState): Quorum[] {
     const { bucket, access } = this.call;
     const dcOf = (node: NodeId) => ring.members.find(({ id }) => id === node)?.dc;
@@ -136,7 +151,7 @@ export class Circumstances {
       ...partitions.map((partition) => ring.owners[partition]!),
       ...ring.moves.filter(({ partition }) => partitions.includes(partition)).map(({ to }) => to),
     ];
-    const home = ring.buckets.find(({ name }) => name === bucket?.name)?.consistency?.home;
+    const home = this.#homeIn(ring);
     // Such a node can be removed at any time, so a hint on it would not be a copy.
     const isAboutToLeave = (node: NodeId): boolean =>
       ring.members.some(({ id, state }) => id === node && state === "leaving") &&

@@ -142,7 +142,7 @@ export const faultExemptions = {
       const failed = conditions
         .during(["down", "paused"], since, call.end)
         .filter(({ condition, from }) => condition === "down" || from <= flap.from);
-      return at.coversAllOwners([flap, ...failed]);
+      return at.coversServingOwners([flap, ...failed]);
     },
   },
   burst: {
