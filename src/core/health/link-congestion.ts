@@ -27,17 +27,20 @@ export class LinkCongestion {
     const { effects, started, isServing } = this.#deps;
     const ring = this.#deps.ring();
     const clock = Math.floor(now);
+    // Only a measured link to a neighbour shows which end of a queue is at fault.
+    const hasQueue = [...this.#peers.values()].some(({ sendDelay }) => !sendDelay.isShort);
+    const probesNeighbours = hasQueue || isServing(now);
     for (const peer of this.#peers.values()) {
       const { id, sendDelay, awaitedAt } = peer;
       if (!peer.hasContact || ring.dcOf(id) !== ring.dcOf(ring.self)) continue;
       sendDelay.sample(now, peer.roundTripMs ?? 0, this.#hasFreeLink);
-      const isUsed = near.includes(peer) ? isServing(now) : now - awaitedAt < sampleMs;
+      const isUsed = near.includes(peer) ? probesNeighbours : now - awaitedAt < sampleMs;
       if (!isUsed && sendDelay.isShort) continue;
       sendDelay.onProbeSent(clock);
       effects.send(id, { kind: "probe", started, isDraining: false, clock });
     }
     const congested = near.filter((peer) => peer.sendDelay.isCongested && isWorking(peer)).length;
-    this.#hasFreeLink = congested < 2 && near.some(({ sendDelay }) => sendDelay.isShort);
+    this.#hasFreeLink = congested < 2 && near.some(({ sendDelay }) => sendDelay.isFree);
     this.#sendsSlowly = congested >= 2;
   }
 

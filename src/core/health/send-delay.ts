@@ -13,6 +13,7 @@ export class SendDelay {
   readonly #samples = new Samples();
   #unconfirmed: Millis[] = [];
   #confirmedMs: Millis = 0;
+  #isMeasured = false;
 
   get ms(): Millis {
     return this.#samples.latest;
@@ -20,6 +21,11 @@ export class SendDelay {
 
   get isShort(): boolean {
     return this.#samples.reported < congestedMs / 2;
+  }
+
+  /** A link that has just regained contact has no samples, and may be as congested as the others. */
+  get isFree(): boolean {
+    return this.#isMeasured && this.isShort;
   }
 
   onProbeSent(clock: Millis): void {
@@ -31,6 +37,7 @@ export class SendDelay {
     if (!this.#unconfirmed.some((sentAt) => sentAt <= clock)) return;
     this.#unconfirmed = this.#unconfirmed.filter((sentAt) => sentAt > clock);
     this.#confirmedMs = now - clock;
+    this.#isMeasured = true;
   }
 
   /** `roundTripMs` is that of the control lane. Without a free link, the cause may be a burst. */
