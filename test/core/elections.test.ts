@@ -19,6 +19,7 @@ test.each([
     ring: () => ring,
     probes: { firstOwnerOf: () => 1 },
     rounds: { start: () => {}, nextId: () => 1 },
+    promises: { of: () => noBallot },
   } as unknown as ElectionsDeps);
   elections.campaign(0, 0);
   ring = new Ring(ringWith(membersOf(4), [owners]), 1);
