@@ -1,6 +1,7 @@
 /** Counts how often each operation met each membership change and each fault. */
 import { operationNames } from "./client/operations.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
+import { chooseSituation } from "./situation.ts";
 
 /** A membership change or a fault, with the time that injecting it took. */
 export interface Injection {
@@ -20,6 +21,7 @@ export type Meetings = Record<string, number>;
 
 /** A call meets an event if it runs during the event or within this time after it. */
 const windowMs = 1_000;
+const seedsSearchedMax = 50_000;
 const eventNames = [...changeNames, ...faultNames];
 
 /** Counts each event once for each operation that met it. */
@@ -40,6 +42,17 @@ export function addMeetings(total: Meetings, more: Meetings): void {
 export function pairsThatNeverMet(meetings: Meetings): string[] {
   const pairs = operationNames.flatMap((one) => eventNames.map((event) => `${one} ${event}`));
   return pairs.filter((pair) => meetings[pair] === undefined);
+}
+
+/** Returns the first `count` seeds from `first` whose default mix has both names of one of the pairs. */
+export function seedsThatEnable(pairs: readonly string[], first: number, count: number): number[] {
+  const seeds: number[] = [];
+  for (let seed = first; seed < first + seedsSearchedMax && seeds.length < count; seed++) {
+    const { operations, changes, faults } = chooseSituation({ seed });
+    const enabled = new Set([...operations, ...changes, ...faults]);
+    if (pairs.some((pair) => pair.split(" ").every((name) => enabled.has(name)))) seeds.push(seed);
+  }
+  return seeds;
 }
 
 /** Formats a table with a row for each event, and a numbered column for each operation. */

@@ -3,7 +3,13 @@ import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { runCampaign, type SeedReport, serveSeeds } from "./campaign.ts";
 import { operationNames } from "./client/operations.ts";
-import { addMeetings, formatMeetings, type Meetings, pairsThatNeverMet } from "./coverage.ts";
+import {
+  addMeetings,
+  formatMeetings,
+  type Meetings,
+  pairsThatNeverMet,
+  seedsThatEnable,
+} from "./coverage.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
 import { exemptionTable } from "./model/exemption-table.ts";
 import { reproCommand } from "./reproduce.ts";
@@ -39,6 +45,8 @@ const shrinkRunsMax = 200;
 const seedTimeoutMs = 300_000;
 /** From this many seeds, a campaign fails if a pair never met. */
 const coverageSeedsMin = 2_000;
+/** The rarest pairs can miss each other by chance. This many later seeds that enable them may follow. */
+const extraSeedsMax = 200;
 /** From `coverageSeedsMin` seeds, this share of the calls under a single fault must have had to succeed. */
 const requiredPercentMin = 70;
 const violationsShownMax = 5;
@@ -79,25 +87,34 @@ async function main(): Promise<void> {
     Array.from({ length: Number(values.seeds) }, (_, i) => ({ ...overrides, seed: +first + i })),
   );
   const reports: SeedReport[] = [];
-  await runCampaign(runs, {
-    program: import.meta.filename,
-    jobs: Math.min(Number(values.jobs), runs.length),
-    seedTimeoutMs,
-    untilFailure: values["until-failure"],
-    onReport: (report) => {
-      reports.push(report);
-      printSeed(report);
-    },
-  });
+  const meetings: Meetings = {};
+  const run = (some: RunOptions[]): Promise<void> =>
+    runCampaign(some, {
+      program: import.meta.filename,
+      jobs: Math.min(Number(values.jobs), some.length),
+      seedTimeoutMs,
+      untilFailure: values["until-failure"],
+      onReport: (report) => {
+        reports.push(report);
+        addMeetings(meetings, report.meetings);
+        printSeed(report);
+      },
+    });
+  await run(runs);
+  const isDefaultMix = Object.values(overrides).every((value) => value === undefined);
+  const checksCoverage = isDefaultMix && reports.length >= coverageSeedsMin;
+  while (checksCoverage && reports.length < runs.length + extraSeedsMax) {
+    const missing = pairsThatNeverMet(meetings);
+    const next = Math.max(...reports.map(({ options }) => options.seed)) + 1;
+    const seeds = missing.length > 0 ? seedsThatEnable(missing, next, Number(values.jobs)) : [];
+    if (seeds.length === 0) break;
+    await run(seeds.map((seed) => ({ seed })));
+  }
   const failed = reports.filter(({ violations }) => violations.length > 0);
   if (values.shrink) for (const { options } of failed) await printShrunk(options);
-  const isDefaultMix = Object.values(overrides).every((value) => value === undefined);
-  const unmet = runs.length > 1 ? printMeetings(reports, isDefaultMix) : [];
+  const unmet = runs.length > 1 ? printMeetings(meetings, checksCoverage) : [];
   const isLenient =
-    runs.length > 1 &&
-    printExemptions(reports) < requiredPercentMin &&
-    isDefaultMix &&
-    reports.length >= coverageSeedsMin;
+    runs.length > 1 && printExemptions(reports) < requiredPercentMin && checksCoverage;
   if (isLenient)
     print(
       `TOO LENIENT: under a single fault, ${requiredPercentMin}% of the calls must have to succeed`,
@@ -141,12 +158,10 @@ function printExemptions(reports: readonly SeedReport[]): number {
 }
 
 /** Returns the pairs that should have met, but did not. */
-function printMeetings(reports: readonly SeedReport[], isDefaultMix: boolean): string[] {
-  const meetings: Meetings = {};
-  for (const report of reports) addMeetings(meetings, report.meetings);
+function printMeetings(meetings: Meetings, checksCoverage: boolean): string[] {
   print(formatMeetings(meetings));
   const unmet = pairsThatNeverMet(meetings);
-  if (isDefaultMix && reports.length >= coverageSeedsMin) {
+  if (checksCoverage) {
     for (const pair of unmet) print(`NEVER MET ${pair}`);
     return unmet;
   }

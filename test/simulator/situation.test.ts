@@ -1,7 +1,7 @@
 /** The choice of a run's situation, and the count of the pairs that met. */
 import { expect, test } from "vitest";
 import { operationNames } from "./client/operations.ts";
-import { countMeetings, pairsThatNeverMet } from "./coverage.ts";
+import { countMeetings, pairsThatNeverMet, seedsThatEnable } from "./coverage.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
 import { bucketKinds } from "./model/history.ts";
 import { chooseSituation, type Situation } from "./situation.ts";
@@ -46,4 +46,16 @@ test("an operation meets an event if it runs during it or within a second", () =
   expect(meetings).toEqual({ "set join": 1, "scan join": 1 });
   expect(pairsThatNeverMet(meetings)).toContain("get join");
   expect(pairsThatNeverMet(meetings)).not.toContain("set join");
+});
+
+test("the seeds that follow a campaign are the next ones that enable a missing pair", () => {
+  const enabling = [...situations.keys()].filter(
+    (seed) =>
+      situations[seed].operations.includes("redis-database") &&
+      situations[seed].faults.includes("echo"),
+  );
+  expect(enabling.length).toBeGreaterThan(2);
+  expect(seedsThatEnable(["redis-database echo"], enabling[0] + 1, 2)).toEqual(
+    enabling.slice(1, 3),
+  );
 });
