@@ -19,7 +19,7 @@ import { kindMeta, metaKey } from "./keyspace.ts";
 /** The store version written under cluster protocol 1. Release 0.1.0 can read this version. */
 const versionMin = 2;
 /** Each cluster protocol has its own store version, because it changes the ring's encoding. */
-const versionMax = 6;
+const versionMax = 7;
 /** The first store version that only releases with each feature can open. */
 const storeVersionOfFeature = { engineFormat2: 4, keyIndex: 4, engineFormat3: 5, indexHeaders: 5 };
 
@@ -124,7 +124,7 @@ export async function saveRing(
 }
 
 function storeVersionOf(ring: Uint8Array): number {
-  const storeVersionByProtocol = [versionMin, 3, 4, 5, 6];
+  const storeVersionByProtocol = [versionMin, 3, 4, 5, 6, 7];
   return storeVersionByProtocol[savedRingVersion(ring) - 1] ?? versionMax;
 }
 

@@ -218,7 +218,7 @@ describe("admin commands", () => {
         id: expect.any(Number),
         address: expect.any(String),
         version: expect.stringMatching(/^\d+\.\d+\.\d+/),
-        protocol: 5,
+        protocol: 6,
         dc: "dc1",
         rack: "rack1",
         weight: 1,

@@ -119,7 +119,7 @@ export function tryPeerUpgrade(
     clock: Date.now(),
     ...hello,
   };
-  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.5", {
+  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.6", {
     headers: encodeHello(fullHello),
   });
   closers.push(() => socket.terminate());

@@ -121,7 +121,7 @@ describe("closing", () => {
 describe("opening", () => {
   test.each([
     [1, "DATA_DIR_INVALID"],
-    [7, "FORMAT_TOO_NEW"],
+    [8, "FORMAT_TOO_NEW"],
   ])("rejects store version %d with %s", async (version, code) => {
     const opened = await openStore();
     await closeStore(opened);

@@ -3,7 +3,7 @@
 export { releaseVersion } from "../../../native-free-engine/base/release.ts";
 
 /** The newest protocol version. Every version from 1 up to this one is supported. */
-export const protocolVersionMax = 5;
+export const protocolVersionMax = 6;
 
 /** The release and protocol versions assumed for a node that reports neither. */
 export const firstRelease = { version: "0.1.0", protocol: 1 } as const;

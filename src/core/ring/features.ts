@@ -70,11 +70,28 @@ const protocolOfFeature = {
   watchStates: 5,
   /** A read reply says that the replica's disk is full. */
   fullReplicas: 5,
+
+  /** The `patch` update, and siblings with a field name. */
+  patches: 6,
+  /** A delete of a counter stores the counts that it replaced, and a context has the counts read. */
+  counterResets: 6,
+  /** A counter, a CRDT or a patched object expires as a whole. */
+  wholeExpiry: 6,
+  /** A write that could not read the key loses to the unread value. */
+  degradedWrites: 6,
+  /** A listing takes `r`. */
+  listingQuorums: 6,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;
 
-const firstReleaseOfProtocol = { 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0" } as const;
+const firstReleaseOfProtocol = {
+  2: "0.2.0",
+  3: "0.3.0",
+  4: "0.4.0",
+  5: "0.5.0",
+  6: "0.6.0",
+} as const;
 
 /** False for a client that has no ring yet. */
 export function supports(ring: RingState | undefined, feature: Feature): boolean {

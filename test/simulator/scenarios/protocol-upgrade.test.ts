@@ -21,7 +21,7 @@ test("the cluster protocol rises only after a member that was down has reported"
   await cluster.run(30_000);
   expect(await cluster.admin(1, "status", {})).toMatchObject({
     clusterProtocol: 1,
-    nodes: [{ protocol: 5 }, { protocol: 5 }, { protocol: null, version: null }],
+    nodes: [{ protocol: 6 }, { protocol: 6 }, { protocol: null, version: null }],
   });
   expect(await cluster.runRequest(1, putSiblings(0))).toMatchObject({
     code: "NOT_READY",
@@ -33,10 +33,10 @@ test("the cluster protocol rises only after a member that was down has reported"
   for (const id of cluster.ids) cluster.crash(id, 0);
   for (const id of cluster.ids) {
     await cluster.restart(id);
-    expect(cluster.ringOf(id).protocol).toBe(5);
+    expect(cluster.ringOf(id).protocol).toBe(6);
   }
   await cluster.run(3_000);
-  for (const protocol of [undefined, 2, 3, 4])
+  for (const protocol of [undefined, 2, 3, 4, 5])
     await expect(cluster.join(1, { protocol })).rejects.toThrow("PROTOCOL_UNSUPPORTED");
 });
 
@@ -67,7 +67,7 @@ test.each([1, 2])(
 
     await cluster.restart(3);
     await cluster.run(10_000);
-    expect(cluster.ringOf(1).protocol).toBe(5);
+    expect(cluster.ringOf(1).protocol).toBe(6);
     await putLargeValues("after");
     expect(blobFiles()).not.toEqual([]);
 
