@@ -1,6 +1,7 @@
 /** Reads JSON request bodies, and converts the keys and values in JSON to and from bytes. */
 import { isUtf8 } from "node:buffer";
 import { z } from "zod";
+import { exceededJsonLimit } from "../../core/base/json-limits.ts";
 import { counterFailure, numberOf } from "../../core/updates/counter.ts";
 import { ClusterError, invalidArgument, messageOf } from "../../errors.ts";
 import type { Query } from "./parameters.ts";
@@ -48,6 +49,9 @@ export async function checkNoBody(
 }
 
 function parseJson(bytes: Uint8Array): unknown {
+  const excess = exceededJsonLimit(bytes);
+  if (excess !== undefined)
+    throw invalidArgument(`the body ${excess}; send a smaller request, as in /v1/openapi.json`);
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (error) {
