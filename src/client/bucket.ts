@@ -55,7 +55,6 @@ import type {
 import { runAtomic } from "./atomic.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
 import { mapConcurrently } from "./concurrency.ts";
-import { queueIncrement } from "./increment-batch.ts";
 import {
   boundOptionNames,
   checkExpiry,
@@ -86,6 +85,7 @@ import {
 import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
 import { KeyUpdate, type Overwritten, type UpdateDeps } from "./update.ts";
+import { queueIncrement } from "./update-batch.ts";
 
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
 type ReadValueOptions = WithEncoding<GetOptions<unknown>> & Partial<NumberOption>;
