@@ -133,17 +133,24 @@ export async function adminKeyArguments(invocation: Invocation): Promise<object>
  */
 export async function printWriteResult(output: Output, fields: object, stored: Stored) {
   const { acks, context, degraded, version } = stored;
-  if (degraded) {
-    const problem =
-      "degraded write: too few of the key's owners replied, so an older value may return";
-    warn(output, {
-      code: "WRITE_DEGRADED",
-      message: `${problem}; repeat the command when they are up`,
-    });
-  }
+  if (degraded) warnOfDegradedWrite(output);
   await output.result({ ...fields, acks, context, degraded, version }, "");
   const position = version === undefined ? `context=${context}` : `version=${version}`;
   if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  ${position}`);
+}
+
+export function warnOfDegradedWrite(
+  output: Output,
+  consequence = "an older value may return; repeat the command when they are up",
+): void {
+  const message = `degraded write: too few owners replied, so ${consequence}`;
+  warn(output, { code: "WRITE_DEGRADED", message });
+}
+
+export function warnOfDegradedRead(output: Output): void {
+  const message =
+    "degraded read: too few replicas with complete data replied; a value may be missing";
+  warn(output, { code: "READ_DEGRADED", message });
 }
 
 export function parseClusterScanOptions(invocation: Invocation) {

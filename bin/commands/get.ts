@@ -13,7 +13,12 @@ import type { Output } from "../cli/output.ts";
 import { withOutputFile } from "../cli/output-file.ts";
 import { formatTable } from "../cli/table.ts";
 import { plural } from "../cli/units.ts";
-import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
+import {
+  parseQuorumOptions,
+  selectBucket,
+  warnOfDegradedRead,
+  withClient,
+} from "../cluster/connection.ts";
 import { isRedisBucket } from "../data/bucket-kinds.ts";
 import { collectionMember, collectionText } from "../data/collection-fields.ts";
 import { readDirectory } from "../data/database.ts";
@@ -125,14 +130,10 @@ async function printResult(
   const { output, options } = invocation;
   const encoding = parseEncoding(options);
   const showSiblings = options["siblings"] === true;
-  if (found.degraded === true) {
-    output.note(
-      "degraded read: too few replicas with complete data replied; a value may be missing",
-    );
-  }
+  if (found.degraded) warnOfDegradedRead(output);
   const [only] = values;
   if (only === undefined) throw notFoundError(key);
-  if (options["number"]) return printNumber(output, values, found.version);
+  if (options["number"]) return printNumber(output, values, found);
   if (output.json) {
     const entry = entryObject(key, values.length > 1 ? undefined : only, encoding);
     const siblings = found.values.map((value, i) => {
@@ -197,14 +198,15 @@ function printJson({ options, output }: Invocation, fields: object, values: read
   return output.write(withMembers(`${JSON.stringify(fields)}\n`, member));
 }
 
-async function printNumber(output: Output, values: readonly Uint8Array[], version?: string) {
+async function printNumber(output: Output, values: readonly Uint8Array[], found?: Found) {
   const value = numberOf(values);
   if (value === undefined) {
     const { code, message } = counterFailure(values);
     if (code !== "CONFLICT") throw wrongTypeError();
     throw new CommandError(code, message, { exit: exitCodes.conflict });
   }
-  await output.result({ value, version }, `${value}\n`);
+  const fields = { value, version: found?.version, degraded: found?.degraded || undefined };
+  await output.result(fields, `${value}\n`);
   return exitCodes.ok;
 }
 

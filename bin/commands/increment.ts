@@ -11,7 +11,12 @@ import {
   writeFlags,
 } from "../cli/command.ts";
 import { usageError, wrongTypeError } from "../cli/exit.ts";
-import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
+import {
+  parseQuorumOptions,
+  selectBucket,
+  warnOfDegradedWrite,
+  withClient,
+} from "../cluster/connection.ts";
 import { writeDirectory } from "../data/database.ts";
 
 export const incrementCommand: CommandSpec = {
@@ -37,11 +42,20 @@ export const incrementCommand: CommandSpec = {
 };
 
 async function increment(invocation: Invocation): Promise<void> {
-  const value = await add(invocation).catch(rethrowAsWrongType);
-  await invocation.output.result({ value }, `${value}\n`);
+  const { output } = invocation;
+  let degraded: true | undefined;
+  const onDegraded = (): void => {
+    degraded = true;
+    warnOfDegradedWrite(
+      output,
+      "the total may lack earlier counts; the increment is stored, so do not repeat it",
+    );
+  };
+  const value = await add(invocation, onDegraded).catch(rethrowAsWrongType);
+  await output.result({ value, degraded }, `${value}\n`);
 }
 
-async function add(invocation: Invocation): Promise<number> {
+async function add(invocation: Invocation, onDegraded: () => void): Promise<number> {
   const { args, options } = invocation;
   const isCluster = targetsCluster(invocation);
   const key = parseKeyArgument(invocation);
@@ -51,7 +65,7 @@ async function add(invocation: Invocation): Promise<number> {
   if (ttlMs !== undefined && initialTtlMs !== undefined)
     throw usageError("--ttl and --initial-ttl are mutually exclusive");
   if (isCluster) {
-    const settings = { ...parseQuorumOptions(invocation), ttlMs, initialTtlMs };
+    const settings = { ...parseQuorumOptions(invocation), ttlMs, initialTtlMs, onDegraded };
     return withClient(invocation, (client) =>
       selectBucket(client, invocation).increment(key, by, settings),
     );

@@ -4,7 +4,13 @@ import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { parseKeyArgument, readValue } from "../cli/arguments.ts";
 import { type CommandSpec, type Invocation, writeFlags } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
-import { parseQuorumOptions, selectBucket, withClient } from "../cluster/connection.ts";
+import {
+  parseQuorumOptions,
+  selectBucket,
+  warnOfDegradedRead,
+  warnOfDegradedWrite,
+  withClient,
+} from "../cluster/connection.ts";
 
 export const traceCommand: CommandSpec = {
   name: "trace",
@@ -40,9 +46,11 @@ async function trace(invocation: Invocation): Promise<void> {
   const started = performance.now();
   const text = await withClient(inner, async (client) => {
     const bucket = selectBucket(client, inner);
-    if (verb === "get") return (await bucket.get(key, { r, strict, trace: true })).trace;
+    const warn = verb === "get" ? warnOfDegradedRead : warnOfDegradedWrite;
+    const options = { r, strict, trace: true, onDegraded: () => warn(invocation.output) };
+    if (verb === "get") return (await bucket.get(key, options)).trace;
     const value = await readValue(inner, valueBytesMax);
-    return (await bucket.set(key, value, { r, w, strict, trace: true })).trace;
+    return (await bucket.set(key, value, { ...options, w })).trace;
   });
   const steps = JSON.parse(text ?? "[]") as readonly TraceStep[];
   const lines = steps.map(

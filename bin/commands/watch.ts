@@ -6,7 +6,7 @@ import { decodeArgument, parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import { withOutputFile } from "../cli/output-file.ts";
-import { selectBucket, withClient } from "../cluster/connection.ts";
+import { selectBucket, warnOfDegradedRead, withClient } from "../cluster/connection.ts";
 import { entryFormatter } from "../data/entry-formatter.ts";
 
 export const watchCommand: CommandSpec = {
@@ -18,6 +18,7 @@ export const watchCommand: CommandSpec = {
     ["--prefix <p>", 'watch the keys with this prefix, or all keys for ""'],
     ["--changes-only", "omit the current state"],
     ["--cursor <c>", "resume from a cursor that --json printed"],
+    ["--number", "print each value as a counter's total; exit 4 at a value that is not a counter"],
     flags.bucket,
     ...flags.encodings,
     ["--out <file>", "append to this file instead of writing to stdout"],
@@ -25,6 +26,7 @@ export const watchCommand: CommandSpec = {
   examples: [
     "kvctl -e localhost:7400 watch user:42 user:43",
     "kvctl -e localhost:7400 watch --prefix config/",
+    "kvctl -e localhost:7400 watch visits --number",
     "kvctl -e localhost:7400 watch --prefix order: --changes-only --json",
   ],
   run: withOutputFile("append", watch),
@@ -45,6 +47,7 @@ async function watch(invocation: Invocation): Promise<void> {
     async (client) => {
       const events = selectBucket(client, invocation).watch(options);
       for await (const event of events) {
+        if (event.type === "put" && event.degraded) warnOfDegradedRead(output);
         await output.write(format(event, events.cursor));
         if (output.isClosed) break;
       }

@@ -47,6 +47,8 @@ interface WriterOptions {
   readonly putsInFlightMax?: number | undefined;
   /** Aborts the requests in flight. */
   readonly signal?: AbortSignal;
+  /** Called for each key whose read before the write was degraded. */
+  readonly onDegraded?: () => void;
 }
 
 export class ClusterWriter {
@@ -167,7 +169,7 @@ export class ClusterWriter {
   }
 
   async #write(name: string, line: EntryLine, isAbsent: boolean): Promise<void> {
-    const { r, w, strict, signal, convertsCounters } = this.#options;
+    const { r, w, strict, signal, onDegraded, convertsCounters } = this.#options;
     const bucket = name === "" ? this.#client : this.#client.bucket(name);
     const settings = await this.#bucketSettings(name);
     const needsDecimal =
@@ -182,10 +184,10 @@ export class ClusterWriter {
     if (entry.siblings === undefined && typeof expiries?.[0] !== "number") {
       const ttlMs = expiries === undefined ? this.#options.ttlMs : Number.POSITIVE_INFINITY;
       if (isBlind) await bucket.put(key, value, { w, strict, ttlMs, signal });
-      else await bucket.set(key, value, { r, w, strict, ttlMs, signal });
+      else await bucket.set(key, value, { r, w, strict, ttlMs, signal, onDegraded });
       return;
     }
-    const found = isBlind ? undefined : await bucket.get(key, { r, strict, signal });
+    const found = isBlind ? undefined : await bucket.get(key, { r, strict, signal, onDegraded });
     const options = { context: found?.context, w, strict, signal };
     const siblings = liveSiblings(entry, settings, this.#options.ttlMs, Date.now());
     if (siblings.length === 0) {

@@ -5,7 +5,7 @@ import type { Client } from "../../src/client/api.ts";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { type Invocation, targetsCluster } from "../cli/command.ts";
 import { plural } from "../cli/units.ts";
-import { parseQuorumOptions, withBulkClient } from "../cluster/connection.ts";
+import { parseQuorumOptions, warnOfDegradedWrite, withBulkClient } from "../cluster/connection.ts";
 import { BatchWriter } from "../data/batch-writer.ts";
 import type { ImportCounts } from "../data/cluster-writer.ts";
 import { toDecimalCounter } from "../data/counters.ts";
@@ -41,6 +41,7 @@ export async function withWriter(
   ttlMs: number | undefined,
   use: (writer: ImportWriter) => Promise<void>,
 ): Promise<void> {
+  let degradedCount = 0;
   try {
     if (!targetsCluster(invocation)) {
       const write = (engine: Engine) => use(engineWriter(engine, counts, ttlMs));
@@ -55,6 +56,7 @@ export async function withWriter(
       onlyBucket,
       ttlMs,
       ...parseQuorumOptions(invocation),
+      onDegraded: () => void degradedCount++,
     };
     const write = (client: Client) => use(new ClusterWriter(client, counts, options));
     await withBulkClient(invocation, write, "aware");
@@ -64,6 +66,10 @@ export async function withWriter(
     if (counts.imported > 0 && !output.json)
       output.note(`kept ${plural(counts.imported, "entry", "entries")} imported before the error`);
     throw error;
+  } finally {
+    const keys = plural(degradedCount, "key");
+    const consequence = `the older values of ${keys} may return; import again when the owners are up`;
+    if (degradedCount > 0) warnOfDegradedWrite(invocation.output, consequence);
   }
 }
 

@@ -56,7 +56,7 @@ export interface KeyEncodingOption<F = KeyEncoding> {
   readonly keyEncoding: F;
 }
 
-/** An option of `get`, `getMany` and `scan`. */
+/** An option of `get`, `getMany`, `scan` and `watch`. */
 export interface NumberOption {
   /**
    * Reads each key as `getNumber` does: `value` is the total of a counter, and the only element of
@@ -166,6 +166,12 @@ export interface ReadOptions extends CallOptions {
    * cluster's.
    */
   readonly r?: number | undefined;
+  /**
+   * Called with the key if its read was degraded, as `Found.degraded` and `Stored.degraded` define it.
+   * It runs once for each such key, after any write and before the call settles. If it throws, the
+   * call rejects with that error, and the write stays. To write nothing instead, pass `strict`.
+   */
+  readonly onDegraded?: ((key: BytesInput) => void) | undefined;
 }
 
 export interface GetOptions<V = Uint8Array> extends ReadOptions {
@@ -255,7 +261,10 @@ export interface SiblingInput<V = Uint8Array> {
 
 export type PutSiblingsOptions = Omit<PutOptions, "ttlMs" | "expiresAt">;
 
-export interface DeleteOptions extends CallOptions, Pick<Conditions, "ifVersion"> {
+export interface DeleteOptions
+  extends CallOptions,
+    Pick<ReadOptions, "onDegraded">,
+    Pick<Conditions, "ifVersion"> {
   /** The causal context of the values to delete. Default: read the key and delete all values. */
   readonly context?: Context | undefined;
   /** Quorum of the read that precedes a delete without a context, as in `GetOptions.r`. */
@@ -759,6 +768,9 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * counters, and `values: false` undefined in place of each result.
    */
   scan(options?: EntryScanOptions<KeyEncodingFor<K>>): ResumableScan<[key: K, found: Found<V>]>;
+  watch<F extends KeyEncoding = KeyEncodingFor<K>>(
+    options: WatchOptions & NumberOption & { readonly keyEncoding?: F | undefined },
+  ): Watch<number, KeyOf<F>>;
   watch<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     options: WatchOptions & KeyEncodingOption<"utf8"> & EncodingOption<E>,
   ): Watch<ValueOf<T, E>, string>;
@@ -775,7 +787,8 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
   watch<T extends V = V>(options: WatchOptions): Watch<NoInfer<T>, K>;
   /**
    * Yields the current state of the selected keys, and then their changes. It delivers the latest
-   * state of each key, may skip earlier writes, and reconnects by itself.
+   * state of each key, may skip earlier writes, and reconnects by itself. With `as: "number"`, a `put`
+   * has the total of a counter, and any other value ends the watch with WRONG_TYPE.
    */
   watch(options: WatchOptions): Watch<V, K>;
 }

@@ -1,7 +1,7 @@
 /** Runs `putMany`, `setMany` and `deleteMany` as independent writes with a result for each key. */
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { invalidType } from "../errors.ts";
-import type { BytesInput, PutOptions, Stored, WriteResult } from "./api.ts";
+import type { BytesInput, PutOptions, ReadOptions, Stored, WriteResult } from "./api.ts";
 import { isOptionsObject } from "./input.ts";
 
 /** Limits the value bytes in flight, so that large writes do not time out in a send queue. */
@@ -16,7 +16,7 @@ interface BatchEntry {
 }
 
 /** A write whose key and value have been validated and copied. */
-export interface PreparedWrite {
+export interface PreparedWrite extends Pick<ReadOptions, "onDegraded"> {
   readonly valueBytes: number;
   /** Starts the write. May throw synchronously. */
   send(): Promise<Stored>;
@@ -71,8 +71,8 @@ export async function runBatch(
 ): Promise<WriteResult[]> {
   const writes = Array.from(entries, (entry) => {
     try {
-      const { valueBytes, send } = prepare(entry);
-      return { key: entry.key, valueBytes, send };
+      const { valueBytes, send, onDegraded } = prepare(entry);
+      return { key: entry.key, valueBytes, send, onDegraded };
     } catch (error) {
       return { key: entry.key, valueBytes: 0, send: () => Promise.reject(error) };
     }
@@ -93,5 +93,8 @@ export async function runBatch(
     }
   };
   await Promise.all(writes.slice(0, concurrency).map(worker));
+  // A callback that throws must not turn a stored write into a failed result.
+  for (const [index, result] of results.entries())
+    if (result.ok && result.degraded) writes[index]!.onDegraded?.(result.key);
   return results;
 }

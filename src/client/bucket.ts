@@ -55,6 +55,8 @@ import type {
 import { runAtomic } from "./atomic.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
 import { mapConcurrently } from "./concurrency.ts";
+import { reportIfDegraded } from "./degraded.ts";
+import { incrementCombiner } from "./increment.ts";
 import {
   boundOptionNames,
   checkExpiry,
@@ -85,7 +87,7 @@ import {
 import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
 import { KeyUpdate, type Overwritten, type UpdateDeps } from "./update.ts";
-import { queueIncrement } from "./update-batch.ts";
+import { type Combiner, queueCombinable } from "./update-batch.ts";
 
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
 type ReadValueOptions = WithEncoding<GetOptions<unknown>> & Partial<NumberOption>;
@@ -138,13 +140,17 @@ export class ClusterBucket
     options: WithEncoding<SetOptions> = {},
   ): Promise<Stored> {
     checkOptions("set", options);
-    return this.#prepareWrite("set", key, value, { ...options }).send();
+    return reportIfDegraded(
+      this.#prepareWrite("set", key, value, { ...options }).send(),
+      key,
+      options,
+    );
   }
 
   async delete(key: BytesInput, rawOptions: DeleteOptions = {}): Promise<Deleted> {
     const options = lenientOptions("delete", rawOptions);
     if (options.context === undefined || options.context === null || checkedCondition(options))
-      return this.#deleteAll(this.#keyOf(key), { ...options });
+      return reportIfDegraded(this.#deleteAll(this.#keyOf(key), { ...options }), key, options);
     const stored = await this.#requests.put(this.#keyOf(key), undefined, options);
     // In a consistent bucket, only the delete of a value has a version.
     const existed = isFromConsistentKey(stored.context) ? stored.version !== undefined : undefined;
@@ -157,17 +163,18 @@ export class ClusterBucket
 
   async has(key: BytesInput, options: ReadOptions = {}): Promise<boolean> {
     checkOptions("has", options);
-    return (await this.#requests.get(key, options)).values.length > 0;
+    return (await this.#read(key, options)).values.length > 0;
   }
 
   async getNumber(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
     checkOptions("getNumber", options);
-    return totalOf(await this.#requests.get(key, options), key);
+    return totalOf(await this.#read(key, options), key);
   }
 
   async ttl(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
     checkOptions("ttl", options);
-    return this.#newUpdate(this.#keyOf(key), options).readTtl();
+    const read = this.#newUpdate(this.#keyOf(key), options).readTtl();
+    return (await reportIfDegraded(read, key, options)).value;
   }
 
   async expire(key: BytesInput, ttlMs: number, options: ReadWriteOptions = {}): Promise<boolean> {
@@ -175,7 +182,8 @@ export class ClusterBucket
     if (toWireTtl(ttlMs) === undefined) {
       throw new ClusterError("TTL_INVALID", "ttlMs is missing; pass Infinity to remove the expiry");
     }
-    return this.#newUpdate(this.#keyOf(key), options).expire(ttlMs);
+    const written = this.#newUpdate(this.#keyOf(key), options).expire(ttlMs);
+    return (await reportIfDegraded(written, key, options)).value;
   }
 
   async modify(
@@ -200,7 +208,8 @@ export class ClusterBucket
         return written;
       });
     };
-    await update.modify(change, () => staysAbsent);
+    const modified = update.modify(change, () => staysAbsent);
+    await reportIfDegraded(modified, key, options);
     return written && codec.decode(copyForCaller(written), key);
   }
 
@@ -219,9 +228,10 @@ export class ClusterBucket
       written = isDelete ? undefined : checkedValue(codec.encode(value, key));
       return written;
     };
-    const stored = await update.run((found) =>
+    const updated = update.run((found) =>
       encodeResult(merge(mergedValues(found).map((bytes) => codec.decode(bytes, key))), encode),
     );
+    const stored = await reportIfDegraded(updated, key, options);
     // The getter is not enumerable, so the result prints and serializes like that of any write.
     const get = () => written && codec.decode(copyForCaller(written), key);
     return Object.defineProperty({ ...stored }, "value", { get }) as Updated<unknown>;
@@ -235,10 +245,8 @@ export class ClusterBucket
       const problem = "an lww bucket or a resolve option would discard concurrent increments";
       throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
     }
-    const increment = { by, options, session: this.#session };
-    return queueIncrement(this.#deps.updateQueue, toMapKey(key), increment, (signal) =>
-      this.#newUpdate(key, { ...options, signal }),
-    );
+    const total = this.#combine(key, incrementCombiner, by, options);
+    return (await reportIfDegraded(total, input, options)).value;
   }
 
   async atomic(
@@ -269,14 +277,15 @@ export class ClusterBucket
     rawOptions: ReadValueOptions = {},
   ): Promise<Found<unknown>[]> {
     const options = { ...lenientOptions("getMany", rawOptions) };
-    const copies = checkedKeyList(keys).map((key) => checkedKeyBytes(key));
+    const inputs = checkedKeyList(keys);
+    const copies = inputs.map((key) => checkedKeyBytes(key));
     const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
     const { batchConcurrency } = this.#deps.calls;
     // Reads that all start now have the same timeout, so they can share the options.
     if (copies.length <= batchConcurrency)
-      return Promise.all(copies.map((key) => this.#get(key, options)));
-    return mapConcurrently(copies, batchConcurrency, (key) =>
-      this.#get(key, { ...options, timeoutMs: remainingMs() }),
+      return Promise.all(copies.map((key, i) => this.#get(key, options, inputs[i])));
+    return mapConcurrently(copies, batchConcurrency, (key, i) =>
+      this.#get(key, { ...options, timeoutMs: remainingMs() }, inputs[i]),
     );
   }
 
@@ -301,7 +310,8 @@ export class ClusterBucket
     checkOptions("deleteMany", options);
     return runBatch(parseKeys(keys), this.#deps.calls.batchConcurrency, (entry) => {
       const key = this.#keyOf(entry.key);
-      return { valueBytes: 0, send: () => this.#deleteAll(key, options) };
+      const { onDegraded } = options;
+      return { valueBytes: 0, send: () => this.#deleteAll(key, options), onDegraded };
     });
   }
 
@@ -317,7 +327,7 @@ export class ClusterBucket
       this.#keyOf(key),
     );
     return deleteScannedKeys(keys, this.#deps.calls.batchConcurrency, (key) =>
-      this.#overwrite(key, undefined, options),
+      reportIfDegraded(this.#overwrite(key, undefined, options), key.bytes, options),
     );
   }
 
@@ -362,10 +372,14 @@ export class ClusterBucket
   }
 
   watch(
-    options: WithEncoding<WatchOptions> & Partial<KeyEncodingOption>,
+    options: WithEncoding<WatchOptions> & Partial<KeyEncodingOption & NumberOption>,
   ): Watch<unknown, BytesInput> {
     checkOptions("watch", options);
-    const encodings = { codec: this.#codecOf(options), keyEncoding: this.#keyEncodingOf(options) };
+    const encodings = {
+      codec: this.#codecOf(options),
+      keyEncoding: this.#keyEncodingOf(options),
+      asNumbers: readsNumbers(options),
+    };
     return this.#deps.watches.open(this.#deps, this.#name, options, encodings);
   }
 
@@ -376,14 +390,19 @@ export class ClusterBucket
     return new SessionBucket(this.#name, this.#deps, this.#encodings, session);
   }
 
-  #get(key: BytesInput, options: ReadValueOptions): Promise<Found<unknown>> {
+  /** `input` is the key as the caller passed it. */
+  #get(key: BytesInput, options: ReadValueOptions, input = key): Promise<Found<unknown>> {
     if (readsNumbers(options))
-      return this.#requests
-        .get(key, options as ReadOptions)
-        .then((found) => numberFound(found, key));
+      return this.#read(key, options as ReadOptions, input).then((found) =>
+        numberFound(found, key),
+      );
     const codec = this.#codecOf(options);
-    const found = this.#requests.get(key, withByteResolver(options, codec, key));
+    const found = this.#read(key, withByteResolver(options, codec, key), input);
     return codec === viewCodec ? found : found.then((bytes) => decodeFound(bytes, codec, key));
+  }
+
+  #read(key: BytesInput, options: GetOptions, input = key): Promise<Found> {
+    return reportIfDegraded(this.#requests.get(key, options), input, options);
   }
 
   async #writeMany(
@@ -408,7 +427,7 @@ export class ClusterBucket
     method: "put" | "set",
     input: BytesInput,
     value: unknown,
-    options: WithEncoding<PutOptions>,
+    options: WithEncoding<PutOptions & ReadOptions>,
   ): PreparedWrite {
     const key = this.#keyOf(input);
     const bytes = checkedValue(this.#codecOf(options).encode(value, input));
@@ -417,7 +436,7 @@ export class ClusterBucket
       method === "set"
         ? this.#overwrite(key, bytes, options)
         : this.#requests.put(key, bytes, options);
-    return { valueBytes: bytes.length, send };
+    return { valueBytes: bytes.length, send, onDegraded: options.onDegraded };
   }
 
   #deleteAll(key: Key, options: SetOptions): Promise<Deleted> {
@@ -433,6 +452,18 @@ export class ClusterBucket
     const { isConsistent } = this.#requests;
     const write = { value, options, condition, isConsistent, session: this.#session };
     return queueOverwrite(this.#deps.updateQueue, this.#newUpdate(key, options), write);
+  }
+
+  #combine<Change, Result>(
+    key: Key,
+    combiner: Combiner<Change, Result>,
+    change: Change,
+    options: IncrementOptions,
+  ): Promise<Result> {
+    const call = { combiner, change, options, session: this.#session };
+    return queueCombinable(this.#deps.updateQueue, toMapKey(key), call, (signal) =>
+      this.#newUpdate(key, { ...options, signal }),
+    );
   }
 
   #newUpdate(key: Key, options: IncrementOptions): KeyUpdate {

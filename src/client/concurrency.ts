@@ -4,7 +4,7 @@
 export async function mapConcurrently<T, R>(
   items: readonly T[],
   concurrencyMax: number,
-  map: (item: T) => Promise<R>,
+  map: (item: T, index: number) => Promise<R>,
 ): Promise<R[]> {
   const results: R[] = new Array(items.length);
   const remaining = items.entries();
@@ -13,7 +13,7 @@ export async function mapConcurrently<T, R>(
     for (const [index, item] of remaining) {
       if (hasFailed) return;
       try {
-        results[index] = await map(item);
+        results[index] = await map(item, index);
       } catch (error) {
         hasFailed = true;
         throw error;

@@ -55,11 +55,13 @@ const callOptionNames: OptionNames<CallOptions> = {
   strict: true,
   trace: true,
 };
-const getOptionNames: OptionNames<GetOptions> = { ...callOptionNames, r: true, resolve: true };
+const readOptionNames = { ...callOptionNames, r: true, onDegraded: true } as const;
+const getOptionNames: OptionNames<GetOptions> = { ...readOptionNames, resolve: true };
 const writeOptionNames = { ...callOptionNames, context: true, w: true } as const;
 const deleteOptionNames: OptionNames<DeleteOptions> = {
   ...writeOptionNames,
   r: true,
+  onDegraded: true,
   ifVersion: true,
 };
 const putOptionNames: OptionNames<PutOptions> = {
@@ -82,7 +84,6 @@ const connectOptionNames: OptionNames<ConnectOptions> = {
   tls: true,
   hedge: true,
 };
-const readOptionNames = { ...callOptionNames, r: true } as const;
 const readWriteOptionNames = { ...readOptionNames, w: true } as const;
 const valueOptionNames = { ttlMs: true, expiresAt: true, valueEncoding: true } as const;
 export const boundOptionNames = { gt: true, gte: true, lt: true, lte: true } as const;
@@ -121,6 +122,7 @@ const optionNamesByMethod = {
     signal: true,
     keyEncoding: true,
     valueEncoding: true,
+    as: true,
   },
   exportEntries: {
     ...orderedOptionNames,
@@ -215,10 +217,17 @@ export function checkOptions(call: keyof typeof optionNamesByMethod, options: ob
     throw options === null ? invalidType(message) : invalidArgument(message);
   }
   for (const name in options) {
+    if (name === "onDegraded") checkCallback(name, Reflect.get(options, name));
     if (names[name] === true) continue;
     const message = `${call} has no option ${name}; valid options: ${Object.keys(names).join(", ")}`;
     throw invalidArgument(message);
   }
+}
+
+/** A callback that runs only during a fault would otherwise fail for the first time then. */
+function checkCallback(name: string, input: unknown): void {
+  if (input !== undefined && typeof input !== "function")
+    throw invalidType(`${name} must be a function, got ${describeType(input)}`);
 }
 
 /**

@@ -27,6 +27,7 @@ import { ClusterError, isClusterError } from "../errors.ts";
 import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./api.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
+import type { Outcome } from "./degraded.ts";
 import { checkedContext, checkedTimeout, checkedValue } from "./input.ts";
 import { conflictError } from "./key-errors.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
@@ -98,8 +99,10 @@ export class ReadThenWrite {
   }
 
   /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
-  async expire(entry: QueuedUpdate, ttlMs: number): Promise<boolean> {
+  async expire(entry: QueuedUpdate, ttlMs: number): Promise<Outcome<boolean>> {
+    let degraded: boolean | undefined;
     const rewrite = async (found: Found) => {
+      degraded = found.degraded;
       const values = distinctValuesOldestFirst(found);
       if (values.length === 0) return undefined;
       const value = values.at(-1)!;
@@ -116,14 +119,14 @@ export class ReadThenWrite {
       return { value, stored };
     };
     const written = await this.run(rewrite);
-    if (written === undefined) return false;
-    if (this.#isLww) return true;
+    if (written === undefined) return { value: false, degraded };
+    if (this.#isLww) return { value: true, degraded };
     // Clients that change the TTL concurrently each write a copy of the value, so merge the
     // copies. Ignore a failure to merge, because the new TTL is already stored.
     await this.#mergeSiblings(entry, written.stored, written.value, mergeIdenticalValues).catch(
       () => undefined,
     );
-    return true;
+    return { value: true, degraded };
   }
 
   /**

@@ -1,6 +1,6 @@
 /**
- * Combines a client's waiting increments of one key into one write of their sum. Each call gets the
- * total that it would have seen if the increments had run one at a time, in call order.
+ * Combines a client's waiting updates of one key, all of one kind, into one write. Each call gets the
+ * result that it would have had if the updates had run one at a time, in call order.
  */
 import { setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { AbortWatch } from "./abort-watch.ts";
@@ -9,8 +9,21 @@ import { abortedError } from "./call.ts";
 import type { KeyUpdate } from "./update.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
-export interface Increment {
-  readonly by: number;
+/** Describes how one kind of update is combined. */
+export interface Combiner<Change, Result> {
+  /** The fraction of a batch that the change fills. A change of over 1 is sent alone. */
+  shareOf(change: Change): number;
+  /** Applies the changes in order, and returns an outcome for each. A rejection fails all of them. */
+  write(
+    update: KeyUpdate,
+    changes: readonly Change[],
+    entry: QueuedUpdate,
+  ): Promise<readonly PromiseSettledResult<Result>[]>;
+}
+
+export interface CombinableCall<Change, Result> {
+  readonly combiner: Combiner<Change, Result>;
+  readonly change: Change;
   readonly options: IncrementOptions;
   /** The session that must record the write, if any. */
   readonly session: object | undefined;
@@ -18,10 +31,10 @@ export interface Increment {
 
 type NewUpdate = (signal: AbortSignal | undefined) => KeyUpdate;
 
-interface Waiter {
-  readonly by: number;
+interface Waiter<Change, Result> {
+  readonly change: Change;
   readonly signal: AbortSignal | undefined;
-  resolve(total: number): void;
+  resolve(result: Result): void;
   reject(error: unknown): void;
 }
 
@@ -30,47 +43,45 @@ const sharedOptions = [
   "r",
   "w",
   "strict",
+  "trace",
   "timeoutMs",
   "ttlMs",
   "expiresAt",
   "initialTtlMs",
 ] as const;
 
-/** A larger increment is sent alone, so that its overflow fails no other call. */
-const combinedByMax = 2 ** 32;
-
 /** `newUpdate` must return an update with the given signal. It is called only to start a batch. */
-export function queueIncrement(
+export function queueCombinable<Change, Result>(
   queue: UpdateQueue,
   name: string,
-  increment: Increment,
+  call: CombinableCall<Change, Result>,
   newUpdate: NewUpdate,
-): Promise<number> {
-  const { signal } = increment.options;
+): Promise<Result> {
+  const { signal } = call.options;
   if (signal?.aborted) return Promise.reject(abortedError(signal, "no"));
   const last = queue.lastQueued(name);
-  if (last instanceof IncrementBatch && last.accepts(increment)) return last.add(increment);
-  const batch = new IncrementBatch(newUpdate, increment);
-  const total = batch.add(increment);
+  if (last instanceof UpdateBatch && last.accepts(call)) return last.add(call);
+  const batch = new UpdateBatch(newUpdate, call);
+  const result = batch.add(call);
   queue.run(batch, () => batch.write(last !== undefined)).catch((error) => batch.fail(error));
-  return total;
+  return result;
 }
 
-class IncrementBatch implements QueuedUpdate {
+class UpdateBatch<Change, Result> implements QueuedUpdate {
   readonly name: string;
   readonly waitMs: number;
   readonly signal = undefined;
   readonly #update: KeyUpdate;
-  readonly #first: Increment;
-  readonly #waiters = new Set<Waiter>();
+  readonly #first: CombinableCall<Change, Result>;
+  readonly #waiters = new Set<Waiter<Change, Result>>();
   /** Stops the write once every caller has aborted, so that it is not repeated after later writes. */
   readonly #abortController: AbortController | undefined;
-  #abortWatch: AbortWatch<Waiter> | undefined;
-  /** The sum of the absolute increments, which bounds every partial sum. */
-  #magnitude = 0;
+  #abortWatch: AbortWatch<Waiter<Change, Result>> | undefined;
+  /** The sum of the shares of the changes. */
+  #filled = 0;
   #isWaiting = true;
 
-  constructor(newUpdate: NewUpdate, first: Increment) {
+  constructor(newUpdate: NewUpdate, first: CombinableCall<Change, Result>) {
     this.#abortController = first.options.signal && new AbortController();
     const update = newUpdate(this.#abortController?.signal);
     const { name, waitMs } = update.queueEntry();
@@ -80,23 +91,23 @@ class IncrementBatch implements QueuedUpdate {
     this.#first = { ...first, options: { ...first.options } };
   }
 
-  accepts(next: Increment): boolean {
-    const { by, session, options } = this.#first;
+  accepts(next: CombinableCall<Change, Result>): boolean {
+    const { combiner, session, options } = this.#first;
     return (
       this.#isWaiting &&
+      combiner === next.combiner &&
       session === next.session &&
       !options.context &&
       !next.options.context &&
-      Math.max(Math.abs(by), Math.abs(next.by)) <= combinedByMax &&
-      Number.isSafeInteger(this.#magnitude + Math.abs(next.by)) &&
+      this.#filled + combiner.shareOf(next.change) <= 1 &&
       sharedOptions.every((name) => options[name] === next.options[name])
     );
   }
 
-  add({ by, options: { signal } }: Increment): Promise<number> {
-    this.#magnitude += Math.abs(by);
+  add({ combiner, change, options: { signal } }: CombinableCall<Change, Result>): Promise<Result> {
+    this.#filled += combiner.shareOf(change);
     return new Promise((resolve, reject) => {
-      const waiter = { by, signal, resolve, reject };
+      const waiter = { change, signal, resolve, reject };
       this.#waiters.add(waiter);
       if (signal === undefined) return;
       this.#abortWatch ??= new AbortWatch((aborted) => this.#abort(aborted));
@@ -105,20 +116,19 @@ class IncrementBatch implements QueuedUpdate {
   }
 
   async write(hasWaited: boolean): Promise<void> {
-    // The callers of the previous batch may increment again at once. Waiting for them saves every
-    // second round trip on a hot key.
+    // The callers of the previous batch may call again at once. Waiting for them saves every second
+    // round trip on a hot key.
     if (hasWaited) await new Promise((resolve) => setImmediate(resolve));
     this.#isWaiting = false;
     const waiters = [...this.#waiters];
     if (waiters.length === 0) return;
-    const sum = waiters.reduce((total, { by }) => total + by, 0);
-    let total = await this.#update.increment(this, sum);
-    const totals = waiters.map(() => 0);
-    for (let i = waiters.length - 1; i >= 0; i--) {
-      totals[i] = total;
-      total -= waiters[i]!.by;
+    const changes = waiters.map(({ change }) => change);
+    const outcomes = await this.#first.combiner.write(this.#update, changes, this);
+    for (const [i, outcome] of outcomes.entries()) {
+      const waiter = this.#remove(waiters[i]!);
+      if (outcome.status === "fulfilled") waiter.resolve(outcome.value);
+      else waiter.reject(outcome.reason);
     }
-    for (const [i, waiter] of waiters.entries()) this.#remove(waiter).resolve(totals[i]!);
   }
 
   fail(error: unknown): void {
@@ -126,12 +136,12 @@ class IncrementBatch implements QueuedUpdate {
     for (const waiter of this.#waiters) this.#remove(waiter).reject(error);
   }
 
-  #abort(waiter: Waiter): void {
+  #abort(waiter: Waiter<Change, Result>): void {
     this.#remove(waiter).reject(abortedError(waiter.signal, this.#isWaiting ? "no" : "maybe"));
     if (!this.#isWaiting && this.#waiters.size === 0) this.#abortController?.abort();
   }
 
-  #remove(waiter: Waiter): Waiter {
+  #remove(waiter: Waiter<Change, Result>): Waiter<Change, Result> {
     if (this.#waiters.delete(waiter) && waiter.signal !== undefined)
       this.#abortWatch?.delete(waiter.signal, waiter);
     return waiter;

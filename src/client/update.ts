@@ -12,6 +12,7 @@ import { readDigestOf } from "../core/updates/read-digest.ts";
 import type { Condition, Update } from "../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Found, IncrementOptions, Stored } from "./api.ts";
+import type { Outcome } from "./degraded.ts";
 import type { Incrementer } from "./increment.ts";
 import { checkedContext, checkedQuorum, checkedSignal } from "./input.ts";
 import { conflictError, counterError } from "./key-errors.ts";
@@ -68,10 +69,14 @@ export class KeyUpdate {
    * Writes the result of `change` if the key is unchanged, and otherwise calls it again. Writes
    * nothing if `isSkipped` returns true after `change`.
    */
-  async modify(change: ChangeFunction, isSkipped: () => boolean): Promise<void> {
-    await this.#deps.updateQueue.run(this.queueEntry(), () =>
+  async modify(
+    change: ChangeFunction,
+    isSkipped: () => boolean,
+  ): Promise<Pick<Stored, "degraded">> {
+    return this.#deps.updateQueue.run(this.queueEntry(), () =>
       this.#inClient.run(async (found, value) => {
-        if (!isSkipped()) await this.#writeIfUnchanged(value, found);
+        const stored = isSkipped() ? undefined : await this.#writeIfUnchanged(value, found);
+        return { degraded: found.degraded || stored?.degraded };
       }, change),
     );
   }
@@ -97,11 +102,11 @@ export class KeyUpdate {
   }
 
   /** Returns the new total. `entry` must be at the head of the key's queue. */
-  increment(entry: QueuedUpdate, by: number): Promise<number> {
+  increment(entry: QueuedUpdate, by: number): Promise<Outcome<number>> {
     return this.#increment(entry, by).catch(throwWrongTypeAsInvalidArgument);
   }
 
-  async #increment(entry: QueuedUpdate, by: number): Promise<number> {
+  async #increment(entry: QueuedUpdate, by: number): Promise<Outcome<number>> {
     const ring = this.#deps.ring();
     const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
     if (initialTtlMs !== undefined) requireFeature(ring, "ownerUpdates", "initialTtlMs");
@@ -110,7 +115,7 @@ export class KeyUpdate {
       context &&
       (this.#bucketOrSession.isConsistent || isFromConsistentKey(checkedContext(context)!))
     )
-      return this.#incrementIfUnchanged(by);
+      return { value: await this.#incrementIfUnchanged(by) };
     if (supports(ring, "ownerUpdates")) {
       const update = {
         kind: "increment",
@@ -118,14 +123,15 @@ export class KeyUpdate {
         initialTtlMs,
         ...wireExpiryOf(this.#options),
       } as const;
-      return (await this.#applyAtOwner(update)).count;
+      const { count, stored } = await this.#applyAtOwner(update);
+      return { value: count, degraded: stored.degraded };
     }
     let counter = pnCounter.empty;
-    await this.#inClient.changeAndMerge(entry, ({ values }) => {
+    const { degraded } = await this.#inClient.changeAndMerge(entry, ({ values }) => {
       counter = this.#deps.incrementer.add(this.name, values, by, this.#key.bytes);
       return pnCounter.encode(counter);
     });
-    return pnCounter.value(counter);
+    return { value: pnCounter.value(counter), degraded };
   }
 
   /** Increments a consistent key that is still at the version of the `context` option. */
@@ -192,12 +198,13 @@ export class KeyUpdate {
   }
 
   /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
-  async expire(ttlMs: number): Promise<boolean> {
+  async expire(ttlMs: number): Promise<Outcome<boolean>> {
     const entry = this.queueEntry();
     return this.#deps.updateQueue.run(entry, async () => {
-      if (this.#mayReplaceAtOwner)
-        return (await this.#applyAtOwner({ kind: "expire", ttlMs: toWireTtl(ttlMs)! })).count > 0;
-      return this.#inClient.expire(entry, ttlMs);
+      if (!this.#mayReplaceAtOwner) return this.#inClient.expire(entry, ttlMs);
+      const update = { kind: "expire", ttlMs: toWireTtl(ttlMs)! } as const;
+      const { count, stored } = await this.#applyAtOwner(update);
+      return { value: count > 0, degraded: stored.degraded };
     });
   }
 
@@ -226,12 +233,13 @@ export class KeyUpdate {
   }
 
   /** Returns the ms until the key expires, or undefined if it is absent. */
-  async readTtl(): Promise<number | undefined> {
+  async readTtl(): Promise<Outcome<number | undefined>> {
     const found = await this.#inClient.read();
     const expiresAt = found.values.length === 0 ? undefined : await this.#inClient.expiresAt(found);
     // The node's clock decides expiry. Report at least 1 ms even if the client's clock is ahead.
     const { wallTime = dateNow } = this.#deps;
-    return expiresAt === undefined ? undefined : Math.max(1, expiresAt - wallTime());
+    const value = expiresAt === undefined ? undefined : Math.max(1, expiresAt - wallTime());
+    return { value, degraded: found.degraded };
   }
 }
 

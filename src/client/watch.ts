@@ -25,17 +25,25 @@ import type { CommandOf, Result } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
 import { ClusterError, invalidArgument } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
-import type { BytesInput, Watch, WatchEvent, WatchOptions } from "./api.ts";
+import type { BytesInput, Found, Watch, WatchEvent, WatchOptions } from "./api.ts";
 import { abortedError } from "./call.ts";
 import { checkedBound, checkedSignal } from "./input.ts";
 import type { ConnectionPool } from "./pool.ts";
-import { applyResolver, decodeFound, foundFromReply, unexpectedReplyError } from "./results.ts";
+import {
+  applyResolver,
+  decodeFound,
+  foundFromReply,
+  numberFound,
+  unexpectedReplyError,
+} from "./results.ts";
 import type { ClientDeps } from "./scan-pages.ts";
 import { WatchIterator } from "./watch-iterator.ts";
 
 interface Encodings {
   readonly codec: ValueCodec;
   readonly keyEncoding: KeyEncoding;
+  /** Replaces the values with the total of the counter, whatever the codec. */
+  readonly asNumbers: boolean;
 }
 
 interface RunningWatch {
@@ -166,7 +174,7 @@ function decodeEvent(
   { ring }: ClientDeps,
   bucket: string,
   event: SharedEvent,
-  { codec, keyEncoding }: Encodings,
+  { codec, keyEncoding, asNumbers }: Encodings,
 ): WatchEvent<unknown, BytesInput> {
   if (event.type !== "put" && event.type !== "delete") return event;
   // Decoding a small array would first allocate an ArrayBuffer for it. A Buffer uses Node's pool.
@@ -176,7 +184,9 @@ function decodeEvent(
   const { result, context: signedContext } = event.state;
   const resolver = findBucketResolver(ring(), bucket);
   const stored = applyResolver(foundFromReply({ result, signedContext }, bytes), resolver);
-  const found = codec === viewCodec ? stored : decodeFound(stored, codec, bytes);
+  let found: Found<unknown> = stored;
+  if (asNumbers) found = numberFound(stored, bytes);
+  else if (codec !== viewCodec) found = decodeFound(stored, codec, bytes);
   const expiresAt = expiryOf(stored, resolver === lww);
   const fields = { type: "put", key, ...(Number.isFinite(expiresAt) && { expiresAt }) } as const;
   // `value` of a key with siblings is a getter that throws, which a spread would lose.

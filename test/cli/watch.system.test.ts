@@ -63,6 +63,14 @@ test("--out appends events to a file as they arrive", async () => {
     .toBe("earlier\nreset\nput\tname\tZoë\nready\n");
 });
 
+test("--number prints totals, and exits 4 at a value that is not a counter", async () => {
+  await client.increment("total", 5);
+  const watch = startWatch(["total", "--number", "--json"]);
+  expect(parse((await watch.untilReady())[1]!)).toMatchObject({ key: "total", value: 5 });
+  await client.set("total", "many");
+  expect(await watch.ended).toEqual({ code: 4, stderr: expect.stringContaining("WRONG_TYPE") });
+});
+
 test("prints counters, collections, siblings and binary data as scan does", async () => {
   await client.increment("v/counter", 5);
   await cluster.feed('{"key":"v/hash","hash":{"2":"b","1":"a"}}\n', "import", "-");

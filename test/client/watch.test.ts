@@ -1,6 +1,6 @@
 /** Watches through the client, on three nodes. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { type Client, connect, type RunningNode } from "../../src/index.ts";
+import { type Client, connect, pnCounter, type RunningNode } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { send } from "../server/http/http-client.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
@@ -86,6 +86,27 @@ test("an event with siblings has their values, and no single value", async () =>
   const { value: event } = await watch.next();
   expect(event.values.toSorted()).toEqual([1, 2]);
   expect(() => event.value).toThrow(/concurrent writes/);
+});
+
+test('as: "number" yields the total of a counter\'s siblings, until a value is no number', async () => {
+  for (const [writer, by] of [
+    ["a", 3],
+    ["b", 4],
+  ] as const) {
+    const counter = pnCounter.encode(pnCounter.add(pnCounter.empty, { by, writer }));
+    await client.put("count", counter, { valueEncoding: "view", w: 3 });
+  }
+  await using watch = client.watch({ key: "count", as: "number" });
+  expect(await eventsUntil(watch)).toEqual(["reset", "put count 7", "ready"]);
+  await client.increment("count", 2);
+  expect((await watch.next()).value).toMatchObject({ type: "put", value: 9, values: [9] });
+  await client.delete("count");
+  expect(await nextEvent(watch)).toBe("delete count");
+  await client.set("count", "text");
+  await expect(watch.next()).rejects.toMatchObject({ code: "WRONG_TYPE" });
+  expect(() => client.watch({ key: "count", as: "number", valueEncoding: "json" })).toThrow(
+    /cannot be combined/,
+  );
 });
 
 test("a signal and a close end a watch, and its polls", async () => {

@@ -151,7 +151,7 @@ const table: readonly ApiRoute[] = [
     op: "scan",
     operationId: "watchKeys",
     summary: "Watch keys or a prefix",
-    parameters: ["key", "prefix", "changesOnly", "cursor", "valueEncoding", "bucket"],
+    parameters: ["key", "prefix", "changesOnly", "cursor", "as", "valueEncoding", "bucket"],
     responses: responses.watch,
     handle: watchKeys,
     onError: askToReconnect,

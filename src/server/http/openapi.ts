@@ -133,7 +133,7 @@ const keyResult = object(
     version: string,
     ttlMs: { type: "number", description: "Omitted if the key does not expire." },
     acks: integer,
-    degraded: boolean,
+    degraded: { ...boolean, description: "As the header Everwrite-Degraded." },
     existed: boolean,
     ...keyError,
     applied,
@@ -154,7 +154,7 @@ export const responses = {
   watch: {
     200: {
       description:
-        "Server-sent events of the types reset, put, delete, ready and stale. Each ID is a cursor, which Last-Event-ID resumes from.",
+        "Server-sent events of the types reset, put, delete, ready and stale. Each ID is a cursor, which Last-Event-ID resumes from. A put has the fields of a batch result. With as=number, its value is the total of a counter, and any other value gives an error code instead.",
       content: { "text/event-stream": { schema: string } },
     },
   },
@@ -202,7 +202,7 @@ export const responses = {
   },
   expire: {
     204: { description: "The key has the new TTL.", headers: writeHeaders },
-    404: problem("The key has no value."),
+    404: { ...problem("The key has no value."), headers: writeHeaders },
     413: problem("The request has a large body."),
   },
   list: {

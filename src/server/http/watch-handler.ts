@@ -74,10 +74,10 @@ function encodeEvent(
     encoded = { encodedAt: now, byEncoding: {} };
     encodedEvents.set(event, encoded);
   }
-  const { valueEncoding = "base64" } = query;
-  encoded.byEncoding[valueEncoding] ??=
+  const encoding = query.as ?? query.valueEncoding ?? "base64";
+  encoded.byEncoding[encoding] ??=
     `event: ${event.type}\ndata: ${JSON.stringify(describeEvent(operations, event, query))}\n`;
-  return encoded.byEncoding[valueEncoding];
+  return encoded.byEncoding[encoding];
 }
 
 function describeEvent(operations: Operations, event: SharedEvent, query: Query): object {

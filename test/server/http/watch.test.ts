@@ -107,6 +107,18 @@ test("streams of one prefix share a watcher, each with its own encoding and auth
   expect(events.map(({ value }) => value)).toEqual(["MQ==", "1"]);
 });
 
+test("as=number gives totals beside a stream of stored values, and a code for other values", async () => {
+  const streams = [await open("prefix=n/&as=number"), await open("prefix=n/&valueEncoding=utf8")];
+  for (const next of streams) await next().then(next);
+  const nextOfBoth = () => Promise.all(streams.map((next) => next()));
+  await client.set("n/text", "a");
+  expect(await nextOfBoth()).toMatchObject([{ status: 409, code: "WRONG_TYPE" }, { value: "a" }]);
+  await client.increment("n/count", 3);
+  expect(await nextOfBoth()).toMatchObject([{ value: 3 }, { value: expect.any(String) }]);
+  await client.delete("n/count");
+  expect(await streams[0]!()).toMatchObject({ event: "delete", key: "n%2Fcount" });
+});
+
 test("HEAD returns the headers and leaves no watch", async () => {
   const response = await send(node, "HEAD /v1/watch?prefix=", { headers: bearer(admin) });
   expect(response).toMatchObject({ status: 200, text: "" });
