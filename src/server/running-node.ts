@@ -19,7 +19,7 @@ import type { Healer } from "../store/healing/healer.ts";
 import { decodeHello, encodeHello, isJoiningHello } from "../transport/handshake.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { OutboxFlusher } from "../transport/outbox.ts";
-import type { AdmittedConnection } from "../transport/sockets.ts";
+import type { AdmittedConnection, Dial } from "../transport/sockets.ts";
 import type { RunningNode } from "./api.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { ContextKeys } from "./auth/context-keys.ts";
@@ -77,6 +77,8 @@ export interface NodeServerDeps {
   readonly requests: RequestService;
   readonly monitor: NodeMonitor;
   readonly auth: Authenticator;
+  /** Opens the connections to other members. Default: WebSockets over TCP. */
+  readonly dialPeer: Dial | undefined;
   readonly membership: Membership;
   readonly initialMembers: readonly string[];
   readonly barrier: BootstrapBarrier;
@@ -235,6 +237,7 @@ export class NodeServer implements RunningNode {
       self: identity.id,
       address: identity.address,
       started: identity.started,
+      dial: deps.dialPeer,
       now,
       deliver: (from, message, epoch) => this.#driver.onMessage(from, message, epoch),
       onRefusedAsUnknown: (by, at) => void this.#membershipStatus.fetchRing(by, at),
@@ -252,6 +255,7 @@ export class NodeServer implements RunningNode {
       identity,
       seeds: settings.join,
       auth,
+      dial: deps.dialPeer,
       log,
       peers: this.#peers,
       ring: () => this.#ring,

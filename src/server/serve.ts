@@ -1,9 +1,11 @@
 /** Starts a node for `kvctl serve` from a configuration file, environment variables and flags. */
 import { retryFileCall } from "../busy-files.ts";
+import type { Dial } from "../transport/sockets.ts";
 import { mergeConfigSources, type NodeConfig } from "./config/config.ts";
 import { readConfigFile } from "./files.ts";
 import { type RunningNode, startNode } from "./server.ts";
 
+export { type Dial, dial, type Socket } from "../transport/sockets.ts";
 export { logSink } from "./logging/log-sink.ts";
 
 /** Starts a node, reading JSON settings from `configPath` if given. Rejects like `startNode`. */
@@ -11,11 +13,12 @@ export async function serveNode(
   configPath: string | undefined,
   environment: Readonly<Record<string, string | undefined>>,
   flags: Readonly<Record<string, unknown>>,
+  dialPeer?: Dial,
 ): Promise<RunningNode> {
   const file =
     configPath === undefined ? {} : await retryFileCall(() => readConfigFile(configPath));
   // `kvctl serve` logs by default, unlike `startNode`.
   const config = mergeConfigSources({ file: { logLevel: "info", ...file }, environment, flags });
   // The cast is safe because startNode validates the configuration before using it.
-  return startNode(config as unknown as NodeConfig);
+  return startNode(config as unknown as NodeConfig, dialPeer);
 }

@@ -10,6 +10,7 @@ import type { ClusterError } from "../errors.ts";
 import { type PathSetting, pathSettings } from "../node-settings.ts";
 import { Healer } from "../store/healing/healer.ts";
 import { type Address, formatAddress, isWildcard, parseAddress } from "../transport/address.ts";
+import type { Dial } from "../transport/sockets.ts";
 import { findDatabaseDirectory } from "../volumes.ts";
 import type { RunningNode } from "./api.ts";
 import { Authenticator } from "./auth/authenticator.ts";
@@ -48,10 +49,11 @@ export type { NodeConfig } from "./config/config.ts";
 
 /**
  * Creates, joins or resumes a cluster, and resolves once the node accepts connections. On failure,
- * closes everything it opened and rejects with a ClusterError.
+ * closes everything it opened and rejects with a ClusterError. `dialPeer` replaces the function that
+ * connects to other members; the package's `startNode` does not take it.
  */
-export function startNode(config: NodeConfig): Promise<RunningNode> {
-  return start(config, undefined);
+export function startNode(config: NodeConfig, dialPeer?: Dial): Promise<RunningNode> {
+  return start(config, undefined, dialPeer);
 }
 
 /** Where the node of `open` keeps its data. */
@@ -77,6 +79,7 @@ export async function checkLocalConfig(config: NodeConfig): Promise<Settings> {
 async function start(
   config: WithFileUrls<NodeConfig, PathSetting>,
   local: LocalStorage | undefined,
+  dialPeer?: Dial,
 ): Promise<NodeServer> {
   const resolved = withAbsolutePaths<NodeConfig>(config, pathSettings);
   const settings = await (local ? checkLocalConfig(resolved) : checkConfig(resolved));
@@ -158,6 +161,7 @@ async function start(
       requests,
       monitor,
       auth,
+      dialPeer,
       membership,
       initialMembers: await readInitialMembers(engine),
       barrier: await BootstrapBarrier.load(deps),

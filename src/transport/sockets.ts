@@ -92,6 +92,9 @@ export interface DialOptions extends SocketEvents {
   onOpen(headers: Readonly<Record<string, unknown>>): void;
 }
 
+/** Opens an outbound connection, like `dial`. */
+export type Dial = (options: DialOptions) => Socket;
+
 export interface Subprotocol {
   readonly name: string;
   readonly protocol: Protocol;

@@ -21,7 +21,7 @@ import { addressHeader, decodeHello } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
 import { type DialEvents, Redialer } from "../../transport/redialer.ts";
-import { dial, type Headers, type Socket } from "../../transport/sockets.ts";
+import { type Dial, dial, type Headers, type Socket } from "../../transport/sockets.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import { DeferredReads, type OverflowBudget } from "./peer-backpressure.ts";
 
@@ -36,6 +36,8 @@ export interface PeerConnectionDeps {
   readonly flusher: OutboxFlusher;
   readonly keepAlive: KeepAlive;
   readonly auth: OutboundAuth;
+  /** Default: WebSockets over TCP. */
+  readonly dial?: Dial | undefined;
   /** Returns the handshake headers that identify the local node. */
   hello(): Headers;
   now(): number;
@@ -192,7 +194,7 @@ export class PeerConnection {
     const { address, auth, now } = this.#deps;
     const hello = this.#deps.hello();
     const proof = auth.prove(hello, this.#clockOffsetMs);
-    const socket = dial({
+    const socket = (this.#deps.dial ?? dial)({
       address,
       protocol: "peer",
       versionMin: this.#deps.versionMin(),

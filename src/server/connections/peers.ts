@@ -28,7 +28,7 @@ import {
 } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
-import type { Socket } from "../../transport/sockets.ts";
+import type { Dial, Socket } from "../../transport/sockets.ts";
 import type { Authenticator, OutboundAuth, PeerCredential } from "../auth/authenticator.ts";
 import { checkMemberCertificate, type NodeCertificate } from "../auth/member-certificates.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
@@ -53,6 +53,8 @@ export interface PeersDeps {
   readonly keepAlive: KeepAlive;
   readonly log: Log;
   readonly auth: PeerAuthenticator;
+  /** Default: WebSockets over TCP. */
+  readonly dial?: Dial | undefined;
   /** Limit on unsent bytes above the high-water marks, over all peers. Default: 256 MiB. */
   readonly overflowBytesMax?: number | undefined;
   now(): number;
@@ -353,7 +355,7 @@ export class Peers {
   }
 
   #dial(id: NodeId, address: string): void {
-    const { flusher, keepAlive, log, auth, now } = this.#deps;
+    const { flusher, keepAlive, log, auth, dial, now } = this.#deps;
     const logRefusal = throttleLog((fields: object) => log.warn("peer.refuses-us", fields));
     const frameHeader = () => ({ clusterTag: this.#clusterTag, epoch: this.#ring.epoch });
     const link = (lane: Lane): PeerConnection =>
@@ -365,6 +367,7 @@ export class Peers {
         highWaterBytes: highWaterBytesByLane[lane],
         overflow: lane === "control" ? undefined : this.#overflow,
         auth,
+        dial,
         hello: () => this.#helloHeaders(id, lane),
         now,
         versionMin: () => clusterProtocolOf(this.#ring),

@@ -12,6 +12,7 @@ import {
 import type { NodeId } from "../../core/base/ids.ts";
 import type { MemberAddresses } from "../../core/ring/address-changes.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
+import type { Dial } from "../../transport/sockets.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import type { Log } from "../logging/log.ts";
 import type { Identity } from "./identity.ts";
@@ -21,6 +22,8 @@ export interface PeerDiscoveryDeps {
   readonly identity: Identity;
   readonly seeds: readonly string[];
   readonly auth: OutboundAuth;
+  /** Default: WebSockets over TCP. */
+  readonly dial?: Dial | undefined;
   readonly log: Log;
   readonly peers: {
     connectedAddresses(): MemberAddresses;
@@ -90,9 +93,9 @@ export class PeerDiscovery {
 
   async #query(target: string): Promise<void> {
     if (this.#queriesInFlight.has(target)) return;
-    const { identity, auth, ring } = this.#deps;
+    const { identity, auth, dial, ring } = this.#deps;
     this.#queriesInFlight.add(target);
-    const report = await fetchRingReport(target, auth, queryTimeoutMs);
+    const report = await fetchRingReport(target, auth, queryTimeoutMs, dial);
     if (!this.#isStopped && report?.ring.clusterId === identity.clusterId) {
       // A node that was down for long may need the ring to know the members that it can reach.
       if (report.ring.epoch > ring().epoch) this.#deps.onNewerRing(report.ring);

@@ -7,6 +7,7 @@ import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import type { MemberAddresses } from "../../core/ring/address-changes.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
+import type { Dial } from "../../transport/sockets.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import type { Identity } from "./identity.ts";
 import { sendSeedRequest } from "./seed-request.ts";
@@ -33,10 +34,11 @@ export async function fetchRingReport(
   target: string,
   auth: OutboundAuth,
   timeoutMs: number,
+  dial?: Dial,
 ): Promise<RingReport | undefined> {
   if (!isAddress(target)) return undefined;
   const command = { name: "ring-record", arguments: {}, timeoutMs };
-  const response = await sendSeedRequest(target, command, auth);
+  const response = await sendSeedRequest(target, command, auth, dial);
   if (response.kind !== "answer") return undefined;
   const fields = (response.json ?? {}) as Record<string, unknown>;
   const { ring: encoded, id, address, started } = fields;

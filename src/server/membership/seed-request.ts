@@ -9,7 +9,7 @@ import { type Failed, failed } from "../../core/base/failure.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { isClusterCode } from "../../errors.ts";
 import { encodeHello, joiningHello } from "../../transport/handshake.ts";
-import { dial } from "../../transport/sockets.ts";
+import { type Dial, dial } from "../../transport/sockets.ts";
 import { noOutboundAuth, type OutboundAuth } from "../auth/authenticator.ts";
 
 export type SeedResponse = { readonly kind: "answer"; readonly json: unknown } | Failed;
@@ -25,12 +25,13 @@ export async function sendSeedRequest(
   address: string,
   command: SeedCommand,
   auth: OutboundAuth = noOutboundAuth,
+  dialSeed: Dial = dial,
 ): Promise<SeedResponse> {
-  const first = await sendOnce(address, command, auth, 0);
+  const first = await sendOnce(address, command, auth, dialSeed, 0);
   if (first.clock === undefined) return first.response;
   // Authentication failed, possibly because of clock skew. Retry with the seed node's time.
   const clockOffsetMs = first.clock - dateNow();
-  return (await sendOnce(address, command, auth, clockOffsetMs)).response;
+  return (await sendOnce(address, command, auth, dialSeed, clockOffsetMs)).response;
 }
 
 /** Sends the command once. If authentication fails, the result includes the seed node's `clock`. */
@@ -38,6 +39,7 @@ function sendOnce(
   address: string,
   command: SeedCommand,
   auth: OutboundAuth,
+  dialSeed: Dial,
   clockOffsetMs: number,
 ): Promise<{ response: SeedResponse; clock: number | undefined }> {
   return new Promise((resolve) => {
@@ -52,7 +54,7 @@ function sendOnce(
     }, timeoutMs);
     const hello = encodeHello(joiningHello(dateNow()));
     const proof = auth.prove(hello, clockOffsetMs);
-    const socket = dial({
+    const socket = dialSeed({
       address,
       protocol: "peer",
       tls: auth.tls(),
