@@ -11,18 +11,29 @@ import { CommandError, usageError } from "../cli/exit.ts";
 import { exists, readText, writeNewFile } from "../cli/files.ts";
 
 export const host = "127.0.0.1";
-export const nodeCount = 3;
+/** Also the default. Fewer nodes could not hold three replicas. */
+export const nodeCountMin = 3;
+export const nodeCountMax = 9;
+export const portMax = 0xffff;
 const firstPortDefault = 7400;
 const firstRedisPortDefault = 6380;
 const portsFileName = "ports";
 
-/** Returns one free port per node. `firstPort` is the value of --port. */
-export async function choosePorts(directory: string, firstPort?: number): Promise<number[]> {
+/** Returns one free port per node. `nodeCount` and `firstPort` are the values of --nodes and --port. */
+export async function choosePorts(
+  directory: string,
+  nodeCount?: number,
+  firstPort?: number,
+): Promise<number[]> {
   const saved = await readSavedPorts(directory);
   if (saved === undefined) {
-    const first = firstPort ?? firstPortDefault;
-    const ports = Array.from({ length: nodeCount }, (_, i) => (first === 0 ? 0 : first + i));
-    return probePorts(ports, "choose another first port with --port, or --port 0 for free ports");
+    const ports = portsFrom(firstPort ?? firstPortDefault, nodeCount ?? nodeCountMin, "--port");
+    const hint = "choose another first port with --port, or --port 0 for free ports";
+    return (await probePorts(ports, hint)).sort((a, b) => a - b);
+  }
+  if (nodeCount !== undefined && nodeCount !== saved.length) {
+    const problem = `the cluster in ${directory} has ${saved.length} nodes, not ${nodeCount}`;
+    throw usageError(problem, "omit --nodes, or use a new --data directory");
   }
   const constraint = `the cluster in ${directory} must keep its ports ${saved.join(", ")}`;
   if (firstPort !== undefined && firstPort !== 0 && firstPort !== saved[0]) {
@@ -39,7 +50,7 @@ export async function chooseRedisPorts(
   firstPort: number | undefined,
   mainPorts: readonly number[],
 ): Promise<number[]> {
-  const from = (first: number): number[] => mainPorts.map((_, i) => (first === 0 ? 0 : first + i));
+  const from = (first: number): number[] => portsFrom(first, mainPorts.length, "--redis-port");
   const hint = "choose another first port with --redis-port, or --redis-port 0 for free ports";
   if (firstPort === 0) return from(0);
   if (firstPort !== undefined) return probePorts(from(firstPort), hint);
@@ -53,14 +64,23 @@ export async function savePorts(directory: string, ports: readonly number[]): Pr
   if (!exists(path)) await writeNewFile(path, `${ports.join(" ")}\n`, 0o600);
 }
 
+/** Returns `count` consecutive ports, or zeros if `first` is 0. */
+function portsFrom(first: number, count: number, flag: string): number[] {
+  const firstMax = portMax + 1 - count;
+  if (first > firstMax)
+    throw usageError(`${flag} must be from 0 to ${firstMax} for ${count} nodes, got ${first}`);
+  return Array.from({ length: count }, (_, i) => (first === 0 ? 0 : first + i));
+}
+
 async function readSavedPorts(directory: string): Promise<number[] | undefined> {
   const path = join(directory, portsFileName);
   if (!exists(path)) return undefined;
   const ports = (await readText(path)).trim().split(/\s+/).map(Number);
-  const isPort = (port: number) => Number.isInteger(port) && port > 0 && port <= 0xffff;
-  if (ports.length === nodeCount && ports.every(isPort)) return ports;
-  throw new CommandError("FILE", `${path} must contain ${nodeCount} port numbers`, {
-    hint: "delete the file, and give the cluster's first port with --port",
+  const isPort = (port: number) => Number.isInteger(port) && port > 0 && port <= portMax;
+  if (ports.length >= nodeCountMin && ports.length <= nodeCountMax && ports.every(isPort))
+    return ports;
+  throw new CommandError("FILE", `${path} must contain one port number for each node`, {
+    hint: "delete the file, and give the cluster's size and first port with --nodes and --port",
   });
 }
 

@@ -10,24 +10,23 @@ import { exitCodes, usageError } from "../cli/exit.ts";
 import { makeTempDirectory } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { DevCluster } from "./dev-cluster.ts";
-import { runNodeCommands } from "./node-commands.ts";
-import { choosePorts, chooseRedisPorts, nodeCount } from "./ports.ts";
-
-const firstPortMax = 0x10000 - nodeCount;
+import { commandHelp, runNodeCommands } from "./node-commands.ts";
+import { choosePorts, chooseRedisPorts, nodeCountMax, nodeCountMin, portMax } from "./ports.ts";
 
 export async function runDev(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   rejectUnsupportedOptions(invocation);
   const { data, logLevel = "silent" } = options;
-  const firstPort = parseIntegerOption(options, "port", 0, firstPortMax);
-  const firstRedisPort = parseIntegerOption(options, "redisPort", 0, firstPortMax);
+  const nodeCount = parseIntegerOption(options, "nodes", nodeCountMin, nodeCountMax);
+  const firstPort = parseIntegerOption(options, "port", 0, portMax);
+  const firstRedisPort = parseIntegerOption(options, "redisPort", 0, portMax);
   // Restrict new files to the current user, because they contain data and secrets.
   process.umask(0o077);
   const shutdown = abortOnSignals(invocation, terminalStopSignals);
   const { signal } = shutdown;
   const temporary = typeof data !== "string";
   const directory = temporary ? makeDirectoryRemovedOnExit() : resolve(data);
-  const ports = await choosePorts(directory, firstPort);
+  const ports = await choosePorts(directory, nodeCount, firstPort);
   await using cluster = new DevCluster({
     directory,
     ports,
@@ -37,7 +36,7 @@ export async function runDev(invocation: Invocation): Promise<number> {
     logLevel: String(logLevel),
     onFatal: (error) => shutdown.abort(error),
   });
-  if (output.canRedraw) output.note(`Starting ${nodeCount} nodes…`);
+  if (output.canRedraw) output.note(`Starting ${ports.length} nodes…`);
   await cluster.start(signal);
   const isHealthy = await cluster.waitUntilHealthy(signal);
   if (!signal.aborted) {
@@ -90,11 +89,11 @@ function printReady(
   // In Windows PowerShell, "curl" is an alias of another command.
   const curl = executableName("curl");
   const text = `\
-The ${nodeCount}-node development cluster is ready.
+The ${endpoints.length}-node development cluster is ready.
 
   Endpoints  ${endpoints.join(",")}
   Console    ${consoleUrl}
-  Redis      ${redisUrls[0]} (other nodes: ports ${otherPorts.join(" and ")})
+  Redis      ${redisUrls[0]} (other nodes: ports ${new Intl.ListFormat("en-GB").format(otherPorts)})
   Data       ${data}${temporary ? " (deleted on exit; use --data DIR to keep data)" : ""}
 
 In another terminal:
@@ -102,7 +101,9 @@ In another terminal:
   ${curl} -X PUT -d hello ${origin}/v1/kv/greeting
   ${curl} ${origin}/v1/kv/greeting
 
-To watch hinted handoff, type "stop 3" here, write some keys, then type "start 3".
+To test a failure, type here:
+
+${commandHelp(endpoints.length)}
 Press Ctrl-C to exit.
 `;
   const redis = { redisUrl: redisUrls[0], redisUrls };
