@@ -139,6 +139,9 @@ expectTypeOf(await named.scan({ as: "number" }).toArray()).toEqualTypeOf<
   [string, Found<number>][]
 >();
 expectTypeOf(await bytes.getMany(["k"], { as: "number" })).toEqualTypeOf<Found<number>[]>();
+for await (const event of named.watch({ key: "k", as: "number" }))
+  if (event.type === "put")
+    expectTypeOf([event.key, event.value] as const).toEqualTypeOf<readonly [string, number]>();
 expectTypeOf((await bytes.delete("k")).existed).toEqualTypeOf<boolean | undefined>();
 
 const engine = await openEngine("db", { valueEncoding: "json", keyEncoding: "utf8" });

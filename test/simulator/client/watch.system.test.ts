@@ -398,3 +398,19 @@ test("a watch starts after every node has lost the client's ring", () =>
     await cluster.run(3_000);
     expect((await follow(scenario, db, { key: "k" })).events).toContain("ready");
   }));
+
+test('a watch with as: "number" has the counts of both sides after a partition', () =>
+  runInBucket("siblings", { nodes: 6, dcOf: (id) => (id <= 3 ? "east" : "west") }, async (s) => {
+    const [east, west] = [await s.via([1]), await s.via([4])];
+    await s.settle(east.set("k", 100));
+    const selection = { key: "k", as: "number" };
+    const { events } = await follow(s, east, selection);
+    s.cluster.network.partition([1, 2, 3], [4, 5, 6]);
+    await s.cluster.run(10_000);
+    await s.settle(Promise.all([east.increment("k", 5), west.increment("k", 1)]));
+    await s.cluster.run(1_000);
+    expect(events.at(-1)).toBe("put k 105");
+    s.cluster.network.heal();
+    await s.cluster.run(20_000);
+    expect(events.at(-1)).toBe("put k 106");
+  }));
