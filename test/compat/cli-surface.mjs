@@ -151,6 +151,28 @@ export const collectEmbedded = collector("embedded", async (scenario) => {
   if (/^ +at /m.test(stderr)) scenario.record("stack trace", "KVCTL_DEBUG");
 });
 
+/** Covers the commands that take a directory of `open`, which this process holds. */
+export const collectOpened = collector("opened", async (scenario) => {
+  const { open } = await scenario.build.import();
+  const db = await open(scenario.path("data"));
+  scenario.env = { KVCTL_DB: "data" };
+  try {
+    await scenario.observeAll([
+      "set k 1 --ttl 1d --bucket main",
+      "increment n --bucket main",
+      "get k --bucket main",
+      "scan --bucket main",
+      "export --bucket main",
+      "del k --bucket main",
+      "bucket list",
+      "status",
+      "backup create file",
+    ]);
+  } finally {
+    await db.close();
+  }
+});
+
 export const collectCluster = collector("cluster", async (scenario) => {
   const [first, ...others] = (await freePorts(4)).map((port) => `127.0.0.1:${port}`);
   const seed = await scenario.serve(`--data n1 --listen ${first}`, { EVERWRITE_PARTITIONS: "8" });

@@ -7,7 +7,9 @@ import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { lockSiblingOf } from "../../src/core/versions/locks.ts";
+import type { Versions } from "../../src/core/versions/versions.ts";
 import type { Bucket, Client, DescribedVersions, NodeConfig, Status } from "../../src/index.ts";
 import { ActorTable } from "../../src/store/actor-table.ts";
 import { kindData, rangeOfKind } from "../../src/store/keyspace.ts";
@@ -26,6 +28,9 @@ const large = (name: string) => `large ${name};`.repeat(128);
 const hasProtocol3 = (version: string) => releases[version].protocol >= 3;
 /** Release 0.4.0 added protocol 4, engine format 3, transactions and watches. */
 const hasProtocol4 = (version: string) => releases[version].protocol >= 4;
+/** Release 0.5.0 added protocol 5, `open`, counter bases and expiry changes. */
+const hasProtocol5 = (version: string) => releases[version].protocol >= 5;
+const dayMs = 86_400_000;
 
 // The fixtures were written just after midnight on 2020-01-01, with TTLs of one day.
 const beforeExpiry = "2020-01-01T23:00:00Z";
@@ -233,15 +238,120 @@ describe.each(releasedVersions.filter(hasProtocol4))("data of release %s", (vers
   });
 });
 
-/** Counts the records in a stopped node's directory that hold a transaction's lock. */
-async function countLocks(directory: string): Promise<number> {
+describe.each(releasedVersions.filter(hasProtocol5))("data of release %s", (version) => {
+  const fixtures = join(import.meta.dirname, "fixtures", version);
+
+  describe.each(dates)("on $date", ({ date, expired }) => {
+    test.each(["open-closed", "open-killed"])(
+      "%s keeps its values, counters, TTLs and versions, also after it is reopened",
+      async (name) => {
+        setClock(date);
+        const directory = copyFixture(fixtures, name);
+        const content = {
+          "account/a": 7,
+          "account/b": 13,
+          transfer: { from: "a", to: "b", amount: 3 },
+          profile: { name: "ada", tags: ["a", "b"] },
+          large: large("value"),
+          hits: 42,
+          renewed: "one week",
+          ...(expired ? {} : { session: "one day", "daily-hits": 5 }),
+        };
+        const expectContent = async (expected: object) => {
+          await using db = await everwrite.open(directory);
+          const scanned: Record<string, unknown> = {};
+          for await (const [key, { value }] of db.scan()) scanned[key] = value;
+          expect(scanned).toEqual(expected);
+          expect(Math.round((await db.ttl("renewed")) / dayMs)).toBe(6);
+        };
+        await expectContent(content);
+        {
+          await using db = await everwrite.open(directory);
+          await waitForNewestProtocol(db.client);
+          const saved = JSON.parse(readFileSync(join(fixtures, "open.json"), "utf8"));
+          const written = await db.set("profile", "next", { ifVersion: saved.version });
+          expect(written.version > saved.version).toBe(true);
+          await db.atomic([
+            { type: "increment", key: "account/a", by: -1 },
+            { type: "increment", key: "hits", by: 1 },
+          ]);
+          expect(await db.client.bucket("ordinary").increment("hits")).toBe(43);
+        }
+        await expectContent({ ...content, profile: "next", "account/a": 6, hits: 43 });
+      },
+    );
+  });
+
+  test.each([
+    { name: "counters-unmerged", ...dates[0]! },
+    { name: "counters-merged", ...dates[1]! },
+  ])("$name keeps exact totals on $date, also after each kind of write", async (row) => {
+    setClock(row.date);
+    const hasBase = ({ siblings }: Versions) => siblings.some(({ counterBase }) => counterBase);
+    const stopped = copyFixture(fixtures, `${row.name}/node-1`);
+    expect(await countRecords(stopped, hasBase)).toBeGreaterThan(0);
+    const start = await prepareCluster(fixtures, row.name);
+    const [{ address }] = await Promise.all([start(1), start(2)]);
+    const client = await connect(address);
+    await waitForNewestProtocol(client);
+    await waitForConvergence(client);
+    const both = { r: 2, w: 2 };
+    const totals = {
+      increment: 42,
+      set: 10,
+      "set-increment": 12,
+      delete: undefined,
+      "delete-increment": 2,
+      ttl: row.expired ? undefined : 102,
+      renewed: 12,
+      // Node 2 added 1 to each of these, without seeing the writes of node 1.
+      "concurrent/increment": 103,
+      "concurrent/set": 11,
+      "concurrent/set-increment": 13,
+      "concurrent/delete-increment": 3,
+    };
+    for (const [key, total] of Object.entries(totals)) {
+      expect(await client.getNumber(key, { r: 2 }), key).toBe(total);
+      expect(await client.increment(key, 1, both), key).toBe((total ?? 0) + 1);
+    }
+    expect(Math.round((await client.ttl("renewed", { r: 2 }))! / dayMs)).toBe(6);
+
+    // The release issued this context at 42, so the increment above is concurrent with the put.
+    const saved = readFileSync(join(fixtures, "counter-context.txt"), "utf8");
+    await client.put("increment", "50", { w: 2, context: everwrite.Context.parse(saved) });
+    expect(await client.getNumber("increment", { r: 2 })).toBe(51);
+
+    for (const key of Object.keys(totals)) {
+      await client.delete(key, both);
+      expect(await client.increment(key, 5, both), key).toBe(5);
+      await client.set(key, "20", both);
+      expect(await client.increment(key, 1, both), key).toBe(21);
+    }
+  });
+});
+
+function waitForNewestProtocol(client: Client): Promise<void> {
+  return expect
+    .poll(() => client.admin("status"))
+    .toMatchObject({ clusterProtocol: protocolVersionMax });
+}
+
+function countLocks(directory: string): Promise<number> {
+  return countRecords(directory, (versions) => lockSiblingOf(versions) !== undefined);
+}
+
+/** Counts the matching records in a stopped node's directory. */
+async function countRecords(
+  directory: string,
+  matches: (versions: Versions) => boolean,
+): Promise<number> {
   await using engine = await everwrite.openEngine(directory, { readOnly: true });
   const actors = await ActorTable.load(engine);
   let count = 0;
   for await (const [, record] of engine.scan(rangeOfKind(kindData))) {
     const decoded = decodeRecord(record, actors);
     if (decoded.kind === "invalid") throw new Error(decoded.why);
-    if (lockSiblingOf(decoded.versions) !== undefined) count += 1;
+    if (matches(decoded.versions)) count += 1;
   }
   return count;
 }
@@ -397,8 +507,8 @@ async function expectRedisValues(url: string, expired: boolean): Promise<void> {
  * bound to ports 27401 to 27403, which may be in use. Each node advertises its recorded port but
  * listens on a free one, and this process redirects its outgoing connections.
  */
-async function prepareCluster(fixtures: string) {
-  const directory = copyFixture(fixtures, "cluster");
+async function prepareCluster(fixtures: string, name = "cluster") {
+  const directory = copyFixture(fixtures, name);
   const ports = await freePorts(3);
   const original = net.connect;
   vi.spyOn(net, "connect").mockImplementation((...args: unknown[]) => {

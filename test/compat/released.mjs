@@ -11,6 +11,7 @@ export const releases = {
   "0.2.0": { commit: "a6195c7dbc5659b0edbcf938afd014d8d84d1039", protocol: 2 },
   "0.3.0": { commit: "0679e9ed4de70c77f441917903c19927ce986af7", protocol: 3 },
   "0.4.0": { commit: "ca212dc662917426923017c167fd294525f23402", protocol: 4 },
+  "0.5.0": { commit: "695037e43f54a33d73604f84583cb703d0b18c13", protocol: 5 },
 };
 
 export const releasedVersions = Object.keys(releases);

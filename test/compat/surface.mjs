@@ -6,6 +6,7 @@ import {
   collectCluster,
   collectEmbedded,
   collectHelp,
+  collectOpened,
   collectOperations,
   collectSettings,
 } from "./cli-surface.mjs";
@@ -19,6 +20,7 @@ const collectors = {
   errors: collectErrors,
   help: collectHelp,
   embedded: collectEmbedded,
+  opened: collectOpened,
   cluster: collectCluster,
   settings: collectSettings,
   operations: collectOperations,
@@ -41,7 +43,7 @@ export async function collectSurface(build, section, known = []) {
 
 async function collectRuntime(build, record) {
   for (const entry of Object.keys(build.manifest.exports)) record("runtime entry points", entry);
-  for (const entry of [".", "./engine", "./level"]) {
+  for (const entry of [".", "./engine", "./level", "./keyv", "./unstorage"]) {
     for (const [name, value] of Object.entries(await build.import(entry))) {
       record(`runtime ${build.manifest.name}${entry.slice(1)}`, `${name}=${typeof value}`);
     }

@@ -29,6 +29,8 @@ const isFirstRelease = version === releasedVersions[0];
 const hasProtocol3 = releases[version].protocol >= 3;
 /** Release 0.4.0 added protocol 4, engine format 3, transactions and watches. */
 const hasProtocol4 = releases[version].protocol >= 4;
+/** Release 0.5.0 added protocol 5, `open`, counter bases and expiry changes. */
+const hasProtocol5 = releases[version].protocol >= 5;
 const dayMs = 86_400_000;
 const binary = Uint8Array.of(0, 255, 10, 128);
 const large = (name) => `large ${name};`.repeat(128);
@@ -40,7 +42,7 @@ const realNow = Date.now;
 Date.now = () => realNow() + offsetMs;
 
 const released = new Build(buildReleased(version));
-const { connect, openEngine, orSet, pnCounter, startNode } = await released.import();
+const { connect, open, openEngine, orSet, pnCounter, startNode } = await released.import();
 
 if (mode === "--kill") {
   await writeEngine("engine-killed");
@@ -55,6 +57,10 @@ if (mode === "--kill") {
     await writeFormat3Engine();
     await writeInterruptedTransaction();
   }
+  if (hasProtocol5) {
+    await writeOpenDirectories();
+    await writeCounters();
+  }
   copyDirectory(scratch, fixtures);
 }
 
@@ -66,8 +72,8 @@ function copyDirectory(from, to) {
 /** Format 3 otherwise starts at about 4 GB of blob files. Only an internal function can lower that. */
 async function writeFormat3Engine() {
   const chunk = await import(pathToFileURL(join(released.root, "dist/chunks/engine.js")).href);
-  const open = Object.values(chunk).find(({ name }) => name === "openLocalEngine");
-  const engine = await open("engine-format-3", { workers: false }, undefined, {
+  const openLocalEngine = Object.values(chunk).find(({ name }) => name === "openLocalEngine");
+  const engine = await openLocalEngine("engine-format-3", { workers: false }, undefined, {
     listedBlobFilesMax: 0,
   });
   for (const key of ["a", "b", "c"]) {
@@ -124,6 +130,101 @@ async function writeInterruptedTransaction() {
   copyDirectory(copies[committed - 1], "transaction-locked");
   copyDirectory(copies[committed], "transaction-committed");
   rmSync("copies", { recursive: true });
+}
+
+/** Each write of `open` is synced, so a copy of an idle directory is what a kill would leave. */
+async function writeOpenDirectories() {
+  const db = await open("open-closed", { node: { memtableBytes: 65_536 } });
+  const { version } = await db.set("profile", { name: "ada", tags: ["a", "b"] });
+  writeFileSync("open.json", `${JSON.stringify({ version })}\n`);
+  await db.set("large", large("value"));
+  await db.set("session", "one day", { ttlMs: dayMs });
+  await db.set("renewed", "one week", { ttlMs: dayMs });
+  await db.expire("renewed", 7 * dayMs);
+  await db.increment("hits", 50);
+  await db.increment("hits", -8);
+  await db.increment("daily-hits", 5, { ttlMs: dayMs });
+  await db.set("deleted", true);
+  // The writes above move to an SSTable and a blob file. The later ones stay in the WAL.
+  await db.client.admin("compact");
+  await waitFor("the flush", () => !existsSync("open-closed/000001.log"));
+  await db.delete("deleted");
+  for (const name of "abc") await db.set(`account/${name}`, 10);
+  await db.atomic([
+    { type: "increment", key: "account/a", by: -3 },
+    { type: "increment", key: "account/b", by: 3 },
+    { type: "delete", key: "account/c" },
+    { type: "set", key: "transfer", value: { from: "a", to: "b", amount: 3 } },
+  ]);
+  const ordinary = db.client.bucket("ordinary");
+  await ordinary.increment("hits", 100);
+  await ordinary.set("hits", 40);
+  await ordinary.increment("hits", 2);
+  copyDirectory("open-closed", "open-killed");
+  await db.close();
+}
+
+/**
+ * Writes ordinary counters to two nodes. Each counter starts at 100. The nodes then run one at a time,
+ * so that the keys under `concurrent/` hold writes that no release has merged.
+ */
+async function writeCounters() {
+  const start = (id, membership) =>
+    startNode({
+      ...{ data: `counters/node-${id}`, listen: `127.0.0.1:2740${id}`, memtableBytes: 65_536 },
+      ...{ n: 2, r: 1, w: 1, partitions: 4, ...membership },
+    });
+  const withClient = async (node, use) => {
+    const client = await connect(node.address, { routing: "any", timeoutMs: 60_000 });
+    await use(client);
+    await client.close();
+  };
+  const first = await start(1);
+  const second = await start(2, { join: [first.address] });
+  const concurrent = ["increment", "set", "set-increment", "delete-increment"].map(
+    (name) => `concurrent/${name}`,
+  );
+  await withClient(first, async (client) => {
+    await waitForConvergence(client);
+    const keys = ["increment", "set", "set-increment", "delete", "delete-increment", "renewed"];
+    for (const key of [...keys, ...concurrent]) await client.increment(key, 100, { w: 2 });
+    await client.increment("ttl", 100, { w: 2, ttlMs: dayMs });
+    await waitForConvergence(client);
+    await client.increment("increment", -58);
+    for (const key of ["set", "set-increment"]) await client.set(key, "10");
+    for (const key of ["delete", "delete-increment"]) await client.delete(key);
+    for (const key of ["set-increment", "delete-increment", "ttl"]) await client.increment(key, 2);
+    await client.set("renewed", "10", { ttlMs: dayMs });
+    await client.increment("renewed", 2);
+    await client.expire("renewed", 7 * dayMs);
+    await waitForConvergence(client);
+    writeFileSync("counter-context.txt", String((await client.get("increment")).context));
+  });
+  await second.close();
+  await withClient(first, async (client) => {
+    for (const key of ["set", "set-increment"]) await client.set(`concurrent/${key}`, "10");
+    await client.delete("concurrent/delete-increment");
+    for (const key of ["increment", "set-increment", "delete-increment"])
+      await client.increment(`concurrent/${key}`, 2);
+  });
+  await first.close();
+  const alone = await start(2);
+  await withClient(alone, async (client) => {
+    for (const key of concurrent) assert.equal(await client.increment(key, 1), 101);
+  });
+  await alone.close();
+
+  // The second fixture has the siblings that the release's own merge leaves.
+  copyDirectory("counters", "counters-unmerged");
+  const nodes = [await start(1), await start(2)];
+  await withClient(nodes[0], async (client) => {
+    await waitForConvergence(client);
+    const totals = [];
+    for (const key of concurrent) totals.push(await client.getNumber(key, { r: 2 }));
+    assert.deepEqual(totals, [103, 11, 13, 3]);
+  });
+  for (const node of nodes) await node.close();
+  fs.renameSync("counters", "counters-merged");
 }
 
 async function writeWatchCursor(client) {
