@@ -3,12 +3,13 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { protocolVersionMax, releaseVersion } from "../../src/core/base/protocol-version.ts";
-import { Context, connect } from "../../src/index.ts";
+import { Context, connect, open } from "../../src/index.ts";
 import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { timeouts } from "../support/timeouts.mjs";
 import { waitFor } from "../support/wait-for.mjs";
+import { Build } from "./build.mjs";
 import { incrementWith } from "./increment.mjs";
 import { freePorts } from "./ports.mjs";
 import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
@@ -327,6 +328,83 @@ test("transactions, watches and scripts work beside a 0.4.0 node, and after its 
   await old.close();
   const upgraded = await world.start("protocol-4-1", { ...settings, listen: old.address });
   await check(protocolVersionMax, [upgraded, current]);
+});
+
+test.each(["0.4.0", "0.5.0"])(
+  "counters stay exact beside a %s node, and after its upgrade",
+  async (version) => {
+    const library = libraries[version];
+    const settings = { partitions: 4, n: 2, r: 2, w: 2 };
+    const old = await startReleased(`counters-${version}-1`, settings, library);
+    const current = await world.start(`counters-${version}-2`, {
+      ...settings,
+      join: [old.address],
+    });
+    await current.joined;
+    const options = { timeoutMs: 30_000, routing: "any" };
+    const clients = [
+      await owned(library.connect(current.address, options)),
+      await owned(connect(old.address, options)),
+    ];
+    // Each reset returns the total that it leaves.
+    const resets = {
+      set: (client, key) => client.set(key, "10").then(() => 10),
+      delete: (client, key) => client.delete(key).then(() => 0),
+      update: (client, key) => client.update(key, () => "20").then(() => 20),
+    };
+    const totals = new Map();
+    const changeEachCounter = async (clusterProtocol) => {
+      await expect
+        .poll(() => clients[0].admin("status"))
+        .toMatchObject({ clusterProtocol, transfers: 0, missingLinks: [] });
+      for (const [index, client] of clients.entries()) {
+        for (const [name, reset] of Object.entries(resets)) {
+          const [key, other] = [`${name} ${index}`, clients[1 - index]];
+          expect(await other.increment(key, 100), key).toBe((totals.get(key) ?? 0) + 100);
+          totals.set(key, (await reset(client, key)) + 2);
+          await Promise.all(clients.map((one) => one.increment(key)));
+          for (const one of clients) expect(await one.getNumber(key), key).toBe(totals.get(key));
+        }
+      }
+    };
+    await changeEachCounter(releases[version].protocol);
+
+    await old.close();
+    await world.start(`counters-${version}-1`, { ...settings, listen: old.address });
+    await changeEachCounter(protocolVersionMax);
+  },
+);
+
+test("open of 0.5.0 refuses an upgraded directory, and its kvctl restores a backup of it", async () => {
+  const library = libraries["0.5.0"];
+  const [upgraded, restored, file] = ["open", "open-restored", "open.backup"].map((name) =>
+    world.path(name),
+  );
+  {
+    await using db = await library.open(upgraded);
+    await db.set("before", { release: 5 });
+    await db.client.bucket("ordinary").increment("hits", 100);
+  }
+  {
+    await using db = await open(upgraded);
+    await expect
+      .poll(() => db.client.admin("status"))
+      .toMatchObject({ clusterProtocol: protocolVersionMax });
+    await db.set("after", { release: 6 });
+    await db.client.bucket("ordinary").delete("hits");
+    await db.client.bucket("ordinary").increment("hits", 2);
+  }
+  await expect(library.open(upgraded)).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
+
+  expect(await kvctlInProcess(["--db", upgraded, "backup", "create", file])).toMatchObject({
+    code: 0,
+  });
+  await (await library.open(restored)).close();
+  await new Build(releasedCheckout("0.5.0")).output(["--db", restored, "backup", "restore", file]);
+  await using db = await library.open(restored);
+  const found = await db.getMany(["before", "after"]);
+  expect(found.map(({ value }) => value)).toEqual([{ release: 5 }, { release: 6 }]);
+  expect(await db.client.bucket("ordinary").increment("hits")).toBe(3);
 });
 
 test("kvctl backs up, drops and restores on a 0.2.0 node, which cannot audit these jobs", async () => {
