@@ -14,5 +14,6 @@ export function mayBeConverted(text: string): boolean {
   if (/^\s*(true|false)\s*$/i.test(text)) return text !== "TRUE" && text !== "FALSE";
   // Saves the replacements for JSON values.
   if (/^[{["]/.test(text) || !/\p{Nd}/u.test(text)) return false;
-  return /^[-+.,:/%()\s\p{Nd}\p{Sc}]+$/u.test(text.replace(months, "").replace(numericLetters, ""));
+  // Search for another character. With the `u` flag, a repetition needs stack space for each match.
+  return !/[^-+.,:/%()\s\p{Nd}\p{Sc}]/u.test(text.replace(months, "").replace(numericLetters, ""));
 }

@@ -115,7 +115,7 @@ function checkedCodec(
   const describeFailure = (verb: string, key: string | Uint8Array, cause: unknown) =>
     `cannot ${verb} the value of key ${describeKey(key)} with ${name}: ` +
     // JSON.parse quotes stored data in its messages, so remove control characters.
-    errorMessage(cause).replace(/[\p{Cc} ]+/gu, " ");
+    errorMessage(cause).replace(/[\0- \x7f-\x9f]+/g, " ");
   return {
     encode(value, key) {
       try {

@@ -129,3 +129,9 @@ test("export --format csv warns of cells that a spreadsheet may convert, and wri
     stderr: expect.stringMatching(/may change 1 key and 2 values.*as text/),
   });
 });
+
+test("a numeric value of 10 million digits does not overflow the stack", () => {
+  const text = `€${"1".repeat(10_000_000)}`;
+  expect(mayBeConverted(text)).toBe(true);
+  expect(mayBeConverted(`${text}x`)).toBe(false);
+});

@@ -434,8 +434,9 @@ export function isBucketList(value: unknown): value is readonly string[] {
 }
 
 export function isHexKey(value: unknown): value is string {
-  const isHex = typeof value === "string" && /^([0-9a-f]{2})+$/.test(value);
-  return isHex && value.length <= 2 * keyBytesMax;
+  // Check the length first: the pattern needs stack space for each repetition.
+  if (typeof value !== "string" || value.length > 2 * keyBytesMax) return false;
+  return /^([0-9a-f]{2})+$/.test(value);
 }
 
 function isPartitionList(value: unknown): value is readonly Partition[] {
