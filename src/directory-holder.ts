@@ -9,6 +9,7 @@ import { dirname, isAbsolute, join } from "node:path";
 import { fileIdSync } from "../native-free-engine/base/file-id.ts";
 import { currentFileName } from "../native-free-engine/base/file-names.ts";
 import { hasNamedPipes, hasProcDescriptors } from "../native-free-engine/env/platform.ts";
+import { parseBoundedJson } from "./core/base/json-limits.ts";
 
 export interface HolderRecord {
   readonly pid: number;
@@ -54,9 +55,10 @@ export function otherOwnerOf(directory: string): number | undefined {
 /** Returns undefined unless a whole record is readable. */
 export function readHolderRecord(directory: string): HolderRecord | undefined {
   try {
-    const { pid, socket, secret, directoryId, syncsWrites } = JSON.parse(
-      fs.readFileSync(join(directory, recordName), "utf8"),
-    );
+    const text = fs.readFileSync(join(directory, recordName), "utf8");
+    const { pid, socket, secret, directoryId, syncsWrites } = parseBoundedJson(
+      text,
+    ) as HolderRecord;
     const isValid =
       Number.isInteger(pid) && typeof socket === "string" && typeof secret === "string";
     const isOwn = isValid && (!isAbsolute(socket) || directoryId === fileIdSync(directory));

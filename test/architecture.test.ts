@@ -78,7 +78,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/(client|calls)/|^src/(index|open/open|directory-holder|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|json-limits|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls)/|^src/(index|open/open|directory-holder|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|json-(limits|syntax)|limits)|core/admin/command-table|core/updates/counter|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
     "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|file-names|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
@@ -111,7 +111,8 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   // Checkpoints and restores reuse the engine's directory lock and its portable sync and rename.
   {
     files: /^src\/server\/storage\/(restore-staging|checkpoint-files)\.ts$/,
-    mayImport: /^(src\/|native-free-engine\/((errors|env\/node-disk)\.ts|base\/))/,
+    mayImport:
+      /^(src\/|native-free-engine\/((errors|env\/node-disk|recovery\/own-files)\.ts|base\/))/,
   },
   {
     files: /^src\/busy-files\.ts$/,
@@ -213,6 +214,7 @@ describe("imports", () => {
       "src/core/base/collections.ts",
       "src/core/base/error-codes.ts",
       "src/core/base/failure.ts",
+      "src/core/base/json-limits.ts",
       "src/core/base/limits.ts",
       "src/core/crdt/crdt.ts",
       "src/core/crdt/pn-counter.ts",

@@ -9,6 +9,7 @@ import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { z } from "zod";
 import { retryFileCall } from "../../src/busy-files.ts";
+import { parseBoundedJson } from "../../src/core/base/json-limits.ts";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { messageOf } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
@@ -136,7 +137,9 @@ export class BackupReader {
   }
 
   #parseManifest(line: string): Manifest {
-    const parsed = manifestSchema.safeParse(JSON.parse(line).manifest);
+    // The line starts with `manifestPrefix`, so it is an object.
+    const { manifest } = parseBoundedJson(line) as { manifest: unknown };
+    const parsed = manifestSchema.safeParse(manifest);
     if (parsed.success) return parsed.data;
     throw this.#invalid(`manifest field "${parsed.error.issues[0]?.path.join(".")}" is invalid`);
   }

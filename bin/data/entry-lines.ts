@@ -8,6 +8,7 @@
  */
 
 import type { BatchOperation } from "../../native-free-engine/index.ts";
+import { exceededJsonLimit, requestJsonLimits } from "../../src/core/base/json-limits.ts";
 import { expiresAtMax } from "../../src/core/base/limits.ts";
 import {
   decode,
@@ -23,7 +24,6 @@ import { isCollectionField, parseCollection } from "./collection-fields.ts";
 import { pnCounterTotal } from "./counters.ts";
 import {
   findSyntaxError,
-  hasMoreValuesThan,
   parsedLengthMax,
   rawJsonMember,
   rawJsonMembers,
@@ -225,6 +225,7 @@ const mapHint = "to store each member of one object under its name, use --format
 const knownField = /^((key|values?)(Base64)?|expiresAt|bucket|versions)$/;
 /** More values than any field but "value" can hold, and more unknown fields than are reported. */
 const parsedValuesMax = 10_000;
+const fieldLimits = { ...requestJsonLimits, elements: parsedValuesMax };
 
 /** Refuses a field whose JSON text is too long for any encoding, so that it is never decoded. */
 export function checkJsonLength(name: string, json: string, max: number): InvalidLine | undefined {
@@ -256,7 +257,7 @@ function parseRecord(line: string, limits: EntryLimits): { parsed: unknown } | I
     else {
       const tooLong = checkJsonLength(name, json, max);
       if (tooLong !== undefined) return tooLong;
-      if (hasMoreValuesThan(json, parsedValuesMax)) members.set(name, "[[]]");
+      if (exceededJsonLimit(json, fieldLimits) !== undefined) members.set(name, "[[]]");
     }
   }
   return {

@@ -3,6 +3,7 @@
  * byte, for example for `[{},{},…]`, so it must not receive a large record.
  */
 
+import { scanForSyntaxError, skipWhitespace } from "../../src/core/base/json-syntax.ts";
 import { messageOf } from "../../src/errors.ts";
 
 /** JSON.parse may receive any text up to this length. */
@@ -17,53 +18,6 @@ export function findSyntaxError(text: string): string | undefined {
   } catch (error) {
     return messageOf(error);
   }
-}
-
-const literal = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
-// biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain them.
-const unescapedRun = /[^"\\\x00-\x1f]*/y;
-const escapeSequence = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
-
-/** Accepts the same texts as JSON.parse. Uses one byte outside the heap per level of nesting. */
-export function scanForSyntaxError(text: string): string | undefined {
-  const isObjectAt = new Uint8Array(text.length);
-  let depth = 0;
-  let at = 0;
-  const match = (pattern: RegExp): boolean => {
-    pattern.lastIndex = at;
-    if (!pattern.test(text)) return false;
-    at = pattern.lastIndex;
-    return true;
-  };
-  const accept = (character: string): boolean => {
-    at = skipWhitespace(text, at);
-    if (text[at] !== character) return false;
-    at += 1;
-    return true;
-  };
-  const acceptRestOfString = (): boolean => {
-    do match(unescapedRun);
-    while (match(escapeSequence));
-    return text[at] === '"' && accept('"');
-  };
-  const error = (): string =>
-    at < text.length ? `unexpected character at position ${at}` : "unexpected end of input";
-  for (;;) {
-    const needsName = depth > 0 && isObjectAt[depth - 1] === 1;
-    if (needsName && !(accept('"') && acceptRestOfString() && accept(":"))) return error();
-    const isObject = accept("{");
-    if (isObject || accept("[")) {
-      if (!accept(isObject ? "}" : "]")) {
-        isObjectAt[depth++] = Number(isObject);
-        continue;
-      }
-    } else if (!(accept('"') ? acceptRestOfString() : match(literal))) return error();
-    while (depth > 0 && accept(isObjectAt[depth - 1] === 1 ? "}" : "]")) depth -= 1;
-    if (depth === 0) break;
-    if (!accept(",")) return error();
-  }
-  at = skipWhitespace(text, at);
-  return at === text.length ? undefined : error();
 }
 
 /**
@@ -110,22 +64,6 @@ export function unescapedLength(json: string): number {
     length -= json[at + 1] === "u" ? 5 : 1;
   }
   return length;
-}
-
-/** True if valid JSON text has more than about `max` values, at any depth. */
-export function hasMoreValuesThan(json: string, max: number): boolean {
-  let count = 0;
-  for (let at = 0; at < json.length && count <= max; ) {
-    if (",[{".includes(json[at]!)) count += 1;
-    at = json[at] === '"' ? endOfString(json, at) : at + 1;
-  }
-  return count > max;
-}
-
-function skipWhitespace(text: string, at: number): number {
-  let next = at;
-  while (text.charCodeAt(next) <= 0x20 && " \t\r\n".includes(text[next]!)) next += 1;
-  return next;
 }
 
 /** Returns the index after the closing quote of the string that starts at `at`. */

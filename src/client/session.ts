@@ -10,6 +10,7 @@
 import { copyInputBytes, deadlineAfter } from "../calls/arguments.ts";
 import { Context } from "../calls/context.ts";
 import { setBounded } from "../core/base/bounded-map.ts";
+import { parseBoundedJson } from "../core/base/json-limits.ts";
 import type { Key } from "../core/base/key.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import type { Update } from "../core/updates/update.ts";
@@ -129,7 +130,8 @@ export class ClusterSession implements ReadWriter {
 
   #restore(token: string): void {
     try {
-      const seen = JSON.parse(Buffer.from(token, "base64url").toString()) as [unknown, string[]][];
+      const json = Buffer.from(token, "base64url").toString();
+      const seen = parseBoundedJson(json) as [unknown, string[]][];
       for (const [key, contexts] of seen) {
         if (typeof key !== "string") throw new TypeError("session key must be a hex string");
         this.#contextsByKey.set(key, contexts.map(Context.parse));

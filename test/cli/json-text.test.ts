@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { findSyntaxError, scanForSyntaxError, unescapedLength } from "../../bin/data/json-text.ts";
+import { findSyntaxError, unescapedLength } from "../../bin/data/json-text.ts";
+import { scanForSyntaxError } from "../../src/core/base/json-syntax.ts";
 
 test("the scanner accepts the same texts as JSON.parse", () => {
   const insertion = fc.constantFrom("", ...'[]{}",:\\ \n\t\0-+.0eEu\ufeff');

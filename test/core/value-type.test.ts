@@ -10,6 +10,7 @@ test.each<[string, string[], object]>([
   ["an empty value", [""], { type: "text" }],
   ["broken JSON", ['{"a":'], { type: "text" }],
   ["JSON", [' {"a":1}'], { type: "json" }],
+  ["deeply nested JSON", ["[".repeat(500_000) + "]".repeat(500_000)], { type: "json" }],
   ["invalid UTF-8", ["\xff"], { type: "binary" }],
   ["a control character", ["a\0"], { type: "binary" }],
   ["a decimal integer", ["-12"], { type: "integer", number: -12 }],

@@ -1,4 +1,5 @@
 /** Lossless conversions between bytes and the text that the console displays and edits. */
+import { scanForSyntaxError } from "../../core/base/json-syntax.ts";
 import { decodeText } from "../../core/updates/value-type.ts";
 import { invisibleCharacter } from "./invisible.ts";
 
@@ -76,11 +77,7 @@ const indentDepthMax = 20;
  * would round large numbers and drop duplicate fields.
  */
 export function indentJson(text: string): string | undefined {
-  try {
-    JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+  if (scanForSyntaxError(text) !== undefined) return undefined;
   let depth = 0;
   const newline = (level: number) => `\n${"  ".repeat(Math.min(level, indentDepthMax))}`;
   return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\}|\[\]|[{}[\],:]|\s+/g, (token) => {

@@ -1,6 +1,7 @@
 /** The signature of admin command handlers, and their JSON input and output. */
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import { parseBoundedJson } from "../base/json-limits.ts";
 import type { Command, Result } from "../commands.ts";
 
 export type AdminCommand = Command & { readonly kind: "admin" };
@@ -18,9 +19,10 @@ export function toResult(reply: object): Result {
   return "kind" in reply ? (reply as Result) : { kind: "answer", json: JSON.stringify(reply) };
 }
 
+/** Returns undefined for invalid JSON, and for JSON over `documentJsonLimits`. */
 export function tryParseJson(text: string): unknown {
   try {
-    return JSON.parse(text);
+    return parseBoundedJson(text);
   } catch {
     return undefined;
   }

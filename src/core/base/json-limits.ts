@@ -13,6 +13,11 @@ export interface JsonLimits {
 /** Limits of a request. The largest valid one, a transaction, has 3 levels and under 10,000 elements. */
 export const requestJsonLimits: JsonLimits = { depth: 64, elements: 100_000 };
 
+/** Limits of a node's report, a settings file, a session token and a backup's manifest. */
+export const documentJsonLimits: JsonLimits = { depth: 64, elements: 1_000_000 };
+/** Limits of a stored value, whose size limit bounds its elements. */
+export const valueJsonLimits: JsonLimits = { depth: 1_000, elements: Number.POSITIVE_INFINITY };
+
 const quote = 0x22;
 const comma = 0x2c;
 const backslash = 0x5c;
@@ -44,6 +49,13 @@ export function exceededJsonLimit(
       return `is nested more than ${limits.depth} levels deep`;
   }
   return undefined;
+}
+
+/** Like `JSON.parse`, but first throws a SyntaxError if the text exceeds a limit. */
+export function parseBoundedJson(text: string, limits = documentJsonLimits): unknown {
+  const excess = exceededJsonLimit(text, limits);
+  if (excess !== undefined) throw new SyntaxError(`the JSON ${excess}`);
+  return JSON.parse(text);
 }
 
 function codeAt(json: string | Uint8Array, at: number): number {

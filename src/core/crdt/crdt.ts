@@ -11,6 +11,8 @@
  * `update` recognizes these types and applies the change exactly once.
  */
 
+import { parseBoundedJson, valueJsonLimits } from "../base/json-limits.ts";
+
 export interface Crdt<State> {
   readonly empty: State;
   /** Merges two states. The operation is commutative, associative and idempotent. */
@@ -50,10 +52,10 @@ export function encodeJson(value: unknown): Uint8Array {
   return encoder.encode(JSON.stringify(value));
 }
 
-/** Parses UTF-8 JSON. Returns undefined if `bytes` is malformed. */
+/** Parses UTF-8 JSON. Returns undefined if `bytes` is malformed or nested too deeply. */
 export function decodeJson(bytes: Uint8Array): unknown {
   try {
-    return JSON.parse(decoder.decode(bytes));
+    return parseBoundedJson(decoder.decode(bytes), valueJsonLimits);
   } catch {
     return undefined;
   }

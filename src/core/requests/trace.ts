@@ -1,5 +1,6 @@
 /** Records the timeline of a traced request (`kvctl trace`). */
 import type { Millis, NodeId } from "../base/ids.ts";
+import { parseBoundedJson } from "../base/json-limits.ts";
 
 interface TraceEntry {
   readonly atMs: number;
@@ -37,7 +38,7 @@ export class Trace {
 function parseEntries(text: string | undefined): TraceEntry[] {
   if (text === undefined) return [];
   try {
-    const value: unknown = JSON.parse(text);
+    const value = parseBoundedJson(text);
     return Array.isArray(value) ? value.filter(isTraceEntry) : [];
   } catch {
     return [];

@@ -5,7 +5,7 @@ import {
   decodeValue,
   hasTypeHeader,
 } from "../base/collections.ts";
-import { decodeJson } from "../crdt/crdt.ts";
+import { scanForSyntaxError } from "../base/json-syntax.ts";
 import { decimalBytesMax, isPnCounter, numberOf } from "./counter.ts";
 
 export const valueTypes = [
@@ -39,7 +39,8 @@ export function valueTypeOf(values: readonly Uint8Array[]): ValueType {
   if (sibling !== undefined) return {};
   const text = decodeText(value);
   if (text === undefined) return { type: decodeCollection(value)?.type ?? "binary" };
-  return { type: /^\s*[[{"]/.test(text) && decodeJson(value) !== undefined ? "json" : "text" };
+  const isJson = /^\s*[[{"]/.test(text) && scanForSyntaxError(text) === undefined;
+  return { type: isJson ? "json" : "text" };
 }
 
 /** Returns undefined for invalid UTF-8, and for control characters other than tab, CR and LF. */

@@ -7,8 +7,10 @@
  * file, which may hold a secret.
  */
 
-/** Maximum JSON nesting depth. Prevents a stack overflow when an error message prints the value. */
-const depthMax = 64;
+import { documentJsonLimits, parseBoundedJson } from "../../core/base/json-limits.ts";
+
+/** The checker recurses, and reports where the nesting becomes too deep. */
+const depthMax = documentJsonLimits.depth;
 
 const whitespacePattern = /[ \t\r\n]*/y;
 const scalarPattern = /true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?/y;
@@ -18,7 +20,7 @@ const escapePattern = /\\(["\\/bfnrt]|u[\da-fA-F]{4})/y;
 
 /**
  * Throws a SyntaxError with the line and column for invalid JSON, duplicate fields or excessive
- * nesting.
+ * nesting, and without a position for too many elements.
  */
 export function parseStrictJson(text: string): unknown {
   // Detect comment lines. The pattern cannot match inside a JSON string, which never spans lines.
@@ -27,7 +29,7 @@ export function parseStrictJson(text: string): unknown {
     throw new SyntaxError(`line ${comment + 1} is a comment, which JSON does not allow; remove it`);
   }
   new JsonChecker(text).checkDocument();
-  return JSON.parse(text);
+  return parseBoundedJson(text);
 }
 
 class JsonChecker {

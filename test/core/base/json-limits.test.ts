@@ -1,6 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { tryParseJson } from "../../../src/core/admin/handler.ts";
 import { exceededJsonLimit } from "../../../src/core/base/json-limits.ts";
+import { decodeJson } from "../../../src/core/crdt/crdt.ts";
+import { parseStrictJson } from "../../../src/server/config/strict-json.ts";
 
 function measure(value: unknown): { depth: number; elements: number } {
   if (typeof value !== "object" || value === null) return { depth: 0, elements: 0 };
@@ -35,4 +38,15 @@ test("brackets that never close count, and those in an unclosed string do not", 
   expect(exceededJsonLimit("[".repeat(65))).toBe("is nested more than 64 levels deep");
   expect(exceededJsonLimit(`"${"[".repeat(65)}`)).toBeUndefined();
   expect(exceededJsonLimit(`"\\"${"[".repeat(65)}\\`)).toBeUndefined();
+});
+
+test("a message, a stored value and a settings file are checked before they are parsed", () => {
+  const nested = (levels: number) => "[".repeat(levels) + "]".repeat(levels);
+  const wide = `[${"[],".repeat(1_000_000)}[]]`;
+  expect(tryParseJson(nested(64))).toBeInstanceOf(Array);
+  expect(tryParseJson(nested(65))).toBeUndefined();
+  expect(tryParseJson(wide)).toBeUndefined();
+  expect(decodeJson(Buffer.from(nested(1_000)))).toBeInstanceOf(Array);
+  expect(decodeJson(Buffer.from(nested(1_001)))).toBeUndefined();
+  expect(() => parseStrictJson(wide)).toThrow("the JSON has more than 1000000 array elements");
 });
