@@ -1,5 +1,6 @@
 /** Creates and connects the components of an open engine, and shuts them down in order. */
 
+import { firstFreeNumber } from "./base/file-names.ts";
 import { reservedFiles } from "./base/limits.ts";
 import type { RepairHooks } from "./base/repair-hooks.ts";
 import { BackgroundErrors } from "./compaction/background-errors.ts";
@@ -63,6 +64,7 @@ interface SharedState extends EngineEnv {
   readonly recoveryReport: RecoveryResult["report"];
   /** File numbers and lengths of the WALs that the manifest lists as complete. */
   readonly sealedLogs: RecoveryResult["sealedLogs"];
+  readonly unfinishedFiles: RecoveryResult["unfinishedFiles"];
   readonly budget: EventLoopBudget;
   readonly cache: BlockCache;
   readonly cachePreloader: CachePreloader;
@@ -228,6 +230,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     identity: recovered.identity,
     recoveryReport: recovered.report,
     sealedLogs: recovered.sealedLogs,
+    unfinishedFiles: recovered.unfinishedFiles,
     budget,
     cache,
     cachePreloader: new CachePreloader({ clock, tree, cache }),
@@ -247,7 +250,10 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
     }),
     scans: new ScanRegistry(),
     checkpointDirectories: new Set(),
-    allocateFileNumber: () => nextFile++,
+    allocateFileNumber: () => {
+      nextFile = firstFreeNumber(nextFile, recovered.unrelatedNumbers);
+      return nextFile++;
+    },
     nextFile: () => nextFile,
     descriptorCache,
     ...env,
@@ -317,7 +323,8 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
   return { segments, commit, scheduler, jobs, versions, errors };
 }
 
-function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): ManifestState {
+function manifestState(state: SharedState): ManifestState {
+  const { identity, tree, nextFile, sealedLogs, unfinishedFiles } = state;
   const oldest = (tree.sealedSegments.at(-1) ?? tree.activeSegment).memtable;
   return {
     ...identity,
@@ -326,6 +333,7 @@ function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): M
     lastSequence: oldest.firstSequence,
     logNumber: oldest.logNumber,
     sealedLogs: sealedLogs.filter(({ number }) => number >= oldest.logNumber),
+    unfinishedFiles,
   };
 }
 
@@ -443,21 +451,27 @@ function stalledWriteError(cause: unknown): EngineError {
   return new EngineError("DISK_FULL", message, { cause });
 }
 
-/** Syncs the unflushed WALs and records their lengths in the manifest. */
+/** Syncs the unflushed WALs and records their lengths and the clean close in the manifest. */
 async function sealLogs(components: EngineComponents): Promise<void> {
-  const { tree, commit, versions } = components;
+  const { disk, directory, tree, tableCache, commit, versions } = components;
   if (tree.activeSegment.memtable.end > fileHeaderBytes) commit.seal(tree.activeSegment);
   commit.throwIfFailed();
   const unflushed = [tree.activeSegment, ...tree.sealedSegments].filter(
     ({ memtable }) => memtable.end > fileHeaderBytes,
   );
-  if (unflushed.length === 0) return;
   for (const { log } of unflushed) if (log.syncedBytes < log.writtenBytes) await log.sync();
   const sealedLogs = unflushed.map(({ memtable }) => ({
     number: memtable.logNumber,
     end: memtable.end,
   }));
-  await versions.installEdit({ added: [], removed: [], sealedLogs }).catch((error: unknown) => {
+  // A power cut must not bring back a deleted, unfinished file once the manifest says there is none.
+  await tableCache.waitForRemovals();
+  const isSynced = await disk.syncDirectory(directory).then(
+    () => true,
+    () => false,
+  );
+  const edit = { added: [], removed: [], sealedLogs, ...(isSynced && { isClosed: true as const }) };
+  await versions.installEdit(edit).catch((error: unknown) => {
     // The synced WALs are recoverable without this edit.
     if (!isDiskFullError(error) || versions.hasManifestFailed) throw error;
   });

@@ -23,6 +23,7 @@ import {
 import { liveBlobFiles } from "./manifest/version.ts";
 import { type EngineTuning, resolveEngineSettings } from "./options.ts";
 import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
+import { listOwnFiles } from "./recovery/own-files.ts";
 import {
   type DatabaseIdentity,
   type RecoveryDeps,
@@ -121,7 +122,7 @@ async function openReadWrite(
  */
 function diskFullError({ disk, directory, settings }: RecoveryDeps, cause: unknown): EngineError {
   let bytes = settings.tuning.reserveBytes / 2;
-  for (const name of disk.listSync(directory)) {
+  for (const name of listOwnFiles(disk, directory)) {
     if (parseFileName(name).kind !== "log") continue;
     const log = disk.openSync(`${directory}/${name}`, "read");
     bytes += log.bytesSync();

@@ -1,7 +1,7 @@
 /**
  * Builds and parses the file names of a database directory. File numbers come from one counter,
- * have at least six digits, and must be compared numerically. Parsing is strict, so that the engine
- * never mistakes an unrelated file for an obsolete database file and deletes it.
+ * have at least six digits, and must be compared numerically. An unrelated file can have such a name
+ * too, so check recovery/own-files.ts before deleting a file from a directory listing.
  */
 
 export type FileKind =
@@ -39,6 +39,13 @@ export function logName(number: number): string {
 
 export function manifestName(number: number): string {
   return `MANIFEST-${padFileNumber(number)}`;
+}
+
+/** Returns the first number from `from` that is not in `taken`. */
+export function firstFreeNumber(from: number, taken: ReadonlySet<number>): number {
+  let number = from;
+  while (taken.has(number)) number += 1;
+  return number;
 }
 
 export function pathIn(directory: string, name: string): string {

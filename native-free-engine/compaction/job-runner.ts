@@ -8,8 +8,15 @@ import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { DirectoryGuard } from "../env/directory-guard.ts";
 import type { Disk } from "../env/disk.ts";
 import type { DiskSpaceMonitor } from "../env/disk-space.ts";
-import { isFileDamage, isResourceShortage, isTransientError, wrapSystemError } from "../errors.ts";
+import {
+  hasCode,
+  isFileDamage,
+  isResourceShortage,
+  isTransientError,
+  wrapSystemError,
+} from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
+import { isUnrelatedFile } from "../manifest/file-evidence.ts";
 import type { TableCache } from "../manifest/table-set.ts";
 import {
   estimateUncompressedBytes,
@@ -270,6 +277,8 @@ export class JobRunner {
       try {
         return await this.#deps.workers.run(job);
       } catch (error) {
+        // Another program has taken one of the job's file names, and the job has deleted its outputs.
+        if (hasCode(error, "EEXIST")) continue;
         this.#removeOutputs(job);
         if (isFileDamage(error)) this.#deps.repair?.report(error);
         if (isResourceShortage(error)) this.#deps.descriptorCache.shrink();
@@ -283,7 +292,8 @@ export class JobRunner {
   #removeOutputs(job: Job): void {
     const { disk, directory, tableCache } = this.#deps;
     for (const name of outputNumbers(job).flatMap((each) => [tableName(each), blobName(each)])) {
-      if (disk.existsSync(pathIn(directory, name))) tableCache.removeInBackground(name);
+      if (!disk.existsSync(pathIn(directory, name))) continue;
+      if (!isUnrelatedFile(disk, directory, name)) tableCache.removeInBackground(name);
     }
   }
 

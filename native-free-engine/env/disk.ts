@@ -13,6 +13,7 @@
  * as ENOENT, ENOSPC and EIO, which callers wrap.
  */
 import { pathIn, temporarySuffix } from "../base/file-names.ts";
+import { hasCode } from "../errors.ts";
 import type { Clock } from "./clock.ts";
 import { retryWhileBusy } from "./retries.ts";
 
@@ -158,19 +159,61 @@ export function readWholeFile(disk: Disk, path: string, bytesMax?: number): Uint
   }
 }
 
+/** Allocates a file number, and skips names that another program has taken since the open. */
+export function allocateUnusedNumber(
+  deps: { disk: Disk; directory: string; allocateFileNumber: () => number },
+  nameOf: (number: number) => string,
+): number {
+  for (;;) {
+    const number = deps.allocateFileNumber();
+    if (!deps.disk.existsSync(pathIn(deps.directory, nameOf(number)))) return number;
+  }
+}
+
+/** A file without a number. An unrelated file may have its name. */
+export interface FixedFile {
+  readonly name: string;
+  /** Whether the engine wrote a file that starts with these bytes. It may be torn or damaged. */
+  readonly isOwn: (bytes: Uint8Array) => boolean;
+}
+
+/** The smallest unit of data that a disk can lose. */
+export const sectorBytes = 512;
+
+/**
+ * Returns the first of `NAME`, `NAME.1`, `NAME.2` and so on, each followed by `suffix`, that no
+ * unrelated file has. Throws a system error if a file is unreadable.
+ */
+export function findOwnName(disk: Disk, directory: string, file: FixedFile, suffix = ""): string {
+  for (let index = 0; ; index++) {
+    const name = (index === 0 ? file.name : `${file.name}.${index}`) + suffix;
+    const path = pathIn(directory, name);
+    if (!disk.existsSync(path)) return name;
+    try {
+      const bytes = readWholeFile(disk, path, sectorBytes);
+      // Only a temporary file can lose its content in a crash.
+      const isBlank = bytes.every((byte) => byte === 0);
+      if (isBlank ? suffix === temporarySuffix : file.isOwn(bytes)) return name;
+    } catch (error) {
+      if (!hasCode(error, "EISDIR")) throw error;
+    }
+  }
+}
+
 /**
  * Replaces a file atomically, and syncs it and its directory. Each step waits for a busy file. After
  * a transient error, the old file is unchanged.
  */
 export async function replaceFile(
   { disk, clock, directory }: { disk: Disk; clock: Clock; directory: string },
-  name: string,
+  target: FixedFile,
   bytes: Uint8Array,
   waitMsMax?: number,
 ): Promise<void> {
-  const path = pathIn(directory, name);
-  const temporary = path + temporarySuffix;
+  const path = pathIn(directory, target.name);
+  let temporary = path + temporarySuffix;
   const create = (): DiskFile => {
+    temporary = pathIn(directory, findOwnName(disk, directory, target, temporarySuffix));
     // A crash may have left a stale temporary file.
     if (disk.existsSync(temporary)) disk.removeSync(temporary);
     return disk.openSync(temporary, "create");
@@ -187,6 +230,18 @@ export async function replaceFile(
     throw error;
   }
   await disk.syncDirectory(directory);
+}
+
+/** Like `replaceFile`, but uses the name from `findOwnName`. */
+export async function replaceFixedFile(
+  deps: { disk: Disk; clock: Clock; directory: string },
+  file: FixedFile,
+  bytes: Uint8Array,
+  waitMsMax?: number,
+): Promise<void> {
+  const findName = () => findOwnName(deps.disk, deps.directory, file);
+  const name = await retryWhileBusy(deps.clock, findName, waitMsMax);
+  await replaceFile(deps, { ...file, name }, bytes, waitMsMax);
 }
 
 /**

@@ -102,6 +102,14 @@ export function encodeLockRecord(record: LockRecord): string {
   return `${JSON.stringify(record)}\n`;
 }
 
+/** Whether `text` is a lock record, or what a crash can leave of one. */
+export function isOwnLockText(text: string): boolean {
+  const start = '{"pid":';
+  const written = text.split("\0", 1)[0]!;
+  if (written === "") return /^\0*$/.test(text);
+  return start.startsWith(written) || written.startsWith(start) || !!decodeLockRecord(text);
+}
+
 /** Parses a LOCK file. Returns undefined if it holds no valid record. Ignores unknown fields. */
 export function decodeLockRecord(text: string): LockRecord | undefined {
   let parsed: unknown;

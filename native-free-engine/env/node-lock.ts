@@ -25,6 +25,7 @@ import {
   encodeLockRecord,
   holderLiveness,
   isLivenessSocketName,
+  isOwnLockText,
   type Liveness,
   type LivenessEvidence,
   type LockHolder,
@@ -341,13 +342,22 @@ class DirectoryLock implements DiskLock {
 
   // Locking step 3: write the LOCK file, which identifies the lock holder.
 
-  /** Writes the LOCK file. On a full disk, returns false and holds the lock without the file. */
+  /**
+   * Writes the LOCK file. On a full disk, or if an unrelated file has that name, returns false and
+   * holds the lock without the file.
+   */
   async #writeLockFile(): Promise<boolean> {
     const { livenessSocket, kernelLock } = this.#ownRecord;
     const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
     this.#cleanups.push(() => this.#retry(() => this.#removeLockFile()));
     for (let attempt = 0; attempt < takeoverAttemptsMax; attempt++) {
       const existing = await this.#retry(() => readLockFile(this.#lockPath));
+      if (existing !== undefined && !isOwnLockText(existing)) {
+        // Only LOCK excludes a process on another host.
+        if (isExclusive && !this.#ownRecord.isRemote) return false;
+        const message = `${this.#lockPath} is not a lock file of Everwrite; move it, or use another directory`;
+        throw new EngineError("DIRECTORY_INVALID", message);
+      }
       if (existing !== undefined) {
         await this.#throwUnlessLockIsStale(existing);
         await this.#removeStaleRecord(existing);

@@ -3,13 +3,15 @@
  * lists would grow with the square of the data, so engine format 3 records only the range of a long
  * list. The list itself is in the table's properties.
  */
-import { blobPath, parseFileName, tablePath } from "../base/file-names.ts";
+
+import { blobName, blobPath, parseFileName, tablePath } from "../base/file-names.ts";
 import { type BlobFileUsage, blobUsage, type HasBlobFiles } from "../blob/usage.ts";
 import { byNumber } from "../blob/usage-update.ts";
 import type { Disk } from "../env/disk.ts";
 import { hasCode, isTransientError } from "../errors.ts";
 import { readTableProperties } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
+import { isUnrelatedFile } from "./file-evidence.ts";
 import type { ManifestState } from "./version.ts";
 
 /** The longest list that a manifest of format 3 holds. 256 blob files are 4 GiB by default. */
@@ -82,6 +84,7 @@ function assumeBlobFiles(
   for (const { kind, number } of disk.listSync(directory).map(parseFileName)) {
     if (kind !== "blob" || number < first || number > last) continue;
     const others = known.get(number);
+    if (others === undefined && isUnrelatedFile(disk, directory, blobName(number))) continue;
     const bytes = others?.bytes ?? fileBytes(disk, blobPath(directory, number));
     const referencedBytes = Math.max(1, bytes - (others?.referencedBytes ?? 0));
     if (bytes > 0) files.push({ number, bytes, referencedBytes });

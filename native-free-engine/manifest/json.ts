@@ -20,6 +20,7 @@ import {
   type ManifestState,
   type RemovedTable,
   tryApplyEdit,
+  type UnfinishedFiles,
   type VersionEdit,
 } from "./version.ts";
 
@@ -41,6 +42,8 @@ const knownFields: readonly unknown[] = [
   "lastSequence",
   "logNumber",
   "sealedLogs",
+  "unfinishedFiles",
+  "isClosed",
   "added",
   "removed",
   "blobFiles",
@@ -69,6 +72,7 @@ export function encodeState(state: ManifestState, listMax = listedBlobFilesMaxDe
     lastSequence: state.lastSequence,
     logNumber: state.logNumber,
     sealedLogs: state.sealedLogs,
+    unfinishedFiles: state.unfinishedFiles,
     ...encodeAdded(added, listMax),
   });
 }
@@ -119,8 +123,19 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
   }
   const version = tryApplyEdit(emptyVersion, edit);
   if (typeof version === "string") return version;
-  const sealed = sealedLogs ?? [];
-  return { databaseId, hashSeed, version, nextFile, lastSequence, logNumber, sealedLogs: sealed };
+  const unfinishedFiles = readUnfinishedFiles(fields.get("unfinishedFiles"));
+  if (typeof unfinishedFiles === "string") return unfinishedFiles;
+  const counters = { nextFile, lastSequence, logNumber };
+  const state = { databaseId, hashSeed, version, ...counters, sealedLogs: sealedLogs ?? [] };
+  return unfinishedFiles === undefined ? state : { ...state, unfinishedFiles };
+}
+
+function readUnfinishedFiles(value: unknown): UnfinishedFiles | string | undefined {
+  if (value === undefined) return undefined;
+  const fields = toFieldMap(value);
+  const [from, except] = [fields?.get("from"), fields?.get("except")];
+  if (isUint(from) && Array.isArray(except) && except.every(isUint)) return { from, except };
+  return "unfinishedFiles must have the file numbers from and except";
 }
 
 export function decodeEdit(fields: PayloadFields): VersionEdit | string {
@@ -138,7 +153,13 @@ export function decodeEdit(fields: PayloadFields): VersionEdit | string {
     if (!isUint(value)) return `${name} is not a non-negative integer`;
     numbers[name] = value;
   }
-  return { added, removed, ...numbers, ...(sealedLogs === undefined ? {} : { sealedLogs }) };
+  return {
+    added,
+    removed,
+    ...numbers,
+    ...(sealedLogs !== undefined && { sealedLogs }),
+    ...(fields.get("isClosed") === true && { isClosed: true }),
+  };
 }
 
 function readList<T>(value: unknown, read: (item: unknown) => T | string): T[] | string {

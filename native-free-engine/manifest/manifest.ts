@@ -19,10 +19,13 @@ import {
 import { hash32 } from "../base/hash.ts";
 import type { Clock } from "../env/clock.ts";
 import {
+  allocateUnusedNumber,
   type Disk,
   type DiskFile,
+  type FixedFile,
   readWholeFile,
   replaceFile,
+  sectorBytes,
   tryRemove,
   writeFullySync,
 } from "../env/disk.ts";
@@ -66,8 +69,6 @@ export type ManifestReadResult =
   | { readonly kind: "damaged"; readonly place: FileLocation; readonly what: string }
   | { readonly kind: "tooNew"; readonly what: string };
 
-/** The smallest unit of data that a disk can lose. */
-const sectorBytes = 512;
 const jsonOpeningBraceByte = 0x7b;
 
 export class ManifestWriter {
@@ -120,6 +121,7 @@ export class ManifestWriter {
       return writer;
     } catch (cause) {
       file?.closeSync();
+      if (file !== undefined) tryRemove(disk, path);
       throw ioError({ file: manifestName(number) }, "creation", cause);
     }
   }
@@ -284,6 +286,7 @@ function applyEditRecord(state: ManifestState, fields: PayloadFields): ManifestS
     lastSequence: Math.max(state.lastSequence, edit.lastSequence ?? 0),
     logNumber: Math.max(state.logNumber, edit.logNumber ?? 0),
     sealedLogs: edit.sealedLogs ?? state.sealedLogs,
+    ...(edit.isClosed && { unfinishedFiles: undefined }),
   };
 }
 
@@ -332,6 +335,14 @@ export type CurrentReadResult =
 /** Maximum number of bytes to read from CURRENT. Every valid CURRENT file is shorter. */
 const currentFileBytesMax = 64;
 
+export const currentFile: FixedFile = {
+  name: currentFileName,
+  isOwn: (bytes) => {
+    const text = asBuffer(bytes).toString("latin1", 0, trimTrailingZeros(bytes, 0, bytes.length));
+    return "MANIFEST-".startsWith(text) || /^MANIFEST-\d+( [\da-f]{0,8}\n?)?$/.test(text);
+  },
+};
+
 export function readCurrent(disk: Disk, directory: string): CurrentReadResult {
   const text = readCurrentText(disk, directory);
   return text === undefined ? { kind: "missing" } : parseCurrent(text);
@@ -353,7 +364,7 @@ export async function switchCurrent(
 ): Promise<void> {
   try {
     const bytes = Buffer.from(encodeCurrent(number));
-    await replaceFile({ disk, clock, directory }, currentFileName, bytes, waitMsMax);
+    await replaceFile({ disk, clock, directory }, currentFile, bytes, waitMsMax);
   } catch (cause) {
     throw ioError({ file: currentFileName }, "replacement", cause);
   }
@@ -432,7 +443,7 @@ export class RollingManifest {
   async roll(waitMsMax?: number): Promise<void> {
     const previous = this.#activeWriter;
     const { disk, clock, directory, getState, listedBlobFilesMax } = this.#options;
-    const number = this.#options.allocateFileNumber();
+    const number = allocateUnusedNumber(this.#options, manifestName);
     let next: ManifestWriter | undefined;
     try {
       const create = () =>
@@ -442,7 +453,7 @@ export class RollingManifest {
     } catch (error) {
       next?.close();
       // After any other error, CURRENT may already name the new manifest.
-      if (next === undefined || isTransientError(error))
+      if (next !== undefined && isTransientError(error))
         tryRemove(disk, pathIn(directory, manifestName(number)));
       throw error;
     }
@@ -453,7 +464,7 @@ export class RollingManifest {
 }
 
 /**
- * Throws CORRUPTION if the manifest has lost its last edits. `names` is the directory listing.
+ * Throws CORRUPTION if the manifest has lost its last edits. `names` lists the database's files.
  *
  * A WAL file is deleted only after the manifest records the flush. Edits are therefore missing if
  * the oldest required WAL file is gone and a table outside the manifest holds newer data. A crash
@@ -465,7 +476,9 @@ export function checkManifestNotTruncated(
   names: readonly string[],
   state: ManifestState,
 ): void {
-  if (names.includes(logName(state.logNumber))) return;
+  // A WAL that lost its content in a crash may not count as a file of the database.
+  const log = logName(state.logNumber);
+  if (names.includes(log) || disk.existsSync(pathIn(directory, log))) return;
   const known = new Set(state.version.levels.flat().map((table) => table.number));
   for (const file of names) {
     const { kind, number } = parseFileName(file);
@@ -473,7 +486,7 @@ export function checkManifestNotTruncated(
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
     const table = undefinedIfCorrupt(() => describeTable(disk, pathIn(directory, file), number));
     if (table === undefined || table.info.maxSequence <= state.lastSequence) continue;
-    const what = `the table is newer than the manifest, and ${logName(state.logNumber)} is missing`;
+    const what = `the table is newer than the manifest, and ${log} is missing`;
     throw corruptionError({ file, offset: 0 }, `${what}: the manifest is truncated`);
   }
 }

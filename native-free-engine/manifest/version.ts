@@ -42,6 +42,15 @@ export interface VersionEdit {
   readonly lastSequence?: number;
   /** WAL files synced by a clean close or by recovery. Each must be readable up to its `end`. */
   readonly sealedLogs?: readonly SealedLog[];
+  /** Set by a clean close, which leaves no unfinished files. */
+  readonly isClosed?: true;
+}
+
+/** The file numbers that a crash may have left as torn or empty files. */
+export interface UnfinishedFiles {
+  readonly from: number;
+  /** Numbers of unrelated files that the open found. */
+  readonly except: readonly number[];
 }
 
 /** An inclusive key range. Omit a bound to leave that side unlimited. */
@@ -252,6 +261,8 @@ export interface ManifestState {
   readonly logNumber: number;
   /** WAL files synced by a clean close or by recovery, with their lengths. */
   readonly sealedLogs: readonly SealedLog[];
+  /** Undefined after a clean close. Releases before 0.6.0 neither write nor read it. */
+  readonly unfinishedFiles?: UnfinishedFiles | undefined;
   /** Set if the manifest that was read has engine format 3. */
   readonly hasBlobFileRanges?: true;
 }

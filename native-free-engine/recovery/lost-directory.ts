@@ -1,5 +1,5 @@
 /** Keeps hard links to the tables and blob files that online repair removes from the database. */
-import { pathIn } from "../base/file-names.ts";
+import { parseFileName, pathIn } from "../base/file-names.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
 
 /** Subdirectory that holds damaged files. The engine never reads them. */
@@ -34,6 +34,7 @@ export function removeTrimmedFiles(disk: Disk, directory: string): void {
   const lost = pathIn(directory, lostDirectory);
   if (!disk.existsSync(lost)) return;
   for (const name of disk.listSync(lost)) {
-    if (name.endsWith(trimmedSuffix)) tryRemove(disk, pathIn(lost, name));
+    const { number } = parseFileName(name.slice(0, -trimmedSuffix.length));
+    if (name.endsWith(trimmedSuffix) && number > 0) tryRemove(disk, pathIn(lost, name));
   }
 }

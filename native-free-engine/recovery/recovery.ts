@@ -8,6 +8,7 @@ import { assert } from "../base/assert.ts";
 import {
   currentFileName,
   fileNumbers,
+  firstFreeNumber,
   logName,
   manifestName,
   parseFileName,
@@ -17,6 +18,7 @@ import { type Disk, tryRemove } from "../env/disk.ts";
 import { isDiskFullError } from "../env/disk-space.ts";
 import { forEachWithRetries, retryWhileBusy } from "../env/retries.ts";
 import { corruptionError, EngineError, hasCode, isBusyError } from "../errors.ts";
+import { isUnrelatedFile } from "../manifest/file-evidence.ts";
 import {
   checkManifestNotTruncated,
   ManifestWriter,
@@ -29,6 +31,7 @@ import {
   type LiveFile,
   liveFiles,
   type ManifestState,
+  type UnfinishedFiles,
   type Version,
 } from "../manifest/version.ts";
 import { Memtable, type Segment } from "../memtable/memtable.ts";
@@ -39,6 +42,12 @@ import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts"
 import { WalWriter } from "../wal/writer.ts";
 import { rejectForeignDatabase } from "./foreign-database.ts";
 import { preserveFiles } from "./lost-directory.ts";
+import {
+  classifyFiles,
+  type DirectoryFiles,
+  listOwnFiles,
+  unfinishedFilesOf,
+} from "./own-files.ts";
 import { discardSegment, type LogRewriteDeps, newSegment, rewriteLogs } from "./rewrite-logs.ts";
 import type { ClosedState } from "./summary-file.ts";
 
@@ -69,6 +78,9 @@ export interface RecoveryResult {
   /** Synced WAL files and their lengths. A file with less data than recorded is corrupt. */
   readonly sealedLogs: readonly SealedLog[];
   readonly nextFile: number;
+  /** The file numbers that unrelated files have. They are never allocated. */
+  readonly unrelatedNumbers: ReadonlySet<number>;
+  readonly unfinishedFiles: UnfinishedFiles;
   readonly sequence: number;
   /** What the directory held before recovery changed it. */
   readonly closedState: ClosedState;
@@ -76,8 +88,7 @@ export interface RecoveryResult {
   readonly report: { records: number; entries: number; droppedBytes: number };
 }
 
-export interface DirectoryState {
-  readonly fileNames: readonly string[];
+export interface DirectoryState extends DirectoryFiles {
   readonly state: ManifestState | undefined;
 }
 
@@ -87,7 +98,7 @@ export function readDirectoryState(
   directory: string,
   settings: EngineSettings,
 ): DirectoryState {
-  const fileNames = listDirectory(disk, directory);
+  const names = listDirectory(disk, directory);
   const current = readCurrent(disk, directory);
   switch (current.kind) {
     case "damaged":
@@ -96,11 +107,13 @@ export function readDirectoryState(
         { file: currentFileName, offset: 0 },
         `${current.what}; ${salvageAdvice}`,
       );
-    case "missing":
+    case "missing": {
       rejectForeignDatabase(disk, directory);
-      rejectOrphanedData(fileNames);
-      if (settings.createIfMissing) return { fileNames, state: undefined };
+      const files = classifyFiles(disk, directory, names);
+      rejectOrphanedData(files.fileNames);
+      if (settings.createIfMissing) return { ...files, state: undefined };
       throw new EngineError("DATABASE_MISSING", `${directory} does not exist or holds no database`);
+    }
   }
   if (settings.errorIfExists) {
     throw new EngineError("DATABASE_EXISTS", `${directory} exists already (errorIfExists is true)`);
@@ -109,7 +122,10 @@ export function readDirectoryState(
   const file = manifestName(current.number);
   switch (found.kind) {
     case "ok":
-      return { fileNames, state: found.state };
+      return {
+        ...classifyFiles(disk, directory, names, current.number, found.state),
+        state: found.state,
+      };
     case "missing":
       throw corruptionError({ file }, "the manifest named by CURRENT is missing");
     case "damaged":
@@ -122,12 +138,15 @@ export function readDirectoryState(
 /** Recovers the database for writing. The caller must hold the directory lock. */
 export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const { disk, clock, directory, settings } = deps;
-  const { fileNames, state } = await retryWhileBusy(clock, () =>
-    readDirectoryState(disk, directory, settings),
-  );
+  const found = await retryWhileBusy(clock, () => readDirectoryState(disk, directory, settings));
+  const { fileNames, unrelatedNumbers, state } = found;
   const start = state ?? initialState(deps.newIdentity());
   let nextFile = Math.max(start.nextFile, highestFileNumber(fileNames) + 1);
-  const allocateFileNumber = (): number => nextFile++;
+  const allocateFileNumber = (): number => {
+    nextFile = firstFreeNumber(nextFile, unrelatedNumbers);
+    return nextFile++;
+  };
+  const unfinishedFiles = unfinishedFilesOf(start, found);
   if (deps.repair === undefined) await checkTables(deps, start.version);
   else
     await retryWhileBusy(clock, () =>
@@ -151,6 +170,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
     lastSequence: activeSegment.memtable.firstSequence,
     logNumber,
     sealedLogs,
+    unfinishedFiles,
   };
   // A node raises its format only after the open, so keep format 3 where it is in use.
   const listMax = listedBlobFilesMaxOf(
@@ -187,6 +207,8 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
     sealedSegments: [],
     sealedLogs,
     nextFile,
+    unrelatedNumbers,
+    unfinishedFiles,
     sequence: activeSegment.memtable.firstSequence + activeSegment.memtable.end,
     closedState: { ...start, nextSequence: replay.nextSequence },
     report: summarizeReplay(replay),
@@ -209,9 +231,10 @@ export async function recoverOrDefer(deps: RecoveryDeps): Promise<RecoveryResult
     await disk.syncDirectory(directory).catch(() => Promise.reject(error));
     for (const name of disk.listSync(directory)) {
       const isNew = !oldNames.has(name) && parseFileName(name).number > 0;
-      if (isNew) await retryWhileBusy(clock, () => disk.removeSync(`${directory}/${name}`));
+      if (isNew && !isUnrelatedFile(disk, directory, name))
+        await retryWhileBusy(clock, () => disk.removeSync(`${directory}/${name}`));
     }
-    await retryWhileBusy(clock, () => syncLogs(disk, directory, [...oldNames]));
+    await retryWhileBusy(clock, () => syncLogs(disk, directory, listOwnFiles(disk, directory)));
     return recoverReadOnly(deps);
   }
 }
@@ -229,10 +252,11 @@ async function syncLogs(disk: Disk, directory: string, names: readonly string[])
 export async function recoverReadOnly(deps: RecoveryDeps): Promise<RecoveryResult> {
   const { disk, clock, directory, settings } = deps;
   // Read the manifest and the WALs in one step, because a concurrent writer deletes WALs soonest.
-  const { fileNames, state, replay } = await retryWhileBusy(clock, () => {
-    const { fileNames, state } = readDirectoryState(disk, directory, settings);
+  const { found, state, replay } = await retryWhileBusy(clock, () => {
+    const found = readDirectoryState(disk, directory, settings);
+    const { fileNames, state } = found;
     assert(state !== undefined, "a read-only open must not create a database");
-    return { fileNames, state, replay: replayUnflushedLogs(disk, directory, fileNames, state) };
+    return { found, state, replay: replayUnflushedLogs(disk, directory, fileNames, state) };
   });
   if (settings.readOnly || deps.repair === undefined) await checkTables(deps, state.version);
   const { databaseId, hashSeed } = state;
@@ -241,7 +265,9 @@ export async function recoverReadOnly(deps: RecoveryDeps): Promise<RecoveryResul
     const memtable = Memtable.fromLog({ logNumber: number, firstSequence, hashSeed }, log);
     return { memtable, log: new WalWriter(disk, directory, logName(number)) };
   });
-  const logNumber = Math.max(state.nextFile, highestFileNumber(fileNames) + 1);
+  const { fileNames, unrelatedNumbers } = found;
+  const nextFile = Math.max(state.nextFile, highestFileNumber(fileNames) + 1);
+  const logNumber = firstFreeNumber(nextFile, unrelatedNumbers);
   const activeSegment = newSegment(deps, logNumber, state, replay.nextSequence);
   return {
     identity: { databaseId, hashSeed },
@@ -252,6 +278,8 @@ export async function recoverReadOnly(deps: RecoveryDeps): Promise<RecoveryResul
     sealedSegments: sealed.reverse(),
     sealedLogs: state.sealedLogs,
     nextFile: logNumber + 1,
+    unrelatedNumbers,
+    unfinishedFiles: unfinishedFilesOf(state, found),
     sequence: activeSegment.memtable.firstSequence + fileHeaderBytes,
     closedState: { ...state, nextSequence: replay.nextSequence },
     report: summarizeReplay(replay),
@@ -352,7 +380,6 @@ function removeObsoleteFiles(
   for (const name of names) {
     const { kind, number } = parseFileName(name);
     const obsolete =
-      kind === "temporary" ||
       ((kind === "table" || kind === "blob") && !liveNames.has(name)) ||
       (kind === "log" && number < live.logNumber) ||
       (kind === "manifest" && number !== live.manifestNumber);

@@ -9,17 +9,32 @@
  * Layout: a u32 checksum of the rest, the SHA-256 hash of the state, then the caller's bytes.
  */
 import { createHash } from "node:crypto";
-import { compare, readU32, writeU32 } from "../base/bytes.ts";
+import { asBuffer, compare, readU32, writeU32 } from "../base/bytes.ts";
 import { pathIn } from "../base/file-names.ts";
 import { checksum } from "../base/hash.ts";
 import type { Clock } from "../env/clock.ts";
-import { type Disk, readWholeFile, replaceFile, tryRemove } from "../env/disk.ts";
+import {
+  type Disk,
+  type FixedFile,
+  findOwnName,
+  readWholeFile,
+  replaceFixedFile,
+  tryRemove,
+} from "../env/disk.ts";
 import { briefWaitMs } from "../env/retries.ts";
 import { liveFiles, type ManifestState } from "../manifest/version.ts";
 
-const fileName = "SUMMARY";
 const checksumBytes = 4;
 const headerBytes = checksumBytes + 32;
+
+const file: FixedFile = {
+  name: "SUMMARY",
+  // The file has no magic bytes. A node's summary starts with a u32 length and a JSON object.
+  isOwn: (start) =>
+    asBuffer(start)
+      .toString("latin1", headerBytes + 4)
+      .startsWith('{"version":'),
+};
 
 /** Key of the engine's `SummaryFile`. A symbol keeps it out of the engine's public names. */
 export const summaryFile = Symbol("summaryFile");
@@ -64,9 +79,10 @@ export class SummaryFile {
     const { disk, directory } = this.#deps;
     const state = this.#recoveredState;
     this.#recoveredState = undefined;
-    const path = pathIn(directory, fileName);
+    let path: string;
     let bytes: Uint8Array;
     try {
+      path = pathIn(directory, findOwnName(disk, directory, file));
       if (!disk.existsSync(path)) return undefined;
       bytes = readWholeFile(disk, path);
     } catch {
@@ -99,7 +115,7 @@ export class SummaryFile {
     bytes.set(hashOf(state), checksumBytes);
     bytes.set(this.#unsaved.summary, headerBytes);
     writeU32(bytes, 0, checksumOf(bytes));
-    await replaceFile(this.#deps, fileName, bytes, briefWaitMs).catch(() => {});
+    await replaceFixedFile(this.#deps, file, bytes, briefWaitMs).catch(() => {});
   }
 }
 

@@ -7,20 +7,30 @@
  */
 
 import type { BatchOperation } from "../api.ts";
-import { compare, readU32, toBase64, writeU32 } from "../base/bytes.ts";
+import { asBuffer, compare, readU32, toBase64, writeU32 } from "../base/bytes.ts";
 import { parseFileName, pathIn } from "../base/file-names.ts";
 import { checksum } from "../base/hash.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { EngineComponents } from "../components.ts";
 import type { Clock } from "../env/clock.ts";
-import { type Disk, readWholeFile, replaceFile } from "../env/disk.ts";
+import {
+  type Disk,
+  type FixedFile,
+  findOwnName,
+  readWholeFile,
+  replaceFixedFile,
+} from "../env/disk.ts";
 import { briefWaitMs, retryWhileBusy } from "../env/retries.ts";
 import { type EngineError, isFileDamage } from "../errors.ts";
 import type { Version } from "../manifest/version.ts";
 import { openScan } from "../read/open-scan.ts";
 
-const fileName = "METADATA";
 const checksumBytes = 4;
+
+const copyFile: FixedFile = {
+  name: "METADATA",
+  isOwn: (start) => asBuffer(start).toString("latin1", checksumBytes).startsWith('{"sequence":'),
+};
 
 interface Contents {
   /** The copy reflects every write below this sequence number. */
@@ -118,7 +128,7 @@ export class MetadataCopy {
     const { disk, directory } = this.#components;
     let bytes: Uint8Array;
     try {
-      bytes = readWholeFile(disk, pathIn(directory, fileName));
+      bytes = readWholeFile(disk, copyPath(disk, directory));
     } catch {
       // The next save replaces a missing or unreadable file.
       return undefined;
@@ -153,7 +163,7 @@ export class MetadataCopy {
     const bytes = new Uint8Array(checksumBytes + json.length);
     bytes.set(Buffer.from(json), checksumBytes);
     writeU32(bytes, 0, this.#checksumOf(bytes));
-    await replaceFile(this.#components, fileName, bytes, briefWaitMs);
+    await replaceFixedFile(this.#components, copyFile, bytes, briefWaitMs);
     this.#json = json;
     this.#contents = contents;
   }
@@ -165,13 +175,17 @@ export class MetadataCopy {
   }
 }
 
+function copyPath(disk: Disk, directory: string): string {
+  return pathIn(directory, findOwnName(disk, directory, copyFile));
+}
+
 /** Call before creating a `MetadataCopy`, which takes a busy file for a missing one. Never rejects. */
 export async function waitForMetadataCopy(
   disk: Disk,
   clock: Clock,
   directory: string,
 ): Promise<void> {
-  const open = (): void => disk.openSync(pathIn(directory, fileName), "read").closeSync();
+  const open = (): void => disk.openSync(copyPath(disk, directory), "read").closeSync();
   await retryWhileBusy(clock, open).catch(() => {});
 }
 
@@ -184,7 +198,7 @@ export function offlineMetadataHooks(
   directory: string,
   getComponents: () => EngineComponents,
 ): RepairHooks | undefined {
-  if (!disk.existsSync(pathIn(directory, fileName))) return undefined;
+  if (!disk.existsSync(pathIn(directory, copyFile.name))) return undefined;
   return {
     report: () => false,
     beforeFlush: async () => {},

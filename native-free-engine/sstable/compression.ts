@@ -2,7 +2,7 @@
  * Block codecs. `values` compresses each value separately, so a lookup decompresses only one value.
  * `deflate` compresses the whole block with Node's zlib, which is slower but saves more space.
  */
-import { deflateRawSync, inflateRawSync } from "node:zlib";
+import { constants, deflateRawSync, inflateRawSync } from "node:zlib";
 import type { Codec } from "../api.ts";
 import { readU32 } from "../base/bytes.ts";
 import { codecDeflate, codecNone, codecValues } from "./format.ts";
@@ -83,6 +83,15 @@ function decodeByCodec(bytes: Uint8Array, at: number, end: number): Uint8Array |
   } catch {
     // Any zlib error means corruption. The caller reports the file and offset.
     return undefined;
+  }
+}
+
+/** Decompresses the start of a deflated block that may be cut off. Returns no bytes after an error. */
+export function inflateStart(bytes: Uint8Array): Uint8Array {
+  try {
+    return toUint8Array(inflateRawSync(bytes, { finishFlush: constants.Z_SYNC_FLUSH }));
+  } catch {
+    return new Uint8Array(0);
   }
 }
 

@@ -43,6 +43,11 @@ export function* decodeBlocks(
   }
 }
 
+export function hasIntactBlock(bytes: Uint8Array, number: number, searchBytesMax: number): boolean {
+  for (const { isBlock } of scanForBlocks(bytes, number, searchBytesMax)) if (isBlock) return true;
+  return false;
+}
+
 /** Adds a decoded block's entries to a new table, except those whose key `shouldDrop` accepts. */
 export function copyEntries(
   columns: BlockColumns,

@@ -18,6 +18,7 @@ import { decodeState, parsePayload } from "../manifest/json.ts";
 import { checkManifestNotTruncated, readCurrent, readManifest } from "../manifest/manifest.ts";
 import type { ManifestState } from "../manifest/version.ts";
 import { lostDirectory } from "../recovery/lost-directory.ts";
+import { listOwnFiles } from "../recovery/own-files.ts";
 import type { DatabaseIdentity } from "../recovery/recovery.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
@@ -39,6 +40,8 @@ export interface SalvageInventory {
   readonly damagedFiles: readonly string[];
   /** Greater than every file number used so far. */
   readonly nextFile: number;
+  /** The file numbers in the directory, including those of unrelated files. */
+  readonly takenNumbers: ReadonlySet<number>;
 }
 
 export function takeInventory(
@@ -46,16 +49,13 @@ export function takeInventory(
   directory: string,
   newIdentity: () => DatabaseIdentity,
 ): SalvageInventory {
-  const names = disk.listSync(directory);
+  const names = listOwnFiles(disk, directory);
   const tableNumbers = fileNumbers(names, "table");
   const blobNumbers = fileNumbers(names, "blob");
   const logNumbers = fileNumbers(names, "log");
   const manifests = fileNumbers(names, "manifest").reverse();
   const current = readCurrent(disk, directory);
-  if (
-    current.kind === "missing" &&
-    tableNumbers.length + blobNumbers.length + logNumbers.length + manifests.length === 0
-  ) {
+  if (current.kind !== "ok" && names.length === 0) {
     throw new EngineError("DATABASE_MISSING", `${directory} holds no database`);
   }
   const damagedFiles = current.kind === "damaged" ? [currentFileName] : [];
@@ -89,12 +89,13 @@ export function takeInventory(
     logNumbers,
     damagedFiles,
     nextFile: 1 + Math.max(found?.nextFile ?? 0, ...usedNumbers),
+    takenNumbers: new Set(disk.listSync(directory).map((name) => parseFileName(name).number)),
   };
 }
 
 /** Reads the hash seed from a directory's manifests or tables. Undefined if none is readable. */
 export function findHashSeed(disk: Disk, directory: string): number | undefined {
-  const names = disk.listSync(directory);
+  const names = listOwnFiles(disk, directory);
   return (
     identityFromManifests(disk, directory, fileNumbers(names, "manifest").reverse())?.hashSeed ??
     mostCommonHashSeed(disk, directory, fileNumbers(names, "table"))

@@ -14,6 +14,8 @@
 
 import {
   blobName,
+  fileNumbers,
+  firstFreeNumber,
   logName,
   parseFileName,
   pathIn,
@@ -232,7 +234,7 @@ class Salvage {
         // Time 0 keeps the compaction from dropping expired entries.
         now: 0,
         runs,
-        numbers: Array.from({ length: outputsMax }, () => this.#nextFileNumber++),
+        numbers: Array.from({ length: outputsMax }, () => this.#allocateFileNumber()),
         tableBytes,
         deeper: [],
       }),
@@ -240,6 +242,11 @@ class Salvage {
     for (const { number } of inputs) this.#replacedFiles.add(tableName(number));
     this.#counts.tablesRewritten = this.#inventory.tableNumbers.length - this.#counts.tablesLost;
     for (const table of built.tables) this.#tables.push({ level: levelCount - 1, table });
+  }
+
+  #allocateFileNumber(): number {
+    this.#nextFileNumber = firstFreeNumber(this.#nextFileNumber, this.#inventory.takenNumbers);
+    return this.#nextFileNumber++;
   }
 
   #retry<T>(step: () => T | Promise<T>): Promise<T> {
@@ -258,7 +265,7 @@ class Salvage {
     const lostValuesBefore = this.#blobs.lostValueCount;
     const copied = copyIntactBlocks(this.#disk, this.#directory, this.#blobs, {
       number,
-      target: this.#nextFileNumber++,
+      target: this.#allocateFileNumber(),
       format: this.#tableFormat(level),
       sequences: hasMetadata ? { min, max } : undefined,
       bytes: info.bytes,
@@ -318,8 +325,10 @@ class Salvage {
     const hasLostEntries = this.#lostRegions.some(
       ({ file }) => parseFileName(file).kind === "table",
     );
-    for (const number of blobNumbers) {
-      if (live.has(number)) continue;
+    for (const number of fileNumbers(this.#disk.listSync(this.#directory), "blob")) {
+      // A table's reference identifies a blob file whose first record is damaged.
+      const isOwn = blobs.isListed(number) || blobNumbers.includes(number);
+      if (live.has(number) || !isOwn) continue;
       const isGarbage = blobs.isListed(number)
         ? state === undefined && !hasLostEntries && !blobs.isDamaged(number)
         : state !== undefined;
@@ -350,7 +359,7 @@ class Salvage {
         format: this.#tableFormat(0),
         snapshots: [],
         now: 0,
-        number: this.#nextFileNumber++,
+        number: this.#allocateFileNumber(),
         arena: memtable.arena,
         end: memtable.end,
         firstSequence: log.firstSequence,
@@ -391,8 +400,8 @@ class Salvage {
 
   async #installManifest(): Promise<void> {
     this.#disk.syncDirectorySync(this.#directory);
-    const number = this.#nextFileNumber++;
-    const logNumber = this.#nextFileNumber++;
+    const number = this.#allocateFileNumber();
+    const logNumber = this.#allocateFileNumber();
     const state = {
       ...this.#inventory.identity,
       version: applyEdit(emptyVersion, { added: this.#tables, removed: [] }),

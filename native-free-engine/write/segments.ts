@@ -2,7 +2,7 @@
 
 import { logName } from "../base/file-names.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
-import type { Disk } from "../env/disk.ts";
+import { allocateUnusedNumber, type Disk } from "../env/disk.ts";
 import type { DiskSpaceMonitor } from "../env/disk-space.ts";
 import type { EngineError } from "../errors.ts";
 import type { TableCache } from "../manifest/table-set.ts";
@@ -137,10 +137,10 @@ export class SegmentManager implements GroupCommitHost {
   }
 
   #createSegment(previous: Segment, bytes: number): Segment {
-    const { disk, directory, settings, hashSeed, spareBuffers, allocateFileNumber } = this.#deps;
+    const { disk, directory, settings, hashSeed, spareBuffers } = this.#deps;
     const { memtable } = previous;
     const isEmpty = memtable.end === fileHeaderBytes;
-    const logNumber = isEmpty ? memtable.logNumber : allocateFileNumber();
+    const logNumber = isEmpty ? memtable.logNumber : allocateUnusedNumber(this.#deps, logName);
     const allocatesFullSize = !isEmpty && bytes + memtableOverheadBytes <= settings.memtableBytes;
     const next = new Memtable({
       logNumber,

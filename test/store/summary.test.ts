@@ -295,3 +295,14 @@ test("the startup scan limits its rate, and serves requests and urgent partition
   expect(elapsedMs).toBeLessThan(150);
   await closeStore(opened);
 });
+
+test("an unrelated SUMMARY file is kept, and the summary gets another name", async () => {
+  const opened = await openFilled();
+  const names = [path, `${path}.1.tmp`];
+  for (const name of names) opened.disk.replace(name, Buffer.from("mine"));
+  await stop(opened);
+  const reopened = await open(opened.disk);
+  expect(reopened.dataScans()).toBe(0);
+  await stop(reopened);
+  for (const name of names) expect(Buffer.from(opened.disk.bytesOf(name)).toString()).toBe("mine");
+});

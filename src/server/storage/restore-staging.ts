@@ -11,6 +11,7 @@ import { currentFileName, parseFileName } from "../../../native-free-engine/base
 import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { hasCode, selfLockRemedy } from "../../../native-free-engine/errors.ts";
+import { listOwnFiles } from "../../../native-free-engine/recovery/own-files.ts";
 import { retryFileCall } from "../../busy-files.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { checkpointsDirectoryName, findDatabaseDirectory } from "../../volumes.ts";
@@ -36,11 +37,16 @@ export function requireEmptyTarget(data: string): void {
   };
   if (!lstatSync(data).isDirectory()) throw notEmpty(data);
   const directory = findDatabaseDirectory(data);
-  const isRetry = hasUnfinishedRestore(directory);
+  const movedFiles = listMovedFiles(directory);
   for (const name of listTarget(directory)) {
     if (name === checkpointsDirectoryName || name === stagingName || isLockFile(name)) continue;
-    if (!(isRetry && isDatabaseFile(name))) throw notEmpty(directory, `: it contains ${name}`);
+    if (!movedFiles.includes(name)) throw notEmpty(directory, `: it contains ${name}`);
   }
+}
+
+/** Lists the files that an uncommitted restore has moved out of the staging directory. */
+function listMovedFiles(directory: string): readonly string[] {
+  return hasUnfinishedRestore(directory) ? listOwnFiles(disk, directory) : [];
 }
 
 function listTarget(directory: string): string[] {
@@ -103,7 +109,7 @@ async function stageAndCommit<T>(directory: string, build: (staging: string) => 
 /** Removes the staging directory, and any files that an uncommitted restore moved out of it. */
 async function removeStagedFiles(directory: string): Promise<void> {
   if (hasUnfinishedRestore(directory)) {
-    for (const name of disk.listSync(directory).filter(isDatabaseFile)) {
+    for (const name of listMovedFiles(directory)) {
       await retryFileCall(() => disk.remove(join(directory, name)));
     }
     await disk.syncDirectory(directory);

@@ -13,6 +13,7 @@
 
 import { createHash } from "node:crypto";
 import { join, resolve } from "node:path";
+import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { dateNow } from "../../../native-free-engine/base/real-timers.ts";
 import { type Engine, verifyEngine } from "../../../native-free-engine/index.ts";
 import { openLocalEngine } from "../../../native-free-engine/online-repair.ts";
@@ -77,6 +78,7 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
     throw invalidArgument(message);
   }
   const data = resolve(options.data);
+  await loadHash();
   requireEmptyTarget(data);
   // A snapshot of a volume may have the database in a subdirectory.
   const source = findDatabaseDirectory(options.checkpoint);

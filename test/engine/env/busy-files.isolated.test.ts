@@ -11,7 +11,7 @@ const calls = ["openSync", "writeFileSync", "renameSync", "rmSync", "unlinkSync"
 
 test.each(calls)("the lock waits while %s finds its files busy", async (call) => {
   const directory = fs.mkdtempSync(join(tmpdir(), "everwrite-"));
-  fs.writeFileSync(join(directory, "LOCK"), "stale");
+  fs.writeFileSync(join(directory, "LOCK"), '{"pid":1');
   const original = fs[call] as (...args: unknown[]) => never;
   let failuresLeft = 2;
   const spy = vi.spyOn(fs, call).mockImplementation((...args: unknown[]) => {

@@ -1,6 +1,5 @@
 /** Tests recovery with missing tables and with files that the manifest does not list. */
 import { expect, test } from "vitest";
-import { tableName } from "../../../native-free-engine/base/file-names.ts";
 import { directory, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 
@@ -37,10 +36,15 @@ test("a missing table causes a CORRUPTION error that names the file", async () =
 
 test("open removes orphaned tables and keeps unrelated files", async () => {
   const disk = await createClosedDatabase();
-  const [table = ""] = listTables(disk);
-  // Simulate a crash between writing a table and adding it to the manifest.
-  const stray = `${directory}/${tableName(900)}`;
-  disk.replace(stray, disk.bytesOf(table));
+  const [stray = ""] = listTables(disk);
+  const bytes = disk.bytesOf(stray);
+  const compacting = await openFrozen(disk);
+  await compacting.put("key 4", "newer");
+  await compacting.compact();
+  await compacting.close();
+  // Simulate a crash before the deletion of a compaction's input.
+  expect(disk.files()).not.toContain(stray);
+  disk.replace(stray, bytes);
   disk.replace(`${directory}/notes.txt`, Buffer.from("mine"));
   const engine = await openFrozen(disk);
   expect(Buffer.from((await engine.get("key 3")) ?? []).toString()).toBe("value 3");

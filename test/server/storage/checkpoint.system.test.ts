@@ -283,12 +283,17 @@ test("an interrupted restore prevents startup until it is repeated", async () =>
   const data = join(base, "new");
   for (const name of ["restore.partial", "lost+found"])
     mkdirSync(join(data, name), { recursive: true });
-  writeFileSync(join(data, "000099.sst"), "moved before the crash");
+  const moved = readdirSync(path).find((name) => name.endsWith(".log"))!;
+  writeFileSync(join(data, moved), readFileSync(join(path, moved)));
   await expect(start("new")).rejects.toThrow(/run "kvctl restore" again/);
   const restore = () => restoreNode({ checkpoint: path, data, whole: "again" });
+  const unrelated = join(data, "20240101.log");
+  writeFileSync(unrelated, "mine");
+  await expect(restore()).rejects.toMatchObject({ code: "DATA_DIR_NOT_EMPTY" });
+  rmSync(unrelated);
   const results = await Promise.allSettled([restore(), restore()]);
   expect(results.map(({ status }) => status).sort()).toEqual(["fulfilled", "rejected"]);
-  expect(readdirSync(data)).not.toContain("000099.sst");
+  expect(readdirSync(data)).not.toContain(moved);
   const { value } = await withClient(await start("new"), (client) => client.get("key"));
   expect(Buffer.from(value ?? []).toString()).toBe("value");
 });
