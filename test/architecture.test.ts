@@ -215,6 +215,7 @@ describe("imports", () => {
       "src/core/base/error-codes.ts",
       "src/core/base/failure.ts",
       "src/core/base/json-limits.ts",
+      "src/core/base/json-syntax.ts",
       "src/core/base/limits.ts",
       "src/core/crdt/crdt.ts",
       "src/core/crdt/pn-counter.ts",
@@ -232,7 +233,7 @@ describe("imports", () => {
     const eager =
       /^src\/((index|errors|node-settings)\.ts|calls\/(context|resolvers)\.ts|open\/location\.ts|client\/endpoints\.ts|client\/crdt\/)/;
     const shared =
-      /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(base\/error-codes|crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|limits))|transport\/address)\.ts)/;
+      /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(base\/error-codes|crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|json-limits|limits))|transport\/address)\.ts)/;
     const loaded = transitiveImports("src/index.ts");
     expect(loaded.filter((path) => !eager.test(path) && !shared.test(path))).toEqual([]);
   });

@@ -211,7 +211,7 @@ test("a read-only engine keeps its values after the writer has deleted them", as
   await reader.expectContents(values);
 });
 
-test("a missing blob file fails the open, and an unlisted one is deleted", async () => {
+test("a missing blob file fails the open, and a copy under another number is kept", async () => {
   const { db, disk, blobNames } = await openFilled();
   await db.close();
   const [name] = blobNames();
@@ -219,7 +219,7 @@ test("a missing blob file fails the open, and an unlisted one is deleted", async
   await expect(open({}, disk)).rejects.toMatchObject({ code: "CORRUPTION", place: { file: name } });
   await disk.link("/db/999999.blob", `/db/${name}`);
   await open({}, disk);
-  expect(blobNames()).not.toContain("999999.blob");
+  expect(blobNames()).toContain("999999.blob");
 });
 
 test("format 1 writes no blob file, and a full compaction converts a database back to it", async () => {
