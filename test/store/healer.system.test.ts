@@ -10,6 +10,7 @@ import type { Engine, EngineOptions } from "../../native-free-engine/index.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import { directGet } from "../../native-free-engine/read/direct-get.ts";
 import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadata.ts";
+import { TableWriter } from "../../native-free-engine/sstable/writer.ts";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import { keyRangeOf } from "../../src/core/base/key-range.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -366,8 +367,13 @@ test.each<[string, Damage, number]>([
 
 test("unlisted tables and blob files are kept if a listed file is missing", async () => {
   const disk = await damagedDisk(() => undefined, "blob");
-  for (const name of ["000900.blob", "000900.sst"])
-    disk.openSync(`/db/${name}`, "create").closeSync();
+  const format = { hashSeed: 7, blockBytes: 4096, compression: "none", level: 1 } as const;
+  const path = "/db/000900.sst";
+  const blobs = { valueBytesMin: withBlobs.blobValueBytesMin, compression: "none" } as const;
+  const writer = new TableWriter({ disk, path, number: 900, format: { ...format, blobs } });
+  const value = Buffer.from(overwritten);
+  writer.add(engineKeys[0]!, 0, engineKeys[0]!.length, value, 0, value.length, 1, 0, 0);
+  writer.finish({ min: 1, max: 1 });
   await (await open(disk)).engine.close();
   expect(filesIn(disk, /000900/).sort()).toEqual(["/db/lost/000900.blob", "/db/lost/000900.sst"]);
 });

@@ -103,10 +103,20 @@ describe("in one process", () => {
   });
 
   test("damaged records are replaced", async () => {
-    for (const text of ["", "\0\0\0\0", "{", "null", '{"pid":1}', "x".repeat(10_000)]) {
+    for (const text of ["", "\0\0\0\0", "{", '{"pi\0\0', '{"pid":1}']) {
       fs.writeFileSync(lockPath(), text);
       fs.utimesSync(lockPath(), 0, 0);
       await expectLockable();
+    }
+  });
+
+  test("an unrelated LOCK file is kept, and the lock still excludes others", async () => {
+    for (const text of ["null", "x".repeat(10_000)]) {
+      fs.writeFileSync(lockPath(), text);
+      const lock = await lockDirectory(directory);
+      await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
+      await lock.release();
+      expect(fs.readFileSync(lockPath(), "utf8")).toBe(text);
     }
   });
 
