@@ -3,7 +3,8 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { ResolverName } from "../../src/calls/resolvers.ts";
 import type { Found } from "../../src/client/api.ts";
-import { counterFailure, numberOf } from "../../src/core/updates/counter.ts";
+import { readNumber } from "../../src/core/updates/counter.ts";
+import type { NumberVerdict } from "../../src/core/updates/start-values.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseKeyArgument } from "../cli/arguments.ts";
 import { escapeBytes, parseEncoding } from "../cli/bytes.ts";
@@ -84,7 +85,7 @@ async function getFromNodeDirectory(invocation: Invocation, node: NodeDirectory,
   const values = collapseIfEqual(entry?.values ?? []);
   const [only] = values;
   if (entry === undefined || only === undefined) throw notFoundError(key);
-  if (options["number"]) return printNumber(output, values);
+  if (options["number"]) return printNumber(output, values, entry.number);
   if (output.json) {
     await printJson(invocation, JSON.parse(nodeEntryLine(entry, options)), values);
     return values.length > 1 ? exitCodes.conflict : exitCodes.ok;
@@ -133,7 +134,10 @@ async function printResult(
   if (found.degraded) warnOfDegradedRead(output);
   const [only] = values;
   if (only === undefined) throw notFoundError(key);
-  if (options["number"]) return printNumber(output, values, found);
+  if (options["number"]) {
+    const { verdictOf } = await import("../../src/client/results.ts");
+    return printNumber(output, values, options["resolve"] ? undefined : verdictOf(found), found);
+  }
   if (output.json) {
     const entry = entryObject(key, values.length > 1 ? undefined : only, encoding);
     const siblings = found.values.map((value, i) => {
@@ -198,10 +202,15 @@ function printJson({ options, output }: Invocation, fields: object, values: read
   return output.write(withMembers(`${JSON.stringify(fields)}\n`, member));
 }
 
-async function printNumber(output: Output, values: readonly Uint8Array[], found?: Found) {
-  const value = numberOf(values);
-  if (value === undefined) {
-    const { code, message } = counterFailure(values);
+async function printNumber(
+  output: Output,
+  values: readonly Uint8Array[],
+  verdict?: NumberVerdict,
+  found?: Found,
+) {
+  const value = readNumber(values, verdict);
+  if (typeof value !== "number") {
+    const { code, message } = value;
     if (code !== "CONFLICT") throw wrongTypeError();
     throw new CommandError(code, message, { exit: exitCodes.conflict });
   }

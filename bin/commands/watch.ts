@@ -73,12 +73,12 @@ function parseWatchOptions({ args, options }: Invocation): WatchOptions {
 
 /** Returns a function that formats an event as its type, followed by the fields of a `scan` line. */
 async function eventFormatter(invocation: Invocation) {
-  const { collapseIfEqual, mergedValues } = await import("../../src/client/results.ts");
+  const { collapseIfEqual, mergedValues, verdictOf } = await import("../../src/client/results.ts");
   const [formatEntry, formatKey] = [entryFormatter(invocation), entryFormatter(invocation, true)];
   const entryOf = (event: WatchEvent): string | undefined => {
     if (event.type === "delete") return formatKey(event.key, []);
     if (event.type !== "put") return undefined;
-    return formatEntry(event.key, collapseIfEqual(mergedValues(event)));
+    return formatEntry(event.key, collapseIfEqual(mergedValues(event)), verdictOf(event));
   };
   return (event: WatchEvent, cursor: string | undefined): string => {
     const { type } = event;

@@ -1,6 +1,7 @@
 /** Formats the entries that `scan` and `watch` print, with counters and Redis collections decoded. */
 
-import { counterFailure, numberOf } from "../../src/core/updates/counter.ts";
+import { readNumber } from "../../src/core/updates/counter.ts";
+import type { NumberVerdict } from "../../src/core/updates/start-values.ts";
 import { describeKey, encode, escapeBytes, parseEncoding } from "../cli/bytes.ts";
 import type { Invocation } from "../cli/command.ts";
 import { CommandError, exitCodes } from "../cli/exit.ts";
@@ -21,9 +22,9 @@ export function entryFormatter(
     const texts = () => values.map((value) => collectionText(value) ?? text(value)).join("\t");
     return `${pnCounterTotal(values) ?? texts()}`;
   };
-  return (key: Uint8Array, values: readonly Uint8Array[]): string => {
+  return (key: Uint8Array, values: readonly Uint8Array[], verdict?: NumberVerdict): string => {
     if (keysOnly) return output.json ? entryLine(key, undefined, encoding) : `${text(key)}\n`;
-    const total = options["number"] ? requireTotal(key, values) : undefined;
+    const total = options["number"] ? requireTotal(key, values, verdict) : undefined;
     if (!output.json) return `${text(key)}\t${total ?? valuesText(values)}\n`;
     if (total !== undefined)
       return withMembers(entryLine(key, undefined, encoding), `"value":${total}`);
@@ -39,10 +40,14 @@ export function decodedMember(values: readonly Uint8Array[]): string | undefined
   return values.length === 1 ? collectionMember(values[0]!) : undefined;
 }
 
-function requireTotal(key: Uint8Array, values: readonly Uint8Array[]): number {
-  const total = numberOf(values);
-  if (total !== undefined) return total;
-  const { code, message } = counterFailure(values);
+function requireTotal(
+  key: Uint8Array,
+  values: readonly Uint8Array[],
+  verdict: NumberVerdict | undefined,
+): number {
+  const total = readNumber(values, verdict);
+  if (typeof total === "number") return total;
+  const { code, message } = total;
   const problem = code === "CONFLICT" ? message : "the value is not a counter";
   const hint = "select only counters with --prefix, or omit --number";
   throw new CommandError(code, `${describeKey(key)}: ${problem}`, {

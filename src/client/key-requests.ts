@@ -11,6 +11,7 @@ import type { ExpiringValue, KeyCommand, PutCommand } from "../core/commands.ts"
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
 import { checkSupport, type Feature, supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
+import { isDecimal } from "../core/updates/counter.ts";
 import type { Update } from "../core/updates/update.ts";
 import { ClusterError } from "../errors.ts";
 import type {
@@ -36,7 +37,7 @@ import { applyCustomResolver, applyResolver, foundFromReply, storedFromReply } f
 import type { ClientDeps } from "./scan-pages.ts";
 
 /** The options of a write, with the internal ones that `expire` and `set` use. */
-export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirst">;
+export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirst" | "role">;
 
 /** The options of a read, with the internal ones that sessions and `modify` use. */
 export type ReadOptions = GetOptions & {
@@ -196,6 +197,10 @@ export class KeyRequests implements ReadWriter {
       olderSiblings,
       writtenAt: options.writtenAt,
       readFirst: options.readFirst,
+      // A node cannot tell an empty context from none.
+      role: isDecimal(value)
+        ? (options.role ?? (context?.bytes.length === 0 ? "put" : undefined))
+        : undefined,
       operation: newOperation(),
       w: checkedQuorum("w", options.w),
       strict: options.strict === true,

@@ -4,7 +4,7 @@ import { counterOf, encodeDecimal, initialWriter, isPnCounter } from "../core/up
 import { isNodeWriter } from "../core/updates/counter-writers.ts";
 import type { BytesInput, Found } from "./api.ts";
 import { conflictError } from "./key-errors.ts";
-import { mergedValues } from "./results.ts";
+import { mergedValues, verdictOf } from "./results.ts";
 
 /**
  * A counter reads as a decimal integer. Equal siblings are a conflict here, because they may be the
@@ -18,7 +18,7 @@ export function valueToModify(
   found: Found,
   isText: boolean,
 ): Uint8Array | undefined {
-  const values = mergedValues(found);
+  const values = verdictOf(found) === "conflict" ? found.values : mergedValues(found);
   const counter = values.length > 0 && values.every(isPnCounter) ? counterOf(values) : undefined;
   if (counter !== undefined) {
     const writers = [...counter.up.keys(), ...counter.down.keys()];

@@ -135,7 +135,7 @@ export class ReadThenWrite {
    */
   #timestampToKeep({ written }: Found): number | undefined {
     if (!this.#isLww || !supports(this.#deps.ring(), "explicitTimes")) return undefined;
-    return Math.max(...written.map(({ time }) => time));
+    return Math.max(0, ...written.map(({ time }) => time));
   }
 
   /** In a consistent bucket, the `context` option acts as `ifVersion`. */
@@ -263,13 +263,25 @@ export class ReadThenWrite {
     return this.#bucketOrSession.get(this.#key.bytes, options);
   }
 
-  /** Replaces the values in `found`. The default expiry is that of the options, or else the key's. */
+  /**
+   * Replaces the values in `found`. Without `expiry`, the value was computed from them, and its expiry
+   * is that of the options, or else the key's.
+   */
   async write(value: Uint8Array | undefined, found: Found, expiry?: Expiry): Promise<Stored> {
     // A delete has no expiry.
     const { ttlMs, expiresAt } =
       value === undefined ? {} : (expiry ?? (await this.defaultExpiry(found)));
-    const options = { ...this.#writeOptions(found), ttlMs, expiresAt };
+    const rank = expiry === undefined ? this.#rankOfChange(found) : ({ role: "set" } as const);
+    const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt };
     return withDegraded(await this.#bucketOrSession.put(this.#key, value, options), found);
+  }
+
+  /** A change must lose to a value that its read could not reach. */
+  #rankOfChange(found: Found): Pick<WriteOptions, "role" | "writtenAt"> {
+    if (!found.degraded) return { role: "modify" };
+    const timestamp = this.#timestampToKeep(found);
+    if (timestamp !== undefined) return { writtenAt: timestamp + 1 };
+    return { role: found.values.some(isPnCounter) ? "modify" : "degraded" };
   }
 
   #writeOptions({ context }: Found): PutOptions {

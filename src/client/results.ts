@@ -7,7 +7,8 @@ import { Context, missingScanContext } from "../calls/context.ts";
 import type { Resolver } from "../calls/resolvers.ts";
 import { writtenValues } from "../calls/siblings.ts";
 import type { PageEntry, Result } from "../core/commands.ts";
-import { numberOf } from "../core/updates/counter.ts";
+import { isPnCounter, readNumber } from "../core/updates/counter.ts";
+import type { NumberVerdict } from "../core/updates/start-values.ts";
 import { formatKeyVersion, isBallot } from "../core/versions/ballots.ts";
 import { areAllEqual } from "../core/versions/equal-siblings.ts";
 import { ClusterError } from "../errors.ts";
@@ -31,7 +32,12 @@ export function foundFromReply({ result, signedContext }: NodeReply, key: BytesI
 }
 
 /** Converts a scanned key to a read result. */
-export function foundFromScan({ key, versions: { siblings }, signedContext }: PageEntry): Found {
+export function foundFromScan({
+  key,
+  versions: { siblings },
+  signedContext,
+  number,
+}: PageEntry): Found {
   const values = siblings.map(({ value }) => copyForCaller(value));
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
@@ -39,7 +45,7 @@ export function foundFromScan({ key, versions: { siblings }, signedContext }: Pa
   const dot = siblings.at(-1)?.dot;
   const version = dot !== undefined && isBallot(dot.actor) ? formatKeyVersion(dot) : undefined;
   return new FoundValues(
-    { written, expiries, version },
+    { written, expiries, version, number },
     values,
     context,
     undefined,
@@ -79,9 +85,18 @@ export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): F
 export function totalOf(found: Found, key: BytesInput): number | undefined {
   const values = mergedValues(found);
   if (values.length === 0) return undefined;
-  const total = numberOf(values);
-  if (total !== undefined) return total;
+  const total = readNumber(values, verdictOf(found));
+  if (typeof total === "number") return total;
   throw counterError(key, values);
+}
+
+/** Returns the node's verdict on concurrent integers, unless a resolver has chosen a value. */
+export function verdictOf(found: Found<unknown>): NumberVerdict | undefined {
+  if (!(found instanceof FoundValues)) return undefined;
+  const { merged } = found;
+  // The `counter` resolver would take two equal results of `modify` for one.
+  const isChosen = merged !== undefined && !(merged instanceof Uint8Array && isPnCounter(merged));
+  return isChosen ? undefined : found.number;
 }
 
 /** Replaces the values with their total, for `as: "number"`. */
@@ -136,9 +151,10 @@ class FoundValues<V> implements Found<V> {
   declare readonly version?: string;
   readonly #expiries: Found["expiries"];
   readonly #mergedValue: V | undefined;
+  readonly #number: NumberVerdict | undefined;
 
   constructor(
-    fields: Omit<Found, "context" | "value" | "values">,
+    fields: Omit<Found, "context" | "value" | "values"> & { number?: NumberVerdict | undefined },
     values: readonly V[],
     context: Context,
     merged: V | undefined,
@@ -152,6 +168,7 @@ class FoundValues<V> implements Found<V> {
     if (fields.version !== undefined) this.version = fields.version;
     this.#expiries = fields.expiries;
     this.#mergedValue = merged;
+    this.#number = fields.number;
     if (merged !== undefined) this.value = merged;
     else if (conflict === undefined) this.value = values[0];
     else Object.defineProperty(this, "value", conflict);
@@ -159,6 +176,10 @@ class FoundValues<V> implements Found<V> {
 
   get expiries(): Found["expiries"] {
     return this.#expiries?.map((expiresAt) => expiresAt || Number.POSITIVE_INFINITY);
+  }
+
+  get number(): NumberVerdict | undefined {
+    return this.#number;
   }
 
   get merged(): V | undefined {

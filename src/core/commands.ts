@@ -8,11 +8,21 @@ import type { KeyRange } from "./base/key-range.ts";
 import type { SnapshotPlan } from "./base/snapshot.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
+import type { CounterSibling, CountsRead } from "./updates/counter-base.ts";
 import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
+import type { NumberVerdict } from "./updates/start-values.ts";
 import { isStepOrRead, type StepResult, type TransactionStep } from "./updates/transaction-step.ts";
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
+import type { Edit } from "./versions/edit.ts";
 import type { Operation } from "./versions/operations.ts";
-import type { CausalContext, CounterBase, Entry, Sibling, Versions } from "./versions/versions.ts";
+import type {
+  CausalContext,
+  CounterBase,
+  Entry,
+  Sibling,
+  StartRole,
+  Versions,
+} from "./versions/versions.ts";
 
 /** What one owner has stored for a changed key. */
 export interface ReportedState {
@@ -75,8 +85,16 @@ export type Command =
       readonly writtenAt?: Millis | undefined;
       /** Set by the node that read the counter. Sent only in a forwarded write. */
       readonly counterBase?: CounterBase | undefined;
+      /** `counterBase`, or its absence, follows from the read. Sent only in a forwarded write. */
+      readonly hasExactBase?: true | undefined;
+      /** The context is too small for the counts that were read, and has this digest. Not sent. */
+      readonly readDigest?: string | undefined;
+      /** The call that wrote a decimal integer. Default: `put` with a context, and `set` without. */
+      readonly role?: StartRole | "put" | undefined;
       /** Versions that a put stores again, under their own dots. Not sent. */
       readonly kept?: Versions | undefined;
+      /** Changes some siblings of `kept`, in place of a value. Not sent. */
+      readonly edit?: Edit | undefined;
       /** Makes this put a set: the node reads the context with quorum `r`. Needs protocol 2. */
       readonly readFirst?: ReadFirst | undefined;
       /** Set by the node that received the request. Sent only in a forwarded write. */
@@ -158,10 +176,17 @@ export type Command =
 
 export interface StoredKey {
   readonly versions: Versions;
+  /** The unexpired siblings, including those that hold no value. */
   readonly visible: readonly Sibling[];
+  /** The siblings that a write of a number or a delete replaces (updates/counter-base.ts). */
+  readonly counted: readonly CounterSibling[];
 }
 
 export interface PageEntry extends Entry {
+  /** As in the result of a get. */
+  readonly number?: NumberVerdict | undefined;
+  /** As in the result of a get. Not sent. */
+  readonly counts?: CountsRead | undefined;
   /** The causal context for a write of the key. The listener sets it on all entries of a page, or none. */
   readonly signedContext?: Uint8Array;
 }
@@ -225,7 +250,11 @@ export type Result =
       readonly written: readonly { readonly time: Millis; readonly actor: Actor }[];
       /** The expiry time of each value, 0 for never. Absent in protocol 1. */
       readonly expiries?: readonly Millis[] | undefined;
-      /** The replicas' merged versions, and the sibling of each value. Not sent. */
+      /** Set if the values are decimal integers that do not merge by their text alone. */
+      readonly number?: NumberVerdict | undefined;
+      /** What the signed context must carry if the key may be a counter. Sent only between nodes. */
+      readonly counts?: CountsRead | undefined;
+      /** The replicas' merged versions. Not sent. */
       readonly stored?: StoredKey | undefined;
       /** The value's version, in a consistent bucket. */
       readonly version?: string | undefined;
@@ -236,6 +265,8 @@ export type Result =
       readonly context: CausalContext;
       readonly fastest: NodeId;
       readonly acks: number;
+      /** As in the result of a get. */
+      readonly counts?: CountsRead | undefined;
       /** The read of a set was degraded, so the write may not supersede every value. */
       readonly degraded?: true | undefined;
       /** The version of the write, if it changed a key in a consistent bucket. */
@@ -309,15 +340,17 @@ export const commandTraits = {
     access: "write",
     // Only if it is deduplicated.
     hedge: "if-silent",
-    ops: ["put", "delete", "increment", "expire"],
+    ops: ["put", "delete", "increment", "expire", "patch"],
     protocol: ({ update }) =>
-      update.kind === "read" || (update.kind === "redis" && update.allowsLargeMessages)
-        ? 5
-        : isStepOrRead(update) ||
-            conditionOf(update)?.kind === "unchanged" ||
-            (update.kind === "redis" && update.channelPrefixes)
-          ? 4
-          : 3,
+      update.kind === "patch"
+        ? 6
+        : update.kind === "read" || (update.kind === "redis" && update.allowsLargeMessages)
+          ? 5
+          : isStepOrRead(update) ||
+              conditionOf(update)?.kind === "unchanged" ||
+              (update.kind === "redis" && update.channelPrefixes)
+            ? 4
+            : 3,
   },
   // Only if it just reads.
   atomic: {
@@ -407,7 +440,11 @@ export function copyPut(put: PutCommand): Mutable<PutCommand> {
     olderSiblings: put.olderSiblings,
     writtenAt: put.writtenAt,
     counterBase: put.counterBase,
+    hasExactBase: put.hasExactBase,
+    readDigest: put.readDigest,
+    role: put.role,
     kept: put.kept,
+    edit: put.edit,
     readFirst: put.readFirst,
     sent: put.sent,
     clientClock: put.clientClock,
@@ -441,7 +478,7 @@ export function copyWrite(command: WriteCommand): Mutable<WriteCommand> {
   return command.kind === "put" ? copyPut(command) : copyUpdate(command);
 }
 
-type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+export type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
 /** `operations` must not be empty. */
 export function atomicCommand(

@@ -17,6 +17,7 @@ import type { PubSubCall } from "./pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";
+import type { Edit } from "./versions/edit.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
 
@@ -104,6 +105,8 @@ export interface ClientWrite {
   readonly olderChanges?: readonly Change[] | undefined;
   /** Merged with the stored versions before `change` is applied. */
   readonly kept?: Versions | undefined;
+  /** Changes some siblings of `kept`. `change` then gives only the ID and the time. */
+  readonly edit?: Edit | undefined;
   /** Whether a change without a counter base derives one from the siblings that it supersedes. */
   readonly derivesCounterBase?: boolean;
   /** If not empty, the write is stored as hints for these nodes. */

@@ -7,7 +7,7 @@
 import type { Millis, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { BucketSize } from "../core/base/key-counts.ts";
-import type { Versions } from "../core/versions/versions.ts";
+import { holdsValue, type Versions } from "../core/versions/versions.ts";
 
 /** A count can be negative while a delete is ahead of the startup scan. */
 interface KeyCounts {
@@ -51,8 +51,8 @@ export class BucketCounts {
     before: Versions | undefined,
     after: Versions | undefined,
   ): void {
-    const hadValue = before !== undefined && before.siblings.length > 0;
-    const hasValue = after !== undefined && after.siblings.length > 0;
+    const hadValue = before?.siblings.some(holdsValue);
+    const hasValue = after?.siblings.some(holdsValue);
     if (!hadValue && !hasValue) return;
     this.#byPartition[partition] ??= new Map();
     const buckets = this.#byPartition[partition];
@@ -72,8 +72,8 @@ export class BucketCounts {
       buckets.set(key.bucket, counts);
       this.#entryCount += 1;
     }
-    if (hadValue) adjust(counts, key, before, -1);
-    if (hasValue) adjust(counts, key, after, 1);
+    if (before && hadValue) adjust(counts, key, before, -1);
+    if (after && hasValue) adjust(counts, key, after, 1);
     if (isZero(counts) && !this.#unscanned.has(partition)) {
       buckets.delete(key.bucket);
       this.#entryCount -= 1;
@@ -152,8 +152,8 @@ function adjust(counts: KeyCounts, key: Key, { siblings }: Versions, delta: 1 | 
   let bytes = key.bytes.length;
   let isPermanent = false;
   let latestExpiryAt = counts.latestExpiryAt;
-  for (const { value, expiresAt } of siblings) {
-    bytes += value.length;
+  for (const { value, expiresAt, field } of siblings) {
+    bytes += value.length + (field?.length ?? 0);
     if (expiresAt === 0) isPermanent = true;
     else if (expiresAt > latestExpiryAt) latestExpiryAt = expiresAt;
   }

@@ -1,9 +1,11 @@
 /**
- * Keeps the recently replaced versions of counters in memory. A client's put has only a context, and
- * an increment may have replaced the counts that the client read (core/updates/counter-base.ts).
+ * Keeps the recently replaced versions of counters in memory, for the writes whose context has no
+ * counts: those of clients and clusters before protocol 6. An increment may have replaced the counts
+ * that such a client read (core/updates/counter-base.ts).
  */
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
+import { isDecimal } from "../core/updates/counter.ts";
 import {
   type CausalContext,
   coversDot,
@@ -76,7 +78,8 @@ export class CounterHistory {
       // Versions before one that was read in full add no counts.
       if (covered.length === siblings.length || read.length >= searchedRecordsMax) return read;
     }
-    return read.length > 0 ? read : undefined;
+    // A start value outlasts increments, so alone it does not show what was read.
+    return read.some((one) => !isDecimal(one.value)) ? read : undefined;
   }
 
   /** Newest first. */

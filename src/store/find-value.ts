@@ -2,8 +2,9 @@
 import { prefixEnd } from "../../native-free-engine/base/bytes.ts";
 import { keyOf, partitionOf } from "../core/base/key.ts";
 import type { StoreWorkOf } from "../core/events.ts";
+import { withWholeExpiry } from "../core/versions/lifetimes.ts";
 import { withoutLock } from "../core/versions/locks.ts";
-import { isExpired } from "../core/versions/versions.ts";
+import { holdsValue, isExpired } from "../core/versions/versions.ts";
 import {
   decodeRecordKey,
   encodeRecordKey,
@@ -24,8 +25,8 @@ export async function hasValue(context: StoreContext, query: Query): Promise<boo
   const { engine, decode } = context;
   for await (const engineKey of recordKeysOf(context, query)) {
     const record = await engine.get(engineKey);
-    if (record && withoutLock(decode(record)).siblings.some((one) => !isExpired(one, query.now)))
-      return true;
+    const siblings = record ? withWholeExpiry(withoutLock(decode(record)).siblings) : [];
+    if (siblings.some((one) => holdsValue(one) && !isExpired(one, query.now))) return true;
   }
   return false;
 }

@@ -7,10 +7,10 @@ import { leafMapBytes, leavesPerTree, MerkleTree } from "../core/anti-entropy/me
 import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { hasCausalMetadata, raiseCounter } from "../core/versions/gc-watermark.ts";
-import { collectableAt } from "../core/versions/last-write-wins.ts";
+import { collectableTimesOf } from "../core/versions/last-write-wins.ts";
 import { lockSiblingOf, withoutLock } from "../core/versions/locks.ts";
 import { prunerDefaults } from "../core/versions/vector-pruner.ts";
-import { isTombstone, type Versions } from "../core/versions/versions.ts";
+import { isDeleted, type Versions } from "../core/versions/versions.ts";
 import { BucketCounts, type SavedBucketCounts } from "./bucket-counts.ts";
 
 class PartitionGcStats {
@@ -171,17 +171,17 @@ export class GcStatistics {
 export function adjustKeyCounts(stats: GcKeyCounts, versions: Versions, delta: number): void {
   stats.keyCount += delta;
   if (hasCausalMetadata(versions)) stats.collectableKeyCount += delta;
-  if (isTombstone(versions)) stats.tombstoneCount += delta;
+  if (isDeleted(versions)) stats.tombstoneCount += delta;
   if (versions.vector.length > prunerDefaults.entriesMax) stats.longVectorCount += delta;
 }
 
 /** Returns the earliest time at which GC can remove an expired sibling, or 0 for never. */
 function earliestCollectableAt(versions: Versions): Millis {
   if (lockSiblingOf(versions) !== undefined) return 0;
-  const { siblings } = versions;
+  const collectableAt = collectableTimesOf(versions.siblings);
   let first = 0;
-  for (const sibling of siblings) {
-    const end = collectableAt(sibling, siblings);
+  for (const sibling of versions.siblings) {
+    const end = collectableAt(sibling);
     if (end > 0 && (first === 0 || end < first)) first = end;
   }
   return first;

@@ -6,9 +6,10 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import { type Key, keyOf, partitionOf } from "../core/base/key.ts";
 import { decodeRing } from "../core/protocol/ring.ts";
-import { withOneValue, withoutHidden } from "../core/requests/visible.ts";
+import { viewOf, withOneValue } from "../core/requests/visible.ts";
 import { bucketRecordsOf, findBucket } from "../core/ring/buckets.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
+import type { NumberVerdict } from "../core/updates/start-values.ts";
 import { type GcWatermark, withoutMetadata } from "../core/versions/gc-watermark.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import { withoutLock } from "../core/versions/locks.ts";
@@ -34,6 +35,8 @@ export interface UserEntry {
   readonly key: Uint8Array;
   /** The sibling values, sorted by writer ID and counter, or oldest first in an `lww` bucket. */
   readonly values: readonly Uint8Array[];
+  /** As in the result of a get. */
+  readonly number: NumberVerdict | undefined;
   /** Expiry time of each value in Unix milliseconds; undefined for never. */
   readonly expiries: readonly (number | undefined)[];
   /**
@@ -115,10 +118,10 @@ export class NodeDirectory {
     if (watermark !== undefined) versions = withoutMetadata(versions, watermark);
     if (findBucket(this, bucket)?.consistent) versions = withOneValue(versions);
     if (resolver === "lww") versions = { ...versions, siblings: oldestFirst(versions.siblings) };
-    const visible = withoutHidden(versions, { now: this.#now, resolver }).siblings;
+    const { values: visible, number } = viewOf(versions.siblings, { now: this.#now, resolver });
     const expiries = visible.map(({ expiresAt }) => (expiresAt === 0 ? undefined : expiresAt));
     const values = visible.map(({ value }) => value);
-    return { bucket, key: bytes, values, expiries, versions: formatVersions(versions) };
+    return { bucket, key: bytes, values, number, expiries, versions: formatVersions(versions) };
   }
 }
 

@@ -20,8 +20,8 @@ import { digestOf } from "../core/versions/digest.ts";
 import { withoutLock } from "../core/versions/locks.ts";
 import {
   compareDots,
+  isDeleted,
   isEmpty,
-  isTombstone,
   noVersions,
   type Versions,
 } from "../core/versions/versions.ts";
@@ -193,7 +193,7 @@ export class RecordStore {
     afterBytes: number,
   ): boolean {
     // A read waits for a leader's restamp.
-    if (cause === "restamp" || isTombstone(after)) return true;
+    if (cause === "restamp" || isDeleted(after)) return true;
     // A delete adds no value, although its record may keep that of a concurrent write.
     if (cause === "delete") return true;
     if (cause === "gc") return after.siblings.length < before.versions.siblings.length;

@@ -9,7 +9,8 @@
  *               each time after the first is the difference from the previous one
  *   siblings    single: sibling, value to the end of the record
  *               otherwise: count, then each: flags (1), sibling, value length, value
- *   sibling     actor, counter, time, operation?, expiry?, time of the expiry change?, counter base?
+ *   sibling     actor, counter, time, operation?, expiry?, time of the expiry change?, counter base?,
+ *               field name?, role (1)?, time − since?
  *
  * The header is 0x40 plus the flags defined below. After tombstone GC, a record with one sibling
  * has about 12 bytes of overhead.
@@ -21,6 +22,8 @@ import {
   type Dot,
   hasOptionalFields,
   type Sibling,
+  type SiblingRole,
+  siblingRoles,
   type Versions,
   withOptionalFields,
 } from "../core/versions/versions.ts";
@@ -49,6 +52,9 @@ const siblingExpires = 2;
 /** These do not fit in the header, so their record uses the layout for several siblings. */
 const siblingHasExpirySetAt = 4;
 const siblingHasCounterBase = 8;
+const siblingHasField = 16;
+const siblingHasRole = 32;
+const siblingHasSince = 64;
 
 const recordWriter = new RecordWriter();
 /** Headers have their own buffer, because one batch holds a record and its header. */
@@ -58,6 +64,8 @@ let writer = recordWriter;
 const reader = new RecordReader();
 const noBytes = new Uint8Array(0);
 const noDots: readonly Dot[] = [];
+const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
  * Encodes a key's versions. The next call overwrites the returned bytes. With `keepTimes`, the
@@ -126,22 +134,29 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
   return { kind: "versions", versions: { vector, dots, operations, siblings } };
 }
 
-/** Keeps what is needed to decide whether the key exists. */
+/**
+ * Keeps what is needed to decide whether the key exists. A field loses its name, and so its ID: a
+ * merge would take the nameless fields of one patch for attempts of one write.
+ */
 export function withoutValues(versions: Versions): Versions {
-  const siblings = versions.siblings.map((sibling) => ({ ...sibling, value: noBytes }));
+  const siblings = versions.siblings.map((sibling) =>
+    sibling.field === undefined
+      ? { ...sibling, value: noBytes }
+      : { ...sibling, value: noBytes, field: "", operation: undefined },
+  );
   return { ...versions, siblings };
 }
 
 export function valueBytesOf({ siblings }: Versions): number {
   let bytes = 0;
-  for (const { value } of siblings) bytes += value.length;
+  for (const { value, field } of siblings) bytes += value.length + (field?.length ?? 0);
   return bytes;
 }
 
 function encodedBytesMax({ vector, dots, operations, siblings }: Versions): number {
   let bytes = 40 + 24 * vector.length + 16 * dots.length + 16 * operations.length;
-  for (const { value, counterBase } of siblings)
-    bytes += 80 + value.length + (counterBase?.replaced.length ?? 0);
+  for (const { value, counterBase, field } of siblings)
+    bytes += 100 + value.length + (counterBase?.replaced.length ?? 0) + 3 * (field?.length ?? 0);
   return bytes;
 }
 
@@ -180,31 +195,42 @@ function writeSiblings(siblings: readonly Sibling[], actors: ActorIndex): void {
   for (const sibling of siblings) {
     writer.byte(flagsOf(sibling));
     writeSibling(sibling, actors);
-    writer.varint(sibling.value.length);
-    writer.bytes(sibling.value);
+    writeBlock(sibling.value);
   }
 }
 
-function flagsOf({ operation, expiresAt, expirySetAt, counterBase }: Sibling): number {
+function flagsOf(sibling: Sibling): number {
+  const { operation, expiresAt, expirySetAt, counterBase, field, role, since } = sibling;
   return (
     (operation ? siblingHasOperation : 0) |
     (expiresAt > 0 ? siblingExpires : 0) |
     (expirySetAt === undefined ? 0 : siblingHasExpirySetAt) |
-    (counterBase ? siblingHasCounterBase : 0)
+    (counterBase ? siblingHasCounterBase : 0) |
+    (field === undefined ? 0 : siblingHasField) |
+    (role === undefined ? 0 : siblingHasRole) |
+    (since === undefined ? 0 : siblingHasSince)
   );
 }
 
 function writeSibling(sibling: Sibling, actors: ActorIndex): void {
-  const { dot, time, operation, expiresAt, expirySetAt, counterBase } = sibling;
+  const { dot, time, operation, expiresAt, expirySetAt, counterBase, field, role, since } = sibling;
   writeDot(dot, actors);
   writer.varint(time);
   if (operation !== undefined) writeOperation(operation);
   if (expiresAt > 0) writer.varint(expiresAt);
   if (expirySetAt !== undefined) writer.varint(expirySetAt);
-  if (counterBase === undefined) return;
-  writer.varint(counterBase.setAt);
-  writer.varint(counterBase.replaced.length);
-  writer.bytes(counterBase.replaced);
+  if (counterBase !== undefined) {
+    writer.varint(counterBase.setAt);
+    writeBlock(counterBase.replaced);
+  }
+  if (field !== undefined) writeBlock(encoder.encode(field));
+  if (role !== undefined) writer.byte(siblingRoles.indexOf(role));
+  if (since !== undefined) writer.varint(time - since);
+}
+
+function writeBlock(bytes: Uint8Array): void {
+  writer.varint(bytes.length);
+  writer.bytes(bytes);
 }
 
 function readVector(actors: ActorIndex): Vector {
@@ -247,7 +273,7 @@ function readSiblings(actors: ActorIndex): readonly Sibling[] {
   const count = reader.checkCount(reader.varint());
   for (let i = 0; i < count; i++) {
     const flags = reader.byte();
-    if (flags >= 2 * siblingHasCounterBase) reader.fail(`unknown sibling flags ${flags}`);
+    if (flags >= 2 * siblingHasSince) reader.fail(`unknown sibling flags ${flags}`);
     siblings.push(readSibling(actors, flags, false));
   }
   return siblings;
@@ -263,8 +289,21 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
     (flags & siblingHasCounterBase) !== 0
       ? { setAt: reader.varint(), replaced: reader.bytes(reader.varint()) }
       : undefined;
+  const field =
+    (flags & siblingHasField) !== 0 ? decoder.decode(reader.bytes(reader.varint())) : undefined;
+  const role = (flags & siblingHasRole) !== 0 ? readRole() : undefined;
+  const since = (flags & siblingHasSince) !== 0 ? time - reader.varint() : undefined;
+  if (since !== undefined && since < 0) reader.fail("a key created before time 0");
   const value = reader.bytes(isSingle ? reader.remainingBytes : reader.varint());
-  return withOptionalFields({ dot, operation, time, expiresAt, value }, expirySetAt, counterBase);
+  const sibling = { dot, operation, time, expiresAt, value };
+  if (flags < siblingHasExpirySetAt) return sibling;
+  return withOptionalFields(sibling, { expirySetAt, counterBase, field, role, since });
+}
+
+function readRole(): SiblingRole | undefined {
+  const code = reader.byte();
+  if (code >= siblingRoles.length) reader.fail(`unknown sibling role ${code}`);
+  return siblingRoles[code];
 }
 
 function readDot(actors: ActorIndex): Dot {

@@ -15,6 +15,7 @@ import type {
 import { isPnCounter } from "../core/updates/counter.ts";
 import {
   baseAfterDelete,
+  baseOfDelete,
   baseOfOverwrite,
   baseOfReset,
   baseOfRewrite,
@@ -23,6 +24,7 @@ import {
 } from "../core/updates/counter-base.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../core/versions/ballots.ts";
 import { isSameHash } from "../core/versions/digest.ts";
+import { applyEdit } from "../core/versions/edit.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
 import {
   applyWatermark,
@@ -36,12 +38,14 @@ import {
   applyWrite,
   type Change,
   type CounterBase,
+  isDeleted,
   isEmpty,
   isNoOpMerge,
   isTombstone,
   merge,
   noVersions,
   type Versions,
+  withoutFields,
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";
@@ -241,13 +245,19 @@ export class StoreWriter {
       );
     let base = current;
     for (const older of olderChanges) base = apply(base, older).versions;
-    const written = apply(base, change);
+    const written = work.edit
+      ? applyEdit(current, work.kept!, work.edit, change, () =>
+          dotAllocator.nextDot(partition, targets),
+        )
+      : apply(base, change);
     let versions = withoutFutureOperations(written.versions, now, change);
-    const siblings = versions.siblings.length;
+    const limited = withoutFields(versions.siblings);
+    const siblings = limited.length;
     // Enforce the sibling limits only if the write adds to existing siblings. A write that replaces
     // all values is exempt, so that any exported key can be imported.
-    if (siblings > 1 + olderChanges.length && siblings > current.siblings.length) {
-      const bytes = versions.siblings.reduce((sum, { value }) => sum + value.length, 0);
+    const isAdding = change.value !== undefined && siblings > 1 + olderChanges.length;
+    if (isAdding && siblings > withoutFields(current.siblings).length) {
+      const bytes = limited.reduce((sum, { value }) => sum + value.length, 0);
       if (siblings > work.siblingsMax || bytes > work.siblingBytesMax)
         return { kind: "too-many-siblings", siblings, bytes };
     }
@@ -266,26 +276,27 @@ export class StoreWriter {
     return { kind: "written", versions, context: seen, isDuplicate, round };
   }
 
-  /** A client's put has only a context, so the local replica supplies the counts that it replaces. */
+  /** If the context has no counts, the local replica supplies those that the write replaces. */
   #deriveCounterBase(work: ClientWrite, current: Versions): CounterBase | undefined {
     const { change, context, olderChanges, derivesCounterBase } = work;
-    if (!derivesCounterBase || !change.value) return undefined;
+    if (!derivesCounterBase) return undefined;
     const key = historyKeyOf(work.key, work.targets[0] ?? selfTarget);
-    if (isTombstone(current) && !olderChanges?.length) {
-      const { value, time, counterBase } = change;
+    const { value, time, counterBase } = change;
+    if (value !== undefined && isTombstone(current) && !olderChanges?.length) {
       const deleted = this.#deps.records.counterHistory.deletedSiblings(context, key);
       return baseAfterDelete({ value, time, counterBase }, deleted);
     }
-    const { siblings } = current;
-    if (change.counterBase || !siblings.some(isCounter)) return undefined;
+    const siblings = withoutFields(current.siblings);
+    if (counterBase || !siblings.some(isCounter)) return undefined;
     const known = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
     const read = known ?? [];
+    if (value === undefined) return baseOfDelete(read, time);
     if (olderChanges?.length) return baseOfRewrite(read);
     // A counter that was put beside a reset, and not derived from it, counts from 0.
-    if (isPnCounter(change.value) && isBesideReset(read, siblings)) return undefined;
+    if (isPnCounter(value) && isBesideReset(read, siblings)) return undefined;
     // The number follows the stored increments, as a set would. It must not be added to all of them.
-    if (known === undefined) return baseOfReset(change.value, siblings, change.time);
-    return baseOfOverwrite(change.value, read, change.time);
+    if (known === undefined) return baseOfReset(value, siblings, time);
+    return baseOfOverwrite(value, read, time);
   }
 
   #highestCollectedBallot(key: Key): Ballot {
@@ -320,7 +331,7 @@ export class StoreWriter {
       merged = this.#pruneVector(key, merged);
     }
     if (isNoOpMerge(state.versions, merged)) return false;
-    const cause = isTombstone(versions) ? "delete" : "update";
+    const cause = isDeleted(versions) ? "delete" : "update";
     this.#deps.records.write(record, merged, isRestamp ? "restamp" : cause);
     return true;
   }

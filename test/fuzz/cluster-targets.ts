@@ -80,7 +80,7 @@ async function sendRequests(network: ClientNetwork, random: () => number): Promi
       receivedAt: performance.now(),
       writeAges: requests.newWriteAgeEstimator(),
       concealsNextKey: false,
-      knowsConsistentBuckets: true,
+      protocol: protocolVersionMax,
       answer: (result, signedContext) => {
         new FrameWriter(protocolVersionMax).add({
           kind: "result",

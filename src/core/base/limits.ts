@@ -9,6 +9,8 @@ export const nMax = 7;
 export const keyBytesMax = 1 << 10;
 export const bucketBytesMax = 64;
 export const valueBytesMax = 1 << 20;
+/** Maximum fields of a patched object. Enforced on patches, never on replication. */
+export const fieldsMax = 1_000;
 /** Maximum siblings per key. Enforced on client writes, never on replication. */
 export const siblingsMax = 64;
 /**

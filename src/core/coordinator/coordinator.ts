@@ -34,7 +34,7 @@ import type { Write } from "../quorum/pending-write.ts";
 import { PendingPut } from "../quorum/put.ts";
 import { lacksReplica } from "../quorum/read-replies.ts";
 import { PendingRelay } from "../quorum/relay.ts";
-import { coordinateSet, type SetDeps } from "../quorum/set.ts";
+import { coordinateSet, type SetDeps, toUpdate } from "../quorum/set.ts";
 import { LateCheck, mayBeLate } from "../requests/late-writes.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
@@ -105,6 +105,7 @@ export class Coordinator {
     now: () => this.#now,
     wallTime: () => this.#deps.wallTime(this.#now),
     hasOwnerSets: () => supports(this.#deps.ring().state, "ownerSets"),
+    hasSiblingRoles: () => supports(this.#deps.ring().state, "siblingRoles"),
     run: (command, answer) => this.#routeRequest(this.#now, command, answer, true),
     runAtOwner: (command, answer) =>
       this.#routeToOwner(this.#now, command, undefined, answer, true),
@@ -352,7 +353,11 @@ export class Coordinator {
       this.#routeToOwner(now, command, undefined, answer, mayForward, path);
     else if (command.kind === "put" && command.readFirst !== undefined)
       coordinateSet(this.#setDeps, command, answer);
-    else if (command.kind === "put" && mayForward && this.#needsReplicaOfRead(command))
+    else if (command.kind === "put" && command.readDigest !== undefined) {
+      const condition = { kind: "unchanged", digest: command.readDigest } as const;
+      const update = toUpdate(command, command.deadlineMs, condition);
+      this.#routeToOwner(now, update, undefined, answer, mayForward);
+    } else if (command.kind === "put" && mayForward && this.#needsReplicaOfRead(command))
       this.#forward(now, command, answer);
     else this.#routeRequest(now, command, answer, mayForward);
   }
@@ -489,12 +494,12 @@ export class Coordinator {
   }
 
   /**
-   * A number may replace a counter. The replica that served the read knows the replaced counts, and
-   * this one may not have received them yet (store/counter-history.ts).
+   * A number may replace a counter. If the context has no counts, only the replica that served the
+   * read knows them, and this one may not have received them yet (store/counter-history.ts).
    */
-  #needsReplicaOfRead({ key, value, fastest, operation }: PutCommand): boolean {
+  #needsReplicaOfRead({ key, value, fastest, operation, hasExactBase }: PutCommand): boolean {
     const { self, health } = this.#deps;
-    if (!fastest || fastest === self || operation.retried) return false;
+    if (hasExactBase || !fastest || fastest === self || operation.retried) return false;
     if (value === undefined || parseDecimal(value) === undefined) return false;
     const ring = this.#deps.ring();
     const isLocalOwner = ring.localOwners(ring.partitionOf(key)).includes(fastest);

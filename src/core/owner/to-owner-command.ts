@@ -29,7 +29,12 @@ export function checkOrdinaryUpdate(
       `${problem}; create one under an unused name with "kvctl bucket create NAME --consistent"`,
     );
   }
-  if (update.kind !== "increment" || resolver !== "lww") return command;
+  if (resolver !== "lww") return command;
+  if (update.kind === "patch") {
+    const problem = "an lww bucket would discard concurrent patches";
+    return failed("INVALID_ARGUMENT", `${problem}; use a bucket without a resolver`);
+  }
+  if (update.kind !== "increment") return command;
   const problem = "an lww bucket would discard concurrent increments";
   return failed("INVALID_ARGUMENT", `${problem}; use a counter bucket or no resolver`);
 }

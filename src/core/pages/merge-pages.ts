@@ -3,9 +3,11 @@
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import { hasOwnToken, type Key } from "../base/key.ts";
-import { withOneValue, withoutHidden } from "../requests/visible.ts";
+import type { PageEntry } from "../commands.ts";
+import { viewOf, withOneValue, withoutHidden } from "../requests/visible.ts";
 import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
-import { lockSiblingOf } from "../versions/locks.ts";
+import { countsReadFrom } from "../updates/counter-base.ts";
+import { lockSiblingOf, withoutLock } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
 
@@ -37,7 +39,7 @@ export interface MergePagesOptions {
 }
 
 export interface MergedPage {
-  readonly entries: readonly Entry[];
+  readonly entries: readonly PageEntry[];
   /** The next page starts after this key. Undefined at the end of the listing. */
   readonly next: Key | undefined;
   /** The indices of the entries that a transaction has locked. They have no versions yet. */
@@ -56,7 +58,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     )
     .sort(order);
   const all = pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
-  const merged: Entry[] = [];
+  const merged: PageEntry[] = [];
   const lockedAt: number[] = [];
   let at = 0;
   let last: Key | undefined;
@@ -77,8 +79,8 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const isConsistent = options.isSnapshot || (consistency !== undefined && !consistency.pending);
     if (isConsistent) versions = withOneValue(versions);
     const isLocked = isConsistent && lockSiblingOf(versions) !== undefined;
-    const visible = withoutHidden(versions, { now, resolver });
-    const isListed = visible.siblings.length > 0 || options.withDeleted === true || isLocked;
+    const view = viewOf(withoutLock(versions).siblings, { now, resolver });
+    const isListed = view.values.length > 0 || options.withDeleted === true || isLocked;
     if (!isListed || options.isWanted?.(key) === false || !hasOwnToken(key)) continue;
     if (isLocked && options.isSnapshot) {
       merged.push({ key, versions });
@@ -86,7 +88,11 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     }
     // A watcher reads every listed key itself.
     if (isLocked && !options.withDeleted) lockedAt.push(merged.length);
-    merged.push({ key, versions: options.keysOnly ? noVersions : visible });
+    if (options.keysOnly) merged.push({ key, versions: noVersions });
+    else {
+      const counts = isConsistent ? undefined : countsReadFrom(view.counted);
+      merged.push({ key, versions: withoutHidden(versions, view), number: view.number, counts });
+    }
   }
   return { entries: merged, next: endKey, lockedAt };
 }

@@ -11,12 +11,14 @@ import {
 } from "../commands.ts";
 import type { Message, MessageOf } from "../messages.ts";
 import type { RingState } from "../ring/ring-state.ts";
+import type { NumberVerdict } from "../updates/start-values.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
+import { startRoles } from "../versions/versions.ts";
 import { hash, varints } from "./background-messages.ts";
 import { healthReport } from "./health.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
 import type { MessageKind } from "./kinds.ts";
-import { block, list, oneOf, struct, text, varint } from "./layout.ts";
+import { block, type Codec, list, oneOf, optional, struct, text, varint } from "./layout.ts";
 import { snapshotPlan } from "./range.ts";
 import type { WireReader } from "./reader.ts";
 import { readRedisReplies, redisAtomic, writeRedisReplies } from "./redis.ts";
@@ -29,7 +31,7 @@ import {
   writeCreationEpochs,
 } from "./ring.ts";
 import { readInteger, writeInteger } from "./update.ts";
-import { counterBaseCodec, watermarkCounters } from "./versions.ts";
+import { counterBaseCodec, countsRead, watermarkCounters } from "./versions.ts";
 import { stateReport } from "./watch-states.ts";
 import type { WireWriter } from "./writer.ts";
 
@@ -70,6 +72,16 @@ const time: FieldCodec<number> = {
 const forwardPath = struct({ isRelayed: oneOf([false, true], "relay flag"), refusedBy: varints });
 const olderSibling = struct({ expiresAt: varint, value: block });
 
+const numberVerdict: Codec<NumberVerdict> = {
+  write: (w, number) => {
+    w.u8(Number(number !== "conflict"));
+    if (number !== "conflict") writeInteger(w, number);
+  },
+  read: (r) => (r.u8Below(2, "number flag") === 1 ? readInteger(r) : "conflict"),
+};
+const optionalVerdict = optional(numberVerdict, "verdict flag");
+const optionalCounts = optional(countsRead, "counts flag");
+
 const ring: Part<RingState> = {
   kinds: ["promise", "accept", "ring", "ring-news"],
   of: ringStateOf,
@@ -80,6 +92,7 @@ const scanFilter: Part<ScanFilter> = {
 };
 const bucketNames = list({ write: text.write, read: readBucket }, 1, bucketsMax);
 const put = command("put");
+const relayedChanges = { ...result("changes"), kinds: ["forward-reply"] } as const;
 const forwardedWrite = writeIn("forward");
 const sendTime = { kinds: forwardedWrite.kinds, of: (m: Message) => forwardedWrite.of(m)?.sent };
 
@@ -180,6 +193,34 @@ export const extensionFields: readonly Field[] = [
   property(85, { ...result("step"), kinds: ["forward-reply"] }, "valueBytes", varint),
   property(87, command("changes"), "wantsStates", flag),
   property(87, result("changes"), "report", stateReport),
+  property(101, put, "role", oneOf([...startRoles, "put"], "role")),
+  property(101, result("found"), "number", numberVerdict),
+  field(101, result("page"), ({ entries }) => entries.some(({ number }) => number !== undefined), {
+    write: (w, { entries }) => {
+      for (const { number } of entries) optionalVerdict.write(w, number);
+    },
+    read: (r, { entries }) => {
+      for (const entry of entries) Object.assign(entry, { number: optionalVerdict.read(r) });
+    },
+  }),
+  property(103, { ...put, kinds: ["forward"] }, "hasExactBase", flag),
+  property(103, { ...result("found", "stored"), kinds: ["forward-reply"] }, "counts", countsRead),
+  field(
+    103,
+    relayedChanges,
+    ({ report }) => report?.states.some((one) => one?.found?.counts) === true,
+    {
+      write: (w, { report }) => {
+        for (const state of report!.states) optionalCounts.write(w, state?.found?.counts);
+      },
+      read: (r, { report }) => {
+        for (const state of report?.states ?? []) {
+          const counts = optionalCounts.read(r);
+          if (state?.found !== undefined) Object.assign(state.found, { counts });
+        }
+      },
+    },
+  ),
 ];
 
 function field<T>(

@@ -6,6 +6,9 @@
  * preferred coordinator, the context, and the 8-byte MAC (SipHash). The two 4-byte fields only
  * improve error messages. The MAC covers the preceding bytes and the full cluster ID, bucket and
  * key.
+ *
+ * Version 3 adds what the read saw of a counter after the context: a byte, and then the counts, or the
+ * digest of the read if they are too large.
  */
 
 import { readU32BE } from "../base/bytes.ts";
@@ -15,9 +18,10 @@ import type { Key } from "../base/key.ts";
 import { contextBytesMax } from "../base/limits.ts";
 import { sipHash } from "../base/siphash.ts";
 import { copyToSlab } from "../base/slab.ts";
+import type { CountsRead } from "../updates/counter-base.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
 import { tryDecode, WireReader } from "./reader.ts";
-import { readContext, writeContext } from "./versions.ts";
+import { countsRead, readContext, writeContext } from "./versions.ts";
 import { WireWriter } from "./writer.ts";
 
 export interface ContextPayload {
@@ -29,6 +33,8 @@ export interface ContextPayload {
    * sessions do not compare it. Needs cluster protocol 4.
    */
   readonly isOpaque?: boolean | undefined;
+  /** Selects layout version 3, which needs protocol 6 on the client and the cluster. */
+  readonly counter?: CountsRead | { readonly readDigest: string } | undefined;
 }
 
 /** The cluster and key for which a signed context is valid. */
@@ -47,6 +53,7 @@ export type ContextVerification = ({ readonly kind: "context" } & ContextPayload
 
 const plainVersion = 1;
 const opaqueVersion = 2;
+const counterVersion = 3;
 const headerBytes = 10;
 const macBytes = 8;
 /** A signed context keeps the newest 8 operation IDs, plus any retried IDs among the newest 64. */
@@ -94,19 +101,24 @@ function trimOperations(payload: ContextPayload): ContextPayload {
 }
 
 function encodeAndSign(
-  { context, fastest, isOpaque }: ContextPayload,
+  { context, fastest, isOpaque, counter }: ContextPayload,
   scope: ContextScope,
   newest: MacKey,
 ): Uint8Array {
   const { key } = scope;
   cacheClusterId(scope.clusterId);
   writer.at = 0;
-  writer.u8(isOpaque ? opaqueVersion : plainVersion);
+  writer.u8(counter ? counterVersion : isOpaque ? opaqueVersion : plainVersion);
   writer.u8(newest.number & 0xff);
   writer.u32(clusterTag);
   writer.u32(key.low);
   writer.varint(fastest);
   writeContext(writer, context);
+  if (counter !== undefined) {
+    writer.u8(Number("readDigest" in counter));
+    if ("readDigest" in counter) writer.text(counter.readDigest);
+    else countsRead.write(writer, counter);
+  }
   const end = writer.at;
   const { high, low } = macOf(end, key, newest);
   writer.at = end;
@@ -151,7 +163,8 @@ export function verifyContext(
     return invalidContext("the context's signature does not match");
   const payload = decodePayload(signed);
   if (payload === undefined) return invalidContext("the context is malformed");
-  const { context, fastest } = payload;
+  const { context, fastest, counter } = payload;
+  if (counter !== undefined) return { kind: "context", context, fastest, counter };
   if (signed[0] === opaqueVersion) return { kind: "context", context, fastest, isOpaque: true };
   return { kind: "context", context, fastest };
 }
@@ -163,7 +176,7 @@ export function decodeUnverifiedContext(signed: Uint8Array): CausalContext {
 
 function hasKnownLayout(signed: Uint8Array): boolean {
   if (signed.length < headerBytes + macBytes) return false;
-  return signed[0] === plainVersion || signed[0] === opaqueVersion;
+  return signed[0]! >= plainVersion && signed[0]! <= counterVersion;
 }
 
 function decodePayload(signed: Uint8Array): ContextPayload | undefined {
@@ -172,10 +185,18 @@ function decodePayload(signed: Uint8Array): ContextPayload | undefined {
 }
 
 function readPayload(reader: WireReader): ContextPayload {
+  const version = reader.u8();
   reader.at = headerBytes;
   reader.end -= macBytes;
   const fastest = reader.varint();
-  return { context: readContext(reader), fastest };
+  const context = readContext(reader);
+  if (version !== counterVersion) return { context, fastest };
+  const isDigest = reader.u8Below(2, "digest flag") === 1;
+  return {
+    context,
+    fastest,
+    counter: isDigest ? { readDigest: reader.text() } : countsRead.read(reader),
+  };
 }
 
 /** Computes the MAC of the writer's first `end` bytes, the cluster ID, the bucket and the key. */

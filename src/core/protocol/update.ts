@@ -20,6 +20,7 @@ const updateCodes = {
   decide: 7,
   unlock: 8,
   read: 9,
+  patch: 10,
 } as const;
 const updateKinds = kindsByCode(updateCodes);
 const conditionKinds = [undefined, "absent", "present", "version", "unchanged"] as const;
@@ -31,11 +32,11 @@ export function writeUpdate(writer: WireWriter, update: UpdateCommand["update"])
   if (update.kind === "set" || update.kind === "delete") writeCondition(writer, update.condition);
   if (update.kind === "set") writer.block(update.value);
   if (update.kind === "expire") writer.varint(update.ttlMs);
-  if (update.kind === "increment") {
-    writeInteger(writer, update.by);
+  if (update.kind === "increment") writeInteger(writer, update.by);
+  if (update.kind === "patch") writer.block(update.fields);
+  if (update.kind === "increment" || update.kind === "patch")
     writeOptional(writer, update.initialTtlMs);
-  }
-  if (update.kind === "set" || update.kind === "increment") {
+  if (update.kind === "set" || update.kind === "increment" || update.kind === "patch") {
     writeOptional(writer, update.ttlMs);
     writeOptional(writer, update.expiresAt);
   }
@@ -61,6 +62,14 @@ export function readUpdate(reader: WireReader): UpdateCommand["update"] {
       return {
         kind,
         by: readInteger(reader),
+        initialTtlMs: readOptional(reader),
+        ttlMs: readOptional(reader),
+        expiresAt: readOptional(reader),
+      };
+    case "patch":
+      return {
+        kind,
+        fields: reader.block(),
         initialTtlMs: readOptional(reader),
         ttlMs: readOptional(reader),
         expiresAt: readOptional(reader),

@@ -4,6 +4,7 @@
  */
 
 import type { Actor } from "../base/ids.ts";
+import type { CountsRead } from "../updates/counter-base.ts";
 import { noOperations, type Operation, type OperationList } from "../versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../versions/vector.ts";
 import {
@@ -16,11 +17,12 @@ import {
   noVersions,
   payloadBytesOf,
   type Sibling,
+  siblingRoles,
   type Versions,
   withOptionalFields,
 } from "../versions/versions.ts";
 import { encodedKeyBytesMin, readKey, writeKey } from "./key.ts";
-import type { Codec } from "./layout.ts";
+import { block, type Codec, oneOf, optional, struct } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import type { WireWriter } from "./writer.ts";
 
@@ -29,6 +31,10 @@ const retriedFlag = 2;
 const expiryFlag = 4;
 const expirySetFlag = 8;
 const counterBaseFlag = 16;
+const fieldFlag = 32;
+const roleFlag = 64;
+const sinceFlag = 128;
+const roleCodec = oneOf(siblingRoles, "sibling role");
 
 /** Minimum encoded sizes, used to validate list lengths. */
 const vectorEntryBytesMin = 10;
@@ -73,10 +79,16 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
   const { vector, siblings } = versions;
   writeContext(writer, versions);
   writer.count(siblings.length);
-  for (const { dot, operation, time, expiresAt, value, expirySetAt, counterBase } of siblings) {
+  for (const sibling of siblings) {
+    const { dot, operation, time, expiresAt, value } = sibling;
+    const { expirySetAt, counterBase, field, role, since } = sibling;
     const operationFlags = operation === undefined ? 0 : operation.retried ? 3 : 1;
     const optionalFlags =
-      (expirySetAt === undefined ? 0 : expirySetFlag) | (counterBase ? counterBaseFlag : 0);
+      (expirySetAt === undefined ? 0 : expirySetFlag) |
+      (counterBase ? counterBaseFlag : 0) |
+      (field === undefined ? 0 : fieldFlag) |
+      (role === undefined ? 0 : roleFlag) |
+      (since === undefined ? 0 : sinceFlag);
     writer.u8(operationFlags | optionalFlags | (expiresAt === 0 ? 0 : expiryFlag));
     writeDot(writer, vector, dot);
     writer.varint(time);
@@ -87,6 +99,9 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
     if (expiresAt !== 0) writer.varint(expiresAt);
     if (expirySetAt !== undefined) writer.varint(expirySetAt);
     if (counterBase !== undefined) counterBaseCodec.write(writer, counterBase);
+    if (field !== undefined) writer.text(field);
+    if (role !== undefined) roleCodec.write(writer, role);
+    if (since !== undefined) writer.varint(time - since);
     writer.block(value);
   }
 }
@@ -133,6 +148,11 @@ export const counterBaseCodec: Codec<CounterBase> = {
   },
   read: (reader) => ({ setAt: reader.varint(), replaced: reader.block() }),
 };
+
+export const countsRead: Codec<CountsRead> = struct({
+  counts: block,
+  base: optional(counterBaseCodec, "counter base flag"),
+});
 
 /** One dot per actor, sorted by actor. */
 export const watermarkCounters: Codec<readonly Dot[]> = {
@@ -234,7 +254,7 @@ function readOperations(reader: WireReader): OperationList {
 }
 
 function readSibling(reader: WireReader, vector: Vector): Sibling {
-  const flags = reader.u8Below(32, "sibling flags");
+  const flags = reader.u8();
   if ((flags & (operationFlag | retriedFlag)) === retriedFlag)
     reader.fail("retried flag is set without an operation ID");
   const dot = readDot(reader, vector);
@@ -246,8 +266,13 @@ function readSibling(reader: WireReader, vector: Vector): Sibling {
     reader.fail("expiry flag is set but the expiry time is 0");
   const expirySetAt = (flags & expirySetFlag) === 0 ? undefined : reader.varint();
   const counterBase = (flags & counterBaseFlag) === 0 ? undefined : counterBaseCodec.read(reader);
+  const field = (flags & fieldFlag) === 0 ? undefined : reader.text();
+  const role = (flags & roleFlag) === 0 ? undefined : roleCodec.read(reader);
+  const since = (flags & sinceFlag) === 0 ? undefined : time - reader.varint();
+  if (since !== undefined && since < 0) reader.fail("the key was created before time 0");
   const sibling = { dot, operation, time, expiresAt, value: reader.block() };
-  return withOptionalFields(sibling, expirySetAt, counterBase);
+  if (flags < expirySetFlag) return sibling;
+  return withOptionalFields(sibling, { expirySetAt, counterBase, field, role, since });
 }
 
 /** Reads an operation ID. Its timestamp must fit in 48 bits, or the ID could not be stored. */

@@ -3,20 +3,30 @@
 import type { Millis } from "../base/ids.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
 import type { ExpiringValue, PutCommand } from "../commands.ts";
+import { hasCrdtPrefix, hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import type { ClientWrite, Written } from "../events.ts";
 import type { RequestDefaults } from "../requests/pending-request.ts";
 import type { WritePlacement } from "../requests/placement.ts";
 import { supports } from "../ring/features.ts";
+import { isDecimal } from "../updates/counter.ts";
+import { type CounterSibling, type CountsRead, countsReadFrom } from "../updates/counter-base.ts";
 import {
   type Change,
+  coversDot,
   emptyContext,
+  holdsValue,
   merge,
+  normalize,
   noVersions,
+  type SiblingRole,
   type Versions,
+  withoutFields,
 } from "../versions/versions.ts";
 
+const noBytes = new Uint8Array(0);
+
 /** Tombstone GC skips a key that is written often, so writes must limit its expired siblings. */
-const healthyExpiredKeptMax = 2;
+export const healthyExpiredKeptMax = 2;
 
 export function toClientWrite(
   put: PutCommand,
@@ -25,7 +35,7 @@ export function toClientWrite(
   placement: WritePlacement,
   isReplicaCurrent: boolean,
 ): ClientWrite {
-  const { key, context = emptyContext, operation, value, olderSiblings, kept } = put;
+  const { key, context = emptyContext, operation, value, olderSiblings, kept, edit } = put;
   const targets = placement.writes[0]!.hintFor;
   // An owner that is down, or a stored hint, may deliver a duplicate write much later. In that
   // case, the store must keep the key's operation IDs longer to detect the duplicate.
@@ -40,6 +50,7 @@ export function toClientWrite(
   // Of a multi-value put, only the oldest value makes room, so that the others are all kept.
   const dropsLosers = isLww && !olderSiblings?.length && kept === undefined;
   const hasCounterBases = !isLww && supports(placement.options.ring.state, "counterBases");
+  const hasRoles = !isLww && supports(placement.options.ring.state, "siblingRoles");
   const replacesAll = isFirstBlindWrite && dropsLosers;
   const time = Math.floor(wallTime);
   const writtenAt = Math.min(put.writtenAt ?? time, time);
@@ -51,7 +62,8 @@ export function toClientWrite(
     writtenAt,
     expiresAt,
     value,
-    counterBase: hasCounterBases ? put.counterBase : undefined,
+    counterBase: (value ? hasCounterBases : hasRoles && isDelete) ? put.counterBase : undefined,
+    role: hasRoles ? roleOf(value, put.role) : undefined,
     isOwnerDown,
     replacesAll,
     dropsLosers,
@@ -63,11 +75,32 @@ export function toClientWrite(
     change,
     olderChanges: olderSiblings && olderSiblingChanges(change, olderSiblings, isLww),
     kept,
-    derivesCounterBase: hasCounterBases,
+    edit,
+    derivesCounterBase:
+      !put.hasExactBase && (value === undefined ? hasRoles && isDelete : hasCounterBases),
     targets,
     siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,
     siblingBytesMax: isLww ? Number.POSITIVE_INFINITY : siblingBytesMax,
   };
+}
+
+/** Returns the counts that the context of the write's result must carry, as that of a read does. */
+export function countsSeenBy(put: PutCommand, written: Written): CountsRead | undefined {
+  const { value, counterBase } = put;
+  // Saves most puts a pass over the siblings.
+  if (value !== undefined && !hasPnCounterPrefix(value) && !isDecimal(value)) return undefined;
+  const seen: CounterSibling[] = withoutFields(written.versions.siblings).filter(({ dot }) =>
+    coversDot(written.context, dot),
+  );
+  // A later write may have superseded a duplicate.
+  if (written.isDuplicate && counterBase) seen.push({ value: noBytes, time: 0, counterBase });
+  return countsReadFrom(seen);
+}
+
+function roleOf(value: Uint8Array | undefined, role: PutCommand["role"]): SiblingRole | undefined {
+  if (value === undefined) return undefined;
+  if (hasCrdtPrefix(value)) return "crdt";
+  return role !== undefined && role !== "put" && isDecimal(value) ? role : undefined;
 }
 
 /**
@@ -77,11 +110,18 @@ export function toClientWrite(
 export function versionsToReplicate(put: PutCommand, written: Written): Versions {
   const { value, kept, context: read = emptyContext } = put;
   const { versions, context, isDuplicate } = written;
-  if (value !== undefined || kept !== undefined || isDuplicate || versions.siblings.length === 0)
+  if (
+    value !== undefined ||
+    kept !== undefined ||
+    isDuplicate ||
+    !versions.siblings.some(holdsValue)
+  )
     return versions;
   // The reply's vector also covers the writes that those values superseded.
   const { dots, operations } = context;
-  return merge({ ...noVersions, ...read }, { ...noVersions, dots, operations });
+  const resets = versions.siblings.filter(({ role }) => role === "delete");
+  const seen = merge({ ...noVersions, ...read }, { ...noVersions, dots, operations });
+  return resets.length === 0 ? seen : normalize(seen.vector, seen.dots, seen.operations, resets);
 }
 
 /**
@@ -106,6 +146,7 @@ function olderSiblingChanges(
       time: newest.time - age,
       writtenAt,
       value,
+      role: newest.role === "crdt" ? roleOf(value, undefined) : undefined,
       expiresAt,
       dropsLosers,
     };

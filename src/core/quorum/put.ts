@@ -36,7 +36,7 @@ import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
-import { toClientWrite, versionsToReplicate } from "./client-write.ts";
+import { countsSeenBy, toClientWrite, versionsToReplicate } from "./client-write.ts";
 import { isSuccess, PendingWrite, type Write } from "./pending-write.ts";
 import { PendingRemoteWrite } from "./remote-replicas.ts";
 
@@ -259,8 +259,10 @@ export class PendingPut extends PendingWrite {
     const trace = this.trace?.text();
     const { puts, written } = this;
     const sendResults = (): void =>
-      puts.forEach(({ answer }, index) => {
-        answer({ kind: "stored", context: written[index]!.context, fastest: self, acks, trace });
+      puts.forEach(({ command, answer }, index) => {
+        const { context } = written[index]!;
+        const counts = countsSeenBy(command, written[index]!);
+        answer({ kind: "stored", context, counts, fastest: self, acks, trace });
       });
     const waiting = this.placement.writes.filter(({ state }) => state === "waiting");
     this.laggingNodes = waiting.map(({ node }) => node);

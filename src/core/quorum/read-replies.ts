@@ -3,7 +3,7 @@
 import type { Actor, Hash, Millis, NodeId } from "../base/ids.ts";
 import type { ReplicaMessage, ReplicaStatus } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
-import { merge, noVersions, siblingAt, type Versions } from "../versions/versions.ts";
+import { holdsValue, merge, noVersions, siblingAt, type Versions } from "../versions/versions.ts";
 
 /** Tracks the read request that was sent to one replica, and its reply. */
 export interface ReplicaRead {
@@ -66,7 +66,7 @@ export function isDegradedRead(
   for (const read of reads) {
     if (read.isOwner && read.state === "answered" && voteOf(read) === "strong") owners += 1;
   }
-  return owners < (merged.siblings.length === 0 ? quorumSize : 1);
+  return owners < (merged.siblings.some(holdsValue) ? 1 : quorumSize);
 }
 
 export interface VoteCount {

@@ -24,8 +24,9 @@ import {
 } from "../commands.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
-import { isPnCounter } from "../updates/counter.ts";
-import { baseOfOverwrite, withExpiredResets } from "../updates/counter-base.ts";
+import { isDecimal, isPnCounter } from "../updates/counter.ts";
+import { baseOfOverwrite, countsReadFrom, withExpiredCounts } from "../updates/counter-base.ts";
+import type { Condition } from "../updates/update.ts";
 import { isReliableOperationAge } from "../versions/future-operations.ts";
 import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
@@ -45,6 +46,7 @@ export interface SetDeps {
   run(command: QuorumCommand, answer: ResultCallback): void;
   /** Whether every member deduplicates a set in the owner's queue. */
   hasOwnerSets(): boolean;
+  hasSiblingRoles(): boolean;
   runAtOwner(command: UpdateCommand, answer: ResultCallback): void;
 }
 
@@ -85,12 +87,13 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       put.fastest = coordinator;
       put.readFirst = undefined;
       // After an earlier attempt, the counts that were read may follow this set.
-      if (!set.olderSiblings?.length && isNew() && seen === context)
-        put.counterBase = baseOfOverwrite(
-          set.value,
-          withExpiredResets(found.stored!.visible, found.stored!.versions.siblings),
-          deps.wallTime(),
-        );
+      if (!set.olderSiblings?.length && isNew() && seen === context) {
+        const { counted, versions } = found.stored!;
+        const replaced = withExpiredCounts(counted, versions.siblings);
+        put.counterBase = baseOfOverwrite(set.value, replaced, deps.wallTime());
+        if (deps.hasSiblingRoles() && countsReadFrom(counted)) put.hasExactBase = true;
+      }
+      if (!set.olderSiblings?.length && isDecimal(set.value)) put.role = "set";
       put.deadlineMs = remainingMs();
       deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten);
     };
@@ -121,12 +124,17 @@ function replacesCounter(set: PutCommand, { values }: ResultOf<"found">): boolea
   return !set.operation.retried || values.every(isPnCounter);
 }
 
-function toUpdate(set: PutCommand, deadlineMs: Millis): UpdateCommand {
+/** Returns the update that does what the put does, at the key's owner. */
+export function toUpdate(
+  set: PutCommand,
+  deadlineMs: Millis,
+  condition?: Condition,
+): UpdateCommand {
   const { key, value, ttlMs, expiresAt, operation, sent, w, strict, trace } = set;
   const update: UpdateCommand["update"] =
     value === undefined
-      ? { kind: "delete", condition: undefined }
-      : { kind: "set", value, ttlMs, expiresAt, condition: undefined };
+      ? { kind: "delete", condition }
+      : { kind: "set", value, ttlMs, expiresAt, condition };
   const r = set.readFirst?.r;
   return { kind: "update", key, update, operation, sent, r, w, strict, deadlineMs, trace };
 }

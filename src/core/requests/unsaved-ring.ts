@@ -25,11 +25,11 @@ export function checkUnsavedRing(
   const isStalled = health.causeOf(installed.self) === "stalled-disk";
   // A strict read counts no reply from a newer epoch.
   const wouldTimeOut = isStalled && command.kind === "get" && command.strict && !command.atOwner;
-  // The bucket may have been dropped and created again. An lww bucket refuses increments.
+  // The bucket may have been dropped and created again. An lww bucket refuses increments and patches.
   const isLwwIn = (ring: RingState): boolean => findBucket(ring, bucket)?.resolver === "lww";
   const wouldRefuse =
     command.kind === "update" &&
-    command.update.kind === "increment" &&
+    (command.update.kind === "increment" || command.update.kind === "patch") &&
     isLwwIn(installed.state) &&
     !isLwwIn(unsaved);
   if (!wouldTimeOut && !wouldRefuse && !hasOtherKind) return undefined;

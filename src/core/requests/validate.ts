@@ -123,7 +123,10 @@ function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
   if (update.kind === "delete" || update.kind === "redis" || isStepOrRead(update)) return undefined;
   if (update.kind === "expire") return validateTtl(update.ttlMs);
   const error =
-    update.kind === "set" ? validateValue(update.value) : validateTtl(update.initialTtlMs);
+    update.kind === "set"
+      ? validateValue(update.value)
+      : (validateValue(update.kind === "patch" ? update.fields : undefined) ??
+        validateTtl(update.initialTtlMs));
   return error ?? validateTtl(update.ttlMs) ?? validateExpiry(update.expiresAt);
 }
 

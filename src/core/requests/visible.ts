@@ -1,25 +1,94 @@
-/** Hides locks and expired values from clients and, under last-write-wins, older siblings of the latter. */
+/**
+ * Turns the stored siblings of a key into the values that clients see. It hides locks and expired
+ * values, joins the fields of a patched object, and resolves the resets of a counter.
+ */
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultOf } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
-import { rebasedValues } from "../updates/counter-base.ts";
+import {
+  type CounterSibling,
+  countsReadFrom,
+  rebasedValues,
+  resetOfExpired,
+  withExpiredResets,
+} from "../updates/counter-base.ts";
+import { withFieldsApplied } from "../updates/fields.ts";
+import { foldStartValues, type NumberVerdict } from "../updates/start-values.ts";
 import { isBallot } from "../versions/ballots.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
+import { currentLifetime, expiresAsWhole, lifetimesOf, sinceOf } from "../versions/lifetimes.ts";
 import { withoutLock } from "../versions/locks.ts";
 import { counterOf } from "../versions/vector.ts";
 import {
   compareDots,
   contextOf,
+  dotOf,
   hasOptionalFields,
+  holdsValue,
   isExpired,
+  isField,
   type Sibling,
   type Versions,
+  withoutFields,
 } from "../versions/versions.ts";
 
 export interface VisibilityOptions {
   readonly now: Millis;
   readonly resolver: BucketResolver;
+}
+
+export interface KeyView {
+  /** The unexpired stored siblings, including those that hold no value. */
+  readonly visible: readonly Sibling[];
+  /** The visible values that are no fields, and the expired resets (updates/counter-base.ts). */
+  readonly counted: readonly CounterSibling[];
+  /** What clients see, without the fields that only nodes know. */
+  readonly values: readonly Sibling[];
+  readonly number: NumberVerdict | undefined;
+  /** When the key was created, as far as the siblings show. Undefined if it is absent. */
+  readonly since: Millis | undefined;
+}
+
+export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): KeyView {
+  // Saves most reads the steps below.
+  const only = stored.length === 1 ? stored[0] : undefined;
+  if (stored.length === 0 || (only && !hasOptionalFields(only) && !isExpired(only, options.now)))
+    return {
+      visible: stored,
+      counted: stored,
+      values: stored,
+      number: undefined,
+      since: only?.time,
+    };
+  const lifetimes = expiresAsWhole(stored) ? lifetimesOf(stored) : undefined;
+  const lifetime = lifetimes && currentLifetime(lifetimes, options.now);
+  const visible = lifetimes ? (lifetime?.siblings ?? []) : visibleSiblings(stored, options);
+  const plain = withoutFields(visible).filter(holdsValue);
+  const ended = lifetimes?.ended.length ? [resetOfExpired(lifetimes.ended)] : [];
+  const resets = [...withoutFields(stored), ...ended];
+  const rebased = rebasedValues(plain, resets).map((value, i) =>
+    value === plain[i]!.value ? plain[i]! : { ...plain[i]!, value },
+  );
+  // Nodes before protocol 6 store no roles, and must return the same values as this one.
+  const { siblings, number } = stored.some(({ role }) => role !== undefined)
+    ? foldStartValues(rebased)
+    : { siblings: rebased, number: undefined };
+  const fields = visible.filter(isField);
+  const joined = fields.length === 0 ? siblings : withFieldsApplied([...siblings, ...fields]);
+  const values = joined.map(({ dot, operation, time, expiresAt, value }) => {
+    return { dot, operation, time, expiresAt: lifetime?.expiresAt ?? expiresAt, value };
+  });
+  if (lifetimes) values.sort((a, b) => compareDots(a.dot, b.dot));
+  const counted = withExpiredResets(plain, resets);
+  const since = lifetime?.since ?? (plain[0] && Math.min(...plain.map(sinceOf)));
+  return {
+    visible,
+    counted,
+    values,
+    since,
+    number: joined.length > siblings.length ? undefined : number,
+  };
 }
 
 /** Builds the client's result for a successful get. */
@@ -33,46 +102,52 @@ export function toFoundResult(
   },
 ): ResultOf<"found"> {
   const { fastest, degraded, trace } = options;
-  const visible = visibleSiblings(withoutLock(versions).siblings, options);
+  const view = viewOf(withoutLock(versions).siblings, options);
+  const { visible, counted, number } = view;
+  const { values, written, expiries } = valuesOf(view.values);
   return {
     kind: "found",
-    values: rebasedValues(visible, versions.siblings),
+    values,
     // The context covers expired siblings too, so that the next write supersedes them.
     context: contextOf(versions),
     fastest,
     degraded,
-    written: visible.map(({ time, dot }) => ({ time, actor: dot.actor })),
-    expiries: visible.map(({ expiresAt }) => expiresAt),
+    written,
+    expiries,
+    number,
+    counts: countsReadFrom(counted),
     trace,
-    stored: options.wantsStored ? { versions, visible } : undefined,
+    stored: options.wantsStored ? { versions, visible, counted } : undefined,
   };
 }
 
-/**
- * Removes expired siblings and, under last-write-wins, all siblings older than an expired one. The
- * removed siblings are recorded as overwritten. The others lose the fields that only nodes know.
- */
-export function withoutHidden(versions: Versions, options: VisibilityOptions): Versions {
-  const { vector, dots, operations } = versions;
-  const siblings = visibleSiblings(withoutLock(versions).siblings, options);
-  if (siblings === versions.siblings && !siblings.some(hasOptionalFields)) return versions;
-  const hiddenDots = versions.siblings
-    .filter((sibling) => !siblings.includes(sibling))
-    .map(({ dot }) => dot)
-    .filter(({ actor, counter }) => counterOf(vector, actor) < counter);
+/** Converts the values of a view to the fields of a get's result. */
+export function valuesOf(
+  siblings: readonly Sibling[],
+): Pick<ResultOf<"found">, "values" | "written" | "expiries"> {
+  return {
+    values: siblings.map(({ value }) => value),
+    written: siblings.map(({ time, dot }) => ({ time, actor: dot.actor })),
+    expiries: siblings.map(({ expiresAt }) => expiresAt),
+  };
+}
+
+/** Returns the versions with the values of `view`. The other siblings are recorded as overwritten. */
+export function withoutHidden(versions: Versions, { values }: KeyView): Versions {
+  const { vector, dots, operations, siblings } = versions;
+  if (values === siblings) return versions;
+  const shown = new Set(values.map(dotOf));
+  const hiddenDots = siblings
+    .map(dotOf)
+    .filter((dot) => !shown.has(dot) && counterOf(vector, dot.actor) < dot.counter);
+  // A client's context must name every patch that it replaces, or a late attempt would return.
+  const known = siblings.some(isField) ? contextOf(versions).operations : operations;
   return {
     vector,
     dots: [...dots, ...hiddenDots].sort(compareDots),
-    operations,
-    siblings: toClientSiblings(siblings, versions.siblings),
+    operations: known,
+    siblings: values,
   };
-}
-
-function toClientSiblings(siblings: readonly Sibling[], stored: readonly Sibling[]): Sibling[] {
-  return rebasedValues(siblings, stored).map((value, i) => {
-    const { dot, operation, time, expiresAt } = siblings[i]!;
-    return { dot, operation, time, expiresAt, value };
-  });
 }
 
 /**
@@ -85,11 +160,13 @@ export function withOneValue(versions: Versions): Versions {
   return { ...versions, siblings: siblings.filter(({ dot }) => isBallot(dot.actor)) };
 }
 
+/** Under last-write-wins, an expired sibling also hides the older ones. */
 function visibleSiblings(
   siblings: readonly Sibling[],
   { now, resolver }: VisibilityOptions,
 ): readonly Sibling[] {
-  const isUnexpired = (sibling: Sibling): boolean => !isExpired(sibling, now);
+  const isUnexpired = (sibling: Sibling): boolean =>
+    holdsValue(sibling) && !isExpired(sibling, now);
   if (siblings.every(isUnexpired)) return siblings;
   const visible = siblings.filter(isUnexpired);
   if (resolver !== "lww") return visible;

@@ -73,12 +73,8 @@ const protocolOfFeature = {
 
   /** The `patch` update, and siblings with a field name. */
   patches: 6,
-  /** A delete of a counter stores the counts that it replaced, and a context has the counts read. */
-  counterResets: 6,
-  /** A counter, a CRDT or a patched object expires as a whole. */
-  wholeExpiry: 6,
-  /** A write that could not read the key loses to the unread value. */
-  degradedWrites: 6,
+  /** A sibling may have a role, and a context has the counts that were read. */
+  siblingRoles: 6,
   /** A listing takes `r`. */
   listingQuorums: 6,
 } as const;

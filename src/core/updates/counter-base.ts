@@ -3,11 +3,13 @@
  * counts, so adding it to the number of a concurrent `set` or `modify` would count them twice.
  *
  * A sibling's base therefore records the counts that its start value replaced, and its value holds
- * only the counts above that base. Reads subtract the highest base from every sibling. Clients never
- * receive a base.
+ * only the counts above that base. Reads subtract the highest base from every sibling. A delete stores
+ * its base in a sibling without a value. A context carries the counts that its read saw.
  */
+import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
+import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import type { CounterBase, Sibling } from "../versions/versions.ts";
 import {
   addCounts,
@@ -19,23 +21,55 @@ import {
 } from "./counter.ts";
 import { isNodeWriter } from "./counter-writers.ts";
 
-export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase">;
+export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase" | "role">;
+
+/** What a read saw of a counter: enough to compute the base of the write that replaces it. */
+export interface CountsRead {
+  /** An encoded PN-Counter, or empty. */
+  readonly counts: Uint8Array;
+  /** Undefined if the key was absent or a plain integer. */
+  readonly base: CounterBase | undefined;
+}
 
 /** Above this number, a reset forgets the writers that have not counted since the previous reset. */
 const replacedWritersMax = 256;
-/** The same limit for a delete. */
+/** The same limit for a delete before protocol 6. */
 const deletedWritersMax = 8;
 /** The size limits of a key count only values. Above this size, a base keeps fewer writers. */
 const replacedBytesMax = 32 << 10;
 const noBytes = new Uint8Array(0);
+export const noCounts: CountsRead = { counts: noBytes, base: undefined };
 
-/** Returns the base of a value that overwrites `siblings`, or undefined if they are no counter. */
+/** Returns undefined if the key has another kind of value, so that its context needs no counts. */
+export function countsReadFrom(siblings: readonly CounterSibling[]): CountsRead | undefined {
+  if (!siblings.some((one) => hasBase(one) || hasPnCounterPrefix(one.value)))
+    return siblings.every(isDecimal) ? noCounts : undefined;
+  const counters = siblings.filter(({ value }) => hasPnCounterPrefix(value));
+  const base = baseOfIncrement(siblings);
+  // Saves most reads of a counter decoding it.
+  const [only] = counters;
+  if (only === undefined) return { counts: noBytes, base };
+  if (counters.length === 1 && compare(only.counterBase?.replaced ?? noBytes, base.replaced) === 0)
+    return { counts: only.value, base };
+  return {
+    counts: encodeCounts(addCounts(totalsOfAll(siblings), replacedByAll(siblings), -1)),
+    base,
+  };
+}
+
+/** Returns siblings that stand for those of the read. */
+export function siblingsOfRead({ counts, base }: CountsRead): CounterSibling[] {
+  return base === undefined ? [] : [{ value: counts, time: 0, counterBase: base }];
+}
+
+/** Returns the base of a value or a delete that replaces `siblings`, or undefined if they are no counter. */
 export function baseOfOverwrite(
   value: Uint8Array | undefined,
   siblings: readonly CounterSibling[],
   now: Millis,
 ): CounterBase | undefined {
-  if (value === undefined || !siblings.some(isCounter)) return undefined;
+  if (!siblings.some(isCounter)) return undefined;
+  if (value === undefined) return baseOfDelete(siblings, now);
   return isPnCounter(value) ? baseOfIncrement(siblings) : baseOfReset(value, siblings, now);
 }
 
@@ -45,7 +79,24 @@ export function baseOfReset(
   siblings: readonly CounterSibling[],
   now: Millis,
 ): CounterBase | undefined {
-  if (parseDecimal(value) === undefined) return undefined;
+  return parseDecimal(value) === undefined ? undefined : baseAbove(siblings, now);
+}
+
+/** Returns undefined if there are no counts, so that the delete leaves a plain tombstone. */
+export function baseOfDelete(
+  siblings: readonly CounterSibling[],
+  now: Millis,
+): CounterBase | undefined {
+  const base = baseAbove(siblings, now);
+  return base.replaced.length === 0 ? undefined : base;
+}
+
+/** Returns the reset that the expiry of `siblings` amounts to. */
+export function resetOfExpired(siblings: readonly CounterSibling[]): CounterSibling {
+  return { value: noBytes, time: 0, counterBase: baseAbove(siblings, 0) };
+}
+
+function baseAbove(siblings: readonly CounterSibling[], now: Millis): CounterBase {
   const setAt = Math.max(Math.floor(now), ...siblings.map((one) => setAtOf(one) + 1));
   const totals = totalsOfAll(siblings);
   const replaced = encodeCounts(totals);
@@ -58,7 +109,13 @@ export function baseOfReset(
   );
 }
 
-/** Returns the base of the counter that an increment makes of `siblings`. */
+/** Returns the base of counts that leave the start value in its own sibling (start-values.ts). */
+export function baseOfCounts(siblings: readonly CounterSibling[]): CounterBase {
+  const informed = siblings.filter(({ role }) => role !== "degraded");
+  return baseWithin(Math.max(0, ...informed.map(setAtOf)), siblings);
+}
+
+/** Returns the base of a counter that takes over the start value and the counts of `siblings`. */
 export function baseOfIncrement(siblings: readonly CounterSibling[]): CounterBase {
   // Most increments follow another, and keep its base.
   const only = siblings.length === 1 ? siblings[0]!.counterBase : undefined;
@@ -66,7 +123,17 @@ export function baseOfIncrement(siblings: readonly CounterSibling[]): CounterBas
   // A decimal sibling supplies the start value, which must then outrank those of the counters.
   const hasDecimal = siblings.some(isDecimal);
   const times = siblings.map((one) => setAtOf(one) + Number(hasDecimal && !isDecimal(one)));
-  return toBase(Math.max(0, ...times), replacedByAll(siblings));
+  return baseWithin(Math.max(0, ...times), siblings);
+}
+
+/** Merges the bases of `siblings`. They are usually equal, which saves decoding them. */
+function baseWithin(setAt: Millis, siblings: readonly CounterSibling[]): CounterBase {
+  const all = siblings
+    .map((one) => one.counterBase?.replaced ?? noBytes)
+    .filter((one) => one.length);
+  const [replaced = noBytes] = all;
+  if (all.every((other) => compare(other, replaced) === 0)) return { setAt, replaced };
+  return toBase(setAt, replacedByAll(siblings));
 }
 
 /** Returns the base of values that a client has read from `siblings` and writes back. */
@@ -74,7 +141,7 @@ export function baseOfRewrite(siblings: readonly CounterSibling[]): CounterBase 
   return siblings.some(hasBase) ? baseOfIncrement(siblings) : undefined;
 }
 
-/** Adds the counts of a deleted counter to the base of the key's next value. A tombstone has no base. */
+/** Adds the counts of a deleted counter to the base of the key's next value, before protocol 6. */
 export function baseAfterDelete(
   next: CounterSibling,
   deleted: readonly CounterSibling[],
@@ -109,12 +176,22 @@ export function withExpiredResets(
   if (visible.length === stored.length) return visible;
   const resets = stored
     .filter((one) => !visible.includes(one) && (hasBase(one) || isDecimal(one)))
+    .filter(({ role }) => role !== "degraded")
     .map(({ time, counterBase = { setAt: time, replaced: noBytes } }) => ({
       value: noBytes,
       time,
       counterBase,
     }));
   return [...visible, ...resets];
+}
+
+/** Adds the stored counters that `counted` omits because they have expired. */
+export function withExpiredCounts(
+  counted: readonly CounterSibling[],
+  stored: readonly Sibling[],
+): readonly CounterSibling[] {
+  const expired = stored.filter((one) => one.role === "crdt" && !counted.includes(one));
+  return expired.length === 0 ? counted : [...counted, ...expired];
 }
 
 /** Returns the visible values. Each counter gets the latest start value, and loses replaced counts. */

@@ -4,13 +4,14 @@
  */
 import { type Failed, failed } from "../base/failure.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
+import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
+import type { NumberVerdict } from "./start-values.ts";
 import type { Sum } from "./update.ts";
 
 /** A decimal start value counts under this writer, so that concurrent conversions merge into one. */
 export const initialWriter = "initial";
 export const decimalBytesMax = 17;
 const encoder = new TextEncoder();
-const pnCounterPrefix = encoder.encode('{"type":"pn-counter"');
 
 /** Returns the number that a key's values hold. If there is none, `counterFailure` says why. */
 export function numberOf(values: readonly Uint8Array[]): number | undefined {
@@ -18,6 +19,15 @@ export function numberOf(values: readonly Uint8Array[]): number | undefined {
   if (decimal !== undefined) return decimal;
   const counter = counterOf(values);
   return counter && pnCounter.value(counter);
+}
+
+/** Returns the number of a read, or why it has none. `verdict` is the read's `number`. */
+export function readNumber(
+  values: readonly Uint8Array[],
+  verdict: NumberVerdict | undefined,
+): number | Failed {
+  if (verdict === "conflict") return concurrentNumbers();
+  return verdict ?? numberOf(values) ?? counterFailure(values);
 }
 
 export function addToDecimal(values: readonly Uint8Array[], by: number): Sum | Failed {
@@ -34,10 +44,7 @@ export function encodeDecimal(count: number): Uint8Array {
 
 /** Rejects most other values by their first bytes, without parsing them. */
 export function isPnCounter(value: Uint8Array): boolean {
-  // Every set calls this, and V8 does not inline a typed array's `every`.
-  for (let i = 0; i < pnCounterPrefix.length; i++)
-    if (value[i] !== pnCounterPrefix[i]) return false;
-  return pnCounter.decode(value) !== undefined;
+  return hasPnCounterPrefix(value) && pnCounter.decode(value) !== undefined;
 }
 
 /**
@@ -99,7 +106,11 @@ export function withStart(counter: PnCounter, start: number): PnCounter {
 /** Returns the error for values that hold no number: WRONG_TYPE, or CONFLICT if each holds one. */
 export function counterFailure(values: readonly Uint8Array[]): Failed {
   if (values.some((value) => numberOf([value]) === undefined)) return notACounter();
-  const problem = `the key has ${values.length} different numbers from concurrent writes`;
+  return concurrentNumbers();
+}
+
+export function concurrentNumbers(): Failed {
+  const problem = "the key has several numbers from concurrent writes, and each may hold a change";
   return failed("CONFLICT", `${problem}; overwrite them with one number, or delete the key`);
 }
 
@@ -112,8 +123,13 @@ export function outOfRange(by: number): Failed {
   return failed("INVALID_ARGUMENT", `cannot add ${by}: totals must be integers below 2^53`);
 }
 
+export function isDecimal(value: Uint8Array | undefined): boolean {
+  return value !== undefined && parseDecimal(value) !== undefined;
+}
+
 export function parseDecimal(bytes: Uint8Array): number | undefined {
-  if (bytes.length > decimalBytesMax) return undefined;
+  // Most other values end here: they are long, or begin with neither a digit nor a minus sign.
+  if (bytes.length > decimalBytesMax || !(bytes[0]! >= 0x2d && bytes[0]! <= 0x39)) return undefined;
   const text = String.fromCharCode(...bytes);
   const number = Number(text) + 0;
   return /^-?\d+$/.test(text) && Number.isSafeInteger(number) ? number : undefined;

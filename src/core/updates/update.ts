@@ -7,6 +7,7 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import { patchValue } from "./patch.ts";
 
 export type Update =
   | ({
@@ -15,13 +16,9 @@ export type Update =
       readonly condition: Condition | undefined;
     } & Expiry)
   | { readonly kind: "delete"; readonly condition: Condition | undefined }
-  /** Without `ttlMs` or `expiresAt`, the key keeps its expiry time. */
-  | ({
-      readonly kind: "increment";
-      readonly by: number;
-      /** The TTL if the key is absent; 0 means no expiry. Default: the bucket's TTL. */
-      readonly initialTtlMs: number | undefined;
-    } & Expiry)
+  | ({ readonly kind: "increment"; readonly by: number } & KeptExpiry)
+  /** `fields` is the text of a JSON object. A field that is null is removed. Needs protocol 6. */
+  | ({ readonly kind: "patch"; readonly fields: Uint8Array } & KeptExpiry)
   /** `ttlMs` 0 removes the expiry. */
   | { readonly kind: "expire"; readonly ttlMs: number };
 
@@ -30,6 +27,12 @@ interface Expiry {
   readonly ttlMs: number | undefined;
   /** Overrides `ttlMs`; 0 means never. */
   readonly expiresAt: Millis | undefined;
+}
+
+/** Without `ttlMs` or `expiresAt`, the key keeps its expiry time. */
+interface KeptExpiry extends Expiry {
+  /** The TTL if the key is absent; 0 means no expiry. Default: the bucket's TTL. */
+  readonly initialTtlMs: number | undefined;
 }
 
 /**
@@ -86,7 +89,8 @@ export function applyUpdate(
   const condition = conditionOf(update);
   const refusal = condition && checkCondition(condition, exists, context);
   if (refusal !== undefined) return refusal;
-  const after = (ttlMs: number): Millis => (ttlMs === 0 ? 0 : Math.ceil(context.now + ttlMs));
+  const after = (ttlMs: number): Millis => expiryAfter(ttlMs, context.now);
+  const current = exists ? state.expiresAt : undefined;
   switch (update.kind) {
     case "set": {
       const expiresAt = update.expiresAt ?? after(update.ttlMs ?? context.bucketTtlMs);
@@ -97,10 +101,17 @@ export function applyUpdate(
     case "increment": {
       const sum = context.add(values, update.by);
       if (sum.kind === "failed") return sum;
-      const { ttlMs, initialTtlMs = context.bucketTtlMs } = update;
-      const kept = exists ? state.expiresAt : after(initialTtlMs);
-      const expiresAt = update.expiresAt ?? (ttlMs === undefined ? kept : after(ttlMs));
-      return applied(withValue(sum.value, expiresAt, context), sum.count);
+      return applied(
+        withValue(sum.value, nextExpiry(update, current, context), context),
+        sum.count,
+      );
+    }
+    case "patch": {
+      const patched = patchValue(values[0], update.fields);
+      if (patched.kind === "failed") return patched;
+      if (patched.value === undefined) return applied(state, undefined);
+      const expiresAt = nextExpiry(update, current, context);
+      return applied(withValue(patched.value, expiresAt, context), undefined);
     }
     case "expire":
       if (!exists) return applied(state, 0);
@@ -108,6 +119,20 @@ export function applyUpdate(
     default:
       return unreachable(update);
   }
+}
+
+export function expiryAfter(ttlMs: number, now: Millis): Millis {
+  return ttlMs === 0 ? 0 : Math.ceil(now + ttlMs);
+}
+
+/** Returns the key's expiry time after an increment or a patch. `current` is undefined if it is absent. */
+export function nextExpiry(
+  { expiresAt, ttlMs, initialTtlMs }: KeptExpiry,
+  current: Millis | undefined,
+  { now, bucketTtlMs }: Pick<UpdateContext, "now" | "bucketTtlMs">,
+): Millis {
+  if (ttlMs !== undefined) return expiresAt ?? expiryAfter(ttlMs, now);
+  return expiresAt ?? current ?? expiryAfter(initialTtlMs ?? bucketTtlMs, now);
 }
 
 /** Any update that is not an `Update`, such as that of Redis commands. */
@@ -124,14 +149,15 @@ export function conditionOf(update: Update | OtherUpdate): Condition | undefined
  * such operation IDs. It could not also remember the results of increments.
  */
 export function isDeduplicated(update: Update | OtherUpdate): boolean {
-  if (update.kind !== "set" && update.kind !== "delete") return update.kind === "expire";
+  if (update.kind !== "set" && update.kind !== "delete")
+    return update.kind === "expire" || update.kind === "patch";
   return (conditionOf(update)?.kind ?? "unchanged") === "unchanged";
 }
 
 export function checkCondition(
   condition: Condition,
   exists: boolean,
-  context: UpdateContext,
+  context: Pick<UpdateContext, "version" | "digest">,
 ): Failed | undefined {
   const refuse = (problem: string): Failed => failed("PRECONDITION_FAILED", problem);
   if (condition.kind === "unchanged")

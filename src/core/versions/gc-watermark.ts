@@ -11,14 +11,16 @@
 
 import type { Actor, Millis } from "../base/ids.ts";
 import { highestBallotIn, isBallot, stampOf } from "./ballots.ts";
-import { collectableAt } from "./last-write-wins.ts";
+import { collectableTimesOf } from "./last-write-wins.ts";
 import { lockSiblingOf } from "./locks.ts";
-import { counterOf, type VectorEntry } from "./vector.ts";
+import { containsOperation } from "./operations.ts";
+import { counterOf, emptyVector, type Vector, type VectorEntry } from "./vector.ts";
 import {
   compareDots,
   coversDot,
   type Dot,
   isEmpty,
+  isField,
   noVersions,
   type Sibling,
   siblingAt,
@@ -89,8 +91,10 @@ export function toSortedDots(events: ReadonlyMap<Actor, number>): readonly Dot[]
 export function hasCausalMetadata(versions: Versions): boolean {
   const { vector, dots, operations, siblings } = versions;
   if (lockSiblingOf(versions) !== undefined) return false;
-  if (vector.length === 1 && stampToKeep(versions) && dots.length + operations.length === 0)
-    return siblings.some(({ operation }) => operation !== undefined);
+  const isStripped =
+    dots.length + operations.length === 0 &&
+    ((vector.length === 1 && stampToKeep(versions)) || isVectorOfFields(versions));
+  if (isStripped) return siblings.some(({ operation }) => operation !== undefined);
   if (vector.length > 0 || dots.length > 0 || operations.length > 0) return true;
   for (const { operation } of siblings) if (operation !== undefined) return true;
   return siblings.length === 0;
@@ -107,8 +111,9 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
   for (const entry of vector) if (!isBelowWatermark(watermark, entry)) return versions;
   for (const dot of dots) if (!isBelowWatermark(watermark, dot)) return versions;
   let isChanged = hasCausalMetadata(versions);
+  const collectableAt = collectableTimesOf(siblings);
   const isCollectable = (sibling: Sibling): boolean => {
-    const end = collectableAt(sibling, siblings);
+    const end = collectableAt(sibling);
     const suspended = isBallot(sibling.dot.actor) ? watermark.suspendedCutoff : undefined;
     return end > 0 && end <= (suspended ?? watermark.expiredBefore);
   };
@@ -123,9 +128,14 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
       sibling.operation === undefined ? sibling : withOperation(sibling, undefined),
     );
   if (remaining.length === 0) return noVersions;
-  const { vector: none, dots: noDots, operations } = noVersions;
+  const { dots: noDots, operations } = noVersions;
   const stamp = stampToKeep({ ...versions, siblings: remaining });
-  return { vector: stamp ? [stamp] : none, dots: noDots, operations, siblings: remaining };
+  return {
+    vector: stamp ? [stamp] : vectorOfFields(remaining),
+    dots: noDots,
+    operations,
+    siblings: remaining,
+  };
 }
 
 /** Like `applyWatermark`, but keeps tombstones and expired siblings, so it needs no clock. */
@@ -133,6 +143,20 @@ export function withoutMetadata(versions: Versions, watermark: GcWatermark): Ver
   const { round, events } = watermark;
   if (round === 0 || versions.siblings.length === 0) return versions;
   return applyWatermark(versions, { round, events, expiredBefore: 0 });
+}
+
+/** A patched object keeps an entry for each actor of its fields, or a context would list every dot. */
+function vectorOfFields(siblings: readonly Sibling[]): Vector {
+  if (!siblings.some(isField)) return emptyVector;
+  const counters = new Map<Actor, number>();
+  for (const { dot } of siblings.filter(isField)) raiseCounter(counters, dot.actor, dot.counter);
+  return toSortedDots(counters).map(({ actor, counter }) => ({ actor, counter, time: 0 }));
+}
+
+function isVectorOfFields({ vector, siblings }: Versions): boolean {
+  const kept = vectorOfFields(siblings);
+  if (kept.length === 0 || kept.length !== vector.length) return false;
+  return kept.every((entry, i) => compareDots(entry, vector[i]!) === 0);
 }
 
 /** A consistent value keeps its stamp, or its leader would have to write it again at the next read. */
@@ -184,8 +208,12 @@ function dropSiblings(versions: Versions, shouldDrop: (sibling: Sibling) => bool
   const dropped = versions.siblings.filter((one) => !isBallot(one.dot.actor) && shouldDrop(one));
   if (dropped.length === 0) return versions;
   const removed = dropped.map(({ dot }) => dot);
-  const siblings = versions.siblings.filter((sibling) => !dropped.includes(sibling));
+  const isDropped = new Set(dropped);
+  const siblings = versions.siblings.filter((sibling) => !isDropped.has(sibling));
+  // The ID of a patch would supersede its missing fields.
+  const patches = dropped.filter(isField).flatMap(({ operation }) => operation ?? []);
+  const operations = versions.operations.filter((one) => !containsOperation(patches, one));
   const vector = vectorBelow(versions.vector, removed);
   const dots = versions.dots.filter(({ actor, counter }) => counterOf(vector, actor) < counter);
-  return { vector, dots, operations: versions.operations, siblings };
+  return { vector, dots, operations, siblings };
 }

@@ -10,6 +10,7 @@ import type { Actor, Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
 import { isBallot, type StampedRecord, stampOf } from "./ballots.ts";
+import { currentLifetime, lifetimesOf, sinceFor, withWholeExpiry } from "./lifetimes.ts";
 import {
   containsAllRetriedOperations,
   containsOperation,
@@ -49,7 +50,30 @@ export interface Sibling {
   /** When `expire` last changed `expiresAt`. Of two copies of a write, the later change wins. */
   readonly expirySetAt?: Millis | undefined;
   readonly counterBase?: CounterBase | undefined;
+  /** The name of a patched object's field, as JSON text without the quotes (updates/fields.ts). */
+  readonly field?: string | undefined;
+  readonly role?: SiblingRole | undefined;
+  /** When the key that this write continues was created (lifetimes.ts). Default: `time`. */
+  readonly since?: Millis | undefined;
 }
+
+/**
+ * Says how a sibling merges with others. Needs protocol 6. The order is that of the stored codes.
+ *
+ * - `set`, `modify`, `degraded`: how a decimal integer was written (updates/start-values.ts).
+ * - `crdt`: the counts of a counter, or the state of another built-in CRDT.
+ * - `delete`, `expire`: no value, but the counts that such a call saw (updates/counter-base.ts).
+ * - `removal`: no value, but the plain values in which a field was removed (updates/fields.ts).
+ */
+export type SiblingRole = (typeof siblingRoles)[number];
+export const startRoles = ["set", "modify", "degraded"] as const;
+export type StartRole = (typeof startRoles)[number];
+export const siblingRoles = [...startRoles, "crdt", "delete", "expire", "removal"] as const;
+
+export type OptionalFields = Pick<
+  Sibling,
+  "expirySetAt" | "counterBase" | "field" | "role" | "since"
+>;
 
 /** The last reset of a counter (updates/counter-base.ts). */
 export interface CounterBase {
@@ -59,19 +83,16 @@ export interface CounterBase {
   readonly replaced: Uint8Array;
 }
 
-/** Adds the optional fields. A sibling that has neither keeps the usual V8 hidden class. */
-export function withOptionalFields(
-  sibling: Sibling,
-  expirySetAt: Millis | undefined,
-  counterBase: CounterBase | undefined,
-): Sibling {
-  if (expirySetAt === undefined && counterBase === undefined) return sibling;
+/** Adds the optional fields. A sibling that has none keeps the usual V8 hidden class. */
+export function withOptionalFields(sibling: Sibling, optional: OptionalFields): Sibling {
+  if (!hasOptionalFields(optional)) return sibling;
   const { dot, operation, time, expiresAt, value } = sibling;
-  return { dot, operation, time, expiresAt, value, expirySetAt, counterBase };
+  const { expirySetAt, counterBase, field, role, since } = optional;
+  return { dot, operation, time, expiresAt, value, expirySetAt, counterBase, field, role, since };
 }
 
-export function hasOptionalFields({ expirySetAt, counterBase }: Sibling): boolean {
-  return expirySetAt !== undefined || counterBase !== undefined;
+export function hasOptionalFields(one: OptionalFields): boolean {
+  return (one.expirySetAt ?? one.counterBase ?? one.field ?? one.role ?? one.since) !== undefined;
 }
 
 /** The writes that a read saw. A write with this context supersedes them. Opaque to clients. */
@@ -97,7 +118,9 @@ export interface Change {
   readonly writtenAt?: Millis;
   readonly expiresAt: Millis;
   readonly value: Uint8Array | undefined;
+  /** A delete with a base leaves a sibling that holds it. */
   readonly counterBase?: CounterBase | undefined;
+  readonly role?: SiblingRole | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
   readonly isOwnerDown?: boolean;
   /** How many expired siblings stay, because an `expire` elsewhere may have extended them. */
@@ -112,6 +135,9 @@ export interface Change {
 }
 
 const noDots: readonly Dot[] = [];
+const noBytes = new Uint8Array(0);
+/** Longer lists, such as the fields of a patched object, are indexed or searched by bisection. */
+const shortListMax = 8;
 
 export const emptyContext: CausalContext = {
   vector: emptyVector,
@@ -129,7 +155,7 @@ export const noVersions: Versions = {
 
 /** Whether the context includes the write that `dot` identifies. */
 export function coversDot(context: CausalContext, dot: Dot): boolean {
-  return vectorCovers(context.vector, dot) || hasDot(context.dots, dot);
+  return vectorCovers(context.vector, dot) || indexOfDot(context.dots, dot, itself) >= 0;
 }
 
 /** Merges the versions of two replicas. Commutative, associative and idempotent. */
@@ -140,26 +166,82 @@ export function merge(a: Versions, b: Versions): Versions {
   if (order !== 0) return order > 0 ? merge(a, withoutBallots(b)) : merge(withoutBallots(a), b);
   const operations = mergeOperations(a, b);
   const kept: Sibling[] = [];
-  for (const sibling of a.siblings) {
-    if (!coversDot(b, sibling.dot) || siblingAt(b, sibling.dot) !== undefined) kept.push(sibling);
+  const dropped: Sibling[] = [];
+  let dots = concat(a.dots, b.dots);
+  const [onlyInA, onlyInB]: [Sibling[], Sibling[]] = [[], []];
+  for (let i = 0, j = 0; i < a.siblings.length || j < b.siblings.length; ) {
+    const side = compareAt(a.siblings, i, b.siblings, j);
+    if (side === 0) {
+      kept.push(mergeSameDot(a.siblings[i++]!, b.siblings[j++]!));
+      continue;
+    }
+    const sibling = side < 0 ? a.siblings[i++]! : b.siblings[j++]!;
+    if (coversDot(side < 0 ? b : a, sibling.dot)) dropped.push(sibling);
+    else {
+      kept.push(sibling);
+      if (isField(sibling)) (side < 0 ? onlyInA : onlyInB).push(sibling);
+    }
   }
-  for (const sibling of b.siblings) {
-    const match = siblingAt(a, sibling.dot);
-    if (match === undefined && !coversDot(a, sibling.dot)) kept.push(sibling);
-    else if (match !== undefined) mergeSameDot(kept, match, sibling);
+  let siblings = kept;
+  if (onlyInA.length + onlyInB.length > 0) {
+    const late = new Set([...supersededFields(onlyInA, b), ...supersededFields(onlyInB, a)]);
+    siblings = kept.filter((one) => !late.has(one));
+    dots = concat(dots, [...late].map(dotOf));
   }
-  copyExpiryChanges(a, kept);
-  copyExpiryChanges(b, kept);
-  return normalize(joinVectors(a.vector, b.vector), concat(a.dots, b.dots), operations, kept);
+  copyExpiryChanges(dropped, siblings);
+  return normalize(joinVectors(a.vector, b.vector), dots, operations, siblings);
+}
+
+/** Orders the siblings at two positions by their dots. The end of a list comes last. */
+function compareAt(a: readonly Sibling[], i: number, b: readonly Sibling[], j: number): number {
+  if (i === a.length) return 1;
+  return j === b.length ? -1 : compareDots(a[i]!.dot, b[j]!.dot);
+}
+
+/**
+ * Returns the fields that `other` has received from another attempt of their patch, and superseded.
+ * A patch is stored and replicated whole, so a replica that knows its ID has had all its fields.
+ */
+export function supersededFields(fields: readonly Sibling[], other: Versions): Sibling[] {
+  const known = fields.filter(
+    ({ operation }) => operation !== undefined && containsOperation(other.operations, operation),
+  );
+  if (known.length === 0) return known;
+  const indices = indicesOfWrites(other.siblings);
+  return known.filter((one) => indexOfWrite(other.siblings, one, indices) < 0);
 }
 
 /** An `expire` may have changed one attempt of a retried write, while the merge keeps another. */
-function copyExpiryChanges({ siblings }: Versions, kept: Sibling[]): void {
-  for (const changed of siblings) {
-    if (changed.expirySetAt === undefined || changed.operation === undefined) continue;
-    for (const [i, sibling] of kept.entries())
-      if (isOperationOf(sibling, changed.operation)) kept[i] = withMergedExpiry(sibling, changed);
+function copyExpiryChanges(dropped: readonly Sibling[], kept: Sibling[]): void {
+  const indices = dropped.length > shortListMax ? indicesOfWrites(kept) : undefined;
+  for (const changed of dropped) {
+    if (changed.expirySetAt === undefined) continue;
+    const index = indexOfWrite(kept, changed, indices);
+    if (index >= 0) kept[index] = withMergedExpiry(kept[index]!, changed);
   }
+}
+
+/** Returns the index of the first attempt of the same write, or -1. */
+function indexOfWrite(
+  siblings: readonly Sibling[],
+  write: Sibling,
+  indices: ReadonlyMap<string, number> | undefined,
+): number {
+  const { operation, field } = write;
+  if (operation === undefined) return -1;
+  if (indices !== undefined) return indices.get(writeIdOf(write)) ?? -1;
+  return siblings.findIndex((one) => isOperationOf(one, operation) && one.field === field);
+}
+
+function indicesOfWrites(siblings: readonly Sibling[]): Map<string, number> {
+  const indices = new Map<string, number>();
+  for (let i = siblings.length - 1; i >= 0; i--) indices.set(writeIdOf(siblings[i]!), i);
+  return indices;
+}
+
+/** Equal for the siblings that are attempts of one write. */
+export function writeIdOf({ operation, field }: Sibling): string {
+  return `${operation?.at} ${operation?.nonce}${field === undefined ? "" : ` ${field}`}`;
 }
 
 /** Returns 0 unless both have a stamp. */
@@ -210,11 +292,12 @@ export function applyWrite(
   if (compareStamps(current, clientContext) < 0)
     return applyWrite(withoutBallots(current), clientContext, dot, change);
   const keepFrom = change.dropsLosers ? oldestTimeToKeep(current.siblings, value) : 0;
-  const implicitlySuperseded = current.siblings.filter(
+  const timed = withWholeExpiry(current.siblings);
+  const implicitlySuperseded = timed.filter(
     (sibling) =>
       replacesAll ||
       sibling.time < keepFrom ||
-      (isExpired(sibling, time) && !keepsExpired(sibling, current.siblings, change)) ||
+      (isExpired(sibling, time) && !keepsExpired(sibling, timed, change)) ||
       losesToDelete(sibling, change),
   );
   const context = addSiblingsToContext(clientContext, implicitlySuperseded);
@@ -236,7 +319,13 @@ export function applyWrite(
   const vector = withEvent(joined, { actor, counter, time: eventTimeOf(change, joined, actor) });
   if (value !== undefined) {
     const sibling = { dot, operation, time: writeTimeOf(change, kept), expiresAt, value };
-    kept.push(withOptionalFields(sibling, undefined, change.counterBase));
+    const { counterBase, role } = change;
+    const life = role === "crdt" ? currentLifetime(lifetimesOf(current.siblings), time) : undefined;
+    const since = sinceFor(sibling.time, life?.since);
+    kept.push(withOptionalFields(sibling, { counterBase, role, since }));
+  } else if (change.counterBase !== undefined) {
+    const reset = { dot, operation: undefined, time, expiresAt: 1, value: noBytes };
+    kept.push(withOptionalFields(reset, { counterBase: change.counterBase, role: "delete" }));
   }
   const known = joinOperations(
     current.operations,
@@ -256,6 +345,8 @@ export function applyWrite(
 /** Whether a write that has not read the expired sibling must leave it. */
 function keepsExpired(expired: Sibling, siblings: readonly Sibling[], change: Change): boolean {
   const { value, time, counterBase, expiredKeptMax = 0 } = change;
+  // The next write that reads these removes them. Fields go together, or a part could be extended.
+  if (expired.role === "delete" || expired.field !== undefined) return true;
   if (oldestTimeToKeep(siblings, value) > 0) return false;
   const later = siblings.filter((one) => isExpired(one, time) && one.expiresAt > expired.expiresAt);
   if (later.length < expiredKeptMax) return true;
@@ -291,9 +382,24 @@ function writeTimeOf({ time, writtenAt = time }: Change, stored: readonly Siblin
  */
 function oldestTimeToKeep(siblings: readonly Sibling[], value: Uint8Array | undefined): Millis {
   if (value === undefined || siblings.length < 2) return 0;
-  const bytes = siblings.reduce((sum, sibling) => sum + sibling.value.length, value.length);
-  if (siblings.length < siblingsMax && bytes <= siblingBytesMax) return 0;
-  return Math.max(...siblings.map(({ time }) => time));
+  const limited = withoutFields(siblings);
+  const bytes = limited.reduce((sum, sibling) => sum + sibling.value.length, value.length);
+  if (limited.length < siblingsMax && bytes <= siblingBytesMax) return 0;
+  return Math.max(...limited.map(({ time }) => time));
+}
+
+/** Returns the siblings that count towards the sibling limits. */
+export function withoutFields(siblings: readonly Sibling[]): readonly Sibling[] {
+  return siblings.some(isField) ? siblings.filter((one) => !isField(one)) : siblings;
+}
+
+export function isField({ field }: Sibling): boolean {
+  return field !== undefined;
+}
+
+/** False for the siblings that only record a delete, an `expire` or the removal of a field. */
+export function holdsValue({ role }: Pick<Sibling, "role">): boolean {
+  return role !== "delete" && role !== "expire" && role !== "removal";
 }
 
 /**
@@ -388,13 +494,18 @@ export function isTombstone(versions: Versions): boolean {
   return versions.siblings.length === 0 && !isEmpty(versions);
 }
 
+/** True for a tombstone, and for a deleted counter, which keeps the counts that the delete saw. */
+export function isDeleted(versions: Versions): boolean {
+  return !versions.siblings.some(holdsValue) && !isEmpty(versions);
+}
+
 export function compareDots(a: Dot, b: Dot): number {
   if (a.actor !== b.actor) return a.actor < b.actor ? -1 : 1;
   return a.counter - b.counter;
 }
 
 /** Builds the canonical form: sorted, without redundant dots or duplicate operations. */
-function normalize(
+export function normalize(
   vector: Vector,
   dots: readonly Dot[],
   operations: OperationList,
@@ -403,13 +514,19 @@ function normalize(
   let siblings: Sibling[] = [];
   const supersededDots: Dot[] = [];
   const sorted = found.length < 2 ? found : [...found].sort((a, b) => compareDots(a.dot, b.dot));
+  const indices = found.length > shortListMax ? new Map<string, number>() : undefined;
   for (const sibling of sorted) {
     const { operation } = sibling;
-    const isSuperseded = operation !== undefined && containsOperation(operations, operation);
-    // If two siblings share an operation ID, every replica keeps the one with the smaller dot.
-    const match = operation ? siblings.findIndex((s) => isOperationOf(s, operation)) : -1;
+    // The fields of a patch share its ID, and are superseded one by one.
+    const isSuperseded =
+      operation !== undefined && !isField(sibling) && containsOperation(operations, operation);
+    // If two siblings are attempts of one write, every replica keeps the one with the smaller dot.
+    const match = indexOfWrite(siblings, sibling, indices);
     if (isSuperseded || match >= 0) supersededDots.push(sibling.dot);
-    else siblings = append(siblings, sibling);
+    else {
+      if (operation !== undefined) indices?.set(writeIdOf(sibling), siblings.length);
+      siblings = append(siblings, sibling);
+    }
     // Reading index -1 would be a slow property lookup.
     if (match < 0) continue;
     const first = siblings[match]!;
@@ -418,7 +535,7 @@ function normalize(
   }
   const extra = concat(dots, supersededDots);
   const beyond = extra.filter(
-    (dot) => !vectorCovers(vector, dot) && !siblings.some((s) => isSameDot(s.dot, dot)),
+    (dot) => !vectorCovers(vector, dot) && indexOfDot(siblings, dot, dotOf) < 0,
   );
   return { vector, dots: uniqueDots(beyond), operations, siblings };
 }
@@ -477,7 +594,7 @@ function withoutOperation(operations: OperationList, operation: Operation): Oper
  * writes already superseded on this node, but no sibling that the client has not seen. Without the
  * superseded writes, the context would grow by one dot per write.
  */
-function contextAfterWrite(
+export function contextAfterWrite(
   context: CausalContext,
   versions: Versions,
   own: { readonly dot: Dot | undefined; readonly operation: Operation },
@@ -522,13 +639,12 @@ function vectorCovers(vector: Vector, dot: Dot): boolean {
 }
 
 /** Merges the metadata of two siblings that have the same dot. */
-function mergeSameDot(kept: Sibling[], match: Sibling, other: Sibling): void {
+function mergeSameDot(match: Sibling, other: Sibling): Sibling {
   // If GC removed the operation ID from one copy, prefer that copy, so that the replicas converge.
   const preferOther =
     match.operation !== undefined &&
     (other.operation === undefined || (other.operation.retried && !match.operation.retried));
-  const merged = preferOther ? withMergedExpiry(other, match) : withMergedExpiry(match, other);
-  if (merged !== match) kept[kept.indexOf(match)] = merged;
+  return preferOther ? withMergedExpiry(other, match) : withMergedExpiry(match, other);
 }
 
 /**
@@ -548,35 +664,51 @@ export function withExpiry(
   expiresAt: Millis,
   setAt: Millis | undefined,
 ): Sibling {
-  const { dot, operation, time, value, counterBase } = sibling;
-  return withOptionalFields({ dot, operation, time, expiresAt, value }, setAt, counterBase);
+  const { dot, operation, time, value, counterBase, field, role, since } = sibling;
+  const optional = { expirySetAt: setAt, counterBase, field, role, since };
+  return withOptionalFields({ dot, operation, time, expiresAt, value }, optional);
 }
 
 /** Avoids a spread: a second V8 hidden class would deoptimize all code that handles siblings. */
 export function withOperation(sibling: Sibling, operation: Operation | undefined): Sibling {
-  const { dot, time, expiresAt, value, expirySetAt, counterBase } = sibling;
-  return withOptionalFields({ dot, operation, time, expiresAt, value }, expirySetAt, counterBase);
+  const { dot, time, expiresAt, value } = sibling;
+  return withOptionalFields({ dot, operation, time, expiresAt, value }, sibling);
 }
 
 function isOperationOf(sibling: Sibling, operation: Operation): boolean {
   return sibling.operation !== undefined && isSameOperation(sibling.operation, operation);
 }
 
-export function siblingAt(versions: Versions, dot: Dot): Sibling | undefined {
-  for (const sibling of versions.siblings) if (isSameDot(sibling.dot, dot)) return sibling;
-  return undefined;
+export function siblingAt({ siblings }: Versions, dot: Dot): Sibling | undefined {
+  const index = indexOfDot(siblings, dot, dotOf);
+  return index < 0 ? undefined : siblings[index];
 }
 
-function hasDot(dots: readonly Dot[], dot: Dot): boolean {
-  for (const known of dots) if (isSameDot(known, dot)) return true;
-  return false;
+/** `items` must be sorted by dot. Returns -1 if none has this one. */
+function indexOfDot<T>(items: readonly T[], dot: Dot, toDot: (item: T) => Dot): number {
+  let [low, high] = [0, items.length];
+  while (high - low > shortListMax) {
+    const middle = (low + high) >>> 1;
+    if (compareDots(toDot(items[middle]!), dot) > 0) high = middle;
+    else low = middle;
+  }
+  for (let i = low; i < high; i++) if (isSameDot(toDot(items[i]!), dot)) return i;
+  return -1;
+}
+
+export function dotOf({ dot }: Sibling): Dot {
+  return dot;
+}
+
+function itself(dot: Dot): Dot {
+  return dot;
 }
 
 function isSameDot(a: Dot, b: Dot | undefined): boolean {
   return b !== undefined && a.counter === b.counter && a.actor === b.actor;
 }
 
-function uniqueDots(dots: readonly Dot[]): readonly Dot[] {
+export function uniqueDots(dots: readonly Dot[]): readonly Dot[] {
   if (dots.length < 2) return dots;
   const sorted = [...dots].sort(compareDots);
   return sorted.filter((dot, i) => i === 0 || !isSameDot(dot, sorted[i - 1]));
@@ -596,7 +728,7 @@ export interface Entry {
 /** Returns the total size of the key and its values. */
 export function payloadBytesOf({ key, versions }: Entry): number {
   let bytes = key.bytes.length;
-  for (const { value, counterBase } of versions.siblings)
-    bytes += value.length + (counterBase?.replaced.length ?? 0);
+  for (const { value, counterBase, field } of versions.siblings)
+    bytes += value.length + (counterBase?.replaced.length ?? 0) + (field?.length ?? 0);
   return bytes;
 }

@@ -80,10 +80,9 @@ export class StateReporter {
       if (stamp === undefined) {
         const isSender = probes.firstOwnerOf(ring().partitionOf(key)) === self;
         const sendsValues = isSender && this.#reserve(now, record);
-        states[index] = {
-          digest,
-          found: sendsValues ? toFoundResult(versions, options) : undefined,
-        };
+        const found = sendsValues ? toFoundResult(versions, options) : undefined;
+        // A reported state cannot carry `number`, so the watcher reads such a key.
+        if (found?.number === undefined) states[index] = { digest, found };
         return;
       }
       states[index] = { digest, found: undefined };
@@ -119,7 +118,7 @@ export class StateReporter {
       this.#deps.isReadable(partition) &&
       !isEmpty(versions) &&
       lockSiblingOf(versions) === undefined &&
-      !versions.siblings.some((sibling) => isExpired(sibling, time))
+      !versions.siblings.some((one) => one.role !== "delete" && isExpired(one, time))
     );
   }
 }

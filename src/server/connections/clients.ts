@@ -14,7 +14,6 @@ import {
   type Result,
 } from "../../core/commands.ts";
 import type { Message, MessageOf } from "../../core/messages.ts";
-import { protocolSupports } from "../../core/ring/features.ts";
 import { type RingState, withoutCertificates } from "../../core/ring/ring-state.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { OutboxFlusher } from "../../transport/outbox.ts";
@@ -225,10 +224,11 @@ export class Clients {
     poll: CommandOf<"changes">,
   ): void {
     polls.add(poll);
-    this.#deps.requests.poll(caller, poll, (result) => {
+    const answer = (result: Result): void => {
       polls.delete(poll);
       connection.send({ kind: "result", request, result, signedContext: undefined });
-    });
+    };
+    this.#deps.requests.poll(caller, poll, answer, connection.protocolVersion);
   }
 
   #endPoll({ caller }: ConnectedClient, poll: CommandOf<"changes">): void {
@@ -267,7 +267,7 @@ class WebSocketRequest implements ClientRequest {
   readonly receivedAt: number;
   readonly writeAges: WriteAgeEstimator;
   readonly concealsNextKey = false;
-  readonly knowsConsistentBuckets: boolean;
+  readonly protocol: number;
   readonly #connection: ClientConnection;
   readonly #id: RequestId;
   /** Undefined for a joining node, which is not a client. */
@@ -289,7 +289,7 @@ class WebSocketRequest implements ClientRequest {
         : withImpliedWatermark(command);
     this.context = signedContext;
     this.writeAges = writeAges;
-    this.knowsConsistentBuckets = protocolSupports(connection.protocolVersion, "consistentBuckets");
+    this.protocol = connection.protocolVersion;
     this.#connection = connection;
     this.#id = request;
     this.#stats = caller.principal.role === "newcomer" ? undefined : stats[opOf(command)];

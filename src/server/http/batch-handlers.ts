@@ -197,7 +197,8 @@ export function describeRead({ result, context, value, ttlMs }: Read, query: Que
     ttlMs: Number.isFinite(ttlMs) ? ttlMs : undefined,
     version: result.version,
   };
-  if (query.as === "number") return { status: 200, value: totalOf(value, result.values), ...found };
+  if (query.as === "number")
+    return { status: 200, value: totalOf(value, result.values, result.number), ...found };
   if (value !== undefined) return { status: 200, value: encodeValue(value, query), ...found };
   return { status: 300, values: result.values.map((one) => encodeValue(one, query)), ...found };
 }

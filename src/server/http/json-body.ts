@@ -2,7 +2,8 @@
 import { isUtf8 } from "node:buffer";
 import { z } from "zod";
 import { exceededJsonLimit } from "../../core/base/json-limits.ts";
-import { counterFailure, numberOf } from "../../core/updates/counter.ts";
+import { readNumber } from "../../core/updates/counter.ts";
+import type { NumberVerdict } from "../../core/updates/start-values.ts";
 import { ClusterError, invalidArgument, messageOf } from "../../errors.ts";
 import type { Query } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
@@ -85,9 +86,13 @@ export function encodeValue(bytes: Uint8Array, { valueEncoding = "base64" }: Que
 }
 
 /** Returns the total of a counter, for `as=number`. Throws WRONG_TYPE or CONFLICT. */
-export function totalOf(resolved: Uint8Array | undefined, values: readonly Uint8Array[]): number {
-  const total = numberOf(resolved === undefined ? values : [resolved]);
-  if (total !== undefined) return total;
-  const { code, message } = counterFailure(values);
+export function totalOf(
+  resolved: Uint8Array | undefined,
+  values: readonly Uint8Array[],
+  verdict?: NumberVerdict,
+): number {
+  const total = readNumber(resolved === undefined ? values : [resolved], verdict);
+  if (typeof total === "number") return total;
+  const { code, message } = total;
   throw new ClusterError(code === "CONFLICT" ? code : "WRONG_TYPE", message);
 }

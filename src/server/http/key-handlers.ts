@@ -39,7 +39,8 @@ export async function readKey(request: AuthenticatedRequest, query: Query): Prom
   if (values.length === 0) return notFoundResponse(request, headers);
   if (ttlMs !== undefined) headers["Everwrite-Ttl-Ms"] = `${ttlMs}`;
   Object.assign(headers, entityTagHeader(result.version));
-  if (query.as === "number") return jsonResponse({ value: totalOf(value, values) }, headers);
+  if (query.as === "number")
+    return jsonResponse({ value: totalOf(value, values, result.number) }, headers);
   if (value !== undefined) return { status: 200, headers, body: value };
   headers["Content-Type"] = "application/json";
   const encoded = values.map((sibling) => Buffer.from(sibling).toString("base64"));

@@ -1,12 +1,21 @@
 /** Converts the core's results for a client: signs their contexts, and adapts them to older protocols. */
 
-import { keyOf } from "../../core/base/key.ts";
-import type { Result, ResultOf } from "../../core/commands.ts";
+import type { Millis } from "../../core/base/ids.ts";
+import { type Key, keyOf } from "../../core/base/key.ts";
+import type { Mutable, PutCommand, Result, ResultOf } from "../../core/commands.ts";
 import { contextFor } from "../../core/consistent/register.ts";
 import type { ContextPayload } from "../../core/protocol/signed-context.ts";
+import { valuesOf } from "../../core/requests/visible.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { supports } from "../../core/ring/features.ts";
+import { protocolSupports, supports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
+import { isDecimal } from "../../core/updates/counter.ts";
+import {
+  baseOfOverwrite,
+  type CountsRead,
+  siblingsOfRead,
+} from "../../core/updates/counter-base.ts";
+import { readDigestOf } from "../../core/updates/read-digest.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import type { ContextKeys } from "../auth/context-keys.ts";
@@ -16,41 +25,82 @@ interface Signer {
   ring(): RingState;
 }
 
-/**
- * An older client's session requires each context to include those that it has seen. The context
- * of a consistent key holds only the newest version, so the session must not decode it.
- */
-export function payloadForOlderClient(
-  node: Signer,
-  { context, fastest }: ContextPayload,
-): ContextPayload {
-  const isOpaque = isConsistentContext(context) && supports(node.ring(), "opaqueContexts");
-  return { context, fastest, isOpaque };
+/** What a context is made from. A write's result has no values. */
+type Read = Pick<ResultOf<"found">, "context" | "fastest" | "counts"> &
+  Partial<Pick<ResultOf<"found">, "values" | "written" | "expiries">>;
+
+/** Keeps a context within the 4 KiB that proxies allow for a response's headers. */
+const countsBytesMax = 2 << 10;
+
+/** `protocol` is the client's. */
+export function sealContext(node: Signer, read: Read, key: Key, protocol: number): Uint8Array {
+  const { context, fastest, counts } = read;
+  if (counts && protocolSupports(protocol, "siblingRoles") && supports(node.ring(), "siblingRoles"))
+    return node.contextKeys.seal(
+      { context, fastest, counter: counterPayloadOf(read, counts) },
+      key,
+    );
+  // An older client's session requires each context to include those that it has seen. The context
+  // of a consistent key holds only the newest version, so the session must not decode it.
+  const isOpaque =
+    !protocolSupports(protocol, "consistentBuckets") &&
+    isConsistentContext(context) &&
+    supports(node.ring(), "opaqueContexts");
+  return node.contextKeys.seal({ context, fastest, isOpaque }, key);
+}
+
+function counterPayloadOf(read: Read, counts: CountsRead): ContextPayload["counter"] {
+  if (counts.counts.length + (counts.base?.replaced.length ?? 0) <= countsBytesMax) return counts;
+  const { values, written = [], expiries } = read;
+  // No read has the empty digest, so the caller of a write must read the key first.
+  return { readDigest: values ? readDigestOf({ values, written, expiries }) : "" };
+}
+
+/** Gives a put the base that follows from its context, so that no replica has to remember the read. */
+export function applyCountsRead(
+  put: Mutable<PutCommand>,
+  counter: NonNullable<ContextPayload["counter"]>,
+  now: Millis,
+): void {
+  const { value, olderSiblings } = put;
+  if (olderSiblings?.length) return;
+  if (!("readDigest" in counter)) {
+    put.counterBase = baseOfOverwrite(value, siblingsOfRead(counter), now);
+    put.hasExactBase = true;
+  } else if (value === undefined || isDecimal(value)) put.readDigest = counter.readDigest;
 }
 
 export function withSignedStates(
   node: Signer,
   changes: ResultOf<"changes">,
   bucket: string,
+  protocol: number,
 ): Result {
   const { keys, report } = changes;
   if (report === undefined) return changes;
   const states = report.states.map((state, index) => {
     if (state?.found === undefined) return state;
     const { digest, found, stamp } = state;
-    const signedContext = node.contextKeys.seal(found, keyOf(bucket, keys[index]!));
+    const signedContext = sealContext(node, found, keyOf(bucket, keys[index]!), protocol);
     return { digest, found: { ...found, context: emptyContext }, stamp, signedContext };
   });
   return { ...changes, report: { ...report, states } };
 }
 
 /** Gives each entry the context that a get with the same versions would return. */
-export function withContexts(node: Signer, page: ResultOf<"page">, bucket: string): Result {
+export function withContexts(
+  node: Signer,
+  page: ResultOf<"page">,
+  bucket: string,
+  protocol: number,
+): Result {
   const consistency = consistentBucketsOf(node.ring()).get(bucket);
   const isConsistent = consistency !== undefined && !consistency.pending;
-  const entries = page.entries.map(({ key, versions }) => {
-    const context = isConsistent ? contextFor(versions.siblings.at(-1)) : contextOf(versions);
-    return { key, versions, signedContext: node.contextKeys.seal({ context, fastest: 0 }, key) };
+  const entries = page.entries.map(({ key, versions, number, counts }) => {
+    const { siblings } = versions;
+    const context = isConsistent ? contextFor(siblings.at(-1)) : contextOf(versions);
+    const read = { context, fastest: 0, counts, ...(counts && valuesOf(siblings)) };
+    return { key, versions, number, signedContext: sealContext(node, read, key, protocol) };
   });
   return { kind: "page", entries, next: page.next };
 }
@@ -69,8 +119,8 @@ export function withoutContext(result: ResultWithContext): Result {
     const { acks, degraded, count } = result;
     return { kind, context, fastest, acks, degraded, version, count, trace };
   }
-  const { values, degraded, written, expiries } = result;
-  return { kind, values, context, fastest, degraded, written, expiries, version, trace };
+  const { values, degraded, written, expiries, number } = result;
+  return { kind, values, context, fastest, degraded, written, expiries, number, version, trace };
 }
 
 /** An older client reports PRECONDITION_FAILED as INTERNAL. After CONFLICT, it reads the key again. */

@@ -13,6 +13,7 @@ import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../../core/base/ids.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
+import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import {
   type Command,
   type CommandOf,
@@ -32,7 +33,9 @@ import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
 import type { PubSubCall } from "../../core/pubsub-messages.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
+import { protocolSupports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
+import { isDecimal } from "../../core/updates/counter.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
 import { ClusterError, isError } from "../../errors.ts";
@@ -46,8 +49,9 @@ import type { ContextKeys } from "../auth/context-keys.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import {
+  applyCountsRead,
   hasContext,
-  payloadForOlderClient,
+  sealContext,
   withContexts,
   withOlderCode,
   withoutContext,
@@ -92,8 +96,9 @@ export interface ClientRequest {
   readonly writeAges: WriteAgeEstimator | undefined;
   /** True if the caller does not see the `next` key of a scan, which may be outside its scope. */
   readonly concealsNextKey: boolean;
-  /** False for a client before protocol 3, which takes a consistent bucket for an ordinary one. */
-  readonly knowsConsistentBuckets: boolean;
+  /** The client's protocol version, which decides the layout of its contexts and its error codes. */
+  readonly protocol?: number;
+  readonly knowsConsistentBuckets?: true;
   /** Receives the result, whose causal context is removed and passed signed, in `context`. */
   answer(result: Result, context: Uint8Array | undefined): void;
 }
@@ -215,7 +220,12 @@ export class RequestService {
   }
 
   /** Runs the poll of a watch. May call `answer` synchronously. */
-  poll(caller: Caller, command: CommandOf<"changes">, answer: ResultCallback): void {
+  poll(
+    caller: Caller,
+    command: CommandOf<"changes">,
+    answer: ResultCallback,
+    protocol: number = protocolVersionMax,
+  ): void {
     const refusal = this.#state === "closed" ? stoppedFailure() : this.authorize(caller, command);
     if (refusal !== undefined) {
       answer(refusal);
@@ -223,7 +233,9 @@ export class RequestService {
     }
     this.#polls.add(++this.#lastRequestId, (result) =>
       answer(
-        result.kind === "changes" ? withSignedStates(this.node, result, command.bucket) : result,
+        result.kind === "changes"
+          ? withSignedStates(this.node, result, command.bucket, protocol)
+          : result,
       ),
     );
     this.node.submit(this.#lastRequestId, command, caller.by);
@@ -380,6 +392,9 @@ export class RequestService {
     put.fastest = verified?.fastest ?? 0;
     // A set with a context is an ordinary put.
     if (verified !== undefined) put.readFirst = undefined;
+    if (verified?.counter) applyCountsRead(put, verified.counter, this.wallTime());
+    if (context === undefined && !put.olderSiblings?.length && isDecimal(put.value))
+      put.role ??= "set";
     // An empty context, as from a scan, covers no value. Without a condition it would replace any.
     if (context?.length === 0 && consistentBucketsOf(this.node.ring()).has(put.key.bucket))
       put.context = contextFor(undefined);
@@ -388,17 +403,15 @@ export class RequestService {
   }
 
   #answer(request: ClientRequest, result: Result): void {
-    const { command } = request;
+    const { command, protocol = protocolVersionMax } = request;
     if (result.kind === "failed" && result.code === "NOT_READY" && isWrite(command))
       request.writeAges?.recordRefusal(command.operation, performance.now());
-    if (hasContext(result) && "key" in command) {
-      const payload = request.knowsConsistentBuckets
-        ? result
-        : payloadForOlderClient(this.node, result);
-      request.answer(withoutContext(result), this.node.contextKeys.seal(payload, command.key));
-    } else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
-      request.answer(withContexts(this.node, result, command.bucket), undefined);
-    else request.answer(request.knowsConsistentBuckets ? result : withOlderCode(result), undefined);
+    if (hasContext(result) && "key" in command)
+      request.answer(withoutContext(result), sealContext(this.node, result, command.key, protocol));
+    else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
+      request.answer(withContexts(this.node, result, command.bucket, protocol), undefined);
+    else if (protocolSupports(protocol, "consistentBuckets")) request.answer(result, undefined);
+    else request.answer(withOlderCode(result), undefined);
   }
 }
 

@@ -1,0 +1,256 @@
+/**
+ * Applies a batch of increments, patches and expires to the siblings of an ordinary key, and returns
+ * the edit that stores them (versions/edit.ts). Needs protocol 6.
+ */
+import { assert } from "../../../native-free-engine/base/assert.ts";
+import type { Failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { valueBytesMax } from "../base/limits.ts";
+import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
+import { type KeyView, viewOf } from "../requests/visible.ts";
+import {
+  concurrentNumbers,
+  counterOf,
+  encodeDecimal,
+  isPnCounter,
+  outOfRange,
+  parseDecimal,
+  withStart,
+} from "../updates/counter.ts";
+import { baseOfCounts, replacedByAll } from "../updates/counter-base.ts";
+import { patchSiblings } from "../updates/fields.ts";
+import { hasInformedStart, isStartValue, keepsContainedStart } from "../updates/start-values.ts";
+import { expiryAfter, nextExpiry, type Sum, type Update } from "../updates/update.ts";
+import { type Edit, unassignedDot } from "../versions/edit.ts";
+import { expiryVersionOf, lifetimesOf, sinceFor, sinceOf } from "../versions/lifetimes.ts";
+import { withoutLock } from "../versions/locks.ts";
+import type { Operation } from "../versions/operations.ts";
+import {
+  holdsValue,
+  isField,
+  type OptionalFields,
+  type Sibling,
+  type Versions,
+  withExpiry,
+  withOptionalFields,
+} from "../versions/versions.ts";
+
+export interface EditorContext {
+  readonly now: Millis;
+  readonly bucketTtlMs: Millis;
+  /** How many ended lifetimes stay, because a write that has not arrived may have extended them. */
+  readonly endedKeptMax: number;
+  add(values: readonly Uint8Array[], by: number, replaced: PnCounter): Sum | Failed;
+}
+
+export interface Edited {
+  readonly kind: "applied";
+  /** As in `Applied`. */
+  readonly count: number | undefined;
+}
+
+type UpdateOf<Kind> = Extract<Update, { readonly kind: Kind }>;
+
+/** The key's expiry after an update. */
+interface Expiry {
+  readonly expiresAt: Millis;
+  /** See `expiryVersionOf`. */
+  readonly version: Millis;
+}
+
+/** An allowance for the metadata of a sibling. */
+const siblingOverheadBytes = 32;
+
+/** Whether the update keeps some of the key's siblings. */
+export function isEdit({ kind }: { readonly kind: string }): boolean {
+  return kind === "increment" || kind === "patch" || kind === "expire";
+}
+
+/**
+ * Whether the update is a `modify` that may have missed the counter's start value. Its number must lose
+ * to that value, so it cannot replace the counts that it read: they would be lost with it.
+ */
+export function isUninformedModify(update: Update, visible: readonly Sibling[]): boolean {
+  if (update.kind !== "set" || update.condition === undefined) return false;
+  return parseDecimal(update.value) !== undefined && !hasInformedStart(visible);
+}
+
+export class KeyEditor {
+  readonly #read: Versions;
+  readonly #context: EditorContext;
+  readonly #time: Millis;
+  #siblings: readonly Sibling[];
+  #hasChanged = false;
+
+  constructor(read: Versions, context: EditorContext) {
+    this.#read = read;
+    this.#context = context;
+    this.#time = Math.floor(context.now);
+    this.#siblings = withoutLock(read).siblings;
+  }
+
+  get hasChanged(): boolean {
+    return this.#hasChanged;
+  }
+
+  /** A set must satisfy `isUninformedModify`, and its condition must hold. */
+  apply(update: Update, operation: Operation): Edited | Failed {
+    assert(update.kind !== "delete", "a delete is no edit");
+    const view = viewOf(this.#siblings, { now: this.#context.now, resolver: "siblings" });
+    if (update.kind === "increment") return this.#increment(view, update);
+    if (update.kind === "patch") return this.#patch(view, update, operation);
+    if (update.kind === "set") return this.#modify(view, update, operation);
+    return this.#expire(view, update);
+  }
+
+  /** `kept` is the read, with the changed expiry times. `operations` are the IDs to remember. */
+  result(operations: readonly Operation[]): { kept: Versions; edit: Edit } {
+    const stored = new Map(this.#siblings.map((one) => [one.dot, one]));
+    const added = this.#siblings.filter(({ dot }) => dot === unassignedDot);
+    const superseded = this.#read.siblings.filter(({ dot }) => !stored.has(dot));
+    const siblings = this.#read.siblings.map((one) => stored.get(one.dot) ?? one);
+    // A merge drops a sibling without a field name if its ID counts as superseded.
+    const held = this.#siblings.filter((one) => !isField(one)).map((one) => one.operation);
+    const others = operations.filter(({ at, nonce }) =>
+      held.every((one) => one?.at !== at || one.nonce !== nonce),
+    );
+    return { kept: { ...this.#read, siblings }, edit: { superseded, added, operations: others } };
+  }
+
+  #increment(view: KeyView, update: UpdateOf<"increment">): Edited | Failed {
+    const { visible, counted, number } = view;
+    if (number === "conflict") return concurrentNumbers();
+    const values =
+      number === undefined ? view.values.map(({ value }) => value) : [encodeDecimal(number)];
+    const sum = this.#context.add(values, update.by, replacedByAll(counted));
+    if (sum.kind === "failed") return sum;
+    const starts = visible.filter(isStartValue);
+    const kept = starts.length === 0 || keepsContainedStart(visible) ? [] : starts;
+    const value = kept.length === 0 ? sum.value : withoutStart([sum.value]);
+    const expiry = this.#expiryAfter(view, update);
+    const counter = this.#newSibling(view, value, undefined, expiry, {
+      expirySetAt: expiry.version,
+      counterBase: baseOfCounts(counted),
+      role: "crdt",
+    });
+    this.#replace(view, [...kept, counter], expiry, true);
+    return { kind: "applied", count: sum.count };
+  }
+
+  #patch(view: KeyView, update: UpdateOf<"patch">, operation: Operation): Edited | Failed {
+    const expiry = this.#expiryAfter(view, update);
+    const expirySetAt = expiry.version || undefined;
+    const patched = patchSiblings(view.visible, update.fields, (field, value, role) =>
+      this.#newSibling(view, value, operation, expiry, { expirySetAt, field, role }),
+    );
+    if (patched.kind === "failed") return patched;
+    this.#replace(view, patched.siblings, expiry, false);
+    return { kind: "applied", count: undefined };
+  }
+
+  #modify(view: KeyView, update: UpdateOf<"set">, operation: Operation): Edited | Failed {
+    const counters = view.values.map(({ value }) => value).filter(isPnCounter);
+    const counts = pnCounter.value(withStart(counterOf(counters)!, 0));
+    const start = parseDecimal(update.value)! - counts;
+    if (!Number.isSafeInteger(start)) return outOfRange(-counts);
+    const { now, bucketTtlMs } = this.#context;
+    const expiresAt = update.expiresAt ?? expiryAfter(update.ttlMs ?? bucketTtlMs, now);
+    const expiry = this.#expiryOf(view, expiresAt, expiresAt !== expiryTimeOf(view));
+    const number = this.#newSibling(view, encodeDecimal(start), operation, expiry, {
+      role: "degraded",
+    });
+    const kept = view.visible.filter((one) => !holdsValue(one) || isPnCounter(one.value));
+    this.#replace(view, [...kept, number], expiry, false);
+    return { kind: "applied", count: undefined };
+  }
+
+  /** A concurrent increment supersedes the counts, and their expiry time, so a record repeats both. */
+  #expire(view: KeyView, { ttlMs }: UpdateOf<"expire">): Edited {
+    if (view.values.length === 0) return { kind: "applied", count: 0 };
+    const expiry = this.#expiryOf(view, expiryAfter(ttlMs, this.#context.now), true);
+    const siblings = view.visible.filter(({ role }) => role !== "expire");
+    const counters = view.values.map(({ value }) => value).filter(isPnCounter);
+    if (counters.length > 0)
+      siblings.push(
+        this.#newSibling(view, withoutStart(counters), undefined, expiry, {
+          expirySetAt: expiry.version,
+          counterBase: baseOfCounts(view.counted),
+          role: "expire",
+        }),
+      );
+    this.#replace(view, siblings, expiry, false);
+    return { kind: "applied", count: 1 };
+  }
+
+  #expiryAfter(view: KeyView, update: UpdateOf<"increment" | "patch">): Expiry {
+    const expiresAt = nextExpiry(update, expiryTimeOf(view), this.#context);
+    return this.#expiryOf(view, expiresAt, (update.ttlMs ?? update.expiresAt) !== undefined);
+  }
+
+  #expiryOf({ visible }: KeyView, expiresAt: Millis, isChange: boolean): Expiry {
+    if (isChange)
+      return { expiresAt, version: Math.max(this.#time, latestVersionOf(this.#siblings) + 1) };
+    // After a merge, the key's expiry time must not depend on a sibling that a write may supersede.
+    const isUniform = visible.every((one) => one.expiresAt === expiresAt);
+    return { expiresAt, version: latestVersionOf(visible) + Number(!isUniform) };
+  }
+
+  #newSibling(
+    view: KeyView,
+    value: Uint8Array,
+    operation: Operation | undefined,
+    { expiresAt }: Expiry,
+    optional: OptionalFields,
+  ): Sibling {
+    const sibling = { dot: unassignedDot, operation, time: this.#time, expiresAt, value };
+    return withOptionalFields(sibling, { ...optional, since: sinceFor(this.#time, view.since) });
+  }
+
+  /** Replaces the visible siblings. `holdsResets` means that a new one has the base of the others. */
+  #replace(view: KeyView, next: readonly Sibling[], expiry: Expiry, holdsResets: boolean): void {
+    const { expiresAt, version } = expiry;
+    const isChange = version > latestVersionOf(view.visible);
+    const current = next.map((one) =>
+      isChange && one.expirySetAt !== version ? withExpiry(one, expiresAt, version) : one,
+    );
+    const deletes = holdsResets ? [] : this.#siblings.filter(({ role }) => role === "delete");
+    this.#siblings = [...deletes, ...this.#endedSiblingsToKeep(view), ...current];
+    this.#hasChanged = true;
+  }
+
+  /** Omits those that the visible siblings could bring back, and the oldest above the limits. */
+  #endedSiblingsToKeep({ visible }: KeyView): Sibling[] {
+    if (visible.length === this.#siblings.length) return [];
+    const { now, endedKeptMax } = this.#context;
+    const since = visible.reduce((first, one) => Math.min(first, sinceOf(one)), now);
+    const shown = new Set(visible);
+    const ended = lifetimesOf(this.#siblings.filter((one) => !shown.has(one))).all.filter(
+      ({ expiresAt }) => expiresAt !== 0 && expiresAt <= since,
+    );
+    const kept: Sibling[] = [];
+    let bytes = 0;
+    for (const { siblings } of ended.slice(-endedKeptMax).reverse()) {
+      if (bytes > valueBytesMax) break;
+      for (const one of siblings) {
+        bytes += siblingOverheadBytes + one.value.length + (one.field?.length ?? 0);
+        kept.push(one);
+      }
+    }
+    return kept;
+  }
+}
+
+/** Returns the latest expiry time of the values, 0 for never, or undefined if the key is absent. */
+function expiryTimeOf({ values }: KeyView): Millis | undefined {
+  if (values.length === 0) return undefined;
+  const times = values.map(({ expiresAt }) => expiresAt);
+  return times.includes(0) ? 0 : Math.max(...times);
+}
+
+function latestVersionOf(siblings: readonly Sibling[]): Millis {
+  return siblings.reduce((latest, one) => Math.max(latest, expiryVersionOf(one)), 0);
+}
+
+function withoutStart(counters: readonly Uint8Array[]): Uint8Array {
+  return pnCounter.encode(withStart(counterOf(counters)!, 0));
+}

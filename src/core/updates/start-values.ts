@@ -1,0 +1,93 @@
+/**
+ * A counter is a start value plus counts. The start value is a decimal integer in a sibling of its
+ * own, which increments leave in place, so the start values that a read finds are concurrent:
+ *
+ * 1. The latest `set` wins. The other writes are then as if they had come before it.
+ * 2. Otherwise each number was computed from a read, and may hold a change that the others lack. Two
+ *    different ones are a conflict, and so are two equal results of `modify`.
+ * 3. The result of a `modify` that could not read the key counts only if there is no other.
+ *
+ * A PN-Counter can also contain a start value: one that was stored before protocol 6, or that a
+ * client has written back. A decimal sibling replaces it, except under rule 3.
+ */
+import { pnCounter } from "../crdt/pn-counter.ts";
+import { isLaterSibling } from "../versions/last-write-wins.ts";
+import { holdsValue, type Sibling } from "../versions/versions.ts";
+import { isPnCounter, numberOf, parseDecimal, startOf, withStart } from "./counter.ts";
+
+/** The number that a key's values hold, or `conflict`. */
+export type NumberVerdict = number | "conflict";
+
+export interface FoldedSiblings {
+  readonly siblings: readonly Sibling[];
+  /** Undefined if `numberOf` gives the same for their values. */
+  readonly number: NumberVerdict | undefined;
+}
+
+/**
+ * Moves the winning start value into the counts. Integers that never were a counter stay siblings,
+ * as other values do. The counts must already be rebased (counter-base.ts).
+ */
+export function foldStartValues(siblings: readonly Sibling[]): FoldedSiblings {
+  const starts = siblings.filter(isStartValue);
+  if (starts.length === 0 || siblings.length < 2) return { siblings, number: undefined };
+  const counters = siblings.filter(({ value }) => isPnCounter(value));
+  const isNumeric = starts.length + counters.length === siblings.length;
+  const winner = winnerOf(starts);
+  if (winner === undefined) return { siblings, number: isNumeric ? "conflict" : undefined };
+  const start = parseDecimal(winner.value)!;
+  if (counters.length === 0) {
+    if (starts.some(({ counterBase }) => counterBase?.replaced.length))
+      return foldedTo(siblings.filter((one) => one === winner || !starts.includes(one)));
+    const isEvident = !isNumeric || numberOf(siblings.map(({ value }) => value)) === start;
+    return { siblings, number: isEvident ? undefined : start };
+  }
+  const others = siblings.filter((one) => !starts.includes(one));
+  if (keepsContainedStart(siblings)) return foldedTo(others);
+  return foldedTo(
+    others.map((one) => {
+      if (!counters.includes(one)) return one;
+      const value = pnCounter.encode(withStart(pnCounter.decode(one.value)!, start));
+      return { ...one, value, time: Math.max(one.time, winner.time) };
+    }),
+  );
+}
+
+/** Whether a counter contains a start value, and it outranks the decimal siblings. */
+export function keepsContainedStart(siblings: readonly Sibling[]): boolean {
+  return !siblings.some(isInformedStart) && siblings.some(containsStart);
+}
+
+/** Whether the siblings have a start value other than under rule 3. */
+export function hasInformedStart(siblings: readonly Sibling[]): boolean {
+  return siblings.some((one) => isInformedStart(one) || containsStart(one));
+}
+
+function isInformedStart(sibling: Sibling): boolean {
+  return sibling.role !== "degraded" && isStartValue(sibling);
+}
+
+function containsStart(sibling: Sibling): boolean {
+  const { value, field } = sibling;
+  if (field !== undefined || !holdsValue(sibling) || !isPnCounter(value)) return false;
+  return startOf(pnCounter.decode(value)!) !== 0;
+}
+
+export function isStartValue({ value, field }: Sibling): boolean {
+  return field === undefined && parseDecimal(value) !== undefined;
+}
+
+/** Returns undefined for a conflict. */
+function winnerOf(starts: readonly Sibling[]): Sibling | undefined {
+  const sets = starts.filter(({ role }) => role === "set");
+  if (sets.length > 0) return sets.reduce((a, b) => (isLaterSibling(b, a) ? b : a));
+  const informed = starts.filter(({ role }) => role !== "degraded");
+  const rivals = informed.length > 0 ? informed : starts;
+  const numbers = new Set(rivals.map(({ value }) => parseDecimal(value)));
+  const changes = rivals.filter(({ role }) => role === "modify" || role === "degraded");
+  return numbers.size === 1 && changes.length < 2 ? rivals[0] : undefined;
+}
+
+function foldedTo(siblings: readonly Sibling[]): FoldedSiblings {
+  return { siblings, number: undefined };
+}
