@@ -28,7 +28,7 @@ import {
   isNodeShutdown,
   type Socket,
 } from "../transport/sockets.ts";
-import { routingCostOf } from "./node-ranking.ts";
+import { canJoinFrame, routingCostOf } from "./node-ranking.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import { RequestWindow } from "./request-window.ts";
 
@@ -144,6 +144,11 @@ export class Connection {
   /** The lowest reply latency seen, as an estimate of network distance. */
   get minRoundTripMs(): number {
     return this.#minRoundTripMs;
+  }
+
+  /** Whether a new request would share a frame with requests that are not sent yet. */
+  get hasOpenFrame(): boolean {
+    return canJoinFrame(this.#unsentCount);
   }
 
   /** Estimates how long a new request would take. Routing prefers the lowest estimate. */

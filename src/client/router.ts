@@ -3,7 +3,9 @@
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
 import { unresponsiveMs } from "../core/base/timeouts.ts";
+import type { Command } from "../core/commands.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
+import { isPnCounter, parseDecimal } from "../core/updates/counter.ts";
 import { type CallRequest, isServedByFirstOwner, type NodeConnection } from "./call.ts";
 import type { Connection } from "./connection.ts";
 import {
@@ -13,6 +15,7 @@ import {
   pickCandidate,
   pickPreferringLive,
   rankOwners,
+  sharedFrameDiscount,
 } from "./node-ranking.ts";
 
 export type RoutedRequest = Pick<CallRequest, "position" | "preferred"> & Partial<CallRequest>;
@@ -102,7 +105,7 @@ export class Router {
     tried: readonly NodeConnection[],
     now: number,
   ): Connection | undefined {
-    const { position, preferred, command } = request;
+    const { position, command } = request;
     if (tried.length > 1 && (command?.kind === "range" || command?.kind === "scan")) {
       const owner = this.#hiddenOwnerConnection(tried);
       if (owner !== undefined) return owner;
@@ -115,6 +118,7 @@ export class Router {
       return this.#pickLiveFirst(all, tried, now, cutOff);
     }
     const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
+    const preferred = this.#preferredOwner(request, owners);
     const best = isServedByFirstOwner(request)
       ? this.#firstOwnerConnection(owners, request.bucket?.home, tried)
       : this.#bestOwnerConnection(
@@ -161,6 +165,22 @@ export class Router {
 
   isSuspect(connection: Connection): boolean {
     return connection.isUnresponsive || this.#isDown(connection);
+  }
+
+  /**
+   * Replaces the preferred owner with one that has an open frame. Otherwise the contexts of concurrent
+   * puts split them among all owners, and each part needs its own frames and fsyncs.
+   */
+  #preferredOwner({ preferred, command }: RoutedRequest, owners: readonly NodeId[]): NodeId {
+    const own = preferred === 0 ? undefined : this.#endpointOf(preferred)?.connection;
+    if (own === undefined || own.hasOpenFrame) return preferred;
+    for (const owner of owners) {
+      const other = this.#endpointOf(owner)?.connection;
+      if (!other?.hasOpenFrame || other.latencyMs > sharedFrameDiscount * own.latencyMs) continue;
+      if (!this.#dcSelector.isLocal(owner) || this.#downNodes.has(owner)) continue;
+      return mayReplaceCounts(command) ? preferred : owner;
+    }
+    return preferred;
   }
 
   /** A listing needs a quorum of every partition's owners, which a network fault can hide from most nodes. */
@@ -306,4 +326,13 @@ export class Router {
     if (endpoint === undefined) this.#options.dial(address);
     return endpoint?.connection?.isUsable ? endpoint.connection : undefined;
   }
+}
+
+/**
+ * True unless the command puts a value that is not a counter. Under protocol 5, only the replica that
+ * served the read is sure to know the counts that a number, a counter or a delete replaces.
+ */
+function mayReplaceCounts(command: Command | undefined): boolean {
+  if (command?.kind !== "put" || command.value === undefined) return true;
+  return parseDecimal(command.value) !== undefined || isPnCounter(command.value);
 }

@@ -1,5 +1,5 @@
 /** The workloads of `bench scale-out`. */
-import type { Client } from "../../../src/index.ts";
+import type { Client, Context } from "../../../src/index.ts";
 import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
 import { consistentBucket, putAll, randomValue } from "../cpu/workloads.ts";
 import { keysPerBatch } from "../plan.ts";
@@ -27,6 +27,26 @@ export function setIndexOf(nodes: number, calls: number): number {
   return 100_000_000 + Math.floor(calls / 2) + random.below(nodes * keysPerNode);
 }
 
+interface PutKey {
+  readonly key: Buffer;
+  readonly context: Context;
+}
+/** The keys without a put in flight. Two concurrent puts would leave siblings. */
+const idleKeysByClient = new WeakMap<Client, Promise<PutKey[]>>();
+
+async function readContexts(client: Client, nodes: number): Promise<PutKey[]> {
+  const keys = Array.from({ length: nodes * keysPerNode }, (_, index) => keyAt(index));
+  return (await client.getMany(keys)).map(({ context }, i) => ({ key: keys[i]!, context }));
+}
+
+/** Overwrites a random key with the context of its previous put, or of a read. */
+async function putWithContext(client: Client, nodes: number): Promise<void> {
+  if (!idleKeysByClient.has(client)) idleKeysByClient.set(client, readContexts(client, nodes));
+  const idle = await idleKeysByClient.get(client)!;
+  const { key, context } = idle.splice(random.below(idle.length), 1)[0]!;
+  idle.push({ key, context: (await client.put(key, randomValue(), { context })).context });
+}
+
 export const workloads: readonly Workload[] = [
   {
     name: "set",
@@ -41,6 +61,7 @@ export const workloads: readonly Workload[] = [
         throw new Error("a key was not found");
     },
   },
+  { name: "put", keysPerCall: 1, operate: putWithContext },
   {
     name: "consistent-set",
     keysPerCall: 1,
