@@ -14,6 +14,7 @@ import { fromWireFailure } from "../protocol/failure.ts";
 import { checkSupport, supports } from "../ring/features.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
 import { type BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
+import { bucketSettingsOf, createExistingBucket } from "./buckets.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
@@ -54,6 +55,8 @@ export class Admin {
   readonly #scriptSharing: ScriptSharing;
   readonly #epochWaiters: EpochWaiters;
   readonly #handlerDeps: CommandDeps & AnswerDeps;
+  /** The epoch at the last tick, and when a tick first saw it. */
+  #lastEpochChange = { epoch: 0, at: 0 };
 
   constructor(deps: AdminDeps) {
     this.#deps = deps;
@@ -91,9 +94,29 @@ export class Admin {
   request(command: AdminCommand, principal: string, reply: ResultCallback): void {
     const { audit, needsVoter } = adminCommandEntry(command.name);
     const send = audit ? this.#withAuditLog(command, principal, reply) : reply;
+    if (command.name === "bucket-create" && this.#answerIfBucketExists(command, send)) return;
     const voter = needsVoter && this.#findOtherVoter();
     if (voter) this.#passTo(voter, command, send);
     else this.#run(command, send);
+  }
+
+  /** Applications create their buckets at every start, which must work without a majority of voters. */
+  #answerIfBucketExists(command: AdminCommand, send: ResultCallback): boolean {
+    const args = tryParseJson(command.arguments);
+    const outcome = isObject(args)
+      ? createExistingBucket(this.#deps.ring().state, args)
+      : undefined;
+    if (outcome === undefined) return false;
+    if ("kind" in outcome) {
+      send(outcome);
+      return true;
+    }
+    const answer = (): void => send(toResult(bucketSettingsOf(outcome)));
+    // Another caller may have just created the bucket, and still wait for the other nodes.
+    const { epoch, at } = this.#lastEpochChange;
+    if (epoch === outcome.epoch && this.#deps.now() - at >= broadcastTimeoutMs) answer();
+    else this.#handlerDeps.waitForEpoch(outcome.epoch, answer);
+    return true;
   }
 
   /** Returns a live voter if this node is not one, as while it joins, or if its disk would delay a vote. */
@@ -159,6 +182,8 @@ export class Admin {
   }
 
   tick(now: Millis): void {
+    const { epoch } = this.#deps.ring().state;
+    if (epoch !== this.#lastEpochChange.epoch) this.#lastEpochChange = { epoch, at: now };
     this.#surveys.tick(now);
     this.#epochWaiters.tick();
     this.#bucketCreations.tick(now);

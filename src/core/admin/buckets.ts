@@ -48,13 +48,26 @@ export function handleCreateBucket(deps: BucketDeps, request: AdminRequest<Bucke
   }
 }
 
+/**
+ * Returns the result of `bucket-create` if it needs no ring change, because the bucket exists: the
+ * ring itself if the properties are equal, and otherwise the error.
+ */
+export function createExistingBucket(
+  state: RingState,
+  args: AdminArguments,
+): RingState | Failed | undefined {
+  const update = parseBucketUpdate(args);
+  if ("kind" in update) return undefined;
+  const existing = findBucket(state, update.name);
+  if (existing === undefined || existing.consistency?.pending) return undefined;
+  if (!update.consistent) return createBucket(state, update);
+  // An ordinary bucket without data can still become consistent.
+  return existing.consistency && beginCreation(state, update, "");
+}
+
 /** Whether the bucket exists with these properties, so that `bucket-create` would change nothing. */
 export function isBucketCreated(state: RingState, args: AdminArguments): boolean {
-  const update = parseBucketUpdate(args);
-  if ("kind" in update || findBucket(state, update.name)?.consistency?.pending) return false;
-  return (
-    (update.consistent ? beginCreation(state, update, "") : createBucket(state, update)) === state
-  );
+  return createExistingBucket(state, args) === state;
 }
 
 /**

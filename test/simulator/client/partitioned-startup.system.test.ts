@@ -1,0 +1,98 @@
+/** The calls with which an application starts, on a side of a partition that has no voter majority. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { runInBucket } from "./scenario.ts";
+
+const layouts = [
+  {
+    name: "five nodes",
+    nodes: 5,
+    dcOf: () => "dc1",
+    sides: [
+      [1, 2, 3],
+      [4, 5],
+    ],
+  },
+  {
+    name: "two data centres",
+    nodes: 6,
+    dcOf: (id: NodeId) => (id <= 3 ? "east" : "west"),
+    sides: [
+      [1, 2, 3],
+      [4, 5, 6],
+    ],
+  },
+];
+
+test.each(layouts)(
+  "an application starts and counts on both sides of $name",
+  ({ nodes, dcOf, sides }) =>
+    runInBucket("counter", { nodes, dcOf }, async (scenario) => {
+      const { cluster, network } = scenario;
+      await cluster.admin(1, "bucket-create", { name: "orders", consistent: true });
+      await cluster.run(2_000);
+      cluster.network.partition(...sides);
+      // The first start precedes the failure detector's verdict.
+      for (const waitMs of [0, 10_000]) {
+        await cluster.run(waitMs);
+        for (const side of sides) {
+          const client = await network.connect({ routing: "any" }, side);
+          const startedAt = cluster.timeline.now;
+          await scenario.settle(client.createBucket("counter", { resolver: "counter" }));
+          await scenario.settle(client.createBucket("orders", { consistent: true }));
+          for (const conflicting of [
+            () => client.createBucket("counter", { resolver: "lww" }),
+            () => client.createBucket("orders"),
+            () => client.createBucket("orders", { consistent: true, ttlMs: 1_000 }),
+          ])
+            await expect(scenario.settle(conflicting())).rejects.toMatchObject({
+              code: "BUCKET_EXISTS",
+            });
+          expect(await scenario.settle(client.buckets())).toHaveLength(2);
+          expect(cluster.timeline.now - startedAt).toBeLessThan(100);
+          if (waitMs === 0) continue;
+          for (let i = 0; i < 10; i++)
+            await scenario.settle(client.bucket("counter").increment(`k${i}`));
+        }
+      }
+      const minority = await network.connect({ routing: "any" }, sides[1]);
+      await expect(scenario.settle(minority.createBucket("new"))).rejects.toMatchObject({
+        code: "QUORUM_UNAVAILABLE",
+      });
+      cluster.network.heal();
+      await cluster.run(30_000);
+      const bucket = await scenario.via([1]);
+      for (let i = 0; i < 10; i++) expect(await scenario.settle(bucket.getNumber(`k${i}`))).toBe(2);
+    }),
+);
+
+test("an application starts while most of its endpoints are down", () =>
+  runInBucket("counter", { nodes: 5 }, async (scenario) => {
+    const { cluster, network } = scenario;
+    cluster.crash(1);
+    cluster.crash(2);
+    cluster.freeze(3);
+    const startedAt = cluster.timeline.now;
+    const client = await network.connect();
+    await scenario.settle(client.createBucket("counter", { resolver: "counter" }));
+    expect(cluster.timeline.now - startedAt).toBeLessThan(100);
+    await cluster.run(10_000);
+    await scenario.settle(client.bucket("counter").increment("k"));
+    expect(await scenario.settle(client.bucket("counter").getNumber("k"))).toBe(1);
+  }));
+
+test("a repeated creation waits until the live nodes have a bucket that was just created", () =>
+  runInBucket("counter", { nodes: 3 }, async (scenario) => {
+    const { cluster, network } = scenario;
+    const client = await network.connect({ routing: "any" }, [1]);
+    for (const from of [1, 2]) cluster.network.setLinkDelay(from, 3, 200);
+    const hasBucket = (node: NodeId) =>
+      cluster.ringOf(node).buckets.some(({ name }) => name === "new");
+    const first = client.createBucket("new");
+    await network.settle(client.buckets());
+    await cluster.runUntil(() => hasBucket(1));
+    expect(hasBucket(3)).toBe(false);
+    await scenario.settle(client.createBucket("new"));
+    expect(hasBucket(3)).toBe(true);
+    await scenario.settle(first);
+  }));
