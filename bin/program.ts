@@ -42,6 +42,7 @@ import { importCommand } from "./commands/import.ts";
 import { incrementCommand } from "./commands/increment.ts";
 import { leaveCommand } from "./commands/leave.ts";
 import { locateCommand } from "./commands/locate.ts";
+import { patchCommand } from "./commands/patch.ts";
 import { planCommand } from "./commands/plan.ts";
 import { putCommand } from "./commands/put.ts";
 import { removeCommand } from "./commands/remove.ts";
@@ -69,6 +70,7 @@ export const commands: readonly CommandSpec[] = [
   putCommand,
   delCommand,
   incrementCommand,
+  patchCommand,
   scanCommand,
   watchCommand,
   importCommand,
@@ -254,6 +256,11 @@ function convertCommanderError(error: unknown): unknown {
   if (!(error instanceof CommanderError)) return error;
   const message = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
   const hint = '"kvctl COMMAND --help" shows examples';
+  if (error.code === "commander.excessArguments")
+    return usageError(
+      message,
+      `${hint}; quote an argument with spaces (cmd.exe needs "double quotes")`,
+    );
   const mayBeData = /unknownOption|missingArgument/i.test(error.code);
   return usageError(message, mayBeData ? `${hint}; ${doubleDashHint}` : hint);
 }

@@ -71,6 +71,14 @@ export function parseTtl(text: unknown): number | undefined {
   return text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);
 }
 
+/** Parses --ttl and --initial-ttl. */
+export function parseTtls(options: Options) {
+  const [ttlMs, initialTtlMs] = [parseTtl(options["ttl"]), parseTtl(options["initialTtl"])];
+  if (ttlMs !== undefined && initialTtlMs !== undefined)
+    throw usageError("--ttl and --initial-ttl are mutually exclusive");
+  return { ttlMs, initialTtlMs };
+}
+
 /** Returns only the conditions that were given, because an undefined `ifVersion` means "absent". */
 export function parseCondition(options: Options): { ifVersion?: string; ifAbsent?: true } {
   const names = ["ifVersion", "ifAbsent", "context", "blind", "prefix"];

@@ -50,6 +50,10 @@ export const flags = {
     ["--base64", "use base64 for keys and values in arguments, scans, imports and exports"],
   ],
   out: ["--out <file>", "write to this file instead of stdout; an error keeps the old file"],
+  ttls: [
+    ["--ttl <time>", "expire the key after this time (default: keep its expiry)"],
+    ["--initial-ttl <time>", "like --ttl, but only if this command creates the key"],
+  ],
   sync: ["--sync", "--db only: fsync the write before returning"],
   bucket: ["--bucket <name>", "cluster only: bucket to use"],
   timeout: ["--timeout <time>", "cluster only: request timeout, such as 500ms or 5s"],

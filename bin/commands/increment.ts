@@ -1,7 +1,7 @@
 /** increment: adds to a counter and prints the new total. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { parseKeyArgument, parseTtl } from "../cli/arguments.ts";
+import { parseKeyArgument, parseTtls } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
 import {
   type CommandSpec,
@@ -27,12 +27,7 @@ export const incrementCommand: CommandSpec = {
     ["<key>", "the key; an absent key counts as 0"],
     ["[by]", "the integer to add, which may be negative (default: 1)"],
   ],
-  options: [
-    ["--ttl <time>", "expire the key after this time (default: keep its expiry)"],
-    ["--initial-ttl <time>", "like --ttl, but only if this command creates the key"],
-    flags.sync,
-    ...writeFlags,
-  ],
+  options: [...flags.ttls, flags.sync, ...writeFlags],
   examples: [
     "kvctl --db data increment visits",
     "kvctl -e localhost:7400 increment stock -2",
@@ -60,10 +55,7 @@ async function add(invocation: Invocation, onDegraded: () => void): Promise<numb
   const isCluster = targetsCluster(invocation);
   const key = parseKeyArgument(invocation);
   const by = parseBy(args[1] ?? "1");
-  const ttlMs = parseTtl(options["ttl"]);
-  const initialTtlMs = parseTtl(options["initialTtl"]);
-  if (ttlMs !== undefined && initialTtlMs !== undefined)
-    throw usageError("--ttl and --initial-ttl are mutually exclusive");
+  const { ttlMs, initialTtlMs } = parseTtls(options);
   if (isCluster) {
     const settings = { ...parseQuorumOptions(invocation), ttlMs, initialTtlMs, onDegraded };
     return withClient(invocation, (client) =>

@@ -231,6 +231,9 @@ export interface IncrementOptions extends GetOptions, PutOptions {
   readonly initialTtlMs?: number | undefined;
 }
 
+/** Options of `patch`. Without `ttlMs` or `expiresAt`, an existing key keeps its expiry time. */
+export type PatchOptions = Omit<IncrementOptions, "context" | "resolve">;
+
 /** Options of `expire` and `deleteMany`, which read each key and then write it. */
 export type ReadWriteOptions = ReadOptions & Pick<PutOptions, "w">;
 
@@ -679,6 +682,23 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * and fails with `applied: "maybe"`.
    */
   increment(key: BytesInput, by?: number, options?: IncrementOptions): Promise<number>;
+  /**
+   * Changes top-level fields of the key's JSON object at its owner, whatever the `valueEncoding`. `null`
+   * removes a field, and any other value replaces it, also a nested object. An absent key starts as `{}`.
+   * The fields of one call apply together, and one client's calls apply in order.
+   *
+   * In an ordinary bucket, concurrent patches merge by field: the latest value wins, and a write wins
+   * over a removal that did not see it.
+   *
+   * Rejects with WRONG_TYPE if the value is no JSON object, with VALUE_TOO_LARGE beyond 1,000 fields or
+   * 1 MiB, with VALUE_ENCODING for a field such as `undefined` or `NaN`, and with INVALID_ARGUMENT if the
+   * bucket uses `lww`. Needs cluster protocol 6.
+   */
+  patch(
+    key: BytesInput,
+    fields: Readonly<Record<string, unknown>>,
+    options?: PatchOptions,
+  ): Promise<Stored>;
   /**
    * Reads a counter or a decimal integer, whatever the `valueEncoding`. Returns undefined if the key
    * is absent. Rejects with CONFLICT for siblings that are different integers, and with WRONG_TYPE

@@ -38,6 +38,7 @@ import type {
   KeyScanOptions,
   ModifyOptions,
   NumberOption,
+  PatchOptions,
   PutOptions,
   PutSiblingsOptions,
   ReadOptions,
@@ -68,13 +69,15 @@ import {
   checkedValue,
   checkIncrement,
   checkOptions,
+  checkOwnerUpdate,
   checkSiblingList,
   lenientOptions,
   readsNumbers,
 } from "./input.ts";
-import { KeyRequests, type ReadWriter } from "./key-requests.ts";
+import { KeyRequests, type ReadWriter, requireFeature } from "./key-requests.ts";
 import { valueToModify } from "./modify.ts";
 import { queueOverwrite } from "./overwrite.ts";
+import { checkedPatch, patchCombiner } from "./patch.ts";
 import { isFromConsistentKey } from "./read-then-write.ts";
 import {
   applyResolver,
@@ -247,6 +250,15 @@ export class ClusterBucket
     }
     const total = this.#combine(key, incrementCombiner, by, options);
     return (await reportIfDegraded(total, input, options)).value;
+  }
+
+  async patch(input: BytesInput, fields: unknown, options: PatchOptions = {}): Promise<Stored> {
+    const key = this.#keyOf(input);
+    checkOptions("patch", options);
+    checkOwnerUpdate(options);
+    const patch = checkedPatch(key.bytes, fields);
+    requireFeature(this.#deps.ring(), "patches", "patch");
+    return reportIfDegraded(this.#combine(key, patchCombiner, patch, options), input, options);
   }
 
   async atomic(

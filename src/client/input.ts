@@ -110,6 +110,7 @@ const optionNamesByMethod = {
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
   modify: { ...getOptionNames, w: true, ...valueOptionNames },
   increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true },
+  patch: { ...readWriteOptionNames, ttlMs: true, expiresAt: true, initialTtlMs: true },
   atomic: { timeoutMs: true, signal: true, valueEncoding: true },
   scan: { ...keysOptionNames, values: true, valueEncoding: true, as: true },
   keys: keysOptionNames,
@@ -189,6 +190,11 @@ export function checkIncrement(by: number, options: IncrementOptions): void {
   checkOptions("increment", options);
   if (!Number.isSafeInteger(by))
     throw invalidArgument(`an increment must be an integer, got ${describeValue(by)}`);
+  checkOwnerUpdate(options);
+}
+
+/** Validates the options of an increment or a patch, which may be sent later. */
+export function checkOwnerUpdate(options: IncrementOptions): void {
   checkedSignal(options.signal);
   checkExpiry(options);
   const hasInitialTtl = toWireTtl(options.initialTtlMs, "initialTtlMs") !== undefined;

@@ -7,9 +7,9 @@
  * Writes to a consistent bucket are not coalesced, because each needs a version of its own.
  */
 
-import { Context } from "../calls/context.ts";
 import type { Condition } from "../core/updates/update.ts";
 import type { SetOptions } from "./api.ts";
+import { withoutVersion } from "./results.ts";
 import type { KeyUpdate, Overwritten } from "./update.ts";
 import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
@@ -67,15 +67,11 @@ class QueuedOverwrite implements QueuedUpdate {
   /**
    * `previous` is the write that `write` replaced, which decides whether a deleted key existed.
    *
-   * With a stale ring, writes to a consistent bucket may have been coalesced. The version and the
-   * context of the result must then not serve as a condition for the callers of the other values.
+   * With a stale ring, writes to a consistent bucket may have been coalesced.
    */
   async resultOf(write: Overwrite, previous: Overwrite | undefined): Promise<Overwritten> {
     const { existed, ...shared } = await this.result;
-    const stored =
-      shared.version === undefined || write === this.#write
-        ? shared
-        : { context: new Context(new Uint8Array(0)), acks: shared.acks };
+    const stored = write === this.#write ? shared : withoutVersion(shared);
     if (write.value !== undefined) return stored;
     return { ...stored, existed: previous ? previous.value !== undefined : existed === true };
   }

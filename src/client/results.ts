@@ -130,6 +130,15 @@ export function storedFromReply({ result, signedContext }: NodeReply): Stored {
   return withDegraded(trace ? { ...stored, trace } : stored, result);
 }
 
+/**
+ * The result for a call that a later one joined in the same write. In a consistent bucket, the version
+ * and the context must not serve as its condition, because the caller has not seen the later change.
+ */
+export function withoutVersion(stored: Stored): Stored {
+  if (stored.version === undefined) return { ...stored };
+  return { context: new Context(noBytes), acks: stored.acks };
+}
+
 /** Marks a write as degraded if the read that supplied its context was. */
 export function withDegraded(stored: Stored, read: Pick<Found, "degraded">): Stored {
   return read.degraded ? { ...stored, degraded: true } : stored;

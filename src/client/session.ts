@@ -29,7 +29,7 @@ import type {
   Stored,
 } from "./api.ts";
 import { checkedTimeout } from "./input.ts";
-import type { ReadWriter, UpdateResult } from "./key-requests.ts";
+import type { ReadOptions, ReadWriter, UpdateResult } from "./key-requests.ts";
 
 /** Maximum number of keys that a session tracks, with LRU eviction. */
 const keysMax = 10_000;
@@ -63,12 +63,29 @@ export class ClusterSession implements ReadWriter {
   }
 
   async update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult> {
-    const result = await this.#deps.bucket.update(key, update, options);
+    const sent = update.kind === "patch" ? await this.#withSufficientQuorum(key, options) : options;
+    const result = await this.#deps.bucket.update(key, update, sent);
     this.#recordContext(toHex(key.bytes), result.stored);
     return result;
   }
 
+  /**
+   * A patch removes only the fields that the owner's read finds. Returns options under which that read
+   * has found the session's writes.
+   */
+  async #withSufficientQuorum(key: Key, options: ReadWriteOptions): Promise<ReadWriteOptions> {
+    if (!this.#contextsByKey.has(toHex(key.bytes))) return options;
+    const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
+    const { r } = await this.#read(key.bytes, { ...options, atOwner: true });
+    return { ...options, r, timeoutMs: remainingMs() };
+  }
+
   async get(key: BytesInput, options: GetOptions = {}): Promise<Found> {
+    return (await this.#read(key, options)).found;
+  }
+
+  /** Also returns the quorum of the last read. */
+  async #read(key: BytesInput, options: ReadOptions) {
     const bytes = copyInputBytes(key, "key");
     const hexKey = toHex(bytes);
     const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
@@ -82,12 +99,14 @@ export class ClusterSession implements ReadWriter {
         });
     if (!withWatermark && !this.#includesSeenWrites(hexKey, found))
       found = await readAgain(options.r);
+    let lastR = options.r;
     // Raise r by one at a time, because a read with r = n fails if any replica is down.
     for (let r = (options.r ?? 1) + 1; !this.#includesSeenWrites(hexKey, found); r++) {
       if (r > this.#deps.n()) throw staleReplicasError();
       found = await readAgain(r);
+      lastR = r;
     }
-    return this.#recordContext(hexKey, found);
+    return { found: this.#recordContext(hexKey, found), r: lastR };
   }
 
   async put(key: Key, value: Uint8Array | undefined, options: PutOptions): Promise<Stored> {

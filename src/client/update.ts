@@ -134,6 +134,17 @@ export class KeyUpdate {
     return { value: pnCounter.value(counter), degraded };
   }
 
+  /** `fields` is a JSON object. The caller must be at the head of the key's queue. */
+  async patch(fields: Uint8Array): Promise<Stored> {
+    const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
+    const update = { kind: "patch", fields, initialTtlMs, ...wireExpiryOf(this.#options) } as const;
+    return (await this.#applyAtOwner(update)).stored;
+  }
+
+  get hasTimedOut(): boolean {
+    return this.#inClient.remainingMs() <= deadlineMsMin;
+  }
+
   /** Increments a consistent key that is still at the version of the `context` option. */
   #incrementIfUnchanged(by: number): Promise<number> {
     return this.#inClient.run(async (found) => {
@@ -225,8 +236,7 @@ export class KeyUpdate {
       } catch (error) {
         // An increment's CONFLICT is about the stored values, and would only recur.
         const isFinal = update.kind === "increment" && isClusterError(error, "CONFLICT");
-        if (isFinal || !isContentionError(error) || this.#inClient.remainingMs() <= deadlineMsMin)
-          throw error;
+        if (isFinal || !isContentionError(error) || this.hasTimedOut) throw error;
       }
       await this.#inClient.backOff(startedAt);
     }

@@ -51,6 +51,7 @@ export function databaseOf(client: Client, name: string): Database {
     expire: forward("expire"),
     modify: forward("modify"),
     increment: forward("increment"),
+    patch: forward("patch"),
     atomic: forward("atomic"),
   };
   const database = {

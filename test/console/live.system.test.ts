@@ -107,6 +107,16 @@ describe.skipIf(shouldSkipBrowserTests())("the console's live pages", () => {
     await seeKeys("<b>a", "\uff5e", "😀", "%FF");
   });
 
+  test("show a patched object as one JSON value", async () => {
+    const bucket = client.bucket("patches");
+    await bucket.patch("cart", { pen: 2, "<b>book": true });
+    await open({ bucket: "patches", key: "cart" });
+    await seeValues(JSON.stringify({ "<b>book": true, pen: 2 }, null, 2));
+    await page.getByRole("row", { name: 'cart {"<b>book":true,"pen":2} JSON 24 bytes' }).waitFor();
+    await bucket.patch("cart", { "<b>book": null });
+    await seeValues(JSON.stringify({ pen: 2 }, null, 2));
+  });
+
   test("show a new sibling with its write time, and replace both", async () => {
     await client.put("cart", "first");
     await open({ prefix: "cart", key: "cart" });

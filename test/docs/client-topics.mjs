@@ -12,7 +12,7 @@ export const clientTopics = [
   [
     "Options of calls",
     names(`CallOptions ReadOptions GetOptions NumberOption SetOptions PutOptions Conditions
-      ModifyOptions IncrementOptions DeleteOptions ReadWriteOptions ClearOptions`),
+      ModifyOptions IncrementOptions PatchOptions DeleteOptions ReadWriteOptions ClearOptions`),
   ],
   [
     "Scans",
@@ -52,5 +52,6 @@ export const otherClientExports = [
 ];
 
 /** These methods come first, and the others follow in the order of their declarations. */
-export const firstMethods = names(`get set modify increment delete getNumber has ttl expire getMany
+export const firstMethods =
+  names(`get set modify increment patch delete getNumber has ttl expire getMany
   setMany deleteMany scan keys clear`);

@@ -72,7 +72,10 @@ export async function metricsPage(everwrite) {
         ],
         ["`cause`", "A [health condition](monitoring.md#node-health)"],
         ["`protocol`", "`native` (the Node client and kvctl), `http`, or `redis` with `--redis`"],
-        ["`op`", "`get`, `put`, `delete`, `increment`, `expire`, `scan` (one page) or `admin`"],
+        [
+          "`op`",
+          "`get`, `put`, `delete`, `increment`, `patch`, `expire`, `scan` (one page) or `admin`",
+        ],
         [
           "`code`",
           "`OK` or an [error code](errors.md). Server, authentication and sibling-limit errors start at 0; " +

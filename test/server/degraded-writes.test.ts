@@ -156,6 +156,16 @@ test.each([
   expect(await stderrFor(reachable.pop())).toBe("");
 });
 
+test("a patch reports a degraded read through each interface", async () => {
+  const [key, onDegraded] = [unreachable.pop()!, vi.fn()];
+  expect(await client.patch(key, { a: null }, { onDegraded })).toMatchObject({ degraded: true });
+  expect(onDegraded).toHaveBeenCalledExactlyOnceWith(key);
+  const response = await send(node, `PATCH /v1/kv/${key}`, { body: '{"b": 1}', headers: json });
+  expect([response.status, response.headers["everwrite-degraded"]]).toEqual([204, "true"]);
+  const { stderr } = await kvctlInProcess(["-e", node.address, "--json", "patch", key, '{"c": 1}']);
+  expect(JSON.parse(stderr).warning.code).toBe("WRITE_DEGRADED");
+});
+
 test("a strict delete fails instead", async () => {
   await expect(client.delete(unreachable.pop()!, { strict: true })).rejects.toMatchObject({
     code: "QUORUM_UNAVAILABLE",

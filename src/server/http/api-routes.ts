@@ -11,7 +11,15 @@ import {
 } from "./batch-handlers.ts";
 import { bucketBody, createBucket, dropBucket, setBucket } from "./bucket-handlers.ts";
 import { askToReconnect } from "./event-streams.ts";
-import { expireKey, incrementBody, incrementKey, readKey, writeKey } from "./key-handlers.ts";
+import {
+  expireKey,
+  incrementBody,
+  incrementKey,
+  patchBody,
+  patchKey,
+  readKey,
+  writeKey,
+} from "./key-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
 import { hasPreconditions } from "./preconditions.ts";
@@ -67,6 +75,17 @@ const table: readonly ApiRoute[] = [
     body: incrementBody,
     responses: responses.increment,
     handle: incrementKey,
+  },
+  {
+    method: "PATCH",
+    path: "/v1/kv/{key}",
+    op: "patch",
+    operationId: "patchKey",
+    summary: "Change top-level fields of a JSON object",
+    parameters: ["r", "w", "strict", "ttlMs", "initialTtlMs", "bucket", "timeoutMs"],
+    body: patchBody,
+    responses: responses.patch,
+    handle: patchKey,
   },
   {
     method: "PUT",

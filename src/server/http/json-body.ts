@@ -1,5 +1,6 @@
 /** Reads JSON request bodies, and converts the keys and values in JSON to and from bytes. */
 import { isUtf8 } from "node:buffer";
+import type { IncomingHttpHeaders } from "node:http";
 import { z } from "zod";
 import { exceededJsonLimit } from "../../core/base/json-limits.ts";
 import { readNumber } from "../../core/updates/counter.ts";
@@ -23,22 +24,24 @@ export function withJsonBody<Schema extends z.ZodType>(
   bytesMax = jsonBodyBytesMax,
 ) {
   return async (request: AuthenticatedRequest, query: Query): Promise<HttpResponse> => {
-    const { "content-type": type = "", "content-encoding": encoding } = request.message.headers;
     const bytes = await request.readBody(bytesMax);
-    const isJson =
-      /^application\/(merge-patch\+)?json\s*(;|$)/i.test(type) &&
-      (encoding ?? "identity") === "identity";
     const isOmitted = bytes.length === 0 && schema.safeParse({}).success;
-    if (!isOmitted && !isJson) {
-      const message = "the body must be uncompressed JSON; send Content-Type: application/json";
-      return problemResponse(invalidArgument(message), { status: 415 });
-    }
+    const refusal = isOmitted ? undefined : refuseUnlessJson(request.message.headers);
+    if (refusal !== undefined) return refusal;
     const parsed = schema.safeParse(bytes.length === 0 ? {} : parseJson(bytes));
     if (parsed.success) return handle(request, query, parsed.data);
     const { path, message } = parsed.error.issues[0]!;
     const problem = `${z.core.toDotPath(["body", ...path])}: ${message.slice(0, 200)}`;
     throw invalidArgument(`${problem}; see /v1/openapi.json`);
   };
+}
+
+export function refuseUnlessJson(headers: IncomingHttpHeaders): HttpResponse | undefined {
+  const { "content-type": type = "", "content-encoding": encoding = "identity" } = headers;
+  if (/^application\/(merge-patch\+)?json\s*(;|$)/i.test(type) && encoding === "identity")
+    return undefined;
+  const message = "the body must be uncompressed JSON; send Content-Type: application/json";
+  return problemResponse(invalidArgument(message), { status: 415 });
 }
 
 /** Waits for the end of the request, so that a truncated one has no effect. */
@@ -49,7 +52,7 @@ export async function checkNoBody(
   if ((await readBody()).length > 0) throw invalidArgument(`this route takes no body; ${remedy}`);
 }
 
-function parseJson(bytes: Uint8Array): unknown {
+export function parseJson(bytes: Uint8Array): unknown {
   const excess = exceededJsonLimit(bytes);
   if (excess !== undefined)
     throw invalidArgument(`the body ${excess}; send a smaller request, as in /v1/openapi.json`);

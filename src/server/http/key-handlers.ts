@@ -1,11 +1,12 @@
-/** Handles the routes of one key: reads, writes, increments and changes of its TTL. */
+/** Handles the routes of one key: reads, writes, increments, patches and changes of its TTL. */
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { z } from "zod";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
+import type { Key } from "../../core/base/key.ts";
 import type { ResultOf } from "../../core/commands.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";
-import { checkNoBody, totalOf, withJsonBody } from "./json-body.ts";
+import { checkNoBody, parseJson, refuseUnlessJson, totalOf, withJsonBody } from "./json-body.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
 import {
@@ -23,6 +24,7 @@ import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
  */
 const emptyContextText = "0";
 const noBytes = new Uint8Array(0);
+const byteOrderMark = Buffer.from("\ufeff");
 
 export async function readKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
   const { bucket = "" } = query;
@@ -95,20 +97,11 @@ export const incrementBody = z.strictObject({
 
 export const incrementKey = withJsonBody(incrementBody, async (request, query, body) => {
   const { operations, message } = request;
-  const key = operations.authorizeWrite(
-    query.bucket ?? "",
-    percentDecode(encodedKey(request)),
-    false,
-  );
-  if (message.headers["everwrite-context"] !== undefined)
-    throw invalidArgument("an increment does not take Everwrite-Context; omit the header");
-  if (query.ttlMs !== undefined && body.initialTtlMs !== undefined)
-    throw invalidArgument("pass either ttlMs or initialTtlMs, not both");
+  const key = authorizeUpdate(request, query, "an increment");
   const increment = {
     key,
     by: body.increment,
-    ttlMs: ttlOf(query.ttlMs),
-    initialTtlMs: ttlOf(body.initialTtlMs),
+    ...ttlsOf(query.ttlMs, body.initialTtlMs),
     hasCallerClosed: await watchCallerClose(message),
   };
   const { result } = await operations.increment(increment, query);
@@ -116,18 +109,48 @@ export const incrementKey = withJsonBody(incrementBody, async (request, query, b
   return jsonResponse({ value: result.count }, headers);
 });
 
+/** Describes the body only. `patchKey` passes on its text, so that a field keeps every digit. */
+export const patchBody = z.record(z.string(), z.unknown()).meta({
+  description: "null removes a field. Any other value replaces it, also a nested object.",
+});
+
+export async function patchKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
+  const { operations, message } = request;
+  const key = authorizeUpdate(request, query, "a patch");
+  const ttls = ttlsOf(query.ttlMs, query.initialTtlMs);
+  const unsupported = refuseUnlessJson(message.headers);
+  if (unsupported !== undefined) return unsupported;
+  const body = await request.readBody();
+  const fields = byteOrderMark.equals(body.subarray(0, 3)) ? body.subarray(3) : body;
+  const refusal = refuseNestedMergePatch(message.headers, fields);
+  if (refusal !== undefined) return refusal;
+  const hasCallerClosed = await watchCallerClose(message);
+  const { result } = await operations.patch({ key, fields, ...ttls, hasCallerClosed }, query);
+  return { status: 204, headers: { ...quorumHeaders(result), ...entityTagHeader(result.version) } };
+}
+
+/** JSON Merge Patch (RFC 7396) keeps the other fields of a nested object, which a patch would drop. */
+function refuseNestedMergePatch(
+  headers: IncomingHttpHeaders,
+  body: Uint8Array,
+): HttpResponse | undefined {
+  if (!/^application\/merge-patch/i.test(headers["content-type"] ?? "")) return undefined;
+  const isObject = (json: unknown): json is object =>
+    typeof json === "object" && json !== null && !Array.isArray(json);
+  const patch = parseJson(body);
+  const [name] = (isObject(patch) && Object.entries(patch).find(([, one]) => isObject(one))) || [];
+  if (name === undefined) return undefined;
+  const problem = `the field ${quote(name)} is an object, which a patch replaces and JSON Merge Patch would merge`;
+  const remedy = "send its whole new value, with Content-Type: application/json";
+  return problemResponse(invalidArgument(`${problem}; ${remedy}`), { status: 415 });
+}
+
 export async function expireKey(
   request: AuthenticatedRequest,
   query: Query,
 ): Promise<HttpResponse> {
   const { operations, message } = request;
-  const key = operations.authorizeWrite(
-    query.bucket ?? "",
-    percentDecode(encodedKey(request)),
-    false,
-  );
-  if (message.headers["everwrite-context"] !== undefined)
-    throw invalidArgument("a change of TTL does not take Everwrite-Context; omit the header");
+  const key = authorizeUpdate(request, query, "a change of TTL");
   await checkNoBody(request, "pass the TTL in the parameter ttlMs");
   const ttlMs = ttlOf(query.ttlMs);
   if (ttlMs === undefined)
@@ -136,6 +159,20 @@ export async function expireKey(
   const { result } = await operations.expire({ key, hasCallerClosed }, ttlMs, query);
   if (!result.count) return notFoundResponse(request, quorumHeaders(result));
   return { status: 204, headers: { ...quorumHeaders(result), ...entityTagHeader(result.version) } };
+}
+
+/** Returns the key of an update, which its owner applies to the current value. */
+function authorizeUpdate(request: AuthenticatedRequest, query: Query, subject: string): Key {
+  const keyBytes = percentDecode(encodedKey(request));
+  const key = request.operations.authorizeWrite(query.bucket ?? "", keyBytes, false);
+  if (request.message.headers["everwrite-context"] === undefined) return key;
+  throw invalidArgument(`${subject} does not take Everwrite-Context; omit the header`);
+}
+
+function ttlsOf(ttlMs: Query["ttlMs"], initialTtlMs: Query["ttlMs"]) {
+  if (ttlMs !== undefined && initialTtlMs !== undefined)
+    throw invalidArgument("pass either ttlMs or initialTtlMs, not both");
+  return { ttlMs: ttlOf(ttlMs), initialTtlMs: ttlOf(initialTtlMs) };
 }
 
 /** Whether a deleted key had a value. Only the key's owner reports it, and only for a delete. */

@@ -2,7 +2,7 @@
 
 import { z } from "zod";
 import { latencyBoundsMs } from "../../core/admin/activity.ts";
-import { keyBytesMax, valueBytesMax } from "../../core/base/limits.ts";
+import { fieldsMax, keyBytesMax, valueBytesMax } from "../../core/base/limits.ts";
 import { releaseVersion } from "../../core/base/protocol-version.ts";
 import { valueTypes } from "../../core/updates/value-type.ts";
 import { atomicBodyBytesMax } from "./atomic-handler.ts";
@@ -199,6 +199,16 @@ export const responses = {
     200: { ...json("The new total.", { value: integer }), headers: writeHeaders },
     409: problem("The value is not a counter."),
     ...jsonBodyErrors,
+  },
+  patch: {
+    204: { description: "The patch reached its quorum.", headers: writeHeaders },
+    409: problem("The value is not a JSON object."),
+    413: problem(
+      `The body or the object would exceed ${valueBytesMax} bytes or ${fieldsMax} fields.`,
+    ),
+    415: problem(
+      "The body is not uncompressed JSON, or is application/merge-patch+json with a nested object.",
+    ),
   },
   expire: {
     204: { description: "The key has the new TTL.", headers: writeHeaders },

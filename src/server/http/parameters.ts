@@ -71,6 +71,13 @@ const parameters = {
     rule: "above 0 and below 2^48, or Infinity for no expiry",
     code: "TTL_INVALID",
   },
+  initialTtlMs: {
+    purpose: "The time to live in milliseconds if the request creates the key. Excludes ttlMs",
+    decode: decodeScalar,
+    schema: ttlSchema,
+    rule: "above 0 and at most ten years, or Infinity for no expiry",
+    code: "TTL_INVALID",
+  },
   timeoutMs: {
     purpose: "The time limit for the whole operation",
     decode: decodeScalar,

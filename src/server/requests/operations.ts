@@ -1,5 +1,5 @@
 /**
- * Get, write, increment, scan page and admin, for listeners whose callers have no Everwrite client.
+ * Get, write, increment, patch, scan page and admin, for listeners whose callers have no Everwrite client.
  * The node does the client's work for them: it validates keys, creates operation IDs and resolves
  * siblings. Each function rejects with a ClusterError.
  */
@@ -90,12 +90,21 @@ export interface BatchWrite extends Omit<Write, "key"> {
 
 type Target = Pick<Write, "key" | "hasCallerClosed">;
 
-export interface Increment extends Target {
-  readonly by: number;
+/** An update that changes a part of the key's value. */
+export interface Change extends Target {
   /** Infinity for no expiry. Default: the key keeps its expiry time. */
   readonly ttlMs: number | undefined;
   /** Applies only if the key is absent. Default: the bucket's TTL. */
   readonly initialTtlMs: number | undefined;
+}
+
+export interface Increment extends Change {
+  readonly by: number;
+}
+
+export interface Patch extends Change {
+  /** One JSON object. The key's owner validates it. */
+  readonly fields: Uint8Array;
 }
 
 export interface Read extends SignedResult<"found"> {
@@ -286,13 +295,14 @@ export class Operations {
   /** The result's `count` is the new total. */
   async increment(increment: Increment, options: CallOptions): Promise<SignedResult<"stored">> {
     this.#requireFeature("ownerUpdates", "an increment over HTTP");
-    const update: Update = {
-      kind: "increment",
-      by: increment.by,
-      initialTtlMs: toWireTtl(increment.initialTtlMs, "initialTtlMs"),
-      ...wireExpiryOf(expiryAfter(increment.ttlMs)),
-    };
+    const update: Update = { kind: "increment", by: increment.by, ...expiryOfChange(increment) };
     return this.#update(increment, update, options);
+  }
+
+  async patch(patch: Patch, options: CallOptions): Promise<SignedResult<"stored">> {
+    this.#requireFeature("patches", "a patch");
+    const update: Update = { kind: "patch", fields: patch.fields, ...expiryOfChange(patch) };
+    return this.#update(patch, update, options);
   }
 
   /** Sets the key's TTL; Infinity removes the expiry. The result's `count` is 0 if the key is absent. */
@@ -556,6 +566,13 @@ function isLongTtl(ttlMs: number | undefined): boolean {
  */
 function expiryAfter(ttlMs: number | undefined): Expiry {
   return isLongTtl(ttlMs) ? { expiresAt: Math.min(expiresAtMax, dateNow() + ttlMs!) } : { ttlMs };
+}
+
+function expiryOfChange({ ttlMs, initialTtlMs }: Change) {
+  return {
+    initialTtlMs: toWireTtl(initialTtlMs, "initialTtlMs"),
+    ...wireExpiryOf(expiryAfter(ttlMs)),
+  };
 }
 
 function timeoutMsOf({ timeoutMs = deadlineMsDefault }: CallOptions): number {

@@ -180,5 +180,5 @@ function isDue(times: ReadonlyMap<string, Millis>, bucket: string): boolean {
 function createsValue(command: KeyCommand): boolean {
   if (command.kind === "put") return command.value !== undefined;
   if (command.kind === "atomic") return !isReadOnly(command);
-  return command.kind === "update" && /^(set|increment)$/.test(command.update.kind);
+  return command.kind === "update" && /^(set|increment|patch)$/.test(command.update.kind);
 }

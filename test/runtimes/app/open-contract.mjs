@@ -41,6 +41,19 @@ export const contract = {
     assert.deepEqual([(await db.get("a")).value, await db.getNumber("b")], [20, 40]);
   },
 
+  async "patches change single fields, in call order"(db) {
+    await db.set("cart", { tea: 1, pen: { colour: "red" } });
+    const names = Array.from({ length: 200 }, (_, i) => `item${i}`);
+    await Promise.all([
+      ...names.map((name) => db.patch("cart", { [name]: true })),
+      ...names.map((name) => db.patch("cart", { [name]: null })),
+      db.patch("cart", { pen: { count: 2 }, book: true }),
+    ]);
+    assert.deepEqual((await db.get("cart")).value, { tea: 1, pen: { count: 2 }, book: true });
+    await db.set("list", []);
+    await rejects(db.patch("list", { a: 1 }), "WRONG_TYPE");
+  },
+
   async "a transaction applies whole or not at all"(db) {
     const signUp = (id) =>
       db.atomic([

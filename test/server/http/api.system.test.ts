@@ -210,6 +210,6 @@ test("a failed quorum is a 503, not a 404", async () => {
 test("the OpenAPI document lists the methods that a key allows", async () => {
   const { paths } = (await send(a, "GET /v1/openapi.json")).json;
   const { allow } = (await send(a, "PATCH /v1/kv/k")).headers;
-  expect(allow).toBe("GET, HEAD, PUT, DELETE, POST");
+  expect(allow).toBe("GET, HEAD, PUT, DELETE, POST, PATCH");
   expect(Object.keys(paths["/v1/kv/{key}"]).join(", ").toUpperCase()).toBe(allow);
 });

@@ -1,0 +1,141 @@
+/** The client's part of `patch`: encodes the caller's fields, and combines waiting calls. */
+import { rejectLossyJson, warnAboutLossyJson } from "../../native-free-engine/base/lossy-json.ts";
+import { describeType } from "../../native-free-engine/base/text.ts";
+import { describeKey } from "../../native-free-engine/base/value-encoding.ts";
+import { exceededJsonLimit, valueJsonLimits } from "../core/base/json-limits.ts";
+import { fieldsMax, valueBytesMax } from "../core/base/limits.ts";
+import type { Fields } from "../core/updates/patch.ts";
+import {
+  ClusterError,
+  invalidArgument,
+  invalidType,
+  isClusterError,
+  messageOf,
+} from "../errors.ts";
+import type { BytesInput, Stored } from "./api.ts";
+import { checkedValue, isOptionsObject } from "./input.ts";
+import { withKey } from "./key-errors.ts";
+import { withoutVersion } from "./results.ts";
+import type { KeyUpdate } from "./update.ts";
+import type { Combiner } from "./update-batch.ts";
+
+/** A field's value as valid JSON text. */
+class JsonText {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+}
+
+/** Returns an argument for `patch` whose fields are sent as they are, so that numbers keep every digit. */
+export function withJsonText(fields: Fields): Record<string, unknown> {
+  return Object.fromEntries(
+    Array.from(fields, ([name, json]) => [
+      JSON.parse(`"${name}"`),
+      new JsonText(Buffer.from(json).toString()),
+    ]),
+  );
+}
+
+export interface Patch {
+  /** The JSON text of each field, by name. */
+  readonly fields: ReadonlyMap<string, string>;
+  /** The fields as one JSON object. */
+  readonly bytes: Uint8Array;
+}
+
+/** Encodes the fields at once, so that the caller may change its object after the call. */
+export function checkedPatch(key: BytesInput, input: unknown): Patch {
+  if (!isOptionsObject(input) || typeof Reflect.get(input, "toJSON") === "function") {
+    const problem = `patch takes a plain object of fields, got ${describeType(input)}`;
+    throw invalidType(`${problem}; ${remedyFor(input)}`);
+  }
+  const fields = new Map<string, string>();
+  for (const [name, value] of Object.entries(input)) {
+    try {
+      fields.set(name, encodeField(value));
+    } catch (cause) {
+      const message = `cannot encode the field ${describeKey(name)}: ${messageOf(cause)}`;
+      throw new ClusterError("VALUE_ENCODING", withKey(key, message), { cause });
+    }
+  }
+  const bytes = checkedValue(objectText(fields));
+  const excess = exceededJsonLimit(bytes, valueJsonLimits);
+  if (excess === undefined) return { fields, bytes };
+  throw invalidArgument(withKey(key, `the patch ${excess}; store that field as a string`));
+}
+
+function remedyFor(input: unknown): string {
+  if (input instanceof Map) return "convert it with Object.fromEntries()";
+  if (typeof input === "string") return "parse JSON text first, or use set() for a whole value";
+  if (input === null) return "to remove a field, pass { name: null }";
+  return "pass { name: value }, or use set() for a whole value";
+}
+
+/** `JSON.stringify` would omit some values and turn others into null, which removes the field. */
+function encodeField(value: unknown): string {
+  if (value instanceof JsonText) return value.text;
+  if (value === undefined) throw new Error("it is undefined; pass null to remove it, or omit it");
+  if (typeof value === "bigint" || ArrayBuffer.isView(value))
+    throw new Error(`JSON cannot represent ${describeType(value)}; convert it to a string`);
+  rejectLossyJson(value);
+  const text: string | undefined = JSON.stringify(value);
+  if (text === undefined || (text === "null" && value !== null))
+    throw new Error(`JSON cannot represent this ${describeType(value)}; pass null to remove it`);
+  warnAboutLossyJson(value, text);
+  return text;
+}
+
+function objectText(fields: Patch["fields"]): string {
+  return `{${Array.from(fields, ([name, text]) => `${JSON.stringify(name)}:${text}`).join(",")}}`;
+}
+
+/** Writes the last value that the patches give each field. */
+export const patchCombiner: Combiner<Patch, Stored> = {
+  shareOf: ({ fields, bytes }) => Math.max(fields.size / fieldsMax, bytes.length / valueBytesMax),
+  async write(update, patches) {
+    // Removals at the end go alone. They must succeed where a write is over the limit, and must not
+    // cancel the writes that create the key.
+    const end = patches.findLastIndex(writesField) + 1;
+    if (end === 0 || end === patches.length) return writePatches(update, patches);
+    return writeInTwo(update, patches, end);
+  },
+};
+
+function writesField({ fields }: Patch): boolean {
+  return [...fields.values()].some((text) => text !== "null");
+}
+
+/** If the patches together exceed a limit, writes each half, so that only the excess fails. */
+async function writePatches(
+  update: KeyUpdate,
+  patches: readonly Patch[],
+): Promise<PromiseSettledResult<Stored>[]> {
+  try {
+    const stored = await update.patch(patches.length === 1 ? patches[0]!.bytes : combined(patches));
+    const last = patches.length - 1;
+    return patches.map((_, i) => ({
+      status: "fulfilled",
+      value: i === last ? stored : withoutVersion(stored),
+    }));
+  } catch (reason) {
+    if (patches.length === 1 || !isOverLimit(reason) || update.hasTimedOut)
+      return patches.map(() => ({ status: "rejected", reason }));
+    return writeInTwo(update, patches, patches.length >> 1);
+  }
+}
+
+async function writeInTwo(update: KeyUpdate, patches: readonly Patch[], at: number) {
+  const earlier = await writePatches(update, patches.slice(0, at));
+  return earlier.concat(await writePatches(update, patches.slice(at)));
+}
+
+function combined(patches: readonly Patch[]): Uint8Array {
+  return Buffer.from(objectText(new Map(patches.flatMap(({ fields }) => [...fields]))));
+}
+
+function isOverLimit(error: unknown): boolean {
+  if (!isClusterError(error) || error.applied !== "no") return false;
+  return error.code === "VALUE_TOO_LARGE" || error.code === "INVALID_ARGUMENT";
+}
