@@ -44,6 +44,18 @@ test.each([
   expect((await send("GET", "/readyz")).status).toBe(200);
 });
 
+test("deeply nested arguments of an admin command are refused with the cause", async () => {
+  const client = await connect(node.address);
+  try {
+    await expect(client.admin("status", { x: JSON.parse(nested(100)) })).rejects.toMatchObject({
+      code: "INVALID_ARGUMENT",
+      message: expect.stringContaining("nested more than 64 levels deep"),
+    });
+  } finally {
+    await client.close();
+  }
+});
+
 test("brackets in a body's strings do not count", async () => {
   const entries = [{ key: "text", value: `"${"[".repeat(500_000)}` }];
   const body = JSON.stringify({ entries });

@@ -6,6 +6,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import { isDiskCause, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import { documentJsonLimits, exceededJsonLimit } from "../base/json-limits.ts";
 import type { ResultCallback } from "../commands.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { SurveyMessage } from "../messages.ts";
@@ -157,7 +158,9 @@ export class Admin {
     const now = this.#deps.now();
     const args = tryParseJson(command.arguments || "{}");
     if (!isObject(args)) {
-      send(failed("INVALID_ARGUMENT", `the arguments of ${name} must be a JSON object`));
+      const excess = exceededJsonLimit(command.arguments, documentJsonLimits);
+      const detail = excess === undefined ? "" : `, but this one ${excess}; send a smaller one`;
+      send(failed("INVALID_ARGUMENT", `the arguments of ${name} must be a JSON object${detail}`));
     } else if (run === undefined) {
       // Keep this text: clients match it to detect an older server (client/scan-pages.ts).
       send(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(name)}`));

@@ -6,6 +6,7 @@
 
 import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import { documentJsonLimits, exceededJsonLimit } from "../base/json-limits.ts";
 import type { MessageOf, SurveyMessage } from "../messages.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
@@ -125,7 +126,9 @@ export class Surveys {
 
   #answerQuestion(from: NodeId, { request, question }: MessageOf<"survey">): void {
     const parsed = tryParseJson(question);
-    if (parsed === undefined) return;
+    // A question over the limits gets an error reply, so that its sender does not wait.
+    const isOverLimit = () => exceededJsonLimit(question, documentJsonLimits) !== undefined;
+    if (parsed === undefined && !isOverLimit()) return;
     answerQuestion(this.#deps, parsed, (report) => {
       const answer = JSON.stringify(report);
       this.#deps.effects.send(from, { kind: "survey-reply", request, answer });
