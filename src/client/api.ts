@@ -313,7 +313,8 @@ export interface Stored {
   readonly acks: number;
   /**
    * In a consistent bucket, the version of this write: an opaque string that sorts after the key's
-   * earlier versions. Undefined after a delete of an absent key.
+   * earlier versions. Undefined after a delete of an absent key, and for a patch that the client wrote
+   * together with a later one.
    */
   readonly version?: string | undefined;
   /**

@@ -1,9 +1,11 @@
 /** `patch` through the client, on three nodes. */
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { type Client, connect, type RunningNode } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
+import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { eventsUntil, nextEvent } from "../support/watch-events.ts";
+import { FakeNode, stored } from "./fake-node.ts";
 
 const fixture = new NodeFixture();
 const options = { valueEncoding: "json", keyEncoding: "utf8", timeoutMs: 60_000 } as const;
@@ -86,8 +88,8 @@ describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
     expect(failed.map((i) => [i, codes[i]])).toEqual(
       range(10).map((i) => [1_000 + i, "VALUE_TOO_LARGE"]),
     );
-    const stored = range(1_010).filter((i) => i > 0 && !failed.includes(i));
-    expect(await read("full")).toEqual(Object.fromEntries(stored.map((i) => [`f${i}`, i])));
+    const kept = range(1_000).slice(1);
+    expect(await read("full")).toEqual(Object.fromEntries(kept.map((i) => [`f${i}`, i])));
   });
 
   test("1,000 concurrent patches of different keys all apply", async () => {
@@ -150,6 +152,27 @@ test("of patches that share a write, only the last gets its version", async () =
 test("an lww bucket refuses a patch", async () => {
   await client.createBucket("lww", { resolver: "lww" });
   expect(await codeOf(client.bucket("lww").patch("k", { a: 1 }))).toBe("INVALID_ARGUMENT");
+});
+
+async function connectToFake(protocol: number) {
+  const node = await FakeNode.open(() => (node.commands.length === 1 ? "cut" : stored));
+  node.ring = ringOf([node.address], { protocol });
+  const db = await connect(node.address, options);
+  onTestFinished(() => db.close().finally(() => node.close()));
+  return { node, db };
+}
+
+test("a patch is repeated under its operation ID after a lost connection", async () => {
+  const { node, db } = await connectToFake(6);
+  await db.patch("k", { a: 1 });
+  const [first, second] = node.commands.map(({ operation }) => operation);
+  expect(second).toEqual({ ...first, retried: true });
+});
+
+test("a patch is not sent to an older cluster", async () => {
+  const { node, db } = await connectToFake(5);
+  expect(await codeOf(db.patch("k", { a: 1 }))).toBe("PROTOCOL_UNSUPPORTED");
+  expect(node.commands).toEqual([]);
 });
 
 const cycle: Record<string, unknown> = {};

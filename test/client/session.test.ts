@@ -102,6 +102,22 @@ describe("a session", () => {
     expect((await openSession(replicas).get("other", { r: 1 })).values.length).toBe(1);
   });
 
+  test("patches with a read quorum that has its writes, or not at all", async () => {
+    const replicas = new FakeReplicas();
+    const update = vi.fn(async () => ({ stored: replicas.put(2, "patched"), count: 0 }));
+    const bucket = { ...replicas.bucket, update };
+    const session = new ClusterSession({ bucket, timeoutMs: 5000, n: () => 3 });
+    const [key, patch] = [keyOf("", Buffer.from("key")), { kind: "patch" }];
+    await session.update(key, patch, { r: 1 });
+    expect(replicas.reads).toEqual([]);
+    await session.update(key, patch, { r: 1 });
+    replicas.downCount = 1;
+    await expect(session.update(key, patch, { r: 1 })).rejects.toMatchObject({
+      code: "SESSION_NOT_SATISFIED",
+    });
+    expect(update.mock.calls.map(([, , { r }]) => r)).toEqual([1, 3]);
+  });
+
   test("succeeds with a replica down if the others have its writes", async () => {
     const replicas = new FakeReplicas();
     const session = openSession(replicas);

@@ -11,6 +11,9 @@ import { collectSurface, sections } from "./surface.mjs";
 
 const snapshot = readFileSync(new URL("surface.txt", import.meta.url), "utf8").split("\n");
 
+/** The releases refused this method with 405. It is now the route of `patch`. */
+const liftedRefusals = ["http PATCH /v1/kv/k: allow", "http PATCH /v1/kv/k: status=405"];
+
 /** Runs kvctl commands in this process, which is cheaper than spawning kvctl. Nodes are spawned. */
 class InProcessBuild extends Build {
   async kvctl(args: string[], options: { cwd?: string; env?: Record<string, string> } = {}) {
@@ -38,7 +41,9 @@ test.each(sections)("every released name is still present: %s", async (section) 
   const released = snapshot.filter((line) => line.startsWith(`${section} `)).flatMap(splitNames);
   const current = new Set((await collectSurface(build, section)).flatMap(splitNames));
   expect(released).not.toEqual([]);
-  expect(released.filter((name) => !current.has(name))).toEqual([]);
+  expect(released.filter((name) => !current.has(name) && !liftedRefusals.includes(name))).toEqual(
+    [],
+  );
 });
 
 /** Turns `path: a b` into `path: a` and `path: b`. */

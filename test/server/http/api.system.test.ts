@@ -173,7 +173,7 @@ test.each<[string, string, Record<string, string>?]>([
   ["OPTIONS /v1/kv/bad", "403 ORIGIN_REFUSED", { origin: "null" }],
   ["GET /v1/status", "403 ORIGIN_REFUSED", { "sec-fetch-site": "cross-site" }],
   ["PUT /v1/kv/bad", "421 HOST_REFUSED", { host: "127.0.0.1.example.com" }],
-  ["PATCH /v1/kv/bad", "405 INVALID_ARGUMENT"],
+  ["OPTIONS /v1/kv/bad", "405 INVALID_ARGUMENT"],
   ["GET /v1/kv?limit=1001", "400 RANGE_INVALID"],
   ["GET /v1/kv?cursor=abc", invalid],
   ["GET /v2/kv", "404 ROUTE_UNKNOWN"],
@@ -209,7 +209,7 @@ test("a failed quorum is a 503, not a 404", async () => {
 
 test("the OpenAPI document lists the methods that a key allows", async () => {
   const { paths } = (await send(a, "GET /v1/openapi.json")).json;
-  const { allow } = (await send(a, "PATCH /v1/kv/k")).headers;
+  const { allow } = (await send(a, "OPTIONS /v1/kv/k")).headers;
   expect(allow).toBe("GET, HEAD, PUT, DELETE, POST, PATCH");
   expect(Object.keys(paths["/v1/kv/{key}"]).join(", ").toUpperCase()).toBe(allow);
 });
