@@ -4,77 +4,14 @@
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { type Failed, failed } from "../base/failure.ts";
 import { repliesLate } from "../base/health.ts";
 import type { Millis, Partition } from "../base/ids.ts";
-import { type Key, toMapKey } from "../base/key.ts";
-import { deadlineMsMin, siblingsMax } from "../base/limits.ts";
-import type {
-  CommandOf,
-  PutCommand,
-  Result,
-  ResultCallback,
-  ResultOf,
-  StoredKey,
-  UpdateCommand,
-} from "../commands.ts";
-import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
-import { healthyExpiredKeptMax } from "../quorum/client-write.ts";
+import type { CommandOf, Result, ResultCallback, ResultOf, UpdateCommand } from "../commands.ts";
 import { failedReadPrefix } from "../quorum/set.ts";
-import {
-  handOverTasks,
-  type KeyQueue,
-  KeyQueues,
-  type KeyTask,
-  latestDeadlineOf,
-} from "../requests/key-queues.ts";
-import { LateCheck } from "../requests/late-writes.ts";
-import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
-import { supports } from "../ring/features.ts";
-import { isPnCounter, parseDecimal } from "../updates/counter.ts";
-import {
-  baseOfDelete,
-  baseOfIncrement,
-  baseOfReset,
-  replacedByAll,
-  withExpiredCounts,
-} from "../updates/counter-base.ts";
-import { CounterWriters } from "../updates/counter-writers.ts";
-import { readDigestOf } from "../updates/read-digest.ts";
-import { isStepOrRead } from "../updates/transaction-step.ts";
-import {
-  applyUpdate,
-  checkCondition,
-  conditionOf,
-  isDeduplicated,
-  type KeyState,
-  type Update,
-  type UpdateContext,
-} from "../updates/update.ts";
-import { stampOf } from "../versions/ballots.ts";
-import { isLaterWrite } from "../versions/last-write-wins.ts";
-import { expiresAsWhole } from "../versions/lifetimes.ts";
-import {
-  containsOperation,
-  isNewerThanAll,
-  isSameOperation,
-  joinOperations,
-  type Operation,
-} from "../versions/operations.ts";
-import {
-  type CounterBase,
-  contextOf,
-  noVersions,
-  type StartRole,
-  withExpiry,
-} from "../versions/versions.ts";
-import {
-  type Edited,
-  type EditorContext,
-  isEdit,
-  isUninformedModify,
-  KeyEditor,
-} from "./key-editor.ts";
+import { handOverTasks, type KeyQueue, KeyQueues, type KeyTask } from "../requests/key-queues.ts";
+import type { CoordinatorDeps } from "../requests/pending-request.ts";
+import { isEdit } from "./key-editor.ts";
+import { remainingMsOf, UpdatePlanner, updateOf } from "./update-planner.ts";
 
 export interface OrdinaryUpdatesDeps extends CoordinatorDeps {
   now(): Millis;
@@ -83,8 +20,6 @@ export interface OrdinaryUpdatesDeps extends CoordinatorDeps {
 }
 
 type Found = ResultOf<"found">;
-
-const noBytes = new Uint8Array(0);
 
 interface Batch {
   readonly queue: KeyQueue;
@@ -95,52 +30,22 @@ interface Batch {
   isCancelled: boolean;
 }
 
-/** The updates of one write, applied in order. */
-interface Plan {
-  readonly outcomes: readonly (Edited | Failed)[];
-  /** Undefined if nothing must be written. */
-  readonly put: PutCommand | undefined;
-}
-
-interface AppliedBatch {
-  readonly outcomes: readonly (Edited | Failed)[];
-  /** The IDs of the deduplicated updates, which the key must remember. */
-  readonly operations: readonly Operation[];
-  readonly mustWrite: boolean;
-}
-
-/** A write that replaces all the values that it read. */
-interface Replacement {
-  readonly state: KeyState;
-  readonly operations: readonly Operation[];
-  /** True if the values are those that were read. */
-  readonly keepsValues: boolean;
-  /** False after a set or a delete, and under last-write-wins. */
-  readonly keepsExpired: boolean;
-  /** False if every update was a duplicate or had no effect. */
-  readonly hasChanged: boolean;
-  readonly counterBase: CounterBase | undefined;
-  readonly role: StartRole | undefined;
-  /** The last change is a `modify`, which must not outrank a value that it could not read. */
-  readonly isModify: boolean;
-}
-
 export class OrdinaryUpdates {
   readonly #deps: OrdinaryUpdatesDeps;
   readonly #queues = new KeyQueues();
   /** The batches that this node began as first owner, and that wait for a handover or their read. */
   readonly #unwritten = new Set<Batch>();
-  readonly #counterWriters: CounterWriters;
+  readonly #planner: UpdatePlanner;
 
   constructor(deps: OrdinaryUpdatesDeps) {
     this.#deps = deps;
-    this.#counterWriters = new CounterWriters(deps.self, deps.started);
+    this.#planner = new UpdatePlanner(deps);
   }
 
   submit(task: KeyTask): void {
     const { command } = task;
     if (command.kind === "get") {
-      const read = { ...command, deadlineMs: this.#remainingMs([task]) };
+      const read = { ...command, deadlineMs: remainingMsOf(this.#deps.now(), [task]) };
       this.#deps.run(read, (result) => task.finish(this.#deps.now(), result));
       return;
     }
@@ -183,10 +88,10 @@ export class OrdinaryUpdates {
       return;
     }
     // Later tasks wait for the next read, so that each sees the writes from before it began.
-    const taken = takeBatch(queue, this.#mayEdit(queue.key));
+    const taken = takeBatch(queue, this.#planner.mayEdit(queue.key));
     batch.tasks = taken;
     const { key, r, strict } = updateOf(taken[0]!);
-    const deadlineMs = this.#remainingMs(taken);
+    const deadlineMs = remainingMsOf(this.#deps.now(), taken);
     this.#deps.run(
       { kind: "get", key, r, strict, deadlineMs, trace: false, wantsStored: true },
       (result) => {
@@ -204,9 +109,7 @@ export class OrdinaryUpdates {
   }
 
   #write(queue: KeyQueue, tasks: readonly KeyTask[], found: Found): void {
-    const { outcomes, put } = this.#needsEdit(queue.key, tasks, found)
-      ? this.#planEdit(queue.key, tasks, found)
-      : this.#planReplacement(queue.key, tasks, found);
+    const { outcomes, put } = this.#planner.plan(queue.key, tasks, found);
     const finish = (stored: Result): void =>
       this.#finish(queue, tasks, (index) => {
         const outcome = outcomes[index]!;
@@ -231,316 +134,12 @@ export class OrdinaryUpdates {
     this.#deps.run(put, finish);
   }
 
-  #mayEdit({ bucket }: Key): boolean {
-    const { resolver } = requestDefaultsOf(this.#deps, bucket);
-    return resolver !== "lww" && supports(this.#deps.ring().state, "siblingRoles");
-  }
-
-  #needsEdit(key: Key, tasks: readonly KeyTask[], found: Found): boolean {
-    const updates = tasks.map((task) => ordinaryUpdateOf(updateOf(task)));
-    // The bucket's resolver can have changed since a patch was admitted.
-    if (updates.some(({ kind }) => kind === "patch") && updates.every(isEdit)) return true;
-    if (updates.length === 0 || !this.#mayEdit(key)) return false;
-    const { visible } = found.stored!;
-    if (!updates.every(isEdit))
-      return found.degraded && updates.every((update) => isUninformedModify(update, visible));
-    if (updates.some(({ kind }) => kind === "increment")) return true;
-    return expiresAsWhole(visible) || found.values.some(hasPnCounterPrefix);
-  }
-
-  /** Calls `apply` for each update that is neither late nor a duplicate. It returns whether to write. */
-  #applyEach(
-    tasks: readonly KeyTask[],
-    found: Found,
-    apply: (update: Update, operation: Operation) => (Edited & { isWrite: boolean }) | Failed,
-  ): AppliedBatch {
-    const check = new LateCheck(this.#deps, this.#deps.now());
-    const operations: Operation[] = [];
-    let mustWrite = false;
-    const outcomes = tasks.map(updateOf).map((command): Edited | Failed => {
-      const { key, operation, sent } = command;
-      const update = ordinaryUpdateOf(command);
-      const isRemembered = isDeduplicated(update);
-      if (
-        isRemembered &&
-        (hasOperation(found, operation) || containsOperation(operations, operation))
-      ) {
-        if (sent && check.verdict(sent, { kind: "duplicate" }) === "refuse")
-          return check.refusal(sent);
-        // The earlier attempt may be on fewer than w replicas.
-        mustWrite = true;
-        // A duplicate raises the `retried` flag of its ID.
-        if (update.kind === "patch") operations.push(operation);
-        return { kind: "applied", count: 1 };
-      }
-      const isLww = requestDefaultsOf(this.#deps, key.bucket).resolver === "lww";
-      const write = { operation, isDeduplicated: isRemembered, isLww, followsWrite: mustWrite };
-      if (sent && check.verdict(sent, { kind: "update", found, ...write }) === "refuse")
-        return check.refusal(sent);
-      if (maySupersedeNewerSet(command, found))
-        return failed("CONFLICT", "the key may have been written after this set began");
-      const outcome = apply(update, operation);
-      if (outcome.kind === "failed") return outcome;
-      // Marking every patch would keep 256 IDs, which is several times the size of a small object.
-      if (isRemembered)
-        operations.push(update.kind === "patch" ? operation : { ...operation, retried: true });
-      mustWrite ||= outcome.isWrite;
-      return outcome;
-    });
-    return { outcomes, operations, mustWrite };
-  }
-
-  #planEdit(key: Key, tasks: readonly KeyTask[], found: Found): Plan {
-    const { wallTime, now } = this.#deps;
-    const context = {
-      now: wallTime(now()),
-      bucketTtlMs: requestDefaultsOf(this.#deps, key.bucket).ttlMs,
-      endedKeptMax: this.#mayMissWrites(key, found) ? siblingsMax : healthyExpiredKeptMax,
-      add: this.#adderFor(key),
-    };
-    const editor = new KeyEditor(found.stored!.versions, context);
-    const digest = (): string | undefined => (editor.hasChanged ? undefined : readDigestOf(found));
-    const { outcomes, operations, mustWrite } = this.#applyEach(tasks, found, (update, id) => {
-      const condition = conditionOf(update);
-      const refusal =
-        condition && checkCondition(condition, true, { digest, version: () => undefined });
-      const outcome = refusal ?? editor.apply(update, id);
-      return outcome.kind === "failed" ? outcome : { ...outcome, isWrite: editor.hasChanged };
-    });
-    if (!mustWrite) return { outcomes, put: undefined };
-    const { kept, edit } = editor.result(operations);
-    return {
-      outcomes,
-      put: { ...this.#basicPut(tasks, updateOf(tasks[0]!).operation), kept, edit },
-    };
-  }
-
-  #planReplacement(key: Key, tasks: readonly KeyTask[], found: Found): Plan {
-    const { ring, wallTime, now } = this.#deps;
-    const { ttlMs, resolver } = requestDefaultsOf(this.#deps, key.bucket);
-    const stored = found.stored!;
-    const add = this.#adderFor(key);
-    const context: UpdateContext = {
-      now: wallTime(now()),
-      bucketTtlMs: ttlMs,
-      version: () => undefined,
-      digest: () => {
-        digest ??= readDigestOf(found);
-        return state === read ? digest : undefined;
-      },
-      add: (values, by) => add(values, by, replacedByAll(siblings)),
-    };
-    const isLww = resolver === "lww";
-    const read = stateOf(found, isLww);
-    let state = read;
-    let siblings = stored.counted;
-    let counterBase: CounterBase | undefined;
-    let digest: string | undefined;
-    let last: Update | undefined;
-    let keepsExpired = !isLww;
-    const { outcomes, operations, mustWrite } = this.#applyEach(tasks, found, (update) => {
-      if (update.kind === "patch") return failed("NOT_READY", "the bucket has changed; retry");
-      const outcome = applyUpdate(state, update, context);
-      if (outcome.kind === "failed") return outcome;
-      // An overwrite also replaces expired counts, which a concurrent write may have extended.
-      if (keepsExpired && isOverwrite(update))
-        siblings = withExpiredCounts(siblings, stored.versions.siblings);
-      keepsExpired &&= !isOverwrite(update);
-      state = outcome.state;
-      if (update.kind !== "expire") {
-        const [value] = state.values;
-        last = update;
-        if (value === undefined) counterBase = baseOfDelete(siblings, context.now);
-        else if (update.kind === "increment") counterBase = baseOfIncrement(siblings);
-        else counterBase = baseOfReset(value, siblings, context.now);
-        const isKept = value !== undefined || (counterBase !== undefined && this.#mayEdit(key));
-        siblings = isKept
-          ? [{ value: value ?? noBytes, time: Math.floor(context.now), counterBase }]
-          : [];
-      }
-      // A delete always leaves a tombstone, because the read may have missed a value.
-      const isWrite = state !== read || update.kind === "delete";
-      return { kind: "applied", count: outcome.count, isWrite };
-    });
-    if (!mustWrite) return { outcomes, put: undefined };
-    // A condition holds only for the first change of a batch.
-    const isModify = last !== undefined && conditionOf(last) !== undefined;
-    const isNumber = last?.kind === "set" && parseDecimal(last.value) !== undefined;
-    const replacement: Replacement = {
-      state,
-      operations,
-      keepsValues: last === undefined,
-      keepsExpired,
-      hasChanged: state !== read,
-      counterBase,
-      role: isNumber ? (isModify ? "modify" : "set") : undefined,
-      isModify,
-    };
-    const put = this.#putFor(tasks, found, replacement);
-    // A duplicate must store a deleted counter again as it is.
-    const isKept =
-      put.value !== undefined || stored.versions.siblings.some(({ role }) => role === "delete");
-    if (!supports(ring().state, "expiryChanges")) return { outcomes, put };
-    if (last === undefined && isKept)
-      return { outcomes, put: keepingDots(put, stored, replacement, wallTime(now())) };
-    return { outcomes, put: keepsExpired && put.value ? keepingExpired(put, stored) : put };
-  }
-
-  #adderFor(key: Key): EditorContext["add"] {
-    const ring = this.#deps.ring();
-    const partition = ring.partitionOf(key);
-    const isOwner =
-      ring.owners(partition).includes(ring.self) &&
-      this.#deps.replicaState.of(partition) !== "rebuilding";
-    return (values, by, replaced) =>
-      this.#counterWriters.add(toMapKey(key), isOwner, values, by, replaced);
-  }
-
-  /** Whether the key may have writes that the read could not reach. */
-  #mayMissWrites(key: Key, { degraded }: Found): boolean {
-    const { ring, liveness } = this.#deps;
-    return (
-      degraded ||
-      ring()
-        .replicas(ring().partitionOf(key))
-        .some((node) => !liveness.isLive(node))
-    );
-  }
-
-  #putFor(tasks: readonly KeyTask[], found: Found, plan: Replacement): PutCommand {
-    const { wallTime, now, random } = this.#deps;
-    const { key, operation } = updateOf(tasks[0]!);
-    const { values, expiresAt } = plan.state;
-    const { vector, dots, operations } = found.context;
-    // Several updates get an ID of their own. The store would skip them all if one was a duplicate.
-    const at = Math.floor(wallTime(now()));
-    // So does a duplicate: replicas that know its ID as superseded would drop the rewritten value.
-    const isAlone = tasks.length === 1 && !containsOperation(operations, operation);
-    const id = isAlone
-      ? (plan.operations[0] ?? operation)
-      : { at, nonce: random.below(2 ** 32), retried: false };
-    return {
-      ...this.#basicPut(tasks, id),
-      context: isAlone
-        ? found.context
-        : { vector, dots, operations: joinOperations(operations, plan.operations) },
-      value: values.at(-1),
-      counterBase: plan.counterBase,
-      hasExactBase: this.#mayEdit(key) || undefined,
-      role: plan.role,
-      expiresAt,
-      olderSiblings:
-        values.length > 1 ? values.slice(0, -1).map((value) => ({ value, expiresAt })) : undefined,
-      writtenAt: this.#timestampFor(key, found, plan),
-    };
-  }
-
-  /** Under last-write-wins, a new timestamp would hide a value that the read did not return. */
-  #timestampFor(key: Key, found: Found, plan: Replacement): Millis | undefined {
-    if (requestDefaultsOf(this.#deps, key.bucket).resolver !== "lww") return undefined;
-    if (plan.keepsValues) return Math.max(0, ...found.written.map(({ time }) => time));
-    const isBackdated = plan.isModify && this.#mayMissWrites(key, found);
-    return isBackdated ? latestWriteTimeOf(found) + 1 : undefined;
-  }
-
-  #basicPut(tasks: readonly KeyTask[], operation: Operation): PutCommand {
-    const { key, w, strict, trace } = updateOf(tasks[0]!);
-    const deadlineMs = this.#remainingMs(tasks);
-    const [context, value, ttlMs] = [undefined, undefined, undefined];
-    return { kind: "put", key, context, value, ttlMs, operation, w, strict, deadlineMs, trace };
-  }
-
   #finish(queue: KeyQueue, tasks: readonly KeyTask[], resultAt: (index: number) => Result): void {
     for (const [index, task] of tasks.entries()) task.finish(this.#deps.now(), resultAt(index));
     const { handovers, now, ring } = this.#deps;
     handovers.onBatchEnded(now(), ring().partitionOf(queue.key));
     this.#startBatch(queue);
   }
-
-  #remainingMs(tasks: readonly KeyTask[]): Millis {
-    return Math.max(deadlineMsMin, Math.floor(latestDeadlineOf(tasks) - this.#deps.now()));
-  }
-}
-
-/**
- * Converts a put of unchanged values to one that keeps their dots. Under a new dot, a value would
- * survive a concurrent write that has superseded it.
- */
-function keepingDots(
-  put: PutCommand,
-  stored: StoredKey,
-  plan: Replacement,
-  now: Millis,
-): PutCommand {
-  const { versions, visible } = stored;
-  const setAt = Math.max(Math.floor(now), ...visible.map(({ expirySetAt = 0 }) => expirySetAt + 1));
-  const siblings = versions.siblings.map((one) =>
-    plan.hasChanged && visible.includes(one) ? withExpiry(one, put.expiresAt!, setAt) : one,
-  );
-  const hidden = plan.keepsExpired ? [] : versions.siblings.filter((one) => !visible.includes(one));
-  const operations = joinOperations(noVersions.operations, plan.operations);
-  return {
-    ...put,
-    context: contextOf({ ...noVersions, operations, siblings: hidden }),
-    value: undefined,
-    olderSiblings: undefined,
-    kept: { ...versions, siblings },
-  };
-}
-
-/**
- * Removes the expired siblings from the put's context. Another owner may have extended them.
- * Their expiry times become 1, 2, … ms in the same order, so that a slow clock hides them too. A key
- * that expires as a whole needs the real times, and a later lifetime hides them (versions/lifetimes.ts).
- */
-function keepingExpired(put: PutCommand, { versions, visible }: StoredKey): PutCommand {
-  const shown = new Set(visible);
-  const expired = versions.siblings.filter((one) => !shown.has(one));
-  if (expired.length === 0 || stampOf(versions) !== undefined) return put;
-  const expiredIds = contextOf({ ...noVersions, siblings: expired }).operations;
-  const operations = put.context!.operations.filter((id) => !containsOperation(expiredIds, id));
-  const context = contextOf({ ...noVersions, operations, siblings: visible });
-  if (expiresAsWhole(versions.siblings)) return { ...put, context, kept: versions };
-  const siblings = versions.siblings.map((one) => {
-    if (shown.has(one) || one.role === "delete") return one;
-    const earlier = expired.filter(({ expiresAt }) => expiresAt < one.expiresAt);
-    return withExpiry(one, earlier.length + 1, one.expirySetAt);
-  });
-  return { ...put, context, kept: { ...versions, siblings } };
-}
-
-/** A `modify` is a set with a condition. */
-function isOverwrite(update: UpdateCommand["update"]): boolean {
-  return update.kind === "delete" || (update.kind === "set" && update.condition === undefined);
-}
-
-function updateOf({ command }: KeyTask): UpdateCommand {
-  assert(command.kind === "update", "only a consistent bucket queues reads");
-  return command;
-}
-
-function ordinaryUpdateOf({ update }: UpdateCommand): Update {
-  assert(update.kind !== "redis" && !isStepOrRead(update), "the bucket is ordinary");
-  return update;
-}
-
-/** A context has only the newest IDs, and the fields of an object can have many more. */
-function hasOperation({ context, stored }: Found, operation: Operation): boolean {
-  if (containsOperation(context.operations, operation)) return true;
-  return stored!.versions.siblings.some(
-    (one) => one.operation && isSameOperation(one.operation, operation),
-  );
-}
-
-/** The time of the latest write that the read saw, which is a delete if there is no value. */
-function latestWriteTimeOf({ written, context }: Found): Millis {
-  return Math.max(0, ...(written.length > 0 ? written : context.vector).map(({ time }) => time));
-}
-
-/** Two retried sets must not supersede each other (quorum/set.ts). Counters come from increments. */
-function maySupersedeNewerSet({ update, operation }: UpdateCommand, found: Found): boolean {
-  if (update.kind !== "set" || update.condition !== undefined || !operation.retried) return false;
-  return !isNewerThanAll(operation, found.context.operations) && !found.values.every(isPnCounter);
 }
 
 /** Takes the leading tasks that have the same quorums. With `separatesEdits`, all or none are edits. */
@@ -557,14 +156,4 @@ function takeBatch({ tasks }: KeyQueue, separatesEdits: boolean): KeyTask[] {
   // The batch ends with its last delete. A full disk would refuse it together with a later value.
   const lastDelete = taken.findLastIndex((task) => updateOf(task).update.kind === "delete");
   return tasks.splice(0, lastDelete < 0 ? taken.length : lastDelete + 1);
-}
-
-/** Under last-write-wins the winner's expiry counts, and otherwise the latest. */
-function stateOf({ values, written, expiries = [] }: Found, isLww: boolean): KeyState {
-  const siblings = values
-    .map((value, index) => ({ value, ...written[index]!, expiresAt: expiries[index] ?? 0 }))
-    .sort((a, b) => Number(isLaterWrite(a, b)) - Number(isLaterWrite(b, a)));
-  const times = (isLww ? siblings.slice(-1) : siblings).map(({ expiresAt }) => expiresAt);
-  const expiresAt = times.includes(0) ? 0 : Math.max(0, ...times);
-  return { values: siblings.map(({ value }) => value), expiresAt };
 }
