@@ -7,7 +7,8 @@
 import type { Millis, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { BucketSize } from "../core/base/key-counts.ts";
-import { holdsValue, type Versions } from "../core/versions/versions.ts";
+import { holdsValue } from "../core/versions/sibling.ts";
+import type { Versions } from "../core/versions/versions.ts";
 
 /** A count can be negative while a delete is ahead of the startup scan. */
 interface KeyCounts {

@@ -4,7 +4,8 @@ import { keyOf, partitionOf } from "../core/base/key.ts";
 import type { StoreWorkOf } from "../core/events.ts";
 import { withWholeExpiry } from "../core/versions/lifetimes.ts";
 import { withoutLock } from "../core/versions/locks.ts";
-import { holdsValue, isExpired } from "../core/versions/versions.ts";
+import { holdsValue } from "../core/versions/sibling.ts";
+import { isExpired } from "../core/versions/versions.ts";
 import {
   decodeRecordKey,
   encodeRecordKey,

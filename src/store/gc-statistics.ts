@@ -6,8 +6,11 @@
 import { leafMapBytes, leavesPerTree, MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import { hasCausalMetadata, raiseCounter } from "../core/versions/gc-watermark.ts";
-import { collectableTimesOf } from "../core/versions/last-write-wins.ts";
+import {
+  collectableTimesOf,
+  hasCausalMetadata,
+  raiseCounter,
+} from "../core/versions/gc-watermark.ts";
 import { lockSiblingOf, withoutLock } from "../core/versions/locks.ts";
 import { prunerDefaults } from "../core/versions/vector-pruner.ts";
 import { isDeleted, type Versions } from "../core/versions/versions.ts";

@@ -9,7 +9,7 @@ import { decodeRing } from "../core/protocol/ring.ts";
 import { viewOf, withOneValue } from "../core/requests/visible.ts";
 import { bucketRecordsOf, findBucket } from "../core/ring/buckets.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
-import type { NumberVerdict } from "../core/updates/start-values.ts";
+import type { NumberVerdict } from "../core/updates/counter.ts";
 import { type GcWatermark, withoutMetadata } from "../core/versions/gc-watermark.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import { withoutLock } from "../core/versions/locks.ts";

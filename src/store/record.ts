@@ -17,16 +17,14 @@
  */
 import { append } from "../core/base/append.ts";
 import { noOperations, type Operation, type OperationList } from "../core/versions/operations.ts";
-import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
 import {
-  type Dot,
   hasOptionalFields,
-  type Sibling,
   type SiblingRole,
   siblingRoles,
-  type Versions,
   withOptionalFields,
-} from "../core/versions/versions.ts";
+} from "../core/versions/sibling.ts";
+import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
+import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
 import type { ActorIndex } from "./actor-table.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 

@@ -29,11 +29,9 @@ import {
   holdsValue,
   isField,
   type OptionalFields,
-  type Sibling,
-  type Versions,
-  withExpiry,
   withOptionalFields,
-} from "../versions/versions.ts";
+} from "../versions/sibling.ts";
+import { type Sibling, type Versions, withExpiry } from "../versions/versions.ts";
 
 export interface EditorContext {
   readonly now: Millis;

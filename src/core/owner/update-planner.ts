@@ -42,13 +42,8 @@ import {
   joinOperations,
   type Operation,
 } from "../versions/operations.ts";
-import {
-  type CounterBase,
-  contextOf,
-  noVersions,
-  type StartRole,
-  withExpiry,
-} from "../versions/versions.ts";
+import type { StartRole } from "../versions/sibling.ts";
+import { type CounterBase, contextOf, noVersions, withExpiry } from "../versions/versions.ts";
 import {
   type Edited,
   type EditorContext,

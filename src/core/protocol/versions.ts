@@ -6,6 +6,7 @@
 import type { Actor } from "../base/ids.ts";
 import type { CountsRead } from "../updates/counter-base.ts";
 import { noOperations, type Operation, type OperationList } from "../versions/operations.ts";
+import { siblingRoles, withOptionalFields } from "../versions/sibling.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../versions/vector.ts";
 import {
   type CausalContext,
@@ -17,9 +18,7 @@ import {
   noVersions,
   payloadBytesOf,
   type Sibling,
-  siblingRoles,
   type Versions,
-  withOptionalFields,
 } from "../versions/versions.ts";
 import { encodedKeyBytesMin, readKey, writeKey } from "./key.ts";
 import { block, type Codec, oneOf, optional, struct } from "./layout.ts";

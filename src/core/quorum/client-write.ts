@@ -10,17 +10,15 @@ import type { WritePlacement } from "../requests/placement.ts";
 import { supports } from "../ring/features.ts";
 import { isDecimal } from "../updates/counter.ts";
 import { type CounterSibling, type CountsRead, countsReadFrom } from "../updates/counter-base.ts";
+import { holdsValue, type SiblingRole, withoutFields } from "../versions/sibling.ts";
 import {
   type Change,
   coversDot,
   emptyContext,
-  holdsValue,
   merge,
   normalize,
   noVersions,
-  type SiblingRole,
   type Versions,
-  withoutFields,
 } from "../versions/versions.ts";
 
 const noBytes = new Uint8Array(0);

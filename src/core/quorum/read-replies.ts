@@ -3,7 +3,8 @@
 import type { Actor, Hash, Millis, NodeId } from "../base/ids.ts";
 import type { ReplicaMessage, ReplicaStatus } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
-import { holdsValue, merge, noVersions, siblingAt, type Versions } from "../versions/versions.ts";
+import { holdsValue } from "../versions/sibling.ts";
+import { merge, noVersions, siblingAt, type Versions } from "../versions/versions.ts";
 
 /** Tracks the read request that was sent to one replica, and its reply. */
 export interface ReplicaRead {

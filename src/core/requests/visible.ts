@@ -6,6 +6,7 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { ResultOf } from "../commands.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
+import type { NumberVerdict } from "../updates/counter.ts";
 import {
   type CounterSibling,
   countsReadFrom,
@@ -14,23 +15,20 @@ import {
   withExpiredResets,
 } from "../updates/counter-base.ts";
 import { withFieldsApplied } from "../updates/fields.ts";
-import { foldStartValues, type NumberVerdict } from "../updates/start-values.ts";
+import { foldStartValues } from "../updates/start-values.ts";
 import { isBallot } from "../versions/ballots.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { currentLifetime, expiresAsWhole, lifetimesOf, sinceOf } from "../versions/lifetimes.ts";
 import { withoutLock } from "../versions/locks.ts";
+import { hasOptionalFields, holdsValue, isField, withoutFields } from "../versions/sibling.ts";
 import { counterOf } from "../versions/vector.ts";
 import {
   compareDots,
   contextOf,
   dotOf,
-  hasOptionalFields,
-  holdsValue,
   isExpired,
-  isField,
   type Sibling,
   type Versions,
-  withoutFields,
 } from "../versions/versions.ts";
 
 export interface VisibilityOptions {

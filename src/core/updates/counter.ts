@@ -5,8 +5,10 @@
 import { type Failed, failed } from "../base/failure.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
-import type { NumberVerdict } from "./start-values.ts";
 import type { Sum } from "./update.ts";
+
+/** The number that concurrent integers amount to (start-values.ts). */
+export type NumberVerdict = number | "conflict";
 
 /** A decimal start value counts under this writer, so that concurrent conversions merge into one. */
 export const initialWriter = "initial";

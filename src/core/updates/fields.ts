@@ -7,7 +7,8 @@
  */
 import type { Failed } from "../base/failure.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
-import { holdsValue, isField, type Sibling } from "../versions/versions.ts";
+import { holdsValue, isField } from "../versions/sibling.ts";
+import type { Sibling } from "../versions/versions.ts";
 import {
   checkGrowth,
   type Fields,

@@ -12,11 +12,18 @@
  */
 import { pnCounter } from "../crdt/pn-counter.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
-import { holdsValue, type Sibling } from "../versions/versions.ts";
-import { isPnCounter, numberOf, parseDecimal, startOf, withStart } from "./counter.ts";
+import { holdsValue } from "../versions/sibling.ts";
+import type { Sibling } from "../versions/versions.ts";
+import {
+  isPnCounter,
+  type NumberVerdict,
+  numberOf,
+  parseDecimal,
+  startOf,
+  withStart,
+} from "./counter.ts";
 
-/** The number that a key's values hold, or `conflict`. */
-export type NumberVerdict = number | "conflict";
+export type { NumberVerdict };
 
 export interface FoldedSiblings {
   readonly siblings: readonly Sibling[];

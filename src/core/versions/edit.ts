@@ -4,6 +4,7 @@
  * the fields and start values that it saw, by the rule for any sibling.
  */
 import { joinOperations, markAllRetried, type Operation } from "./operations.ts";
+import { isField, withOptionalFields } from "./sibling.ts";
 import { withEvent } from "./vector.ts";
 import {
   type AppliedWrite,
@@ -12,7 +13,6 @@ import {
   contextOf,
   type Dot,
   dotOf,
-  isField,
   merge,
   normalize,
   noVersions,
@@ -20,7 +20,6 @@ import {
   supersededFields,
   uniqueDots,
   type Versions,
-  withOptionalFields,
   writeIdOf,
 } from "./versions.ts";
 

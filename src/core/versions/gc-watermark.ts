@@ -11,16 +11,17 @@
 
 import type { Actor, Millis } from "../base/ids.ts";
 import { highestBallotIn, isBallot, stampOf } from "./ballots.ts";
-import { collectableTimesOf } from "./last-write-wins.ts";
+import { collectableAt } from "./last-write-wins.ts";
+import { expiresAsWhole, withWholeExpiry } from "./lifetimes.ts";
 import { lockSiblingOf } from "./locks.ts";
 import { containsOperation } from "./operations.ts";
+import { isField } from "./sibling.ts";
 import { counterOf, emptyVector, type Vector, type VectorEntry } from "./vector.ts";
 import {
   compareDots,
   coversDot,
   type Dot,
   isEmpty,
-  isField,
   noVersions,
   type Sibling,
   siblingAt,
@@ -111,9 +112,9 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
   for (const entry of vector) if (!isBelowWatermark(watermark, entry)) return versions;
   for (const dot of dots) if (!isBelowWatermark(watermark, dot)) return versions;
   let isChanged = hasCausalMetadata(versions);
-  const collectableAt = collectableTimesOf(siblings);
+  const endOf = collectableTimesOf(siblings);
   const isCollectable = (sibling: Sibling): boolean => {
-    const end = collectableAt(sibling);
+    const end = endOf(sibling);
     const suspended = isBallot(sibling.dot.actor) ? watermark.suspendedCutoff : undefined;
     return end > 0 && end <= (suspended ?? watermark.expiredBefore);
   };
@@ -136,6 +137,23 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
     operations,
     siblings: remaining,
   };
+}
+
+/** Like `collectableAt`, but also for a key that expires as a whole, and linear in its siblings. */
+export function collectableTimesOf(siblings: readonly Sibling[]): (sibling: Sibling) => Millis {
+  if (!expiresAsWhole(siblings)) return (sibling) => collectableAt(sibling, siblings);
+  const timed = withWholeExpiry(siblings);
+  // The counts of an ended lifetime, like a reset, may still be subtracted from a later counter.
+  const counters = timed.filter(({ counterBase }) => counterBase !== undefined);
+  const ends = counters.map(({ expiresAt }) => expiresAt);
+  const counterEnd = ends.includes(0) ? 0 : Math.max(1, ...ends);
+  const times = new Map(
+    timed.map(({ expiresAt }, i) => [
+      siblings[i]!,
+      expiresAt && counterEnd && Math.max(expiresAt, counterEnd),
+    ]),
+  );
+  return (sibling) => times.get(sibling)!;
 }
 
 /** Like `applyWatermark`, but keeps tombstones and expired siblings, so it needs no clock. */

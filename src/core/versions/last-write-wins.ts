@@ -3,7 +3,6 @@
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Actor, Millis } from "../base/ids.ts";
-import { expiresAsWhole, withWholeExpiry } from "./lifetimes.ts";
 import type { Sibling } from "./versions.ts";
 
 export interface TimestampedWrite {
@@ -26,23 +25,6 @@ export function isLaterSibling(a: Sibling, b: Sibling): boolean {
 /** Sorted so that the last-write-wins winner comes last. */
 export function oldestFirst(siblings: readonly Sibling[]): Sibling[] {
   return [...siblings].sort((a, b) => Number(isLaterSibling(a, b)) - Number(isLaterSibling(b, a)));
-}
-
-/** Like `collectableAt`, but also for a key that expires as a whole, and linear in its siblings. */
-export function collectableTimesOf(siblings: readonly Sibling[]): (sibling: Sibling) => Millis {
-  if (!expiresAsWhole(siblings)) return (sibling) => collectableAt(sibling, siblings);
-  const timed = withWholeExpiry(siblings);
-  // The counts of an ended lifetime, like a reset, may still be subtracted from a later counter.
-  const counters = timed.filter(({ counterBase }) => counterBase !== undefined);
-  const ends = counters.map(({ expiresAt }) => expiresAt);
-  const counterEnd = ends.includes(0) ? 0 : Math.max(1, ...ends);
-  const times = new Map(
-    timed.map(({ expiresAt }, i) => [
-      siblings[i]!,
-      expiresAt && counterEnd && Math.max(expiresAt, counterEnd),
-    ]),
-  );
-  return (sibling) => times.get(sibling)!;
 }
 
 /**

@@ -9,7 +9,7 @@
  * A write without a TTL inherits the expiry time that it read, and must not undo a later change.
  */
 import type { Millis } from "../base/ids.ts";
-import type { Sibling } from "./versions.ts";
+import type { Sibling } from "./sibling.ts";
 
 export interface Lifetime {
   readonly since: Millis;

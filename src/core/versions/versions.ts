@@ -23,6 +23,16 @@ import {
   type OperationList,
 } from "./operations.ts";
 import {
+  type CounterBase,
+  type Dot,
+  holdsValue,
+  isField,
+  type Sibling,
+  type SiblingRole,
+  withOptionalFields,
+  withoutFields,
+} from "./sibling.ts";
+import {
   counterOf,
   emptyVector,
   includesVector,
@@ -32,68 +42,8 @@ import {
   withEvent,
 } from "./vector.ts";
 
-/** Identifies one write. The counter is per actor and partition, not per key. */
-export interface Dot {
-  readonly actor: Actor;
-  readonly counter: number;
-}
-
-export interface Sibling {
-  readonly dot: Dot;
-  /** The write's operation ID. Tombstone GC removes it once no late duplicate can arrive. */
-  readonly operation: Operation | undefined;
-  /** Write time by the coordinator's clock. Used for last-write-wins and for display. */
-  readonly time: Millis;
-  /** Reads hide the value from this time on; 0 means never. */
-  readonly expiresAt: Millis;
-  readonly value: Uint8Array;
-  /** When `expire` last changed `expiresAt`. Of two copies of a write, the later change wins. */
-  readonly expirySetAt?: Millis | undefined;
-  readonly counterBase?: CounterBase | undefined;
-  /** The name of a patched object's field, as JSON text without the quotes (updates/fields.ts). */
-  readonly field?: string | undefined;
-  readonly role?: SiblingRole | undefined;
-  /** When the key that this write continues was created (lifetimes.ts). Default: `time`. */
-  readonly since?: Millis | undefined;
-}
-
-/**
- * Says how a sibling merges with others. Needs protocol 6. The order is that of the stored codes.
- *
- * - `set`, `modify`, `degraded`: how a decimal integer was written (updates/start-values.ts).
- * - `crdt`: the counts of a counter, or the state of another built-in CRDT.
- * - `delete`, `expire`: no value, but the counts that such a call saw (updates/counter-base.ts).
- * - `removal`: no value, but the plain values in which a field was removed (updates/fields.ts).
- */
-export type SiblingRole = (typeof siblingRoles)[number];
-export const startRoles = ["set", "modify", "degraded"] as const;
-export type StartRole = (typeof startRoles)[number];
-export const siblingRoles = [...startRoles, "crdt", "delete", "expire", "removal"] as const;
-
-export type OptionalFields = Pick<
-  Sibling,
-  "expirySetAt" | "counterBase" | "field" | "role" | "since"
->;
-
-/** The last reset of a counter (updates/counter-base.ts). */
-export interface CounterBase {
-  /** When the start value was written. Always later than the start values that it replaced. */
-  readonly setAt: Millis;
-  /** The replaced totals of each writer, as an encoded PN-Counter. Empty if there are none. */
-  readonly replaced: Uint8Array;
-}
-
-/** Adds the optional fields. A sibling that has none keeps the usual V8 hidden class. */
-export function withOptionalFields(sibling: Sibling, optional: OptionalFields): Sibling {
-  if (!hasOptionalFields(optional)) return sibling;
-  const { dot, operation, time, expiresAt, value } = sibling;
-  const { expirySetAt, counterBase, field, role, since } = optional;
-  return { dot, operation, time, expiresAt, value, expirySetAt, counterBase, field, role, since };
-}
-
-export function hasOptionalFields(one: OptionalFields): boolean {
-  return (one.expirySetAt ?? one.counterBase ?? one.field ?? one.role ?? one.since) !== undefined;
-}
+export { type StartRole, startRoles, withoutFields } from "./sibling.ts";
+export type { CounterBase, Dot, Sibling };
 
 /** The writes that a read saw. A write with this context supersedes them. Opaque to clients. */
 export interface CausalContext {
@@ -386,20 +336,6 @@ function oldestTimeToKeep(siblings: readonly Sibling[], value: Uint8Array | unde
   const bytes = limited.reduce((sum, sibling) => sum + sibling.value.length, value.length);
   if (limited.length < siblingsMax && bytes <= siblingBytesMax) return 0;
   return Math.max(...limited.map(({ time }) => time));
-}
-
-/** Returns the siblings that count towards the sibling limits. */
-export function withoutFields(siblings: readonly Sibling[]): readonly Sibling[] {
-  return siblings.some(isField) ? siblings.filter((one) => !isField(one)) : siblings;
-}
-
-export function isField({ field }: Sibling): boolean {
-  return field !== undefined;
-}
-
-/** False for the siblings that only record a delete, an `expire` or the removal of a field. */
-export function holdsValue({ role }: Pick<Sibling, "role">): boolean {
-  return role !== "delete" && role !== "expire" && role !== "removal";
 }
 
 /**

@@ -32,6 +32,7 @@ import {
   requestsPerBatchMax,
   ttlMsMax,
 } from "../../core/base/limits.ts";
+import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import type {
   Command,
   CommandOf,
@@ -536,7 +537,7 @@ export class Operations {
       receivedAt: performance.now(),
       writeAges: undefined,
       concealsNextKey: true,
-      knowsConsistentBuckets: true,
+      protocol: protocolVersionMax,
       answer,
     });
   }

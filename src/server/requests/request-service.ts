@@ -97,8 +97,7 @@ export interface ClientRequest {
   /** True if the caller does not see the `next` key of a scan, which may be outside its scope. */
   readonly concealsNextKey: boolean;
   /** The client's protocol version, which decides the layout of its contexts and its error codes. */
-  readonly protocol?: number;
-  readonly knowsConsistentBuckets?: true;
+  readonly protocol: number;
   /** Receives the result, whose causal context is removed and passed signed, in `context`. */
   answer(result: Result, context: Uint8Array | undefined): void;
 }
@@ -403,7 +402,7 @@ export class RequestService {
   }
 
   #answer(request: ClientRequest, result: Result): void {
-    const { command, protocol = protocolVersionMax } = request;
+    const { command, protocol } = request;
     if (result.kind === "failed" && result.code === "NOT_READY" && isWrite(command))
       request.writeAges?.recordRefusal(command.operation, performance.now());
     if (hasContext(result) && "key" in command)

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { toFoundResult, withoutHidden } from "../../../src/core/requests/visible.ts";
+import { toFoundResult, viewOf, withoutHidden } from "../../../src/core/requests/visible.ts";
 import { applyWrite, merge } from "../../../src/core/versions/versions.ts";
 import { changeOf, dotOf, versionsWith } from "../harness/versions.ts";
 
@@ -21,16 +21,17 @@ describe("expiry", () => {
   test("with lww, an expired newest value also hides older siblings", () => {
     const versions = merge(versionsWith("old", 1, 0), versionsWith("new", 2, 1_500));
     const shownAt = (now: number, by: "lww" | "union") =>
-      withoutHidden(versions, { now, resolver: by }).siblings.length;
+      viewOf(versions.siblings, { now, resolver: by }).values.length;
     expect([shownAt(1_499, "lww"), shownAt(1_499, "union")]).toEqual([2, 2]);
     expect([shownAt(1_500, "lww"), shownAt(1_500, "union")]).toEqual([0, 1]);
   });
 
   test("versions with expired siblings removed still supersede those siblings", () => {
     const versions = merge(versionsWith("old", 1, 500), versionsWith("new", 2, 1_500));
-    const shown = withoutHidden(versions, { now: 600, resolver });
+    const shown = withoutHidden(versions, viewOf(versions.siblings, { now: 600, resolver }));
     expect(shown.siblings).toHaveLength(1);
     expect(merge(versions, shown).siblings).toEqual(shown.siblings);
-    expect(withoutHidden(versions, { now: 1, resolver })).toBe(versions);
+    const all = viewOf(versions.siblings, { now: 1, resolver });
+    expect(withoutHidden(versions, all)).toEqual(versions);
   });
 });
