@@ -6,7 +6,7 @@ import { retry } from "../../src/calls/retry.ts";
 import type { Client, SnapshotOptions } from "../../src/client/api.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import { CommandError } from "../cli/exit.ts";
-import { withBulkClient } from "../cluster/connection.ts";
+import { parseQuorumOptions, withBulkClient } from "../cluster/connection.ts";
 import { jsonLine } from "../data/export-formatter.ts";
 import { reasonToKeep } from "./existing-file.ts";
 import { writeBackupFile } from "./file-writer.ts";
@@ -28,6 +28,7 @@ type Created = Manifest & {
 type Draft = { -readonly [Field in keyof Manifest]: Manifest[Field] };
 
 export function createBackup(job: BackupJob): Promise<Created> {
+  const { r } = parseQuorumOptions(job.invocation);
   let attempts = 0;
   let checked: Awaited<ReturnType<typeof checkSource>> | undefined;
   const create = async (client: Client): Promise<Created> => {
@@ -40,7 +41,13 @@ export function createBackup(job: BackupJob): Promise<Created> {
     const snapshot = snapshotOptions(job, manifest, attempts < attemptsMax);
     async function* lines(): AsyncGenerator<string> {
       let batch = "";
-      const options = { allBuckets: true, allOwners, snapshot, signal };
+      const options = {
+        allBuckets: true,
+        allOwners,
+        r: allOwners ? undefined : r,
+        snapshot,
+        signal,
+      };
       for await (const entry of client.exportEntries(options)) {
         batch += jsonLine(entry, "text");
         manifest.keys += 1;
@@ -70,7 +77,7 @@ export function createBackup(job: BackupJob): Promise<Created> {
       (error: unknown) => {
         if (!isClusterError(error, "QUORUM_UNAVAILABLE")) throw error;
         const hint = !allOwners
-          ? 'this backup uses the largest r of any bucket; start more nodes, or lower r with "kvctl bucket set"'
+          ? 'without --r, this backup uses the largest r of any bucket; start more nodes, or lower r with --r or "kvctl bucket set"'
           : "a backup reads every owner; run it again with --wait 10m";
         throw Object.assign(error, { hint });
       },

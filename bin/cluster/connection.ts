@@ -154,7 +154,8 @@ export function warnOfDegradedRead(output: Output): void {
 }
 
 export function parseClusterScanOptions(invocation: Invocation) {
-  return { ...parseRange(invocation.options), timeoutMs: timeoutOption(invocation) };
+  const r = parseQuorum(invocation.options["r"], "--r");
+  return { ...parseRange(invocation.options), r, timeoutMs: timeoutOption(invocation) };
 }
 
 export function selectBucket(client: Client, { options }: Invocation): Bucket {

@@ -25,6 +25,7 @@ export const backupCommand: CommandSpec = {
       "--allow-degraded",
       "create only: if the wait fails, read a quorum and exit 9; may miss acknowledged writes",
     ],
+    ["--r <n>", "with --allow-degraded: the read quorum (default: the largest r of any bucket)"],
     [
       "--bucket <name>",
       `restore only: restore just this bucket ("" is the default bucket); may be repeated`,
@@ -95,6 +96,9 @@ function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
   }
   if (verb !== "create" && invocation.options["allowDegraded"] === true) {
     throw usageError('--allow-degraded applies only to "backup create"');
+  }
+  if (invocation.options["r"] !== undefined && invocation.options["allowDegraded"] !== true) {
+    throw usageError('--r applies only to "backup create --allow-degraded"');
   }
   if (verb !== "restore" && invocation.options["bucket"] !== undefined) {
     throw usageError('--bucket applies only to "backup restore"');

@@ -39,6 +39,7 @@ export const exportCommand: CommandSpec = {
     ...flags.range,
     ...flags.order,
     flags.bucket,
+    flags.readQuorum,
     flags.timeout,
     ...flags.encodings,
     flags.out,
@@ -156,8 +157,8 @@ async function exportCluster(invocation: Invocation): Promise<void> {
 }
 
 /**
- * Returns advice for an export that failed to reach its read quorum. The export command has no --r
- * option, so the advice suggests lowering the read quorum of the buckets.
+ * Returns advice for an export that failed to reach its read quorum. It names the buckets whose
+ * read quorum exceeds the cluster's.
  */
 async function quorumHint(
   invocation: Invocation,
@@ -170,7 +171,7 @@ async function quorumHint(
   const status = sendAdminRequest(invocation, client, "status");
   const cluster = await status.catch(() => ({ r: 1 }));
   const stricter = exported.filter(({ r }) => r > cluster.r);
-  if (stricter.length === 0) return restart;
+  if (stricter.length === 0 || invocation.options["r"] !== undefined) return restart;
   const list = stricter.map(({ name, r }) => `bucket ${quote(name)} has r=${r}`).join(", ");
   return (
     `${list}, and export uses the largest r; ${restart}, or lower r during the export with ` +

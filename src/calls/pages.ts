@@ -8,7 +8,7 @@ import type { Key } from "../core/base/key.ts";
 import { type KeyBounds, type KeyRange, rangeAfter } from "../core/base/key-range.ts";
 import type { SnapshotPlan } from "../core/base/snapshot.ts";
 import type { CommandOf } from "../core/commands.ts";
-import { supports } from "../core/ring/features.ts";
+import { checkSupport, supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 
@@ -18,6 +18,8 @@ interface PageContent {
   readonly keysOnly?: boolean | undefined;
   /** Asks the node for each entry's signed context. Nodes before release 0.4.0 send none. */
   readonly wantsContexts?: boolean | undefined;
+  /** The read quorum of an ordinary bucket. Needs protocol 6. */
+  readonly r?: number | undefined;
 }
 
 export interface PageBounds {
@@ -34,10 +36,10 @@ export function keyOrderCommand(
   after: Key | undefined,
   bounds: PageBounds,
 ): CommandOf<"range"> {
-  const { bucket, reverse, keysOnly = false, wantsContexts, snapshot } = listing;
+  const { bucket, reverse, keysOnly = false, wantsContexts, snapshot, r } = listing;
   const range =
     after === undefined ? listing.range : rangeAfter(listing.range, after.bytes, reverse);
-  return { kind: "range", bucket, range, reverse, keysOnly, wantsContexts, snapshot, ...bounds };
+  return { kind: "range", bucket, range, reverse, keysOnly, wantsContexts, snapshot, r, ...bounds };
 }
 
 export function tokenOrderCommand(
@@ -45,8 +47,27 @@ export function tokenOrderCommand(
   { partition, after }: { readonly partition: Partition; readonly after: Key | undefined },
   bounds: PageBounds,
 ): CommandOf<"scan"> {
-  const { bucket, prefix, keysOnly, wantsContexts } = listing;
-  return { kind: "scan", partition, after, bucket, prefix, keysOnly, wantsContexts, ...bounds };
+  const { bucket, prefix, keysOnly, wantsContexts, r } = listing;
+  return { kind: "scan", partition, after, bucket, prefix, keysOnly, wantsContexts, r, ...bounds };
+}
+
+/** Returns `r`. Throws PROTOCOL_UNSUPPORTED if it is set and the cluster cannot apply it to a listing. */
+export function checkedListingQuorum(
+  ring: RingState | undefined,
+  r: number | undefined,
+): number | undefined {
+  const refusal =
+    r === undefined ? undefined : checkSupport(ring, "listingQuorums", "r on a listing");
+  if (refusal !== undefined) throw new ClusterError(refusal.code, refusal.message);
+  return r;
+}
+
+/** Returns the `r` with which `clear` lists keys. Before protocol 6, its `r` applies only to the deletes. */
+export function listingQuorumOfClear(
+  ring: RingState | undefined,
+  r: number | undefined,
+): number | undefined {
+  return supports(ring, "listingQuorums") ? r : undefined;
 }
 
 /** Whether a listing has bounds or is reversed, so that token order cannot serve it. */

@@ -348,6 +348,11 @@ export interface ScanOptions {
   readonly prefix?: BytesInput | undefined;
   /** Maximum number of keys to return. Default: Infinity. */
   readonly limit?: number | undefined;
+  /**
+   * How many owners of each partition must reply. Fails with QUORUM_UNAVAILABLE if a partition has fewer.
+   * A consistent bucket always needs a majority. Needs cluster protocol 6. Default: the bucket's `r`.
+   */
+  readonly r?: number | undefined;
   /** Timeout for each page of results, not for the whole scan. Default: the client's timeout. */
   readonly timeoutMs?: number | undefined;
   /** Aborting the signal ends the scan with ABORTED. */
@@ -871,8 +876,8 @@ export interface Client<V = Uint8Array, K = Uint8Array> extends Bucket<V, K>, As
   bucket(name: string, options?: BucketOptions): NamedBucket<V, K>;
   /**
    * Creates a bucket, and resolves once every reachable live node uses its properties. Rejects with
-   * BUCKET_EXISTS if the bucket exists with different properties. Needs the admin role, unless the
-   * bucket exists with these properties.
+   * BUCKET_EXISTS if the bucket exists with different properties. Needs the admin role and a majority
+   * of the voters, unless the bucket exists with these properties.
    */
   createBucket(
     name: string,

@@ -18,6 +18,7 @@ import {
 } from "../../native-free-engine/base/value-encoding.ts";
 import { checkedKey, checkedKeyBytes, deadlineAfter, toWireTtl } from "../calls/arguments.ts";
 import { deleteScannedKeys } from "../calls/clear.ts";
+import { listingQuorumOfClear } from "../calls/pages.ts";
 import { isCustomResolver, lww, resolverNameOf } from "../calls/resolvers.ts";
 import { findBucketResolver } from "../calls/siblings.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
@@ -335,7 +336,10 @@ export class ClusterBucket
           `option ${name} is undefined; to delete every key, call clear() without it`,
         );
     }
-    const keys = scanBucket(this.#deps, this.#name, options, "view", "keys", (key) =>
+    const { prefix, gt, gte, lt, lte, timeoutMs, signal } = options;
+    const r = listingQuorumOfClear(this.#deps.ring(), options.r);
+    const listing = { prefix, gt, gte, lt, lte, r, timeoutMs, signal };
+    const keys = scanBucket(this.#deps, this.#name, listing, "view", "keys", (key) =>
       this.#keyOf(key),
     );
     return deleteScannedKeys(keys, this.#deps.calls.batchConcurrency, (key) =>

@@ -72,6 +72,7 @@ const putOptionNames: OptionNames<PutOptions> = {
 const scanOptionNames: OptionNames<ScanOptions> = {
   prefix: true,
   limit: true,
+  r: true,
   timeoutMs: true,
   signal: true,
 };

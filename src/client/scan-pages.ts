@@ -39,6 +39,8 @@ export interface ScanSpec {
   readonly keysOnly?: boolean;
   /** Asks the node for each entry's signed context. Nodes before release 0.4.0 send none. */
   readonly wantsContexts?: boolean;
+  /** The read quorum of ordinary buckets. Default: that of the bucket. */
+  readonly r?: number | undefined;
   /** How many times a page that timed out is requested again. Default 0. */
   readonly retries?: number;
   /** The key after which the scan resumes. */
@@ -133,6 +135,7 @@ function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: K
     allOwners,
     ordinaryOnly,
     skipped,
+    r: scan.r,
   };
   return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
 }

@@ -4,6 +4,7 @@ import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import { toArray } from "../../native-free-engine/base/to-array.ts";
 import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/value-encoding.ts";
 import {
+  checkedListingQuorum,
   fallsBackToTokenOrder,
   requiresKeyOrder,
   startsInKeyOrder,
@@ -31,6 +32,7 @@ import {
   checkedBound,
   checkedFlag,
   checkedLimit,
+  checkedQuorum,
   checkedSignal,
   checkedTimeout,
   checkOptions,
@@ -95,6 +97,7 @@ export function exportEntries(
   checkOptions("exportEntries", options);
   const { bucket, allBuckets, allOwners } = options;
   if (allOwners && !allBuckets) throw invalidArgument("allOwners requires allBuckets");
+  if (allOwners && options.r !== undefined) throw invalidArgument("set allOwners or r, not both");
   if (bucket !== undefined) checkBucket(bucket);
   if (bucket !== undefined && allBuckets)
     throw invalidArgument("set bucket or allBuckets, not both");
@@ -200,6 +203,7 @@ function toScanSpec(
     reverse,
     needsKeyOrder: requiresKeyOrder(bounds, reverse),
     limit: checkedLimit(options.limit),
+    r: checkedListingQuorum(deps.ring(), checkedQuorum("r", options.r)),
     timeoutMs: checkedTimeout(options.timeoutMs, deps.timeoutMs),
     signal: checkedSignal(options.signal),
   };

@@ -152,6 +152,8 @@ export type Command =
       readonly keysOnly?: boolean | undefined;
       /** Asks the listener for each entry's `signedContext`. */
       readonly wantsContexts?: boolean | undefined;
+      /** Replaces the read quorum of an ordinary bucket. Needs protocol 6. */
+      readonly r?: number | undefined;
       readonly deadlineMs: number;
     }
   /** One page of a key range, in key order. Needs protocol 3. */
@@ -162,6 +164,8 @@ export type Command =
       readonly wantsContexts?: boolean | undefined;
       /** Makes the listing ask a majority in this data centre, and include deleted keys. */
       readonly watchDc?: string | undefined;
+      /** Replaces the read quorum of an ordinary bucket. Needs protocol 6. */
+      readonly r?: number | undefined;
       readonly deadlineMs: number;
     } & RangeQuery)
   /** Asks for the keys that have changed on one node. `deadlineMs` excludes the wait. Needs protocol 4. */
@@ -359,12 +363,20 @@ export const commandTraits = {
     ops: ["atomic"],
     protocol: ({ redis }) => (redis?.update.allowsLargeMessages ? 5 : 4),
   },
-  scan: { access: "read", hedge: "if-silent", ops: ["scan"], protocol: () => 1 },
+  scan: {
+    access: "read",
+    hedge: "if-silent",
+    ops: ["scan"],
+    protocol: ({ r }) => (r === undefined ? 1 : 6),
+  },
   range: {
     access: "read",
     hedge: "if-silent",
     ops: ["scan"],
-    protocol: ({ watchDc, snapshot }) => (snapshot ? 5 : watchDc === undefined ? 3 : 4),
+    protocol: ({ watchDc, snapshot, r }) => {
+      if (r !== undefined) return 6;
+      return snapshot ? 5 : watchDc === undefined ? 3 : 4;
+    },
   },
   // The request metrics omit polls, because their wait is not latency.
   changes: { access: "read", hedge: "never", ops: [], protocol: () => 4 },

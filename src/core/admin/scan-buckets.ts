@@ -23,16 +23,17 @@ export function scanBuckets(
   deps: ScanDeps,
   { now, deadlineMs, args, answer }: AdminRequest<Result>,
 ): void {
-  const { partition, limit, after, prefix = "", namesOnly, skipped } = args;
+  const { partition, limit, after, prefix = "", namesOnly, skipped, r } = args;
   if (
     typeof partition !== "number" ||
     typeof limit !== "number" ||
+    !(r === undefined || typeof r === "number") ||
     !(prefix === "" || isHexKey(prefix)) ||
     !(skipped === undefined || (isBucketList(skipped) && skipped.length <= bucketsMax)) ||
     !(after === undefined || isCursor(after))
   ) {
     const optional =
-      "optionally prefix (hex), skipped (bucket names) and after ({bucket, key in hex})";
+      "optionally r, prefix (hex), skipped (bucket names) and after ({bucket, key in hex})";
     answer(failed("INVALID_ARGUMENT", `"scan-buckets" takes partition, limit and ${optional}`));
     return;
   }
@@ -47,6 +48,7 @@ export function scanBuckets(
     after: after === undefined ? undefined : keyFromHex(after.bucket, after.key),
     prefix: keyFromHex("", prefix).bytes,
     limit,
+    r,
     keysOnly: namesOnly === true,
     deadlineMs,
   };

@@ -21,6 +21,7 @@ import {
 } from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
+import { supports } from "../ring/features.ts";
 import { bucketQuorumsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 import { readLockedEntries } from "./locked-entries.ts";
@@ -92,6 +93,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   /** The ring of the plan. */
   #ring: RingView | undefined;
 
+  /** False if the command's `r` does not decide the quorums of ordinary buckets. */
+  protected abstract readonly takesQuorum: boolean;
   protected abstract plan(): PagePlan;
   protected abstract requestFor(source: PageSource): ReplicaMessage;
   /** Returns undefined if the message is not a reply to `requestFor`. */
@@ -283,7 +286,25 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     );
     const details = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
     const got = quorum - missing[partition]!;
-    this.reply(failed(code, `${got} of ${quorum} required owners ${condition}${details}`));
+    const problem = `${got} of ${quorum} required owners ${condition}${details}`;
+    const remedy = code === "QUORUM_UNAVAILABLE" ? this.#remedyFor(missing) : undefined;
+    this.reply(failed(code, remedy === undefined ? problem : `${problem}; ${remedy}`));
+  }
+
+  /** Returns undefined if a quorum is missing that `r` does not decide. */
+  #remedyFor(missing: readonly number[]): string | undefined {
+    let reachedMin = Number.POSITIVE_INFINITY;
+    for (const [partition, { size, pendingOwners }] of this.#plan.quorums.entries()) {
+      if (!isPositive(missing[partition])) continue;
+      if (pendingOwners !== undefined || !this.takesQuorum) return undefined;
+      reachedMin = Math.min(reachedMin, size - missing[partition]!);
+    }
+    if (reachedMin === 0)
+      return "a partition has no available owner, so no r can list its keys; start or reconnect its owners";
+    const setting = supports(this.deps.ring().state, "listingQuorums")
+      ? `list with r=${reachedMin}`
+      : `set the bucket's r to ${reachedMin}`;
+    return `${setting}, which can miss recent writes`;
   }
 }
 

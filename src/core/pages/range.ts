@@ -54,10 +54,15 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     return this.#planCurrent();
   }
 
+  protected get takesQuorum(): boolean {
+    return this.command.snapshot === undefined && this.command.watchDc === undefined;
+  }
+
   #planCurrent(): PagePlan {
     const ring = this.deps.ring();
     const isForWatch = this.command.watchDc !== undefined;
-    const r = isForWatch ? "majority" : requestDefaultsOf(this.deps, this.command.bucket).r;
+    const { r: bucketR } = requestDefaultsOf(this.deps, this.command.bucket);
+    const r = isForWatch ? "majority" : (this.command.r ?? bucketR);
     const home = consistentBucketsOf(ring.state).get(this.command.bucket)?.home;
     const { quorums, owned } = ownershipIn(ring, r, home);
     const nodes = liveByLatency([...owned.keys()], ring.self, this.deps.liveness);

@@ -42,6 +42,10 @@ export class PendingScan extends PendingPage<ScanCommand> {
     return { sources, quorums };
   }
 
+  protected get takesQuorum(): boolean {
+    return this.command.allOwners !== true;
+  }
+
   protected requestFor(): ReplicaMessage {
     const { partition, after, limit } = this.command;
     const filter = this.#filter;
@@ -89,7 +93,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
   }
 
   /**
-   * A scan of all buckets needs the largest r of any bucket, and a majority in each home. A listing
+   * A scan of all buckets needs its own r or the largest of any bucket, and a majority in each home. A listing
    * of the bucket names stays local, so that it works while another data centre is down.
    */
   #quorums(): readonly ListingQuorum[] {
@@ -97,10 +101,10 @@ export class PendingScan extends PendingPage<ScanCommand> {
     const ring = this.deps.ring();
     const owners = ring.owners(partition);
     if (allOwners) return [{ owners, size: owners.length }];
-    const { r } = requestDefaultsOf(this.deps, bucket);
+    const r = this.command.r ?? requestDefaultsOf(this.deps, bucket).r;
     const consistent = consistentBucketsOf(ring.state);
     if (!allBuckets) return [listingQuorumOf(ring, partition, r, consistent.get(bucket)?.home)];
-    const largestR = Math.max(r, ...ring.state.buckets.map((record) => record.r));
+    const largestR = this.command.r ?? Math.max(r, ...ring.state.buckets.map((record) => record.r));
     const homes = new Set([...consistent.values()].map(({ home }) => home));
     const isNeeded = (home: string): boolean => !keysOnly || home === ring.dcOf(ring.self);
     return [undefined, ...[...homes].filter(isNeeded)].map((home) =>

@@ -186,6 +186,7 @@ export const extensionFields: readonly Field[] = [
     write: (w, names) => bucketNames.write(w, [...names]),
     read: (r) => new Set(bucketNames.read(r)),
   }),
+  property(62, command("scan", "range"), "r", varint),
   property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),

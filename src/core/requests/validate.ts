@@ -60,11 +60,12 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
     case "atomic":
       return checkTransactionSize(command.operations) ?? validateOperations(command.operations);
     case "scan":
-      return validateScan(command, limits.partitions);
+      return validateScan(command, limits.partitions) ?? validateQuorum("r", command.r, limits.n);
     case "range":
       return (
         validateBounds(command.range) ??
         validateLimit(command.limit) ??
+        validateQuorum("r", command.r, limits.n) ??
         validateSnapshot(command.snapshot, limits.partitions)
       );
     case "changes":

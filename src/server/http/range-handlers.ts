@@ -80,7 +80,7 @@ export async function* scanKeys(
   let cursor: string | undefined;
   do {
     if (message.socket.destroyed) throw new ClusterError("ABORTED", "the connection was closed");
-    const page = await operations.listPage({ ...listing, cursor });
+    const page = await operations.listPage({ ...listing, cursor, isForDelete: true });
     for (const { key } of page.entries) yield key;
     cursor = page.next;
   } while (cursor !== undefined);

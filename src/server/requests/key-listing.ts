@@ -6,8 +6,10 @@
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { deadlineAfter } from "../../calls/arguments.ts";
 import {
+  checkedListingQuorum,
   fallsBackToTokenOrder,
   keyOrderCommand,
+  listingQuorumOfClear,
   type PageBounds,
   requiresKeyOrder,
   startsInKeyOrder,
@@ -31,6 +33,9 @@ export interface Listing extends KeyBounds {
   readonly keysOnly: boolean;
   readonly limit: number;
   readonly cursor?: string | undefined;
+  readonly r?: number | undefined;
+  /** Set if the keys are listed to delete them. */
+  readonly isForDelete?: boolean;
   readonly timeoutMs: number;
 }
 
@@ -58,6 +63,10 @@ export async function listPage(
 ): Promise<ListingPage> {
   const { bucket, prefix = new Uint8Array(0), reverse = false, keysOnly, cursor } = listing;
   const { activeKeys } = node.contextKeys;
+  const r = (listing.isForDelete ? listingQuorumOfClear : checkedListingQuorum)(
+    node.ring(),
+    listing.r,
+  );
   const range = keyRangeOf(listing);
   const needsKeyOrder = requiresKeyOrder(listing, reverse);
   const tokenOrder: CursorScope = { bucket, prefix };
@@ -85,12 +94,14 @@ export async function listPage(
     return { entries, next: position && encryptCursor(position, scope, activeKeys) };
   };
   const stepInKeyOrder: Step = async ({ after }, bounds) => {
-    const page = await read(keyOrderCommand({ bucket, range, reverse, keysOnly }, after, bounds));
+    const page = await read(
+      keyOrderCommand({ bucket, range, reverse, keysOnly, r }, after, bounds),
+    );
     return [page.entries, page.next && { partition: 0, after: page.next }];
   };
   const stepInTokenOrder: Step = async ({ partition, after }, bounds) => {
     const page = await read(
-      tokenOrderCommand({ bucket, prefix, keysOnly }, { partition, after }, bounds),
+      tokenOrderCommand({ bucket, prefix, keysOnly, r }, { partition, after }, bounds),
     );
     if (page.next !== undefined) return [page.entries, { partition, after: page.next }];
     const isLast = partition + 1 === node.ring().owners.length;
