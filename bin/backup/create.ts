@@ -3,10 +3,13 @@
 import { resolve } from "node:path";
 import { runAuditedJob } from "../../src/calls/audited-job.ts";
 import { retry } from "../../src/calls/retry.ts";
-import type { Client, SnapshotOptions } from "../../src/client/api.ts";
+import type { Client, ExportedEntry, SnapshotOptions } from "../../src/client/api.ts";
+import { siblingSetBytesMax } from "../../src/core/base/limits.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
+import { describeKey } from "../cli/bytes.ts";
 import { CommandError } from "../cli/exit.ts";
 import { parseQuorumOptions, withBulkClient } from "../cluster/connection.ts";
+import { describeUnmergedKey } from "../cluster/unmerged-text.ts";
 import { jsonLine } from "../data/export-formatter.ts";
 import { reasonToKeep } from "./existing-file.ts";
 import { writeBackupFile } from "./file-writer.ts";
@@ -18,6 +21,8 @@ import { hasOnlyConsistentData, waitUntilReady } from "./readiness.ts";
 const batchCharacters = 100 << 10;
 /** A backup that loses its snapshot starts again. The last attempt continues without one. */
 const attemptsMax = 3;
+/** An allowance for the metadata of a restored key's siblings. */
+const recordOverheadBytes = 64 << 10;
 
 type Created = Manifest & {
   readonly bytes: number;
@@ -49,7 +54,7 @@ export function createBackup(job: BackupJob): Promise<Created> {
         signal,
       };
       for await (const entry of client.exportEntries(options)) {
-        batch += jsonLine(entry, "text");
+        batch += jsonLine(withRestorableSiblings(job, entry), "text");
         manifest.keys += 1;
         if (rateLimiter?.add([entry.key, ...entry.siblings.map(({ value }) => value)]))
           await rateLimiter.wait();
@@ -101,6 +106,24 @@ export function createBackup(job: BackupJob): Promise<Created> {
   return withBulkClient(job.invocation, createAudited, "any", { attemptMs });
 }
 
+/**
+ * The owners of a key that cannot be merged together have more values than one record holds. A restore
+ * would refuse the whole file, so keep the newest values that fit.
+ */
+function withRestorableSiblings(job: BackupJob, entry: ExportedEntry): ExportedEntry {
+  let bytes = entry.siblings.reduce((sum, { value }) => sum + value.length, 0);
+  if (bytes < siblingSetBytesMax) return entry;
+  const siblings = [...entry.siblings];
+  while (bytes > siblingSetBytesMax - recordOverheadBytes) bytes -= siblings.shift()!.value.length;
+  const omitted = `the oldest ${entry.siblings.length - siblings.length} of ${entry.siblings.length} values`;
+  const subject = describeKey(entry.key, entry.bucket);
+  job.warn(
+    "UNMERGED_KEY",
+    `the backup omits ${omitted} of ${subject}, which exceed 16 MiB together`,
+  );
+  return { ...entry, siblings };
+}
+
 function snapshotOptions(job: BackupJob, manifest: Draft, mayRestart: boolean): SnapshotOptions {
   return {
     onTaken: ({ time, buckets }) => {
@@ -136,6 +159,11 @@ async function checkSource(job: BackupJob, client: Client) {
     const message = `a backup could miss acknowledged writes of ordinary buckets: ${problem}; consistent buckets are complete with a majority`;
     throw new CommandError("CLUSTER_DEGRADED", message);
   }
+  for (const key of status.unmergedKeys ?? [])
+    job.warn(
+      "UNMERGED_KEY",
+      `the backup may lack values of ${describeUnmergedKey(key)}, which are too large to merge; ${key.remedy}`,
+    );
   return {
     clusterId: status.clusterId,
     n: status.n,

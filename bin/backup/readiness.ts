@@ -84,7 +84,9 @@ async function resumes({ invocation }: BackupJob, address: string): Promise<bool
 }
 
 export function findProblem(status: Status): string | undefined {
-  const { hintsPending, rebuilding, transfers } = status;
+  const { rebuilding, transfers } = status;
+  // No wait delivers the hints of a key that cannot be merged, so the backup warns of that key instead.
+  const hintsPending = status.hintsPending - (status.hintsUnmerged ?? 0);
   const silent = membersOf(status).find(({ live, version }) => !live || version === null);
   if (silent !== undefined) return `node ${silent.id} (${silent.address}) is not responding`;
   // Such a node takes no hints, and its ring may lack the newest buckets.

@@ -2,9 +2,10 @@
 
 import type { NodeStatus, Status } from "../../src/index.ts";
 
-/** True if every owner is live, no node has a fault, no disk is full and no table is damaged. */
+/** True if every owner is live, no node has a fault, no disk is full, no table is damaged and every key can be merged. */
 export function isHealthy(status: Status): boolean {
   const { underReplicated, nodes, damagedTables = [], healthIssues = [] } = status;
+  if (status.unmergedKeys?.length) return false;
   if (damagedTables.length > 0 || healthIssues.some(({ severity }) => severity === "fault"))
     return false;
   return underReplicated === 0 && !nodes.some(({ diskFull }) => diskFull);

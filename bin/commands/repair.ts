@@ -9,6 +9,7 @@ import { formatTable } from "../cli/table.ts";
 import { count } from "../cli/units.ts";
 import { sendAdminRequest, withClient } from "../cluster/connection.ts";
 import { damageLines } from "../cluster/damage-text.ts";
+import { unmergedLines } from "../cluster/unmerged-text.ts";
 
 export const repairCommand: CommandSpec = {
   name: "repair",
@@ -51,14 +52,20 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
     progress.finish();
   }
   const nodes = [...totals.values()].sort((a, b) => a.node - b.node);
-  const { damagedTables = [] } = await sendAdminRequest(invocation, client, "status");
-  const damage = damageLines(damagedTables).map((line) => `${line}\n`);
-  await output.result({ nodes, damagedTables }, repairText(nodes) + damage.join(""));
+  const { damagedTables = [], unmergedKeys = [] } = await sendAdminRequest(
+    invocation,
+    client,
+    "status",
+  );
+  const damage = [...damageLines(damagedTables), ...unmergedLines(unmergedKeys)].map(
+    (line) => `${line}\n`,
+  );
+  await output.result({ nodes, damagedTables, unmergedKeys }, repairText(nodes) + damage.join(""));
   for (const node of unfinished) {
     const message = `node ${node} is down or did not finish in time; run the repair again later`;
     warn(output, { code: "NOT_READY", message });
   }
-  return damagedTables.length === 0 ? exitCodes.ok : exitCodes.partial;
+  return damagedTables.length + unmergedKeys.length === 0 ? exitCodes.ok : exitCodes.partial;
 }
 
 function addReport(totals: Map<number, NodeTotals>, report: NodeTotals): void {

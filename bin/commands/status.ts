@@ -11,6 +11,7 @@ import { count, duration, parseTimeout, plural, size } from "../cli/units.ts";
 import { isConverged, isHealthy, needsRelay, nextPollArgs } from "../cluster/cluster-health.ts";
 import { sendAdminRequest, withClient } from "../cluster/connection.ts";
 import { damageLines } from "../cluster/damage-text.ts";
+import { unmergedLines } from "../cluster/unmerged-text.ts";
 import { formatKnown } from "../cluster/usage-text.ts";
 
 export const statusCommand: CommandSpec = {
@@ -129,7 +130,7 @@ function stateLabel({ live, health, state, diskFull, hasForgottenVotes }: NodeSt
 }
 
 function healthLines(cluster: Status): string[] {
-  const lines = damageLines(cluster.damagedTables);
+  const lines = [...damageLines(cluster.damagedTables), ...unmergedLines(cluster.unmergedKeys)];
   const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = cluster;
   const { transfers, timeLeftMs, staged, nodes, membershipLock, clusterProtocol } = cluster;
   const { healthIssues = [] } = cluster;

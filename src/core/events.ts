@@ -10,6 +10,7 @@ import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "
 import type { Key } from "./base/key.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
+import type { KeyName, UnmergedEntry } from "./base/unmerged-keys.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
@@ -62,6 +63,16 @@ type EventBody =
   | { readonly kind: "link"; readonly peer: NodeId; readonly up: boolean }
   /** The node is shutting down, and accepts no more work from peers in this role. */
   | { readonly kind: "drain"; readonly role: DrainRole };
+
+export interface HintAddress {
+  readonly key: Key;
+  readonly target: NodeId;
+}
+
+interface NewlyTooLarge {
+  /** The keys that this operation has added to the store's `unmergedKeys`. */
+  readonly newlyTooLarge?: readonly Key[];
+}
 
 export interface BatchedRequest {
   readonly id: RequestId;
@@ -134,7 +145,7 @@ export type StoreWork =
    * start, and again, with `isLast`, when the writes are durable.
    */
   | { readonly kind: "write-batch"; readonly writes: readonly ClientWrite[] }
-  /** Merges a peer's entries into local data. Outcome: `merged`, once durable. */
+  /** Merges a peer's entries into local data. Outcome: `merged` or `partly-merged`, once durable. */
   | ({
       readonly kind: "merge";
       readonly entries: readonly Entry[];
@@ -155,6 +166,8 @@ export type StoreWork =
       readonly kind: "read-hints";
       readonly target: NodeId;
       readonly after?: Key | undefined;
+      /** The keys whose hints to leave out. */
+      readonly skipped?: readonly Key[];
       readonly bytes: number;
       readonly limit?: number;
     }
@@ -248,7 +261,13 @@ export type StoreWork =
   /** Reads the partition's highest write counter per actor ID. Outcome: `actor-counters`. */
   | { readonly kind: "actor-counters"; readonly partition: Partition }
   /** Checks if this node still stores hints or (unless `hintsOnly`) keys of the partition. */
-  | { readonly kind: "stray-data"; readonly partition: Partition; readonly hintsOnly: boolean }
+  | {
+      readonly kind: "stray-data";
+      readonly partition: Partition;
+      readonly hintsOnly: boolean;
+      /** These hints do not count. The outcome has their actors in `unmergedActors`. */
+      readonly ignoredHints?: readonly HintAddress[] | undefined;
+    }
   /** Records that this store has every write that the GC round covers. Outcome: `durable`. */
   | { readonly kind: "promise-round"; readonly partition: Partition; readonly round: number }
   /** Saves a GC watermark and starts removing the tombstones below it. Outcome: `durable`. */
@@ -352,8 +371,14 @@ export type StoreOutcome =
     }
   /** `changed` counts entries that altered local data; `stale` counts outdated entries. */
   | { readonly kind: "merged"; readonly changed: number; readonly stale: number }
+  /** Every entry that is not in `unmerged` is durable. */
+  | ({
+      readonly kind: "partly-merged";
+      readonly changed: number;
+      readonly unmerged: readonly UnmergedEntry[];
+    } & NewlyTooLarge)
   /** Every write that is not in `rejected` is durable. */
-  | { readonly kind: "replicated"; readonly rejected: readonly RejectedWrite[] }
+  | ({ readonly kind: "replicated"; readonly rejected: readonly RejectedWrite[] } & NewlyTooLarge)
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {
       readonly kind: "counts";
@@ -364,6 +389,8 @@ export type StoreOutcome =
       readonly bytes: number;
       readonly diskFull: boolean;
       readonly damagedTables?: readonly DamagedTable[] | undefined;
+      /** The keys whose records are too large to take a peer's versions. */
+      readonly unmergedKeys?: readonly Key[];
     }
   /** `rounds` has the tombstone GC round of each partition. */
   | { readonly kind: "snapshot"; readonly rounds: readonly number[] }
@@ -422,7 +449,11 @@ export type StoreOutcome =
       readonly events: readonly Dot[];
     }
   /** `hasNoStrays` is true if the store has no hints or leftover keys of the partition. */
-  | { readonly kind: "stray-data"; readonly hasNoStrays: boolean }
+  | {
+      readonly kind: "stray-data";
+      readonly hasNoStrays: boolean;
+      readonly unmergedActors?: readonly Actor[];
+    }
   | { readonly kind: "watermark"; readonly watermark: WatermarkUpdate; readonly promised: number }
   | { readonly kind: "meta"; readonly bytes: Uint8Array | undefined }
   /** The write would exceed a sibling limit and was not applied. */
@@ -459,6 +490,7 @@ export type Notice =
   /** The verdict on a node, which may be this one, has changed. Without a cause, it is healthy. */
   | { readonly kind: "health"; readonly node: NodeId; readonly cause: HealthCause | undefined }
   | { readonly kind: "hint-kept"; readonly target: NodeId }
+  | ({ readonly kind: "unmerged-key" } & KeyName)
   | { readonly kind: "hints-delivered"; readonly target: NodeId; readonly keys: number }
   | {
       readonly kind: "exchanged";

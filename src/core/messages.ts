@@ -4,6 +4,7 @@ import type { HealthReport } from "./base/health.ts";
 import type { Actor, Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
+import type { UnmergedEntry } from "./base/unmerged-keys.ts";
 import type { Command, RangeQuery, Result } from "./commands.ts";
 import type { PubSubMessage } from "./pubsub-messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
@@ -225,8 +226,14 @@ export type HintMessage =
       readonly entries: readonly Entry[];
       readonly keepFor: NodeId | undefined;
     }
-  /** `stored` is true if the entire batch is durable. */
-  | { readonly kind: "hints-reply"; readonly request: RequestId; readonly stored: boolean }
+  | {
+      readonly kind: "hints-reply";
+      readonly request: RequestId;
+      /** True if the entire batch is durable. */
+      readonly stored: boolean;
+      /** If set, all other entries are durable. Needs protocol 6. */
+      readonly unmerged?: readonly UnmergedEntry[] | undefined;
+    }
   /** The sender has no hints for the receiver. `since` is the receiver's process start time. */
   | { readonly kind: "no-hints"; readonly since: Millis };
 
@@ -249,7 +256,12 @@ export type TreeBody =
     }
   | { readonly kind: "tree-pull"; readonly tokens: readonly Hash[] }
   | { readonly kind: "tree-push"; readonly entries: readonly Entry[]; readonly round: number }
-  | { readonly kind: "tree-close"; readonly outcome: "equal" | "repaired" | "busy" | "refused" };
+  | {
+      readonly kind: "tree-close";
+      readonly outcome: "equal" | "repaired" | "busy" | "refused";
+      /** With `repaired`: the entries of the push that were not stored. Needs protocol 6. */
+      readonly unmerged?: readonly UnmergedEntry[] | undefined;
+    };
 
 /** Partition transfer. The target pulls a few chunks at a time; the source keeps no cursor. */
 export type TransferMessage =
@@ -485,7 +497,12 @@ type GcRoundBody =
     }
   /** Asks if a member still stores hints for the partition, or keys that it no longer owns. */
   | { readonly kind: "loose-ask"; readonly epoch: number }
-  | { readonly kind: "loose"; readonly hasNoStrays: boolean }
+  | {
+      readonly kind: "loose";
+      readonly hasNoStrays: boolean;
+      /** The actors of the hints that `hasNoStrays` ignores, because no merge fits. Needs protocol 6. */
+      readonly unmergedActors?: readonly Actor[] | undefined;
+    }
   /** Asks an owner to check that its ring is still at `epoch`, and to make its data durable. */
   | { readonly kind: "seal"; readonly epoch: number; readonly round: number }
   | { readonly kind: "sealed"; readonly isSealed: boolean };

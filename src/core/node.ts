@@ -17,6 +17,7 @@ import type { Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts
 import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
 import { pauseMsMin } from "./base/timeouts.ts";
+import { nameOfKey } from "./base/unmerged-keys.ts";
 import { type Command, type Result, versionRequiredByCommand } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
@@ -255,6 +256,7 @@ export class Node implements EffectSink {
     this.#tombstoneGc = new TombstoneGc({
       formerOwnerCleanup: this.#rebalancer.formerOwnerCleanup,
       exchanges: this.#antiEntropy,
+      handoff: this.#handoff,
       tuning: { ...gcDefaults, ...gcTuning },
       replicaState,
       ...context,
@@ -351,9 +353,11 @@ export class Node implements EffectSink {
       promises: this.#consistentKeys.promises,
       snapshots: this.#consistentKeys.snapshots,
       transferLimit: this.#rebalancer.transfers,
+      tooLargeHints: () => this.#handoff.tooLargeHints(),
       gcReport: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
-      repair: (done, partitions) => this.#antiEntropy.exchangeNow(done, partitions),
+      repair: (done, partitions) =>
+        this.#antiEntropy.exchangeNow((totals) => done(totals), partitions),
       replicaState,
       ...context,
     });
@@ -696,6 +700,9 @@ export class Node implements EffectSink {
     if (isLast) this.#health.delays.onStoreOutcome(now, ticket, outcome);
     if (outcome.kind === "replicated") this.#health.onWritesRejected(outcome.rejected);
     else if (outcome.kind === "read-results") this.#health.onReadResults(outcome.results);
+    if (outcome.kind === "replicated" || outcome.kind === "partly-merged")
+      for (const key of outcome.newlyTooLarge ?? [])
+        this.notice({ kind: "unmerged-key", ...nameOfKey(key) });
     callback?.(outcome, now);
   }
 

@@ -277,6 +277,8 @@ export class Driver {
       case "forgotten":
       case "moves-stuck":
       case "snapshot-dropped":
+      // The only event with a key, which the operator needs for the remedy.
+      case "unmerged-key":
       case "clock-stepped":
         log.warn(`node.${kind}`, fields);
         break;
@@ -293,7 +295,7 @@ export class Driver {
         log.audit("command.done", fields);
         break;
       case "read-repair":
-        // Keys are user data and must not be logged.
+        // Keys are user data, so routine events omit them.
         log.debug("node.read-repair", { node: notice.node });
         break;
       default:

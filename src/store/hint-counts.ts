@@ -64,8 +64,8 @@ export class HintCounts {
       .sort((a, b) => a.target - b.target);
   }
 
-  hasHintsIn(partition: Partition): boolean {
-    return this.#byPartition[partition] !== 0;
+  countIn(partition: Partition): number {
+    return this.#byPartition[partition] ?? 0;
   }
 
   /** Returns the key at which a scan of the target's hints can start, to skip deleted hints. */

@@ -1,6 +1,6 @@
 /** The store's range reads. They select records by partition, hint target, Merkle leaf or token. */
 
-import { successorKey } from "../../native-free-engine/base/bytes.ts";
+import { compare, successorKey } from "../../native-free-engine/base/bytes.ts";
 import type { Pair, ScanOptions } from "../../native-free-engine/index.ts";
 import type { MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Hash } from "../core/base/ids.ts";
@@ -99,18 +99,27 @@ export class PageReader {
   }
 
   async readHintPage(work: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
-    const { target, after, bytes, limit } = work;
+    const { target, after, bytes, limit, skipped = [] } = work;
     const { hints } = this.#context;
     const range = rangeOfHints(target);
     const updateScanStartKey = hints.scanStartKeyUpdater(target);
     const page = new Page(bytes, limit);
-    const gte =
+    let gte =
       after === undefined
         ? (hints.scanStartKey(target) ?? range.gte)
         : successorKey(encodeRecordKey(after, target));
-    const isLast = await this.#fill(page, { ...range, gte, lowPriority: true });
-    if (after === undefined && page.firstEngineKey !== undefined)
-      updateScanStartKey(page.firstEngineKey);
+    // A skipped hint can have 16 MiB, so scan only the ranges around it.
+    const skippedKeys = skipped.map((key) => encodeRecordKey(key, target).slice()).sort(compare);
+    let isLast = true;
+    for (const lt of [...skippedKeys, range.lt]) {
+      if (compare(lt, gte) < 0) continue;
+      isLast = await this.#fill(page, { gte, lt, lowPriority: true });
+      if (!isLast) break;
+      gte = successorKey(lt);
+    }
+    const { firstEngineKey: first } = page;
+    if (after === undefined && first !== undefined)
+      updateScanStartKey(skippedKeys.find((key) => compare(key, first) < 0) ?? first);
     return { kind: "hints", entries: page.entries, isLast };
   }
 

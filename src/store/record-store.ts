@@ -39,6 +39,7 @@ import {
   type RecordWrite,
 } from "./record-cache.ts";
 import type { StoreContext } from "./store-context.ts";
+import { UnmergedRecords } from "./unmerged-records.ts";
 
 export interface RecordStoreDeps extends StoreContext {
   readonly actors: ActorTable;
@@ -68,6 +69,7 @@ export class RecordStore {
     encode: (versions) => this.#encode(versions),
     decode: (record) => this.decode(record),
   });
+  readonly unmerged = new UnmergedRecords();
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
 
@@ -300,6 +302,7 @@ export class RecordStore {
       next.digest === undefined ? undefined : next.versions,
     );
     this.#deps.swept.recordChange(key, before.versions, next.versions);
+    this.unmerged.recordChange(key, before.versions, next.versions);
   }
 }
 

@@ -413,6 +413,7 @@ export class Store {
       bytes: storeBytesOf(stats),
       diskFull: stats.diskFull,
       damagedTables,
+      unmergedKeys: this.#records.unmerged.keys,
     };
   }
 

@@ -10,6 +10,7 @@ import { leavesPerTree, type MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWorkOf } from "../core/events.ts";
+import { actorsOf } from "../core/versions/actors.ts";
 import {
   advanceWatermark,
   applyWatermark,
@@ -21,6 +22,7 @@ import {
   withoutMetadata,
 } from "../core/versions/gc-watermark.ts";
 import type { Entry, Versions } from "../core/versions/versions.ts";
+import { isEmpty } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { decodeRecordKey, type EngineKeyRange, rangeOfPartition } from "./keyspace.ts";
 import { rangesOfLeaves } from "./pages.ts";
@@ -141,12 +143,25 @@ export class StoreGc {
   async checkForStrayData({
     partition,
     hintsOnly,
+    ignoredHints = [],
   }: StoreWorkOf<"stray-data">): Promise<StoreOutcome> {
-    const { hints, hintsCounted, gcStats, trees } = this.#deps;
+    const { hints, hintsCounted, gcStats, trees, records } = this.#deps;
     await hintsCounted;
+    let ignoredCount = 0;
+    const actors = new Set<Actor>();
+    for (const { key, target } of ignoredHints) {
+      const versions = await records.read(key, target);
+      if (!isEmpty(versions)) ignoredCount += 1;
+      for (const actor of actorsOf(versions)) actors.add(actor);
+    }
     const hasNoStrayData =
       hintsOnly || (trees.isComplete(partition) && gcStats.get(partition).keyCount === 0);
-    return { kind: "stray-data", hasNoStrays: hasNoStrayData && !hints.hasHintsIn(partition) };
+    const hasNoStrays = hasNoStrayData && hints.countIn(partition) === ignoredCount;
+    return {
+      kind: "stray-data",
+      hasNoStrays,
+      ...(actors.size > 0 && { unmergedActors: [...actors] }),
+    };
   }
 
   /**

@@ -5,6 +5,7 @@
 
 import type { NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
+import { toUnmergedEntry, type UnmergedEntry } from "../core/base/unmerged-keys.ts";
 import type {
   ClientWrite,
   MergeRules,
@@ -33,6 +34,7 @@ import {
 } from "../core/versions/gc-watermark.ts";
 import { mergeLww } from "../core/versions/lww-merge.ts";
 import { truncate } from "../core/versions/vector.ts";
+import type { Entry } from "../core/versions/versions.ts";
 import {
   type AppliedWrite,
   applyWrite,
@@ -114,7 +116,7 @@ export class StoreWriter {
     });
   }
 
-  /** Like `replicate`, but the batch has one GC round, and fails as a whole if any entry fails. */
+  /** Like `replicate`, but the batch has one GC round, and fails as a whole if the store itself fails. */
   merge(work: StoreWorkOf<"merge">, done: OutcomeCallback): void {
     const { entries, round, isRange, ...rules } = work;
     const writes = entries.map(({ key, versions }) => ({ key, versions, round }));
@@ -131,6 +133,7 @@ export class StoreWriter {
   ): void {
     const { outcomes } = this.#deps;
     const rejected = new Map<number, RejectedWrite>();
+    const newlyTooLarge: Key[] = [];
     let changed = 0;
     this.#batches.run({
       items: writes,
@@ -149,10 +152,28 @@ export class StoreWriter {
         if (this.#mergeRecord(records[0]!, accepted, lwwBuckets, isRestamp)) changed += 1;
         return true;
       },
-      onFailure: (index, error) =>
-        rejected.set(index, { index, reason: outcomes.toFailure(error) }),
-      onDone: () => outcomes.deliver(done, toOutcome([...rejected.values()], changed)),
+      onFailure: (index, error) => {
+        const reason = outcomes.toFailure(error);
+        rejected.set(index, { index, reason });
+        if (reason.code === "VALUE_TOO_LARGE" && this.#listUnmerged(writes[index]!))
+          newlyTooLarge.push(writes[index]!.key);
+      },
+      onDone: () => {
+        const outcome = toOutcome([...rejected.values()], changed);
+        const hasEntries = outcome.kind === "replicated" || outcome.kind === "partly-merged";
+        const isNews = hasEntries && newlyTooLarge.length > 0;
+        outcomes.deliver(done, isNews ? { ...outcome, newlyTooLarge } : outcome);
+      },
     });
+  }
+
+  /** Returns true if the key was not listed yet. */
+  #listUnmerged({ key, versions }: Entry): boolean {
+    const { records, dotAllocator, partitions } = this.#deps;
+    if (!records.unmerged.add(key, versions)) return false;
+    // Tombstone GC stops for the key's actors, so the partition's later writes need another.
+    dotAllocator.renewActor(partitionOf(key, partitions), []);
+    return true;
   }
 
   storeHints({ targets, entry, lwwBuckets }: StoreWorkOf<"store-hints">): Promise<void> {
@@ -356,7 +377,14 @@ export class StoreWriter {
 }
 
 function toMerged(rejected: readonly RejectedWrite[], changed: number): StoreOutcome {
-  for (const { reason } of rejected) if (reason.kind === "failed") return reason;
+  const unmerged: UnmergedEntry[] = [];
+  for (const { index, reason } of rejected) {
+    if (reason.kind !== "failed") continue;
+    const entry = toUnmergedEntry(index, reason);
+    if (entry === undefined) return reason;
+    unmerged.push(entry);
+  }
+  if (unmerged.length > 0) return { kind: "partly-merged", changed, unmerged };
   return { kind: "merged", changed, stale: rejected.length };
 }
 

@@ -41,7 +41,7 @@ export const otherClientExports = [
   [
     "Replies of `Client.admin`",
     names(
-      "Status NodeStatus NodeUsage HealthCause HealthIssue KeyCount DamagedTable Plan RingState Member DescribedVersions",
+      "Status NodeStatus NodeUsage HealthCause HealthIssue KeyCount DamagedTable UnmergedKey Plan RingState Member DescribedVersions",
     ),
   ],
   ["States of CRDTs", names("PnCounter GSet OrSet")],

@@ -39,7 +39,10 @@ describe("a corrupt record", () => {
     expect(onDamage).toHaveBeenCalledWith(partition, expect.anything());
     const entries = [{ key: cart, versions: remoteWrite("x") }];
     const merged = await runWork(store, { kind: "merge", entries, round: 0 });
-    expect(merged).toMatchObject({ kind: "failed", code: "CORRUPTION" });
+    expect(merged).toMatchObject({
+      kind: "partly-merged",
+      unmerged: [{ index: 0, isTooLarge: false }],
+    });
     const reads = [cart, other].map((key) => ({ key, targets: [] }));
     expect(await runWork(store, { kind: "read-batch", reads })).toMatchObject({
       results: [{ code: "CORRUPTION" }, { kind: "versions" }],

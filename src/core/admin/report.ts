@@ -5,9 +5,10 @@
 
 import type { DamagedTable } from "../base/damage.ts";
 import { type Hash, type Millis, type NodeId, type Partition, wordToHex } from "../base/ids.ts";
-import { type Key, keyOf } from "../base/key.ts";
+import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
-import { rootOf, rootQuery } from "../events.ts";
+import { type KeyName, nameOfKey, reportedKeysMax } from "../base/unmerged-keys.ts";
+import { type HintAddress, rootOf, rootQuery } from "../events.ts";
 import type { ReplicaStatus } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
@@ -67,6 +68,10 @@ export interface StateReport extends CertificateExpiry {
   readonly diskFull: boolean;
   /** Release 0.1.0 omits this field. */
   readonly damagedTables?: readonly DamagedTable[] | undefined;
+  /** Keys that are too large to merge, in records or hints. Absent if there are none. */
+  readonly unmergedKeys?: readonly KeyName[] | undefined;
+  /** How many of `hints` are for such keys. */
+  readonly hintsUnmerged?: number | undefined;
   /** Estimated time until all inbound transfers finish; null if there is no estimate yet. */
   readonly timeLeftMs: Millis | null;
   /** Merkle root of each requested partition; null while the tree is being built. */
@@ -97,6 +102,7 @@ export interface ReportDeps extends NodeContext {
   readonly monitor?: ProcessMonitor | undefined;
   readonly redisUrl?: string | undefined;
   transfers(): readonly TransferReport[];
+  tooLargeHints?(): readonly HintAddress[];
   readonly transferLimit: { bytesPerSecond: number };
 }
 
@@ -117,6 +123,7 @@ export function reportState(
     bytes: 0,
     diskFull: false,
   };
+  let refusedKeys: readonly Key[] = [];
   let keyCounts: KeyCountReport | undefined;
   let waiting = reported.length + (withUsage ? 3 : 2);
   const done = (): void => {
@@ -136,6 +143,7 @@ export function reportState(
       bytes: measured.bytes,
       diskFull: measured.diskFull,
       damagedTables: measured.damagedTables,
+      ...reportUnmergedKeys(refusedKeys, deps.tooLargeHints?.() ?? []),
       timeLeftMs: estimateTransferTime(deps.transfers()),
       roots,
       keyCounts,
@@ -149,7 +157,11 @@ export function reportState(
     done();
   });
   deps.effects.store({ kind: "measure" }, (outcome) => {
-    if (outcome.kind === "measured") measured = outcome;
+    if (outcome.kind === "measured") {
+      measured = outcome;
+      // A former owner receives no further writes, so its record does not show that the key was resolved.
+      refusedKeys = outcome.unmergedKeys?.filter((key) => ring.holds(ring.partitionOf(key))) ?? [];
+    }
     done();
   });
   if (withUsage) {
@@ -165,6 +177,19 @@ export function reportState(
       done();
     });
   }
+}
+
+function reportUnmergedKeys(
+  refused: readonly Key[],
+  hints: readonly HintAddress[],
+): Pick<StateReport, "unmergedKeys" | "hintsUnmerged"> {
+  const all = [...hints.map(({ key }) => key), ...refused];
+  if (all.length === 0) return {};
+  const keys = [...new Map(all.map((key) => [toMapKey(key), key])).values()];
+  return {
+    unmergedKeys: keys.slice(0, reportedKeysMax).map(nameOfKey),
+    hintsUnmerged: hints.length,
+  };
 }
 
 /** Returns the items that `only` lists, or all items by default. */

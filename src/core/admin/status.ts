@@ -6,6 +6,7 @@ import type { DamagedTable } from "../base/damage.ts";
 import type { HealthCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
+import { type UnmergedKey, unmergedKeyRemedy } from "../base/unmerged-keys.ts";
 import type { NodeContext } from "../node-context.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
 import {
@@ -81,6 +82,13 @@ export interface Status {
   readonly w: number;
   /** Number of keys awaiting hinted handoff in the cluster. */
   readonly hintsPending: number;
+  /** How many of `hintsPending` wait for the remedy of `unmergedKeys`. Absent if an older release answers. */
+  readonly hintsUnmerged?: number;
+  /**
+   * Keys whose concurrent values are too large to merge, up to 100 from each node. Absent for a token
+   * that is limited to key prefixes, and if an older release answers.
+   */
+  readonly unmergedKeys?: readonly UnmergedKey[];
   /** Number of unfinished partition transfers. */
   readonly transfers: number;
   /** Estimated time until all transfers finish; null if there is no estimate yet. */
@@ -174,6 +182,8 @@ export function buildStatus(
     r: deps.r,
     w: deps.w,
     hintsPending: [...hintsFor.values()].reduce((sum, keys) => sum + keys, 0),
+    hintsUnmerged: [...reports.values()].reduce((sum, one) => sum + (one.hintsUnmerged ?? 0), 0),
+    ...(withUsage && { unmergedKeys: unmergedKeysOf(reports) }),
     transfers: state.moves.length,
     timeLeftMs: estimateRebalanceTime(state, estimates),
     membershipLock: diagnoseQuorumLoss({ state, reports, isLive }),
@@ -192,6 +202,18 @@ export function buildStatus(
     differing,
     ...(withUsage && { usage: countClusterKeys(state, reports) }),
   };
+}
+
+function unmergedKeysOf(reports: Reports): UnmergedKey[] {
+  const found = new Map<string, UnmergedKey>();
+  for (const [node, { unmergedKeys = [] }] of [...reports].sort(([a], [b]) => a - b)) {
+    for (const { bucket, key } of unmergedKeys) {
+      const name = `${key} ${bucket}`;
+      const nodes = [...(found.get(name)?.nodes ?? []), node];
+      found.set(name, { bucket, key, nodes, remedy: unmergedKeyRemedy });
+    }
+  }
+  return [...found.values()];
 }
 
 function usageOf(id: NodeId, reports: Reports, isLive: boolean): NodeUsage {

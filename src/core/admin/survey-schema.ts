@@ -199,6 +199,8 @@ const isStateReport = fields({
   bytes: isNonNegative,
   diskFull: isBoolean,
   damagedTables: optional(nullable(listOf(isTableProblem))),
+  unmergedKeys: optional(listOf(fields({ bucket: isBucket, key: isString }))),
+  hintsUnmerged: optional(isNonNegative),
   timeLeftMs: nullable(isNonNegative),
   roots: recordOf(nullable(isString)),
   keyCounts: optional(isKeyCountReport),

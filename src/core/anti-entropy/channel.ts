@@ -4,7 +4,7 @@
  * runs after the exchange ends.
  */
 
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../events.ts";
 import type { TreeBody, TreeMessage } from "../messages.ts";
 import type { MarkerView } from "../node-context.ts";
@@ -13,7 +13,13 @@ export type ExchangeResult =
   /** The replicas matched at some point during the exchange. */
   | { readonly kind: "equal" }
   /** Differing keys were synced. A periodic exchange may skip keys that keep changing. */
-  | { readonly kind: "repaired"; readonly sent: number; readonly received: number }
+  | {
+      readonly kind: "repaired";
+      readonly sent: number;
+      readonly received: number;
+      /** Set if some versions were too large to merge. The other node may lack these actors' writes. */
+      readonly unmergedActors?: readonly Actor[];
+    }
   /**
    * `busy`: the peer or the local Merkle tree is not ready. `refused`: the peer does not hold the
    * partition, the peer sent an invalid reply, or this node cancelled the exchange.
@@ -118,15 +124,16 @@ export class ExchangeChannel {
     effects.send(peer, message);
   }
 
-  /** Runs a store operation. Fails the exchange unless the outcome is of the expected `kind`. */
+  /** Runs a store operation. Fails the exchange unless the outcome is of an expected kind. */
   store<Kind extends StoreOutcome["kind"]>(
     work: StoreWork,
-    kind: Kind,
+    kinds: Kind | readonly Kind[],
     then: (outcome: OfKind<StoreOutcome, Kind>, now: Millis) => void,
   ): void {
     this.#deps.effects.store(work, (outcome, now) => {
       if (this.#hasEnded) return;
-      if (isOfKind(outcome, kind)) then(outcome, now);
+      const kind = typeof kinds === "string" ? kinds : kinds.find((one) => one === outcome.kind);
+      if (kind !== undefined && isOfKind(outcome, kind)) then(outcome, now);
       else this.fail(now, "store");
     });
   }

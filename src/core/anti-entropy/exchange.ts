@@ -7,7 +7,7 @@
  * expensive, so only one sync runs per peer. Syncs are throttled, except in a requested repair.
  */
 
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
 import type { TreeMessage } from "../messages.ts";
 import type { RebuildView } from "../node-context.ts";
@@ -27,6 +27,8 @@ const tuning = {
   remoteIntervalMs: 60_000,
   /** Mean backoff after a failed exchange. */
   retryMs: 500,
+  /** Backoff after a handover that left a key unmerged. Each attempt sends that key again. */
+  unmergedRetryMs: 10_000,
   exchangesPerPeerMax: 32,
   keySyncsMax: 4,
   /**
@@ -118,9 +120,12 @@ export class Exchanges {
     else comparison.stop(now);
   }
 
-  /** Fully syncs each partition with every live replica, then calls `done`. */
+  /**
+   * Fully syncs each partition with every live replica, then calls `done`. A replica may still lack
+   * writes of `unmergedActors`.
+   */
   exchangeNow(
-    done: (repaired: RepairTotals) => void,
+    done: (repaired: RepairTotals, unmergedActors: readonly Actor[]) => void,
     partitions: readonly Partition[] = this.#deps.ring().heldPartitions(),
   ): void {
     const ring = this.#deps.ring();
@@ -131,23 +136,26 @@ export class Exchanges {
         .map((peer) => ({ partition, peer })),
     );
     const counts = { partitions: 0, sent: 0, received: 0, failed: 0 };
+    const unmergedActors: Actor[] = [];
     const count = (end?: ExchangeResult): void => {
       if (end === undefined || end.kind === "failed") counts.failed += 1;
       else counts.partitions += 1;
       if (end?.kind === "repaired") {
         counts.sent += end.sent;
         counts.received += end.received;
+        unmergedActors.push(...(end.unmergedActors ?? []));
       }
-      if (counts.partitions + counts.failed === pairs.length) done(counts);
+      if (counts.partitions + counts.failed === pairs.length) done(counts, unmergedActors);
     };
     const options = { isExhaustive: true, done: count };
     for (const pair of pairs) this.#queuedExchanges.push({ pair, options });
-    if (pairs.length === 0) done(counts);
+    if (pairs.length === 0) done(counts, unmergedActors);
   }
 
   /** Sends the peer the differing keys of a partition that this node no longer owns. */
   handOver(pair: ExchangePair, done: (succeeded: boolean) => void): void {
-    const ended = (end?: ExchangeResult): void => done(end !== undefined && end.kind !== "failed");
+    const ended = (end?: ExchangeResult): void =>
+      done(end !== undefined && end.kind !== "failed" && !hasUnmergedKeys(end));
     const options = { isExhaustive: true, isPushOnly: true, done: ended };
     this.#queuedExchanges.push({ pair, options });
   }
@@ -280,6 +288,8 @@ export class Exchanges {
     } else if (end.kind === "equal" || options.isExhaustive) {
       this.#deps.replicaState.recordExchange(partition, peer, comparison.startedAt);
     }
+    if (options.isPushOnly && hasUnmergedKeys(end))
+      this.#backoffUntil.set(name, now + tuning.unmergedRetryMs);
     if (end.kind === "repaired" && end.sent + end.received > 0) {
       const { sent, received } = end;
       this.#deps.effects.notice({ kind: "exchanged", partition, peer, sent, received });
@@ -308,6 +318,10 @@ export class Exchanges {
   #requestIdParity(peer: NodeId): number {
     return this.#deps.self < peer ? 0 : 1;
   }
+}
+
+function hasUnmergedKeys(end: ExchangeResult): boolean {
+  return end.kind === "repaired" && end.unmergedActors !== undefined;
 }
 
 function pairKey({ partition, peer }: ExchangePair): string {

@@ -1,13 +1,15 @@
 /**
  * Syncs the keys of differing Merkle leaves, one page at a time. Lists key digests on both sides,
  * pulls and merges the keys that differ, then pushes the versions that the peer still lacks. The
- * merge determines which versions are newer.
+ * merge determines which versions are newer. A key that cannot be merged does not stop the others.
  */
 
-import type { Hash, Millis, Partition } from "../base/ids.ts";
+import type { Actor, Hash, Millis, Partition } from "../base/ids.ts";
 import { toMapKey } from "../base/key.ts";
 import { pageBytesTarget } from "../base/limits.ts";
-import type { KeyDigest } from "../messages.ts";
+import type { UnmergedEntry } from "../base/unmerged-keys.ts";
+import type { KeyDigest, MessageOf } from "../messages.ts";
+import { actorsOf } from "../versions/actors.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
 import type { ExchangeChannel } from "./channel.ts";
@@ -46,6 +48,8 @@ export class KeySync {
   readonly #peerDigests = new Map<string, Hash>();
   /** `received` counts the pulled keys that changed local data. */
   readonly #keyCounts = { sent: 0, received: 0 };
+  readonly #unmergedActors = new Set<Actor>();
+  #hasDamagedRecord = false;
 
   constructor(deps: KeySyncDeps, channel: ExchangeChannel, leaves: readonly number[]) {
     this.#deps = deps;
@@ -61,7 +65,7 @@ export class KeySync {
   #compareNextLeaves(now: Millis): void {
     const leaves = this.#remainingLeaves.splice(0, this.#leavesPerListing);
     if (leaves.length === 0) {
-      this.#channel.end(now, { kind: "repaired", ...this.#keyCounts });
+      this.#end(now);
       return;
     }
     const request = { kind: "tree-leaves", leaves, digests: [] } as const;
@@ -81,6 +85,21 @@ export class KeySync {
         this.#pullNext(later);
       });
     });
+  }
+
+  #end(now: Millis): void {
+    const result = { kind: "repaired", ...this.#keyCounts } as const;
+    const unmergedActors = [...this.#unmergedActors];
+    if (this.#hasDamagedRecord) this.#channel.fail(now, "store");
+    else this.#channel.end(now, unmergedActors.length > 0 ? { ...result, unmergedActors } : result);
+  }
+
+  #recordUnmerged(entries: readonly Entry[], unmerged: readonly UnmergedEntry[]): void {
+    for (const { index, isTooLarge } of unmerged) {
+      const entry = entries[index];
+      if (entry === undefined || !isTooLarge) this.#hasDamagedRecord = true;
+      else for (const actor of actorsOf(entry.versions)) this.#unmergedActors.add(actor);
+    }
   }
 
   #pullNext(now: Millis): void {
@@ -108,8 +127,9 @@ export class KeySync {
 
   #merge(entries: readonly Entry[], round: number): void {
     const work = { kind: "merge", entries, round } as const;
-    this.#channel.store(work, "merged", ({ changed }, now) => {
-      this.#keyCounts.received += changed;
+    this.#channel.store(work, ["merged", "partly-merged"], (outcome, now) => {
+      if (outcome.kind === "partly-merged") this.#recordUnmerged(entries, outcome.unmerged);
+      this.#keyCounts.received += outcome.changed;
       // If the key also existed locally, the merged result may have versions that the peer lacks.
       const shared = entries.filter(({ key }) => this.#tokensOnBothSides.has(tokenMapKey(key)));
       for (const { key, versions } of shared)
@@ -144,8 +164,9 @@ export class KeySync {
   #pushEntries(now: Millis, entries: readonly Entry[], round: number): void {
     const request = { kind: "tree-push", entries, round } as const;
     const next = (later: Millis): void => this.#channel.endPage(later, (at) => this.#pushNext(at));
-    const onStored = (_answer: unknown, later: Millis): void => {
-      this.#keyCounts.sent += entries.length;
+    const onStored = ({ unmerged = [] }: MessageOf<"tree-close">, later: Millis): void => {
+      this.#recordUnmerged(entries, unmerged);
+      this.#keyCounts.sent += entries.length - unmerged.length;
       next(later);
     };
     const onBusy = this.#deps.isRebuild ? next : undefined;

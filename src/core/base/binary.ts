@@ -14,3 +14,11 @@ export function toBytes(binary: string): Uint8Array {
 export function utf8(text: string): string {
   return Buffer.from(text).toString("latin1");
 }
+
+/** Escapes all but the unreserved characters, so that the result is safe in a path or a query. */
+export function percentEncode(bytes: Uint8Array): string {
+  return toBinary(bytes).replace(
+    /[^\w.~-]/g,
+    (char) => `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`,
+  );
+}

@@ -7,6 +7,8 @@
  * this node has delivered all hints for a peer, it sends `no-hints`, so the peer can tell that it
  * has caught up. A node whose disk is too full to delete hints still delivers them all.
  *
+ * A hint that its recipient cannot merge stays, and is retried apart from the others (unmerged-hints.ts).
+ *
  * Each target has one batch in flight, and the next follows as soon as its hints are deleted. Batches
  * grow while replies are quick. A node that is busy with clients sends smaller ones, and pauses.
  */
@@ -14,8 +16,9 @@
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { pageBytesTarget } from "../base/limits.ts";
-import type { StoreWork } from "../events.ts";
-import type { HintMessage } from "../messages.ts";
+import { toUnmergedEntry } from "../base/unmerged-keys.ts";
+import type { HintAddress, StoreWork } from "../events.ts";
+import type { HintMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -29,6 +32,7 @@ import {
   isInRemoteDc,
   newOwnersOf,
 } from "./hint-routing.ts";
+import { UnmergedHints } from "./unmerged-hints.ts";
 
 const tuning = {
   countIntervalMs: 500,
@@ -84,6 +88,7 @@ class HintTargetState {
   /** The hints up to this key, or all, are delivered or have moved, but there is no space to delete or readdress them. */
   deliveredThrough: Key | "all" | undefined;
   batchInFlight: HintBatch | undefined;
+  readonly unmerged = new UnmergedHints();
   noHintsSendCount = 0;
   nextNoHintsAt: Millis = 0;
 
@@ -102,6 +107,7 @@ class HintTargetState {
       this.deliveredThrough = undefined;
     this.#storedCount = count;
     this.hintCount = count;
+    if (count === 0) this.unmerged.clear();
   }
 
   /** Returns to skipped hints only after the last key, or each batch would read them again. */
@@ -157,12 +163,19 @@ export class HintedHandoff {
     return keys;
   }
 
+  /** Returns the hints that do not fit in their recipient's record. */
+  tooLargeHints(): HintAddress[] {
+    return [...this.#targets].flatMap(([target, { unmerged }]) =>
+      unmerged.tooLarge.map((key) => ({ key, target })),
+    );
+  }
+
   receive(now: Millis, from: NodeId, message: HintMessage): void {
     if (message.kind === "hints") {
       this.#deps.onHints(now, from);
       this.#receiver.receive(from, message);
     } else if (message.kind === "no-hints") this.#deps.onNoHints(now, from, message.since);
-    else this.#onBatchReply(now, from, message.request, message.stored);
+    else this.#onBatchReply(now, from, message);
   }
 
   tick(now: Millis): void {
@@ -193,7 +206,8 @@ export class HintedHandoff {
   }
 
   #deliverIfReady(now: Millis, node: NodeId, target: HintTargetState): void {
-    const isReady = target.hintCount > 0 && !target.isBusy && now >= target.nextSendAt;
+    const hasHints = target.hintCount > target.unmerged.skippedCount(now);
+    const isReady = hasHints && !target.isBusy && now >= target.nextSendAt;
     if (!isReady || !this.#mayAttemptDelivery(node)) return;
     // A slow replica gets hints for writes that are still queued for it. Let those arrive first.
     const dueAt = Math.max(target.nextSendAt, target.lastEmptyAt) - tuning.writeQueueMsMax;
@@ -252,8 +266,9 @@ export class HintedHandoff {
       for (const node of keys.keys()) this.#getOrAddTarget(node);
       for (const [node, target] of this.#targets) {
         target.onCounted(keys.get(node) ?? 0);
-        if (target.hintCount === 0) target.lastEmptyAt = now;
-        if (target.hintCount > 0 && target.deliveredThrough !== "all") target.restartNoHints(now);
+        const hasOtherHints = target.hintCount > target.unmerged.size;
+        if (!hasOtherHints) target.lastEmptyAt = now;
+        if (hasOtherHints && target.deliveredThrough !== "all") target.restartNoHints(now);
         else if (target.hintCount === 0 && !this.#deps.ring().isMember(node))
           this.#targets.delete(node);
         // Send `no-hints` only if the hint count started after the target became reachable. An
@@ -279,15 +294,17 @@ export class HintedHandoff {
     const bytes = pages * pageBytesTarget;
     // Once all hints are delivered, the first batch is repeated until it can be deleted.
     const after = target.deliveredThrough === "all" ? undefined : target.deliveredThrough;
+    const { skipped, retried } = target.unmerged.select(now);
     const work = { kind: "read-hints", target: node, after, bytes, limit: keysMax } as const;
-    this.#deps.effects.store(work, (outcome, at) => {
+    this.#deps.effects.store(skipped.length > 0 ? { ...work, skipped } : work, (outcome, at) => {
       if (outcome.kind !== "hints") {
         this.#backOff(at, target);
       } else if (outcome.entries.length === 0 && after !== undefined) {
         if (target.deliveredThrough === after) target.deliveredThrough = "all";
         this.#backOff(at, target);
       } else if (outcome.entries.length === 0) {
-        target.hintCount = 0;
+        if (retried !== undefined) target.unmerged.delete(retried);
+        target.hintCount = skipped.length;
         target.isBusy = false;
       } else {
         const ring = this.#deps.ring();
@@ -346,7 +363,8 @@ export class HintedHandoff {
     this.#deps.effects.send(to, { kind: "hints", request, entries, keepFor });
   }
 
-  #onBatchReply(now: Millis, from: NodeId, request: RequestId, stored: boolean): void {
+  #onBatchReply(now: Millis, from: NodeId, reply: MessageOf<"hints-reply">): void {
+    const { request, stored, unmerged = [] } = reply;
     const found = [...this.#targets].find(
       ([, { batchInFlight }]) => batchInFlight?.request === request,
     );
@@ -355,14 +373,26 @@ export class HintedHandoff {
     if (node === undefined || target === undefined || sent?.to !== from) return;
     this.#deps.liveness.recordReply(from, now, now - sent.sentAt);
     target.batchInFlight = undefined;
-    if (!stored) {
+    const failures = new Map(unmerged.map((one) => [one.index, one]));
+    const delivered: Entry[] = [];
+    let isAnySkipped = false;
+    for (const [index, entry] of sent.entries.entries()) {
+      const failure = failures.get(index);
+      if (failure === undefined) delivered.push(entry);
+      else if (target.unmerged.add(now, entry.key, failure.isTooLarge)) isAnySkipped = true;
+    }
+    if (delivered.length === 0 && isAnySkipped) {
+      target.isBusy = false;
+      return;
+    }
+    if (delivered.length === 0 || (!stored && unmerged.length === 0)) {
       this.#backOff(now, target);
       return;
     }
-    this.#deps.effects.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
+    this.#deps.effects.notice({ kind: "hints-delivered", target: node, keys: delivered.length });
     if (now - sent.sentAt > quickReplyMs) target.batchPages = Math.max(1, target.batchPages / 2);
     else if (sent.canGrow) target.batchPages = Math.min(batchPagesMax, 2 * target.batchPages);
-    this.#deleteHints(sent.sentAt, node, target, sent.entries, sent.completeThrough);
+    this.#deleteHints(sent.sentAt, node, target, delivered, sent.completeThrough);
   }
 
   /**
@@ -379,11 +409,13 @@ export class HintedHandoff {
     const ring = this.#deps.ring();
     const reassigned: Entry[] = [];
     let waiting = entries.length;
+    let isAnySkipped = false;
     const onEntryDone = (at: Millis, entry: Entry, isKept: boolean): void => {
       if (isKept) reassigned.push(entry);
       waiting -= 1;
       if (waiting > 0) return;
       if (reassigned.length > 0) this.#deleteHints(now, node, target, reassigned);
+      else if (isAnySkipped) target.isBusy = false;
       else onAllFailed(at);
     };
     for (const entry of entries) {
@@ -394,8 +426,14 @@ export class HintedHandoff {
       if (replicas.includes(self)) writes.push({ kind: "merge", entries: [entry], round: 0 });
       let [remaining, isKept] = [writes.length, true];
       for (const write of writes) {
-        effects.store(write, ({ kind }, at) => {
-          isKept &&= kind === "durable" || kind === "merged";
+        effects.store(write, (outcome, at) => {
+          isKept &&= outcome.kind === "durable" || outcome.kind === "merged";
+          const failure =
+            outcome.kind === "partly-merged"
+              ? outcome.unmerged[0]
+              : outcome.kind === "failed" && toUnmergedEntry(0, outcome);
+          if (failure && target.unmerged.add(at, entry.key, failure.isTooLarge))
+            isAnySkipped = true;
           remaining -= 1;
           if (remaining === 0) onEntryDone(at, entry, isKept);
         });
@@ -412,6 +450,7 @@ export class HintedHandoff {
     entries: readonly Entry[],
     completeThrough?: Key,
   ): void {
+    for (const { key } of entries) target.unmerged.delete(key);
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
     this.#deps.effects.store(work, (outcome, now) => {

@@ -1,8 +1,10 @@
 /** The receiving side of hinted handoff. */
 
 import type { NodeId } from "../base/ids.ts";
+import { toUnmergedEntry, type UnmergedEntry } from "../base/unmerged-keys.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
+import { supports } from "../ring/features.ts";
 import { type Entry, isEmpty } from "../versions/versions.ts";
 import {
   canStoreHints,
@@ -13,6 +15,9 @@ import {
 
 /** Limits concurrent inbound batches, since many peers may hold hints for this node. */
 const inboundBatchesMax = 4;
+
+/** `stored` is true if every entry is durable, except those in `unmerged`. */
+type BatchCallback = (stored: boolean, unmerged?: readonly UnmergedEntry[]) => void;
 
 export class HintReceiver {
   readonly #deps: NodeContext;
@@ -49,10 +54,13 @@ export class HintReceiver {
       return;
     }
     this.#inboundBatchCount += 1;
-    const reply = (stored: boolean): void => {
+    const reply: BatchCallback = (stored, unmerged = []) => {
       this.#inboundBatchCount -= 1;
       if (keepFor !== undefined) this.#isTakingOver = false;
-      effects.send(from, { kind: "hints-reply", request, stored });
+      const header = { kind: "hints-reply", request } as const;
+      if (stored && unmerged.length > 0 && supports(this.#deps.ring().state, "unmergedKeys"))
+        effects.send(from, { ...header, stored: false, unmerged });
+      else effects.send(from, { ...header, stored: stored && unmerged.length === 0 });
     };
     if (keepFor === undefined) this.#storeBatch(from, message, reply);
     else {
@@ -86,25 +94,30 @@ export class HintReceiver {
       });
   }
 
-  #storeBatch(from: NodeId, message: MessageOf<"hints">, done: (stored: boolean) => void): void {
+  #storeBatch(from: NodeId, message: MessageOf<"hints">, done: BatchCallback): void {
     const { effects } = this.#deps;
     const { entries, keepFor } = message;
     const ring = this.#deps.ring();
     let [remaining, stored] = [1, true];
+    const unmerged = new Map<number, UnmergedEntry>();
     const step = (isDone: boolean): void => {
       remaining -= 1;
       stored &&= isDone;
-      if (remaining === 0) done(stored);
+      if (remaining === 0) done(stored, [...unmerged.values()]);
     };
     const isRelayed = keepFor !== undefined || isInRemoteDc(ring, from);
-    for (const entry of isRelayed ? entries : []) {
+    for (const [index, entry] of isRelayed ? entries.entries() : []) {
       const targets = keepFor === undefined ? localPeerReplicasOf(ring, entry.key) : [keepFor];
       if (targets.length === 0) continue;
       remaining += 1;
       effects.store({ kind: "store-hints", targets, entry }, (outcome) => {
         // If there is no space for more hints, anti-entropy delivers the write to the other owners.
         const isFull = outcome.kind === "failed" && outcome.code === "HINTS_FULL";
-        step(outcome.kind === "durable" || (isFull && keepFor === undefined));
+        const failure = outcome.kind === "failed" ? toUnmergedEntry(index, outcome) : undefined;
+        if (failure !== undefined) unmerged.set(index, failure);
+        step(
+          outcome.kind === "durable" || failure !== undefined || (isFull && keepFor === undefined),
+        );
       });
     }
     if (keepFor !== undefined) {
@@ -112,6 +125,10 @@ export class HintReceiver {
       return;
     }
     // Entries that the merge rejects as stale were already overwritten, so they count as delivered.
-    effects.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
+    effects.store({ kind: "merge", entries, round: 0 }, (outcome) => {
+      if (outcome.kind === "partly-merged")
+        for (const entry of outcome.unmerged) unmerged.set(entry.index, entry);
+      step(outcome.kind === "merged" || outcome.kind === "partly-merged");
+    });
   }
 }

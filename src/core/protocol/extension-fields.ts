@@ -1,5 +1,6 @@
 /** The table of extension fields. docs/formats/protocol.md describes each tag. */
 
+import type { Actor } from "../base/ids.ts";
 import { bucketsMax, siblingSetMax } from "../base/limits.ts";
 import type { ScanFilter } from "../base/scan-filter.ts";
 import {
@@ -70,6 +71,8 @@ const time: FieldCodec<number> = {
   write: (w, at) => w.varint(Math.max(0, Math.round(at))),
 };
 const forwardPath = struct({ isRelayed: oneOf([false, true], "relay flag"), refusedBy: varints });
+const unmergedEntry = struct({ index: varint, isTooLarge: oneOf([false, true], "size flag") });
+const actor: Codec<Actor> = { write: (w, id) => w.hex(id, 8), read: (r) => r.actor() };
 const olderSibling = struct({ expiresAt: varint, value: block });
 
 const numberVerdict: Codec<NumberVerdict> = {
@@ -187,6 +190,8 @@ export const extensionFields: readonly Field[] = [
     read: (r) => new Set(bucketNames.read(r)),
   }),
   property(62, command("scan", "range"), "r", varint),
+  property(64, message("hints-reply", "tree-close"), "unmerged", list(unmergedEntry, 2)),
+  property(64, message("loose"), "unmergedActors", list(actor, 8)),
   property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),

@@ -216,7 +216,11 @@ export class InboundTransfer {
       this.#isMerging = false;
       const bytes = entries.reduce((sum, entry) => sum + payloadBytesOf(entry), 0);
       this.#deps.throttle.record(later, bytes, later - now);
-      if (outcome.kind === "merged") {
+      // The source keeps a key that is too large to merge, as an owner or until its handover succeeds.
+      const isMerged =
+        outcome.kind === "merged" ||
+        (outcome.kind === "partly-merged" && outcome.unmerged.every((one) => one.isTooLarge));
+      if (isMerged) {
         this.changedKeyCount += outcome.changed;
         this.receivedKeyCount += entries.length;
         this.receivedBytes += bytes;
@@ -224,7 +228,7 @@ export class InboundTransfer {
       if (this.#request !== request) {
         // A new request was sent during the merge. Continue with the new request's chunks.
         if (this.#request !== undefined) this.#mergeNext(later, this.#request);
-      } else if (outcome.kind === "merged") this.#onMerged(later, request, chunk);
+      } else if (isMerged) this.#onMerged(later, request, chunk);
       else this.#end(later, "store");
     });
   }

@@ -77,6 +77,8 @@ const protocolOfFeature = {
   siblingRoles: 6,
   /** A listing takes `r`. */
   listingQuorums: 6,
+  /** A reply names the entries that could not be merged, so that the sender continues with the others. */
+  unmergedKeys: 6,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

@@ -8,11 +8,12 @@
  * If that node did not take part in the round, it must rebuild the partition.
  */
 
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { PartitionGcState } from "../events.ts";
+import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
+import type { HintAddress, PartitionGcState } from "../events.ts";
 import type { GcMessage, MessageOf } from "../messages.ts";
+import { supports } from "../ring/features.ts";
 import { dataBearingMembers } from "../ring/ring-state.ts";
-import { GcRound, type GcRoundResult, gcRoundDefaults } from "./round.ts";
+import { GcRound, type GcRoundDeps, type GcRoundResult, gcRoundDefaults } from "./round.ts";
 import { roundDelayIntervals } from "./round-delay.ts";
 import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
@@ -37,8 +38,13 @@ export type GcTuning = Readonly<typeof gcDefaults>;
 export interface TombstoneGcDeps extends WatermarkSyncDeps {
   /** Runs two-way anti-entropy with every live replica of the given partitions. */
   readonly exchanges: {
-    exchangeNow(done: (counts: { partitions: number }) => void, partitions: Partition[]): void;
+    exchangeNow(
+      done: (counts: { partitions: number }, unmergedActors?: readonly Actor[]) => void,
+      partitions: Partition[],
+    ): void;
   };
+  /** Knows the hints that are too large to merge. */
+  readonly handoff?: { tooLargeHints(): readonly HintAddress[] };
   /** Reports whether a partition that this node no longer owns was copied to a current owner. */
   readonly formerOwnerCleanup: { isHandedOver(partition: Partition): boolean };
   readonly tuning: GcTuning;
@@ -232,6 +238,7 @@ export class TombstoneGc {
       expiredBefore: this.#expiryCutoff(now),
       ...this.#deps,
       compare: (done) => this.#syncWithOwners(partition, done),
+      tooLargeHints: () => this.#tooLargeHintsIn(partition),
       onRoundMismatch: (at, peer, round) =>
         this.watermarks.reconcile(at, peer, { partition, round }),
       onEnd: (at, end) => this.#onRoundEnd(at, partition, end),
@@ -260,9 +267,21 @@ export class TombstoneGc {
     effects.notice({ kind: "cleaned", partition, round: end.watermark.round });
   }
 
-  #syncWithOwners(partition: Partition, done: (succeeded: boolean) => void): void {
+  #syncWithOwners(partition: Partition, done: Parameters<GcRoundDeps["compare"]>[0]): void {
     const others = this.#deps.ring().owners(partition).length - 1;
-    this.#deps.exchanges.exchangeNow((counts) => done(counts.partitions === others), [partition]);
+    this.#deps.exchanges.exchangeNow(
+      (counts, unmergedActors) => done(counts.partitions === others, unmergedActors),
+      [partition],
+    );
+  }
+
+  /** Returns undefined if there are none. */
+  #tooLargeHintsIn(partition: Partition): readonly HintAddress[] | undefined {
+    const ring = this.#deps.ring();
+    if (!supports(ring.state, "unmergedKeys")) return undefined;
+    const all = this.#deps.handoff?.tooLargeHints() ?? [];
+    const hints = all.filter(({ key }) => ring.partitionOf(key) === partition);
+    return hints.length > 0 ? hints : undefined;
   }
 
   /** Sends the GC leader each actor's highest write counter, from which it builds the watermark. */
@@ -294,9 +313,13 @@ export class TombstoneGc {
     const ring = this.#deps.ring();
     if (epoch !== ring.state.epoch || partition >= ring.partitions) return;
     const hintsOnly = ring.holds(partition) || formerOwnerCleanup.isHandedOver(partition);
-    effects.store({ kind: "stray-data", partition, hintsOnly }, (outcome) => {
+    const ignoredHints = this.#tooLargeHintsIn(partition);
+    const work = { kind: "stray-data", partition, hintsOnly } as const;
+    effects.store(ignoredHints ? { ...work, ignoredHints } : work, (outcome) => {
       const hasNoStrays = outcome.kind === "stray-data" && outcome.hasNoStrays;
-      effects.send(from, { kind: "loose", partition, attempt, hasNoStrays });
+      const unmergedActors = outcome.kind === "stray-data" ? outcome.unmergedActors : undefined;
+      const reply = { kind: "loose", partition, attempt, hasNoStrays } as const;
+      effects.send(from, unmergedActors ? { ...reply, unmergedActors } : reply);
     });
   }
 

@@ -12,12 +12,15 @@
  * 5. `spread`: the leader makes those writes durable, then syncs again to distribute them.
  * 6. `seal`: each owner makes its data durable and records that it took part in the round.
  *
+ * If a hint or a replica is too large to merge, an owner lacks some of its writes. The watermark then
+ * omits their actors, and the round collects what other actors wrote.
+ *
  * A refusal, timeout, node failure, data loss or ring change aborts the round and removes nothing.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
-import type { StoreOutcome } from "../events.ts";
+import type { StoreOutcome, StoreWorkOf } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -47,7 +50,9 @@ export interface GcRoundDeps extends NodeContext {
   /** Siblings that expired before this time are collected. */
   readonly expiredBefore: Millis;
   /** Runs two-way anti-entropy with every other owner, and reports whether all runs succeeded. */
-  compare(done: (succeeded: boolean) => void): void;
+  compare(done: (succeeded: boolean, unmergedActors?: readonly Actor[]) => void): void;
+  /** Returns this node's hints of the partition that are too large to merge. Default: none. */
+  tooLargeHints?(): StoreWorkOf<"stray-data">["ignoredHints"];
   onEnd(now: Millis, end: GcRoundResult): void;
   /** Called when an owner may have a different GC watermark, so that the two nodes can sync it. */
   onRoundMismatch(now: Millis, peer: NodeId, round: number): void;
@@ -80,6 +85,7 @@ export class GcRound {
   #roundNumber = 0;
   readonly #roundsByOwner = new Map<NodeId, Pick<ActorCounters, "round" | "promised">>();
   readonly #maxCounters = new Map<Actor, number>();
+  readonly #omittedActors = new Set<Actor>();
 
   constructor(deps: GcRoundDeps) {
     this.attempt = deps.attempt;
@@ -115,6 +121,7 @@ export class GcRound {
   }
 
   receive(now: Millis, from: NodeId, message: RoundReply): void {
+    if (message.kind === "loose") this.#omitActors(message.unmergedActors);
     switch (message.kind) {
       case "cut":
         if (this.#step !== "read-counters") return;
@@ -199,10 +206,12 @@ export class GcRound {
     this.#handoffCheckSentAt = now;
     for (const node of this.#awaitedNodes) {
       if (node === self) {
-        effects.store({ kind: "stray-data", partition, hintsOnly: true }, (outcome, later) => {
-          if (this.#step !== "strays") return;
-          if (outcome.kind === "stray-data" && outcome.hasNoStrays)
-            this.#onHandoffComplete(later, self);
+        const ignoredHints = this.#deps.tooLargeHints?.();
+        const work = { kind: "stray-data", partition, hintsOnly: true } as const;
+        effects.store(ignoredHints ? { ...work, ignoredHints } : work, (outcome, later) => {
+          if (this.#step !== "strays" || outcome.kind !== "stray-data") return;
+          this.#omitActors(outcome.unmergedActors);
+          if (outcome.hasNoStrays) this.#onHandoffComplete(later, self);
         });
       } else effects.send(node, { kind: "loose-ask", partition, attempt, epoch });
     }
@@ -231,9 +240,14 @@ export class GcRound {
   #syncWithOwners(now: Millis, step: "gather" | "spread"): void {
     this.#enterStep(now, step, []);
     this.#exchangeSucceeded = undefined;
-    this.#deps.compare((succeeded) => {
+    this.#deps.compare((succeeded, unmergedActors) => {
+      this.#omitActors(unmergedActors);
       if (this.#step === step) this.#exchangeSucceeded = succeeded;
     });
+  }
+
+  #omitActors(actors: readonly Actor[] = []): void {
+    for (const actor of actors) this.#omittedActors.add(actor);
   }
 
   #tickExchange(now: Millis): void {
@@ -284,7 +298,9 @@ export class GcRound {
       assert(this.#roundNumber > round, "a new watermark is above that of every owner");
     this.#step = "done";
     const { expiredBefore } = this.#deps;
-    const events = toSortedDots(this.#maxCounters);
+    const events = toSortedDots(this.#maxCounters).filter(
+      ({ actor }) => !this.#omittedActors.has(actor),
+    );
     const watermark = { round: this.#roundNumber, events, expiredBefore };
     this.#deps.onEnd(now, { kind: "proven", watermark });
   }

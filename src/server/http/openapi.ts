@@ -277,7 +277,13 @@ export const responses = {
         hintsPending: integer,
         transfers: integer,
       },
-      { usage: object(keyCount) },
+      {
+        usage: object(keyCount),
+        hintsUnmerged: integer,
+        unmergedKeys: array(
+          object({ bucket: string, key: string, nodes: array(integer), remedy: string }),
+        ),
+      },
     ),
   },
   activity: {

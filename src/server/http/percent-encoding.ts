@@ -2,6 +2,8 @@
 import { invalidArgument } from "../../errors.ts";
 import { quote } from "./responses.ts";
 
+export { percentEncode } from "../../core/base/binary.ts";
+
 /** Decodes part of a request target, in which each character stands for one byte. */
 export function percentDecode(text: string): Buffer {
   const decoded = text.replace(/%([0-9a-f]{2})?/gi, (_escape, hex: string | undefined) => {
@@ -9,14 +11,4 @@ export function percentDecode(text: string): Buffer {
     throw invalidArgument(`invalid percent escape in ${quote(text)}; write a literal % as %25`);
   });
   return Buffer.from(decoded, "latin1");
-}
-
-/** Escapes all but the unreserved characters, so that the result is safe in a path or a query. */
-export function percentEncode(bytes: Uint8Array): string {
-  return Buffer.from(bytes)
-    .toString("latin1")
-    .replace(
-      /[^\w.~-]/g,
-      (char) => `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`,
-    );
 }

@@ -1,3 +1,5 @@
+import { unmergedKeyRemedy } from "../../core/base/unmerged-keys.ts";
+
 /**
  * The `message` field of log events whose names do not explain themselves. Event names never
  * change, because alerts match on them. Messages are for people and may change.
@@ -53,6 +55,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "node.streamed": "an inbound partition transfer completed",
   "peer.clock-skew": "a peer's clock differs by over a minute; synchronize the clocks with NTP",
   "peer.clock-synchronized": "a peer's clock is within a minute of this node's again",
+  "node.unmerged-key": `a key's concurrent values are too large to merge; ${unmergedKeyRemedy}`,
   "node.up": "a peer is reachable again",
   "peer.connection-replaced":
     "replaced a connection that was dropped without a reset; check firewalls and NAT",
