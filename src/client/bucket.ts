@@ -58,7 +58,7 @@ import { runAtomic } from "./atomic.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
 import { mapConcurrently } from "./concurrency.ts";
 import { reportIfDegraded } from "./degraded.ts";
-import { incrementCombiner } from "./increment.ts";
+import { incrementCombiner } from "./increment-combiner.ts";
 import {
   boundOptionNames,
   checkExpiry,

@@ -1,0 +1,22 @@
+/** Combines a client's waiting increments of one key into one write of their sum. */
+import type { Outcome } from "./degraded.ts";
+import type { Combiner } from "./update-batch.ts";
+
+/** A larger increment is sent alone, so that its overflow fails no other call. */
+const combinedByMax = 2 ** 32;
+/** Bounds the sum of the absolute increments, so that every partial sum is a safe integer. */
+const combinedMagnitudeMax = 2 ** 52;
+
+/** Derives the total of each call from the last one. */
+export const incrementCombiner: Combiner<number, Outcome<number>> = {
+  shareOf: (by) =>
+    Math.abs(by) > combinedByMax ? Number.POSITIVE_INFINITY : Math.abs(by) / combinedMagnitudeMax,
+  async write(update, increments, entry) {
+    let later = increments.reduce((sum, by) => sum + by, 0);
+    const { value: total, degraded } = await update.increment(entry, later);
+    return increments.map((by) => {
+      later -= by;
+      return { status: "fulfilled", value: { value: total - later, degraded } };
+    });
+  },
+};
