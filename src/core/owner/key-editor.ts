@@ -138,8 +138,12 @@ export class KeyEditor {
   #patch(view: KeyView, update: UpdateOf<"patch">, operation: Operation): Edited | Failed {
     const expiry = this.#expiryAfter(view, update);
     const expirySetAt = expiry.version || undefined;
-    const patched = patchSiblings(view.visible, update.fields, (field, value, role) =>
-      this.#newSibling(view, value, operation, expiry, { expirySetAt, field, role }),
+    const patched = patchSiblings(
+      view.visible,
+      update.fields,
+      operation,
+      (field, value, role, after) =>
+        this.#newSibling(view, value, operation, expiry, { expirySetAt, field, role }, after),
     );
     if (patched.kind === "failed") return patched;
     this.#replace(view, patched.siblings, expiry, false);
@@ -199,9 +203,14 @@ export class KeyEditor {
     operation: Operation | undefined,
     { expiresAt }: Expiry,
     optional: OptionalFields,
+    after: Millis = -1,
   ): Sibling {
-    const sibling = { dot: unassignedDot, operation, time: this.#time, expiresAt, value };
-    return withOptionalFields(sibling, { ...optional, since: sinceFor(this.#time, view.since) });
+    const time = Math.max(this.#time, after + 1);
+    const sibling = { dot: unassignedDot, operation, time, expiresAt, value };
+    return withOptionalFields(sibling, {
+      ...optional,
+      since: sinceFor(time, view.since ?? this.#time),
+    });
   }
 
   /** Replaces the visible siblings. `holdsResets` means that a new one has the base of the others. */

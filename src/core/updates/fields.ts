@@ -6,7 +6,10 @@
  * a `removal` sibling, which names the values that it saw, and hides the field only in those.
  */
 import type { Failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { deadlineMsMax } from "../base/limits.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
+import type { Operation } from "../versions/operations.ts";
 import { holdsValue, isField } from "../versions/sibling.ts";
 import type { Sibling } from "../versions/versions.ts";
 import {
@@ -21,8 +24,13 @@ import {
   withPatch,
 } from "./patch.ts";
 
-/** Creates the sibling of a field, with the patch's ID, time and expiry. */
-export type NewField = (field: string, value: Uint8Array, role: "removal" | undefined) => Sibling;
+/** Creates the sibling of a field, with the patch's ID and expiry, and a time after `after`. */
+export type NewField = (
+  field: string,
+  value: Uint8Array,
+  role: "removal" | undefined,
+  after: Millis,
+) => Sibling;
 
 /** One value of a key, with the sibling that stands for it. */
 interface Overlay {
@@ -52,6 +60,7 @@ export function withFieldsApplied(siblings: readonly Sibling[]): Sibling[] {
 export function patchSiblings(
   siblings: readonly Sibling[],
   text: Uint8Array,
+  operation: Operation,
   newField: NewField,
 ): { readonly kind: "patched"; readonly siblings: Sibling[] } | Failed {
   const patch = splitObject(text);
@@ -64,21 +73,38 @@ export function patchSiblings(
     if (refusal !== undefined) return refusal;
   }
   const plain = siblings.filter(isPlain);
-  const patched = siblings.filter(
-    (one) =>
-      one.field === undefined ||
-      (!patch.has(one.field) && (holdsValue(one) || plain.some((value) => hides(one, value)))),
-  );
+  const patched: Sibling[] = [];
+  const rivalTimes = new Map<string, Millis>();
+  for (const one of siblings) {
+    const { field } = one;
+    const value = field === undefined ? undefined : patch.get(field);
+    if (value === undefined) {
+      if (one.role !== "removal" || plain.some((other) => hides(one, other))) patched.push(one);
+    } else if (!isNull(value) && mayBeSupersededBy(operation, one)) {
+      patched.push(one);
+      rivalTimes.set(field!, Math.max(one.time, rivalTimes.get(field!) ?? 0));
+    }
+  }
   for (const [name, value] of patch) {
     if (!isNull(value)) {
-      patched.push(newField(name, value, undefined));
+      patched.push(newField(name, value, undefined, rivalTimes.get(name) ?? 0));
       continue;
     }
     const seen = plain.filter((one) => objectOf(one.value)?.has(name));
     if (seen.length > 0)
-      patched.push(newField(name, encoder.encode(seen.flatMap(namesOf).join()), "removal"));
+      patched.push(newField(name, encoder.encode(seen.flatMap(namesOf).join()), "removal", 0));
   }
   return { kind: "patched", siblings: patched };
+}
+
+/**
+ * Whether another attempt of the sibling's patch may have superseded an earlier attempt of this one.
+ * If this attempt superseded the sibling in turn, both values would be lost. It outranks it instead.
+ */
+function mayBeSupersededBy({ at, retried }: Operation, sibling: Sibling): boolean {
+  const { operation } = sibling;
+  if (!retried || operation === undefined || !holdsValue(sibling)) return false;
+  return operation.at >= at - deadlineMsMax;
 }
 
 function overlaysOf(siblings: readonly Sibling[]): Overlay[] {

@@ -1,0 +1,53 @@
+import { expect, test } from "vitest";
+import { replicasOf, synchronize } from "../harness/key-replica.ts";
+
+// Each write is [text, role], and they are concurrent, in the order of their clocks.
+test.each([
+  [["0", "set"], ["5", "set"], 5],
+  [["5", "set"], ["0", "set"], 0],
+  [["5", "set"], ["99", "modify"], 5],
+  [["5", "set"], [undefined], 5],
+  [["99", "modify"], ["99", "modify"], "CONFLICT"],
+  [["90"], ["80"], "CONFLICT"],
+  [["7"], ["7"], 7],
+  [["99", "modify"], ["1", "degraded"], 99],
+  [["1", "degraded"], ["1", "degraded"], "CONFLICT"],
+])("%j beside %j gives %s, with or without increments", (first, second, expected) => {
+  for (const counts of [0, 1]) {
+    const { replicas } = replicasOf(2);
+    if (counts > 0) replicas[0].increment(100);
+    synchronize(replicas);
+    for (const [i, [text, role]] of [first, second].entries()) {
+      replicas[i].write(text, role);
+      if (counts > 0) replicas[i].increment(1);
+    }
+    synchronize(replicas);
+    const total = expected === "CONFLICT" ? expected : expected + 2 * counts;
+    expect(replicas[0].number).toBe(total);
+    const outcome = replicas[1].increment(0);
+    expect(outcome.code ?? outcome.count).toBe(total);
+  }
+});
+
+test("concurrent sets of plain integers stay siblings", () => {
+  const { replicas } = replicasOf(2);
+  replicas[0].write("1", "set");
+  replicas[1].write("2", "set");
+  synchronize(replicas);
+  expect(replicas[0].texts).toEqual(["1", "2"]);
+});
+
+test.each([
+  ["100", "set"],
+  ['{"type":"pn-counter","up":{"initial":100},"down":{}}', undefined],
+])("a degraded modify loses to the start value %s, and keeps the counts", (text, role) => {
+  const { replicas } = replicasOf(2);
+  const [a, b] = replicas;
+  a.write(text, role);
+  a.increment(-1);
+  b.increment(10);
+  b.degradedModify(11);
+  expect(b.increment(10).count).toBe(21);
+  synchronize(replicas);
+  expect([a.number, a.increment(1).count]).toEqual([119, 120]);
+});

@@ -1,0 +1,120 @@
+import { describe, expect, test } from "vitest";
+import { replicasOf, synchronize } from "../harness/key-replica.ts";
+
+function twoSides(prepare) {
+  const { replicas, clock } = replicasOf(2);
+  prepare(replicas[0]);
+  synchronize(replicas);
+  return { a: replicas[0], b: replicas[1], clock, heal: () => synchronize(replicas) };
+}
+
+describe.each([
+  ["increments", (replica) => replica.increment(100)],
+  ["a set", (replica) => replica.write("100", "set")],
+])("a counter that reached 100 by %s", (_name, prepare) => {
+  test.each([
+    [25_000, 25_000],
+    [25_000, 60_000],
+    [60_000, 3_000],
+  ])("takes the later of concurrent TTLs of %i and %i ms", (first, second) => {
+    const { a, b, clock, heal } = twoSides(prepare);
+    a.increment(5, { ttlMs: first });
+    clock.now = 8_000;
+    b.increment(1, { ttlMs: second });
+    heal();
+    const end = Math.max(first, 8_000 + second);
+    clock.now = end - 1;
+    expect(a.number).toBe(106);
+    clock.now = end + 10;
+    expect(a.number).toBeUndefined();
+  });
+
+  test("keeps the counts of a side that saw it expire while the other extended it", () => {
+    const { a, b, clock, heal } = twoSides(prepare);
+    a.increment(5, { ttlMs: 10_000 });
+    for (; clock.now < 30_000; clock.now += 5_000) b.increment(1, { ttlMs: 10_000 });
+    expect(a.increment(20, { ttlMs: 10_000 }).count).toBe(20);
+    heal();
+    expect(a.number).toBe(131);
+  });
+
+  test("expires although a concurrent increment has no TTL", () => {
+    const { a, b, clock, heal } = twoSides(prepare);
+    a.expire(1_000);
+    b.increment(1);
+    heal();
+    expect(b.increment(1).count).toBe(102);
+    clock.now = 2_000;
+    expect(b.number).toBeUndefined();
+  });
+
+  test("keeps only the increments of a side that missed its expiry", () => {
+    const { a, b, clock, heal } = twoSides(prepare);
+    a.expire(1_000);
+    clock.now = 2_000;
+    b.increment(1);
+    heal();
+    expect(a.number).toBe(1);
+    a.increment(1, { ttlMs: 60_000 });
+    heal();
+    expect(b.number).toBe(2);
+  });
+
+  test("is extended by an expire beside an increment", () => {
+    const { a, b, clock, heal } = twoSides(prepare);
+    a.expire(1_000);
+    heal();
+    a.expire(60_000);
+    b.increment(1);
+    heal();
+    clock.now = 30_000;
+    expect(a.number).toBe(101);
+  });
+
+  test.each([undefined, "text", "5"])("gives way to a write of %s beside an expire", (text) => {
+    const { a, b, clock, heal } = twoSides(prepare);
+    a.expire(1_000);
+    b.write(text, "set");
+    heal();
+    clock.now = 500;
+    expect(a.texts).toEqual(text === undefined ? [] : [text]);
+    clock.now = 2_000;
+    expect(a.texts).toEqual(text === undefined ? [] : [text]);
+  });
+});
+
+test("a slow clock does not add an ended lifetime to the next one", () => {
+  const { a, clock } = twoSides((replica) => replica.increment(100, { ttlMs: 1_000 }));
+  clock.now = 2_000;
+  a.increment(1);
+  clock.now = 500;
+  expect(a.increment(1).count).toBe(2);
+});
+
+test("a key keeps a bounded number of ended lifetimes", () => {
+  const { a, clock } = twoSides(() => {});
+  for (let i = 0; i < 20; i++, clock.now += 1_000) a.increment(1, { initialTtlMs: 500 });
+  expect(a.versions.siblings).toHaveLength(3);
+});
+
+test("the fields that had expired do not return beside a later patch", () => {
+  const { a, b, clock, heal } = twoSides((replica) => replica.patch({ book: 1 }));
+  a.expire(1_000);
+  clock.now = 2_000;
+  b.patch({ lamp: 1 });
+  heal();
+  expect(a.object).toEqual({ lamp: 1 });
+  a.patch({ pen: 1 }, { ttlMs: 60_000 });
+  expect(a.object).toEqual({ lamp: 1, pen: 1 });
+});
+
+test("an object keeps its expiry time when the field that brought it is removed", () => {
+  const { a, b, clock, heal } = twoSides(() => {});
+  a.patch({ book: 1 }, { ttlMs: 1_000 });
+  b.patch({ pen: 1 }, { ttlMs: 9_000 });
+  heal();
+  a.patch({ pen: null });
+  heal();
+  clock.now = 5_000;
+  expect(b.object).toEqual({ book: 1 });
+});
