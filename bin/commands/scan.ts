@@ -1,7 +1,7 @@
 /** scan: lists entries, in key order, except that a node's directory is in token order. */
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
-import type { Client } from "../../src/client/api.ts";
+import type { Client, Found } from "../../src/client/api.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../cli/arguments.ts";
 import { parseEncoding } from "../cli/bytes.ts";
@@ -82,7 +82,8 @@ async function scanNodeDirectory(invocation: Invocation, directory: NodeDirector
   const { collapseIfEqual } = await import("../../src/client/results.ts");
   await printLines(output, scanNodeEntries(invocation, directory), (entry) => {
     const values = collapseIfEqual(entry.values);
-    if (!output.json || keysOnly || options["number"]) return format(entry.key, values);
+    if (!output.json || keysOnly || options["number"])
+      return format(entry.key, values, entry.number);
     const line = nodeEntryLine(entry, options);
     return parseEncoding(options) === "text" ? withMembers(line, decodedMember(values)) : line;
   });
@@ -93,17 +94,22 @@ async function scanCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const format = entryFormatter(invocation);
   const range = parseClusterScanOptions(invocation);
-  const { collapseIfEqual, mergedValues } = await import("../../src/client/results.ts");
+  const { collapseIfEqual, mergedValues, verdictOf } = await import("../../src/client/results.ts");
   let count = 0;
-  const line = (key: Uint8Array, values: readonly Uint8Array[]): string => {
+  const line = (key: Uint8Array, found?: Found): string => {
     count += 1;
-    return options["count"] === true ? "" : format(key, collapseIfEqual(values));
+    if (options["count"] === true) return "";
+    return format(
+      key,
+      found ? collapseIfEqual(mergedValues(found)) : [],
+      found && verdictOf(found),
+    );
   };
   const print = (client: Client) => {
     const bucket = selectBucket(client, invocation);
     return options["count"] === true || options["keysOnly"] === true
-      ? printLines(output, bucket.keys(range), (key) => line(key, []))
-      : printLines(output, bucket.scan(range), ([key, found]) => line(key, mergedValues(found)));
+      ? printLines(output, bucket.keys(range), (key) => line(key))
+      : printLines(output, bucket.scan(range), ([key, found]) => line(key, found));
   };
   await withBulkClient(invocation, print, "aware");
   if (options["count"] === true) await output.result({ count }, `${count}\n`);

@@ -8,21 +8,15 @@ import type { KeyRange } from "./base/key-range.ts";
 import type { SnapshotPlan } from "./base/snapshot.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
+import type { NumberVerdict } from "./updates/counter.ts";
 import type { CounterSibling, CountsRead } from "./updates/counter-base.ts";
 import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
-import type { NumberVerdict } from "./updates/start-values.ts";
 import { isStepOrRead, type StepResult, type TransactionStep } from "./updates/transaction-step.ts";
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
 import type { Edit } from "./versions/edit.ts";
 import type { Operation } from "./versions/operations.ts";
-import type {
-  CausalContext,
-  CounterBase,
-  Entry,
-  Sibling,
-  StartRole,
-  Versions,
-} from "./versions/versions.ts";
+import type { StartRole } from "./versions/sibling.ts";
+import type { CausalContext, CounterBase, Entry, Sibling, Versions } from "./versions/versions.ts";
 
 /** What one owner has stored for a changed key. */
 export interface ReportedState {

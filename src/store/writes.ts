@@ -33,6 +33,7 @@ import {
   emptyWatermark,
 } from "../core/versions/gc-watermark.ts";
 import { mergeLww } from "../core/versions/lww-merge.ts";
+import { withoutFields } from "../core/versions/sibling.ts";
 import { truncate } from "../core/versions/vector.ts";
 import type { Entry } from "../core/versions/versions.ts";
 import {
@@ -47,7 +48,6 @@ import {
   merge,
   noVersions,
   type Versions,
-  withoutFields,
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";

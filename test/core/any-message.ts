@@ -9,6 +9,7 @@ import type { MessageKind } from "../../src/core/protocol/kinds.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { stepOutcomes } from "../../src/core/updates/transaction-step.ts";
 import type { Operation } from "../../src/core/versions/operations.ts";
+import { siblingRoles } from "../../src/core/versions/sibling.ts";
 import {
   type CausalContext,
   compareDots,
@@ -85,6 +86,9 @@ const siblings = dots.chain((found) =>
           value,
           expirySetAt: fc.option(time, { nil: undefined }),
           counterBase: fc.option(fc.record({ setAt: time, replaced: value }), { nil: undefined }),
+          field: fc.option(text, { nil: undefined }),
+          role: fc.option(fc.constantFrom(...siblingRoles), { nil: undefined }),
+          since: fc.option(fc.constant(0), { nil: undefined }),
         }),
     ),
   ),
@@ -187,6 +191,12 @@ const update = fc.oneof(
   fc.record({ kind: fc.constant("set" as const), value, condition, ...expiry }),
   fc.record({ kind: fc.constant("delete" as const), condition }),
   fc.record({ kind: fc.constant("expire" as const), ttlMs: time }),
+  fc.record({
+    kind: fc.constant("patch" as const),
+    fields: value,
+    initialTtlMs: optionalTime,
+    ...expiry,
+  }),
   fc.record({
     kind: fc.constant("increment" as const),
     by: fc.maxSafeInteger(),

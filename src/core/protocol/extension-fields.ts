@@ -12,9 +12,9 @@ import {
 } from "../commands.ts";
 import type { Message, MessageOf } from "../messages.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import type { NumberVerdict } from "../updates/start-values.ts";
+import type { NumberVerdict } from "../updates/counter.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
-import { startRoles } from "../versions/versions.ts";
+import { startRoles } from "../versions/sibling.ts";
 import { hash, varints } from "./background-messages.ts";
 import { healthReport } from "./health.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";

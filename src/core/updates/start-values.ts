@@ -23,8 +23,6 @@ import {
   withStart,
 } from "./counter.ts";
 
-export type { NumberVerdict };
-
 export interface FoldedSiblings {
   readonly siblings: readonly Sibling[];
   /** Undefined if `numberOf` gives the same for their values. */

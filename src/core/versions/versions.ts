@@ -42,7 +42,6 @@ import {
   withEvent,
 } from "./vector.ts";
 
-export { type StartRole, startRoles, withoutFields } from "./sibling.ts";
 export type { CounterBase, Dot, Sibling };
 
 /** The writes that a read saw. A write with this context supersedes them. Opaque to clients. */

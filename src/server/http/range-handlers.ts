@@ -1,8 +1,9 @@
 /** Handles the listing of keys and the deletion of a prefix. */
 import type { Key } from "../../core/base/key.ts";
 import { pageKeysMax } from "../../core/base/limits.ts";
+import type { PageEntry } from "../../core/commands.ts";
+import type { NumberVerdict } from "../../core/updates/counter.ts";
 import { valueTypeOf } from "../../core/updates/value-type.ts";
-import type { Entry } from "../../core/versions/versions.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
 import type { Operations } from "../requests/operations.ts";
 import { checkNoBody, encodeValue, totalOf } from "./json-body.ts";
@@ -24,7 +25,7 @@ export async function listKeys(
   return jsonResponse({ keys, next });
 }
 
-function describeEntry(operations: Operations, entry: Entry, query: Query): object {
+function describeEntry(operations: Operations, entry: PageEntry, query: Query): object {
   const { value, values, expiresAt, version } = operations.resolveEntry(entry);
   const details = query.details && {
     bytes: value?.length ?? values.reduce((sum, one) => sum + one.length, 0),
@@ -33,17 +34,22 @@ function describeEntry(operations: Operations, entry: Entry, query: Query): obje
     version,
     ...valueTypeOf(value === undefined ? values : [value]),
   };
-  return { key: percentEncode(entry.key.bytes), ...contentOf(value, values, query), ...details };
+  return {
+    key: percentEncode(entry.key.bytes),
+    ...contentOf(value, values, entry.number, query),
+    ...details,
+  };
 }
 
 function contentOf(
   value: Uint8Array | undefined,
   values: readonly Uint8Array[],
+  verdict: NumberVerdict | undefined,
   query: Query,
 ): object {
   if (query.as === "number") {
     try {
-      return { value: totalOf(value, values) };
+      return { value: totalOf(value, values, verdict) };
     } catch (error) {
       // One key that is not a counter must not hide the rest of the listing.
       if (!isClusterError(error)) throw error;
