@@ -219,6 +219,7 @@ describe("imports", () => {
       "src/core/base/limits.ts",
       "src/core/crdt/crdt.ts",
       "src/core/crdt/pn-counter.ts",
+      "src/core/crdt/prefixes.ts",
       "src/core/updates/counter.ts",
       "src/errors.ts",
       "src/node-settings.ts",

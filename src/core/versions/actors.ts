@@ -1,5 +1,6 @@
+/** Lists the actors that a record names. */
 import type { Actor } from "../base/ids.ts";
-import type { Versions } from "../versions/versions.ts";
+import type { Versions } from "./versions.ts";
 
 /**
  * Returns the actors of every write that the versions hold or supersede. If an owner could not merge

@@ -1,3 +1,4 @@
+/** The text of log events. */
 import { unmergedKeyRemedy } from "../../core/base/unmerged-keys.ts";
 
 /**
