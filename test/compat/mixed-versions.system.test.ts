@@ -375,6 +375,34 @@ test.each(["0.4.0", "0.5.0"])(
   },
 );
 
+test("patches start after the last upgrade from 0.5.0, and its client reads the object", async () => {
+  const library = libraries["0.5.0"];
+  const settings = { partitions: 4, n: 2, r: 2, w: 2 };
+  const old = await startReleased("patches-1", settings, library);
+  const current = await world.start("patches-2", { ...settings, join: [old.address] });
+  await current.joined;
+  const options = { timeoutMs: 30_000, valueEncoding: "json" };
+  const oldClient = await owned(library.connect(current.address, options));
+  const newClient = await owned(connect(current.address, options));
+  await oldClient.set("cart", { book: 1, pen: 1 });
+  const refusal = { code: "PROTOCOL_UNSUPPORTED" };
+  await expect(newClient.patch("cart", { lamp: 1 })).rejects.toMatchObject(refusal);
+
+  await old.close();
+  await world.start("patches-1", { ...settings, listen: old.address });
+  await expect
+    .poll(() => oldClient.admin("status"))
+    .toMatchObject({ clusterProtocol: protocolVersionMax, transfers: 0, missingLinks: [] });
+  const upgradedClient = await owned(connect(current.address, options));
+  await upgradedClient.patch("cart", { lamp: 2, book: null });
+  expect((await oldClient.get("cart")).values).toEqual([{ lamp: 2, pen: 1 }]);
+  const scanned = [];
+  for await (const [, { values }] of oldClient.scan()) scanned.push(...values);
+  expect(scanned).toEqual([{ lamp: 2, pen: 1 }]);
+  await oldClient.set("cart", { mug: 1 });
+  expect((await upgradedClient.get("cart")).values).toEqual([{ mug: 1 }]);
+});
+
 test("open of 0.5.0 refuses an upgraded directory, and its kvctl restores a backup of it", async () => {
   const library = libraries["0.5.0"];
   const [upgraded, restored, file] = ["open", "open-restored", "open.backup"].map((name) =>
