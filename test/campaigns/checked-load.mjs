@@ -19,6 +19,10 @@ const transientCodes = new Set([
   "CONFLICT",
 ]);
 
+export function isTransient({ code }) {
+  return transientCodes.has(code);
+}
+
 /** Runs one worker for each kind of operation, and records the history of each key. */
 class CheckedLoad {
   /** Successful operations, by worker. */
@@ -175,7 +179,7 @@ export class UpgradeLoad extends CheckedLoad {
 
   /** `clients` is `{ old, new }`. */
   constructor(clients) {
-    super({ pauseMs: 20, isTolerated: ({ code }) => transientCodes.has(code) });
+    super({ pauseMs: 20, isTolerated: isTransient });
     this.#clients = clients;
   }
 

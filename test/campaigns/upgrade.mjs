@@ -2,7 +2,8 @@
  * `npm run campaign -- upgrade [VERSION...]` tests a rolling upgrade of three nodes from each
  * given release (default: all), under load from old and new clients. It also rolls one node back,
  * and verifies every acknowledged write. From 0.3.0, the load includes a consistent bucket and
- * Redis values. From 0.4.0, it includes transactions and watches.
+ * Redis values. From 0.4.0, it includes transactions, watches, and ordinary counters that are
+ * set, deleted and expired.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -22,6 +23,7 @@ import { checkWatchesRefused, checkWatchesWork } from "../compat/watches.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
 import { ConsistentLoad } from "./consistent-load.mjs";
+import { CounterLoad } from "./counter-load.mjs";
 import { TransactionLoad } from "./transaction-load.mjs";
 
 const versions = process.argv.length > 2 ? process.argv.slice(2) : releasedVersions;
@@ -73,6 +75,8 @@ async function run() {
   await consistentLoad?.start(load);
   const transactionLoad = releaseHasProtocol4() ? new TransactionLoad(clients) : undefined;
   await transactionLoad?.start(load);
+  const counterLoad = releaseHasProtocol4() ? new CounterLoad(clients) : undefined;
+  await counterLoad?.start(load);
   await load.progress(20);
 
   // SIGKILL skips the clean shutdown, so an upgraded or rolled-back node must replay the WAL
@@ -88,6 +92,8 @@ async function run() {
     log(`${action} node ${id} (${signal})`);
     await stop(id, signal);
     await load.progress(10);
+    // The stopped node misses this round, and receives it from nodes of another release.
+    await counterLoad?.runRound();
     await start(id, version);
     log(`  node ${id} runs ${builds[version].manifest.version}`);
     await waitUntilHealthy();
@@ -97,6 +103,7 @@ async function run() {
     await checkBlobFiles();
     await checkUpdateKeepsTtl();
     await checkSharedCounter();
+    await counterLoad?.runRound();
     await checkConsistentBucket();
     await checkWatch();
     await checkTransactions();
@@ -108,6 +115,7 @@ async function run() {
   log(`verified ${await load.verify()} keys with both clients`);
   if (consistentLoad) log(`verified ${await consistentLoad.verify()} consistent and Redis writes`);
   if (transactionLoad) log(`verified ${await transactionLoad.verify()} transfers and both watches`);
+  if (counterLoad) log(`verified ${await counterLoad.verify()}`);
   log("completed operations:", load.completed);
   log(`${load.failures.length} failed operations:`, new Set(load.failures));
   await checkOldKvctl();
@@ -128,7 +136,7 @@ function releaseHasProtocol3() {
   return protocols.old >= 3;
 }
 
-/** Protocol 4 added transactions and watches. */
+/** Protocol 4 added transactions, watches, and sets of a counter at its owner. */
 function releaseHasProtocol4() {
   return protocols.old >= 4;
 }
