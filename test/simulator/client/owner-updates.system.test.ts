@@ -133,8 +133,8 @@ describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
         const total = await s.settle(other.getNumber(key));
         expect(total, key).toBeGreaterThanOrEqual(start);
         expect(total, key).toBeLessThanOrEqual(start + count);
-        // In the owner's queue, the set leaves no sibling.
-        if (!isDecimal) expect(siblingsMax, key).toBe(1);
+        // The start value and the counts are one sibling each.
+        if (!isDecimal) expect(siblingsMax, key).toBeLessThanOrEqual(2);
       }
     }),
   );
@@ -165,17 +165,30 @@ describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
       expect([...(await s.settle(bucket.modify("k", same, view)))!]).toEqual([...own]);
     }));
 
-  test("different integers are a conflict, and equal ones are one start value", () =>
+  test("of concurrent integers without a context, the later is the start value", () =>
     runInBucket(kind, {}, async (s) => {
       const bucket = await s.via([1]);
-      for (const other of [-3, 70]) {
+      for (const other of [-3, 5, 70]) {
         await s.settle(bucket.set("k", 5));
         await s.settle(bucket.put("k", other));
+        expect(await s.settle(bucket.getNumber("k"))).toBe(other);
+        expect(await s.settle(bucket.increment("k"))).toBe(other + 1);
+      }
+    }));
+
+  test("different integers with one context are a conflict, and equal ones are one start value", () =>
+    runInBucket(kind, {}, async (s) => {
+      const bucket = await s.via([1]);
+      const putBoth = async (...numbers: number[]): Promise<void> => {
+        const { context } = await s.settle(bucket.set("k", 0));
+        for (const number of numbers) await s.settle(bucket.put("k", number, { context }));
+      };
+      for (const other of [-3, 70]) {
+        await putBoth(5, other);
         await expect(s.settle(bucket.getNumber("k"))).rejects.toMatchObject(conflict);
         await expect(s.settle(bucket.increment("k"))).rejects.toMatchObject(conflict);
       }
-      await s.settle(bucket.set("k", 5));
-      await s.settle(bucket.put("k", 5));
+      await putBoth(5, 5);
       expect(await s.settle(bucket.increment("k"))).toBe(6);
     }));
 });

@@ -221,9 +221,10 @@ describe.each([
   test.each<[string, Step[]]>([
     ["a set", [set(7, 2_000)]],
     ["a set and its increment", [set(7, 2_000), add(10)]],
-  ])("keeps only a concurrent increment after the expiry of %s", (_, steps) =>
+  ])("keeps only a concurrent increment that follows the expiry of %s", (_, steps) =>
     runInBucket("siblings", { ...twoSites, gcTuning }, async (s) => {
-      const [east, west] = await diverge(s, first, steps, [add(1)]);
+      const wait: Step = () => s.cluster.pause(2_500);
+      const [east, west] = await diverge(s, first, steps, [wait, add(1)]);
       expect(await s.settle(east.getNumber("k"))).toBe(1);
       await s.settle(east.expire("k", 600_000));
       await s.cluster.run(15_000);
@@ -232,6 +233,14 @@ describe.each([
       expect(await s.settle(west.increment("k"))).toBe(2);
     }),
   );
+
+  test("expires as a whole with a set, beside an earlier increment without a TTL", () =>
+    runInBucket("siblings", twoSites, async (s) => {
+      const [east] = await diverge(s, first, [set(7, 20_000)], [add(1)]);
+      expect(await s.settle(east.getNumber("k"))).toBe(8);
+      await s.cluster.run(6_000);
+      expect(await s.settle(east.getNumber("k"))).toBeUndefined();
+    }));
 
   test("counts each increment once between a get and a put with its context", () =>
     runInBucket("siblings", {}, async (s) => {
@@ -334,7 +343,7 @@ describe("a put with the context of a counter at 100", () => {
       expect(await s.settle(free.getNumber("k"))).toBe(102);
     }));
 
-  test("overwrites the stored counts once the version that it read is forgotten", () =>
+  test("keeps a later increment across a restart", () =>
     runInBucket("siblings", { nodes: 1, n: 1, r: 1, w: 1 }, async (s) => {
       const bucket = await s.via([1]);
       await s.settle(bucket.increment("k", 100));
@@ -344,7 +353,7 @@ describe("a put with the context of a counter at 100", () => {
       await s.cluster.restart(1);
       await s.cluster.run(3_000);
       await s.settle(bucket.put("k", 101, { context }));
-      expect(await s.settle(bucket.increment("k", 10))).toBe(111);
+      expect(await s.settle(bucket.increment("k", 10))).toBe(112);
     }));
 });
 
