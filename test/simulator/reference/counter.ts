@@ -1,0 +1,60 @@
+/**
+ * The reference model of a counter with an observed reset: a reset removes exactly the counts that
+ * it saw. The total is the start value plus the remaining counts.
+ */
+import { latestOf, unseenBy, type Write } from "./writes.ts";
+
+export type CounterChange =
+  | { readonly kind: "increment"; readonly by: number }
+  /** A `put` has the context of a read, so its number may depend on that read. */
+  | { readonly kind: "set" | "put"; readonly value: number }
+  /** Stores `value`, which is `by` more than the total that it read. */
+  | {
+      readonly kind: "modify";
+      readonly value: number;
+      readonly by: number;
+      readonly isDegraded: boolean;
+    }
+  | { readonly kind: "delete" };
+
+/** Undefined is an absent key. */
+export type Total = number | undefined | "CONFLICT";
+
+type CounterWrite = Write<CounterChange>;
+
+/** Returns the permitted results of a read. There are several only beside a concurrent `modify`. */
+export function totalsOf(writes: readonly CounterWrite[]): Total[] {
+  // A `modify` that could not read a value may lose to it.
+  const mayLose = (write: CounterWrite): boolean =>
+    isDegraded(write) &&
+    writes.some((other) => other !== write && !write.saw.has(other) && !other.saw.has(write));
+  const rest = writes.filter((write) => !mayLose(write));
+  const lost = rest.length < writes.length ? totalsOf(rest).filter((one) => one !== undefined) : [];
+  return [...new Set([...evaluate(writes, "resets"), ...evaluate(writes, "adds"), ...lost])];
+}
+
+/** A `modify` either resets the counter to its result, or adds its difference as an increment does. */
+function evaluate(writes: readonly CounterWrite[], modify: "resets" | "adds"): Total[] {
+  const resetKinds = ["set", "put", "delete", ...(modify === "resets" ? ["modify"] : [])];
+  const resets = writes.filter(({ change }) => resetKinds.includes(change.kind));
+  const remaining = unseenBy(resets, writes);
+  const counts = remaining.flatMap((write) =>
+    "by" in write.change && !resets.includes(write) ? [write.change.by] : [],
+  );
+  const sum = counts.reduce((a, b) => a + b, 0);
+  const starts = remaining.filter((write) => resets.includes(write) && "value" in write.change);
+  if (starts.length === 0) return [counts.length === 0 ? undefined : sum];
+  const totalFrom = ({ change }: CounterWrite): number =>
+    ("value" in change ? change.value : 0) + sum;
+  // The latest set wins, as if it had followed the other calls.
+  const sets = starts.filter(({ change }) => change.kind === "set");
+  if (sets.length > 0) return latestOf(sets).map(totalFrom);
+  // Each other number may hold a change, so none of them wins, unless the rest could not read.
+  const informed = starts.filter((write) => !isDegraded(write));
+  if (starts.length === 1) return starts.map(totalFrom);
+  return informed.length === 1 ? ["CONFLICT", ...informed.map(totalFrom)] : ["CONFLICT"];
+}
+
+function isDegraded({ change }: CounterWrite): boolean {
+  return change.kind === "modify" && change.isDegraded;
+}
