@@ -112,7 +112,15 @@ const rareFaults: Readonly<Record<string, readonly string[]>> = {
   "disk-foreign": ["crash"],
 };
 /** These operations use an ordinary bucket of their own. */
-const ordinaryOnly = ["contexts", "equal-results", "call-order", "session", "last-write"];
+const ordinaryOnly = [
+  "contexts",
+  "equal-results",
+  "call-order",
+  "session",
+  "last-write",
+  "counter-model",
+  "map-model",
+];
 export const lastingNames = [...lastingFaultNames, "burst"];
 const lastingShapes: { nodes?: number; n?: number; dcs?: number }[] = [
   ...Array(7).fill({}),
@@ -175,7 +183,7 @@ export function chooseSituation(options: RunOptions): Situation {
   const operations = override(operationNames, [
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
     ...subset(operationNames, usesAllOperations ? 100 : pick("operations", [10, 25, 50])),
-    ...subset(["increment", "drop-bucket", "atomic"], 50),
+    ...subset(["increment", "patch", "drop-bucket", "atomic"], 50),
   ])
     .filter((name) =>
       name === "transfer" || name === "snapshot"

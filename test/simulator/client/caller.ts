@@ -7,6 +7,7 @@ import type { Attempt } from "../model/attempt.ts";
 import {
   type BucketKind,
   type Encoding,
+  isPatchable,
   type KeyRequest,
   type ModelBucket,
   ModelKey,
@@ -25,6 +26,7 @@ export interface CallMix {
   /** The percentage of writes that have a TTL. */
   readonly ttlPercent: number;
   readonly buckets: readonly BucketKind[];
+  readonly operations?: readonly string[];
   /** Whether a bucket may be ordinary when it is created again. */
   readonly allowsOrdinary: boolean;
   /** The percentage of calls with a timeout below a second. */
@@ -113,6 +115,8 @@ export class Caller {
   #addKey(bucket: ModelBucket, encoding?: Encoding): ModelKey {
     const encodings: Encoding[] =
       bucket.kind === "union" ? ["array"] : ["decimal", "decimal", "decimal", "padded"];
+    if (isPatchable(bucket) && this.situation.operations?.includes("patch"))
+      encodings.push("object", "object");
     const name = `k${this.random.below(10)}-${this.model.newId()}`;
     const added = new ModelKey(name, encoding ?? this.pick(encodings)!);
     bucket.keys.push(added);

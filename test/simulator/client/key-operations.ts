@@ -1,6 +1,8 @@
 /** The client's calls on single keys and on batches. */
 import type { Found, Stored, WriteResult } from "../../../src/client/api.ts";
 import {
+  fieldOf,
+  isPatchable,
   type KeyRequest,
   type ModelBucket,
   type ModelKey,
@@ -95,9 +97,9 @@ function importKey(caller: Caller, name: string, bucket: ModelBucket, chosen?: M
   return caller.call(attempt, [bucket, key], { kind: "set", amount }, async () => {
     const found = bucket.isConsistent ? undefined : await handle.get(key.name, { timeoutMs });
     const siblings = [{ value: key.add(undefined, amount) }];
-    return observeStored(
-      await handle.putSiblings(key.name, siblings, { context: found?.context, timeoutMs }),
-    );
+    const options = { context: found?.context, timeoutMs };
+    const stored = await handle.putSiblings(key.name, siblings, options);
+    return { ...observeStored(stored), replaced: found && observeFound(bucket, found).values };
   });
 }
 
@@ -163,6 +165,22 @@ export const keyOperations: Record<string, Operation> = {
       await resetBesideIncrement(caller, name, bucket, key);
   }, isCountable),
 
+  /** Adds a field, and removes some earlier ones. The reference workloads also overwrite fields. */
+  patch: onKey((caller, name, bucket) => {
+    const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket, "object")];
+    const [amount, ttlMs] = [key.nextAmount(), caller.pickTtlMs()];
+    const removes = [amount / 4, amount / 16, amount / 64].filter(
+      (earlier) => earlier >= key.firstAmount && caller.chance(25),
+    );
+    const removals = Object.fromEntries(removes.map((one) => [fieldOf(one), null]));
+    const fields = { ...removals, [fieldOf(amount)]: amount };
+    const options = { timeoutMs: attempt.timeoutMs, ttlMs: ttlMs || undefined };
+    const request: KeyRequest = { kind: "patch", amount, removes, ttlMs, setsExpiry: ttlMs > 0 };
+    return caller.call(attempt, [bucket, key], request, async () =>
+      observeStored(await caller.handleOf(bucket).patch(key.name, fields, options)),
+    );
+  }, isPatchable),
+
   modify: onKey((caller, name, bucket) => {
     const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket)];
     const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
@@ -173,9 +191,12 @@ export const keyOperations: Record<string, Operation> = {
         valuesRead.push(old);
         return key.add(old, amount);
       };
-      return {
-        values: [numberIn((await caller.handleOf(bucket).modify(key.name, add, { timeoutMs }))!)],
+      let isDegraded = false;
+      const onDegraded = (): void => {
+        isDegraded = true;
       };
+      const value = await caller.handleOf(bucket).modify(key.name, add, { timeoutMs, onDegraded });
+      return { values: [numberIn(value!)], isDegraded };
     });
   }),
 

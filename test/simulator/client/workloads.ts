@@ -9,6 +9,8 @@ import { keyOf } from "../../../src/core/base/key.ts";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import { isClusterError, messageOf } from "../../../src/errors.ts";
 import type { SimCluster } from "../harness/cluster.ts";
+import { counterType, mapType } from "../reference/calls.ts";
+import { ModelWorkload } from "../reference/workload.ts";
 import { Register, unlessFailed } from "./register.ts";
 import { Snapshots } from "./snapshots.ts";
 import type { Workload, WorkloadDeps } from "./workload.ts";
@@ -25,6 +27,8 @@ export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   "call-order": (deps) => new CallOrder(deps),
   session: (deps) => new SessionReads(deps),
   "equal-results": (deps) => new EqualResults(deps),
+  "counter-model": (deps) => new ModelWorkload(deps, counterType),
+  "map-model": (deps) => new ModelWorkload(deps, mapType),
   transfer: (deps) => new Transfers(deps),
   snapshot: (deps) => new Snapshots(deps),
 };

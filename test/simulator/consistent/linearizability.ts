@@ -275,11 +275,11 @@ function classifyUnknownWrites(
 ): Action[][] {
   const effectOf = ({ key, call }: Action["parts"][number]): unknown[] => {
     const history = histories[key]!;
-    const { kind, value = 0, by, ttlMs, setsExpiry, condition, version } = call;
+    const { kind, value = 0, by, removes, ttlMs, setsExpiry, condition, version } = call;
     const increments = history.filter((one) => one.kind === "increment").length;
     const mayShowValue = ({ result = -1 }: Call) => result >= value && result <= value + increments;
     const isUnseen = call.isUnseen ?? (kind !== "set" || !history.some(mayShowValue));
-    return [key, kind, !isUnseen && (by ?? value), ttlMs, setsExpiry, condition, version];
+    return [key, kind, !isUnseen && (by ?? value), removes, ttlMs, setsExpiry, condition, version];
   };
   const classes = new Map<string, Action[]>();
   for (const action of actions.filter(({ outcome }) => outcome === "unknown")) {

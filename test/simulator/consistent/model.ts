@@ -2,11 +2,13 @@
 
 /** One call, as its client observed it. Times are the simulator's true time. */
 export interface Call {
-  readonly kind: "get" | "check" | "set" | "delete" | "increment" | "expire";
+  readonly kind: "get" | "check" | "set" | "delete" | "increment" | "patch" | "expire";
   /** The value of a set. */
   readonly value?: number | undefined;
   /** The amount of an increment. Default: 1. */
   readonly by?: number | undefined;
+  /** A patch adds the power of four `by`, and subtracts each of these that the value contains. */
+  readonly removes?: readonly number[] | undefined;
   /** True if no result shows this write. Default: the checker infers it, for increments by 1. */
   readonly isUnseen?: boolean | undefined;
   /** For an increment, the initial TTL. 0 or undefined means no expiry. */
@@ -85,6 +87,13 @@ export function step(state: State, call: Call, skewMs: number): State | undefine
       const value = (state.value ?? 0) + (call.by ?? 1);
       if (call.outcome === "ok" && call.result !== value) return undefined;
       const expiry = !exists || call.setsExpiry ? expiryOf(call, skewMs) : {};
+      return withVersion({ ...state, value, ...expiry }, call);
+    }
+    case "patch": {
+      const old = state.value ?? 0;
+      const removed = call.removes!.filter((amount) => Math.floor(old / amount) % 4 > 0);
+      const value = removed.reduce((rest, amount) => rest - amount, old + call.by!);
+      const expiry = call.setsExpiry ? expiryOf(call, skewMs) : {};
       return withVersion({ ...state, value, ...expiry }, call);
     }
   }

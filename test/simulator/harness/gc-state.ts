@@ -3,7 +3,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { PartitionGcState } from "../../../src/core/events.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { isEmpty } from "../../../src/core/versions/versions.ts";
+import { isDeleted, isEmpty } from "../../../src/core/versions/versions.ts";
 import { keyNamed } from "../consistent/recorder.ts";
 import type { ModelBucket } from "../model/history.ts";
 import type { SimCluster } from "./cluster.ts";
@@ -41,7 +41,7 @@ export async function awaitCollection(
     for (const owner of ring.owners(ring.partitionOf(key))) {
       for (;;) {
         const versions = await versionsAt(cluster, owner, key);
-        if (isEmpty(versions) || versions.siblings.length > 0) break;
+        if (isEmpty(versions) || !isDeleted(versions)) break;
         if (cluster.timeline.now >= until)
           return [`node ${owner} keeps the tombstone of ${name}: ${JSON.stringify(versions)}`];
         await cluster.run(1_000);

@@ -2,7 +2,7 @@
  * The buckets and keys that the model follows, and the calls of each key.
  *
  * Every value stands for a number, and every write of a key has its own power of four as its
- * amount. A set stores its amount, and an increment or a `modify` adds it. The base-4 digits of a
+ * amount. A set stores its amount, and an increment, a patch or a `modify` adds it. The base-4 digits of a
  * value therefore name the writes that it contains, and a digit above 1 is a write that applied twice.
  */
 import { isPnCounter, numberOf } from "../../../src/core/updates/counter.ts";
@@ -11,11 +11,14 @@ import type { Call } from "../consistent/model.ts";
 export const bucketKinds = ["siblings", "lww", "counter", "union", "consistent", "redis"] as const;
 export type BucketKind = (typeof bucketKinds)[number];
 
-/** A decimal integer, the same with spaces up to the blob threshold, or a JSON array of amounts. */
-export type Encoding = "decimal" | "padded" | "array";
+/**
+ * A decimal integer, the same with spaces up to the blob threshold, a JSON array of amounts, or a
+ * JSON object with a field for each amount.
+ */
+export type Encoding = "decimal" | "padded" | "array" | "object";
 
 export interface KeyRequest
-  extends Pick<Call, "ttlMs" | "setsExpiry" | "condition" | "isRedis" | "pipeline"> {
+  extends Pick<Call, "ttlMs" | "setsExpiry" | "removes" | "condition" | "isRedis" | "pipeline"> {
   /** `put` has no context. `list` and `clear` stand for one key of a call on a range. */
   readonly kind:
     | "get"
@@ -24,6 +27,7 @@ export interface KeyRequest
     | "set"
     | "put"
     | "increment"
+    | "patch"
     | "modify"
     | "delete"
     | "clear"
@@ -34,6 +38,8 @@ export interface KeyRequest
 export interface Observation extends Pick<Call, "existed" | "version"> {
   /** The numbers that the call returned: the siblings of a read, or the result of an update. */
   readonly values?: readonly number[] | undefined;
+  /** The numbers of the read whose context a write had. */
+  readonly replaced?: readonly number[] | undefined;
   /** The result of a listing without values. */
   readonly isListed?: boolean | undefined;
   readonly isDegraded?: boolean | undefined;
@@ -94,6 +100,8 @@ export class ModelKey {
   /** Returns `text` plus `amount`. Without `text`, returns the value of a set. */
   add(text: string | undefined, amount: number): string {
     if (this.encoding === "array") return JSON.stringify([JSON.parse(text ?? "[]"), amount].flat());
+    if (this.encoding === "object")
+      return JSON.stringify({ ...JSON.parse(text ?? "{}"), [fieldOf(amount)]: amount });
     const sum = Number(text ?? 0) + amount;
     if (Number.isNaN(sum)) throw new Error(`modify of ${this.name} received ${text}`);
     return `${sum}`.padEnd(this.encoding === "padded" ? paddedBytes : 0);
@@ -122,11 +130,19 @@ export class ModelBucket {
   }
 }
 
+export function isPatchable({ kind }: ModelBucket): boolean {
+  return kind === "siblings" || kind === "consistent";
+}
+
+export function fieldOf(amount: number): string {
+  return `f${amount}`;
+}
+
 /** Returns the number that a value stands for, or NaN. */
 export function numberIn(value: string | Uint8Array): number {
   const text = Buffer.from(value).toString().trimEnd();
-  if (!text.startsWith("[")) return numberOf([Buffer.from(text)]) ?? Number.NaN;
-  return (JSON.parse(text) as number[]).reduce((sum, amount) => sum + amount, 0);
+  if (!/^(\[|\{"f)/.test(text)) return numberOf([Buffer.from(text)]) ?? Number.NaN;
+  return Object.values<number>(JSON.parse(text)).reduce((sum, amount) => sum + amount, 0);
 }
 
 /**
@@ -152,6 +168,11 @@ export function countIn(value: number, amount: number): number {
 
 export function isWrite({ kind }: KeyRequest): boolean {
   return kind !== "get" && kind !== "check" && kind !== "list";
+}
+
+/** Whether the caller read the key, and then wrote a value that may depend on that read. */
+export function isReadThenWrite({ kind, operation }: KeyCall): boolean {
+  return kind === "modify" || operation === "import";
 }
 
 export function mayBeApplied(call: KeyCall): boolean {

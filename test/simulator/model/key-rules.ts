@@ -9,6 +9,7 @@ import type { Call } from "../consistent/model.ts";
 import { type Condition, type Conditions, settleMs } from "./conditions.ts";
 import {
   countIn,
+  isReadThenWrite,
   isWrite,
   type KeyCall,
   type ModelBucket,
@@ -179,12 +180,14 @@ class KeyRules {
     const mayBeReplaced = begun.some((other) => this.#mayEnd(other, write, read));
     const mustExist = isAbsent && !begun.some(mayRemove);
     if ((mayBeReplaced && !mustExist) || this.#isExempt("stale-read", !isFresh)) return false;
-    const extensions = write.ttlMs ? begun.filter(({ kind }) => kind === "expire") : [];
+    const extensions = write.ttlMs ? begun.filter(changesTtl) : [];
     // A write that replaced this one can be lost after a replica has dropped this one.
     const successors = begun.filter((other) => this.#mayEnd(other, write, read));
     if (this.#mayLoseAny([write, ...extensions, ...successors], read)) return false;
-    return (
-      mustExist || !this.#isExempt("concurrent-start-values", this.#mayLoseStart(write, begun))
+    if (mustExist) return true;
+    return !(
+      this.#isExempt("later-set-wins", this.#mayLoseToSet(write, begun, read)) ||
+      this.#isExempt("degraded-modify", this.#mayLoseToUnread(write, begun, read))
     );
   }
 
@@ -211,7 +214,7 @@ class KeyRules {
     const expiredAt = write.end + write.ttlMs! + this.#expiryErrorMs;
     // An `update` is a put whose context covers the expired values.
     const mayUndo = (one: KeyCall, expire: KeyCall): boolean =>
-      (one.kind === "increment" || one.kind === "modify") &&
+      isUpdate(one) &&
       this.#latestEffectOf(one) >= expire.start &&
       (one.start <= expiredAt || one.operation === "update");
     return this.#writes.some(
@@ -231,31 +234,48 @@ class KeyRules {
     const mayFollow = this.#latestEffectOf(other) + (isLww ? this.#skewMs : 0) >= write.start;
     const hasOldTtl = other === write && read.isFinal && write.ttlMs && this.#isTtlReplaced(write);
     const mayExpire = this.#mayExpire(other, read) && !hasOldTtl;
-    if (mayExpire && (mayFollow || write.kind === "increment" || write.kind === "modify"))
-      return true;
+    if (mayExpire && (mayFollow || isUpdate(write))) return true;
     // Under last-write-wins, any write hides a concurrent one.
     if (other === write) return false;
-    return mayFollow && (isLww || this.#overwrites(other));
+    // A `modify` never replaces a value that it could not read.
+    if (other.kind === "modify" && other.isDegraded) return false;
+    return mayFollow && (isLww || this.#replaces(other, write));
   }
 
-  /** Whether `write` may be part of a counter's start value that lost to a concurrent one. */
-  #mayLoseStart(write: KeyCall, writes: readonly KeyCall[]): boolean {
-    if (!this.#isCounter || !this.#mayBeInStartValue(write)) return false;
-    const starts = writes.filter(({ kind, amount }) => amount && kind !== "increment");
-    const isReadBy = (first: KeyCall, second: KeyCall): boolean =>
-      first.outcome === "ok" &&
-      second.kind !== "put" &&
-      this.#isBefore(first, second) &&
-      this.#conditions.isHealthy(first.start, second.end) &&
-      (second.kind === "modify" || !this.#conditions.held("wrong-clock", first.start, second.end));
-    return starts.some((a) => starts.some((b) => a !== b && !isReadBy(a, b) && !isReadBy(b, a)));
+  /** Whether `write` may be in a counter's start value that lost to a concurrent `set`. */
+  #mayLoseToSet(write: KeyCall, writes: readonly KeyCall[], read: KeyCall): boolean {
+    if (!this.#isReadAsNumber(read)) return false;
+    const sets = writes.filter((one) => isSet(one) && !isReadThenWrite(one));
+    const mayLose = (start: KeyCall, set: KeyCall): boolean =>
+      (this.#mayBeConcurrent(start, set) || (start !== set && this.#mayBeMisordered(start, set))) &&
+      (isReadThenWrite(start) || this.#latestEffectOf(set) + this.#skewMs >= start.start);
+    return this.#startsWith(write, writes).some((start) => sets.some((set) => mayLose(start, set)));
   }
 
-  /** A `modify` stores the whole total, with the earlier increments, as the start value. */
-  #mayBeInStartValue(write: KeyCall): boolean {
-    const mayInclude = (one: KeyCall): boolean =>
-      one.kind === "modify" && this.#latestEffectOf(one) >= write.start;
-    return write.kind !== "increment" || this.#writes.some(mayInclude);
+  /** Whether `write` may be in the result of a `modify` that lost to a value that it could not read. */
+  #mayLoseToUnread(write: KeyCall, writes: readonly KeyCall[], read: KeyCall): boolean {
+    const isLww = this.#bucket.kind === "lww";
+    if (!isLww && !this.#isReadAsNumber(read)) return false;
+    // Under last-write-wins, one unreachable owner is enough.
+    const mayMissValue = ({ kind, isDegraded, outcome, start, end }: KeyCall): boolean =>
+      kind === "modify" &&
+      (isDegraded || outcome !== "ok" || (isLww && !this.#conditions.isHealthy(start, end)));
+    return this.#startsWith(write, writes).some(
+      (one) => mayMissValue(one) && writes.some((other) => this.#mayBeConcurrent(one, other)),
+    );
+  }
+
+  /** Returns the writes whose stored number may contain `write`. A `modify` stores the whole total. */
+  #startsWith(write: KeyCall, writes: readonly KeyCall[]): KeyCall[] {
+    const mayContain = (one: KeyCall): boolean =>
+      one.kind === "modify" &&
+      (one.values?.some((value) => countIn(value, write.amount!) > 0) ??
+        this.#latestEffectOf(one) >= write.start);
+    return writes.filter((one) => (one === write ? one.kind !== "increment" : mayContain(one)));
+  }
+
+  #isReadAsNumber({ operation }: KeyCall): boolean {
+    return this.#isCounter || (!this.#bucket.isConsistent && operation === "getNumber");
   }
 
   /** Returns a write after which `read` must not contain `write`. */
@@ -263,7 +283,7 @@ class KeyRules {
     return this.#writes.find(
       (later) =>
         later.outcome === "ok" &&
-        this.#overwrites(later) &&
+        this.#replaces(later, write) &&
         this.#isBefore(write, later) &&
         this.#isBefore(later, read) &&
         (this.#bucket.isConsistent
@@ -277,29 +297,17 @@ class KeyRules {
     if (later.kind === "clear" && !this.#isListedReliably()) return false;
     const isVisible = read.isFinal || conditions.isHealthy(later.start, read.end);
     const wasSeen =
-      write.outcome === "ok"
+      later.replaced?.some((value) => countIn(value, write.amount!) > 0) ||
+      (write.outcome === "ok"
         ? conditions.isHealthy(write.start, later.end + replicationMs)
-        : this.#isLateWrite(write, later);
+        : this.#isLateWrite(write, later));
     const mayRestore = (one: KeyCall): boolean => one !== write && this.#mayUndo(one, later);
     const clockError = later.kind === "put" ? "lww-clock-error" : "set-with-clock-error";
     return !(
       this.#isExempt("stale-read", !isVisible) ||
       this.#isExempt("unread-value", !wasSeen) ||
-      this.#isExempt("concurrent-update", this.#writes.some(mayRestore)) ||
-      this.#isExempt("reset-clock-error", this.#mayOutliveReset(write, later, read)) ||
+      this.#isExempt("concurrent-modify", this.#writes.some(mayRestore)) ||
       this.#isExempt(clockError, this.#mayBeMisordered(later, write))
-    );
-  }
-
-  /** A set of a plain integer does not wait in the owner's queue, so an increment can be its sibling. */
-  #mayOutliveReset(write: KeyCall, reset: KeyCall, read: KeyCall): boolean {
-    const isConcurrentIncrement = ({ kind, start, end }: KeyCall): boolean =>
-      kind === "increment" && start <= reset.end && end >= reset.start;
-    return (
-      reset.start - write.end <= this.#skewMs &&
-      this.#mayExpire(reset, read) &&
-      this.#mayBeInStartValue(write) &&
-      this.#writes.some(isConcurrentIncrement)
     );
   }
 
@@ -340,42 +348,23 @@ class KeyRules {
     return isAlone.length === 0 && write.end + 100 < later.start && later.kind !== "clear";
   }
 
-  /** An update that is concurrent with an overwrite can store the old value again. */
+  /** A `modify` that is concurrent with an overwrite can store the old value again. */
   #mayUndo(update: KeyCall, overwrite: KeyCall): boolean {
-    if (!["modify", "increment"].includes(update.kind)) return false;
-    if (this.#latestEffectOf(update) < overwrite.start) return false;
+    if (update.kind !== "modify" || this.#latestEffectOf(update) < overwrite.start) return false;
     if (update.outcome !== "ok" && this.#isLateWrite(update, overwrite)) return false;
-    if (update.start > this.#latestEffectOf(overwrite)) return false;
-    if (update.kind === "increment" && this.#recordsReplacedCounts(overwrite)) return false;
-    // While the nodes agree on the key's first owner, only the increment itself survives.
-    const [from, to] = [overwrite.start - settleMs, overwrite.end + replicationMs];
-    const hasOneOwner = this.#conditions.during(
-      ["moving", "rebuilding", "several-dcs", "unavailable"],
-      from,
-      to,
-    );
-    const isQueued = update.kind === "increment" && update.outcome === "ok";
-    return !isQueued || hasOneOwner.some((span) => span.to !== never || span.node === 0);
-  }
-
-  /** A set records the counts that it replaces. A delete removes that record. */
-  #recordsReplacedCounts(overwrite: KeyCall): boolean {
-    const mayDropRecord = (one: KeyCall): boolean =>
-      isDelete(one) && this.#latestEffectOf(one) >= overwrite.start;
-    // Clocks order the start values of a key that was not a counter yet.
-    return this.#skewMs === 0 && !this.#writes.some(mayDropRecord);
+    return update.start <= this.#latestEffectOf(overwrite);
   }
 
   /** Whether the TTL of `write`, or that of a later `expire`, ended before `read`. */
   #hasExpired(read: KeyCall, write: KeyCall): boolean {
     if (write.outcome !== "ok" || write.kind === "increment") return false;
+    if (this.#mayTakeLaterExpiry(read)) return false;
     const isHealthy = (from: number, to: number): boolean =>
       this.#bucket.isConsistent || this.#conditions.isHealthy(from, to);
     const hasEnded = ({ ttlMs = 0 }: KeyCall, setAt: number): boolean =>
       ttlMs > 0 && read.start > setAt + replicationMs + ttlMs + this.#expiryErrorMs;
     const expires = this.#writes.filter(
-      (one) =>
-        one.kind === "expire" && one.start <= read.end && this.#latestEffectOf(one) >= write.start,
+      (one) => changesTtl(one) && one.start <= read.end && this.#latestEffectOf(one) >= write.start,
     );
     if (!expires.every((one) => hasEnded(one, this.#latestEffectOf(one)))) return false;
     // A repeated attempt starts the TTL again.
@@ -386,6 +375,29 @@ class KeyRules {
         this.#isBefore(write, one) &&
         isHealthy(write.start, read.isFinal ? one.end : read.end),
     );
+  }
+
+  /** A counter or a patched object expires as a whole, at the later time of two concurrent writes. */
+  #mayTakeLaterExpiry(read: KeyCall): boolean {
+    const isPatched = !this.#bucket.isConsistent && this.#writes.some((w) => w.kind === "patch");
+    if (!this.#isCounter && !isPatched) return false;
+    const begun = this.#writes.filter(({ start }) => start <= read.end);
+    const hasNotEnded = (one: KeyCall): boolean =>
+      !isDelete(one) &&
+      (!one.ttlMs ||
+        this.#latestEffectOf(one) + replicationMs + one.ttlMs + this.#expiryErrorMs >= read.start);
+    return begun.some(
+      (one) => hasNotEnded(one) && begun.some((other) => this.#mayBeConcurrent(one, other)),
+    );
+  }
+
+  #mayBeConcurrent(a: KeyCall, b: KeyCall): boolean {
+    const isReadBy = (first: KeyCall, second: KeyCall): boolean =>
+      first.outcome === "ok" &&
+      second.kind !== "put" &&
+      this.#isBefore(first, second) &&
+      this.#conditions.isHealthy(first.start, second.end);
+    return a !== b && !isReadBy(a, b) && !isReadBy(b, a);
   }
 
   #isExempt(name: keyof typeof valueExemptions, holds: boolean): boolean {
@@ -401,7 +413,9 @@ class KeyRules {
     return this.#writes.every(({ outcome, ttlMs = 0 }) => outcome === "ok" && ttlMs === 0);
   }
 
-  #overwrites({ kind }: KeyCall): boolean {
+  /** Whether `later` removes `write` if it sees it. */
+  #replaces({ kind, removes = [] }: KeyCall, write: KeyCall): boolean {
+    if (kind === "patch") return removes.includes(write.amount!);
     if (kind === "put") return this.#bucket.isConsistent || this.#bucket.kind === "lww";
     return kind === "set" || kind === "delete" || kind === "clear";
   }
@@ -433,9 +447,22 @@ function isDelete({ kind }: KeyCall): boolean {
   return kind === "delete" || kind === "clear";
 }
 
+function isSet({ kind }: KeyCall): boolean {
+  return kind === "set" || kind === "put";
+}
+
+/** Whether the call adds to the value that it finds. */
+function isUpdate({ kind }: KeyCall): boolean {
+  return kind === "increment" || kind === "patch" || kind === "modify";
+}
+
+function changesTtl({ kind, setsExpiry }: KeyCall): boolean {
+  return kind === "expire" || (kind === "patch" && setsExpiry === true);
+}
+
 /** Converts the calls of a consistent key for the linearizability checker. */
 function toRegisterCalls({ calls }: ModelKey): Call[] {
-  const seen = calls.flatMap(({ values = [] }) => values);
+  const seen = calls.flatMap(({ values = [], removes = [] }) => [...values, ...removes]);
   const hasTtl = calls.some(({ ttlMs = 0 }) => ttlMs > 0);
   return calls.flatMap((call): Call[] => {
     const { kind, amount, values, outcome } = call;
@@ -448,8 +475,10 @@ function toRegisterCalls({ calls }: ModelKey): Call[] {
     if (kind === "clear") return outcome === "failed" ? [] : [{ ...call, ...unknownDelete }];
     const result = values !== undefined && values.length > 1 ? Number.NaN : values?.[0];
     const isUnseen = isWrite(call) && seen.every((value) => countIn(value, amount ?? 1) === 0);
-    if (kind === "increment" || kind === "modify")
-      return [{ ...call, kind: "increment", by: amount, result, isUnseen }];
+    if (isUpdate(call))
+      return [
+        { ...call, kind: kind === "patch" ? kind : "increment", by: amount, result, isUnseen },
+      ];
     return [{ ...call, kind: kind === "put" ? "set" : kind, value: amount, result, isUnseen }];
   });
 }
@@ -468,6 +497,7 @@ export function describeCall(call: KeyCall): string {
     operation,
     call.transaction && `T${call.transaction} ${call.kind}`,
     amount && digitsOf(amount),
+    call.removes?.map((one) => `-${digitsOf(one)}`).join(" "),
     ttlMs && `ttl ${ttlMs}`,
     condition && `if ${JSON.stringify(condition)}`,
     `[${(start % 1e8).toFixed(1)}, ${(end % 1e8).toFixed(1)}] ${outcome}`,

@@ -107,6 +107,45 @@ test("a counter beside conflicting integers adds only its remaining counts", () 
   );
 });
 
+test("under faults, an increment does not bring back the counts that a put had read", () => {
+  const put = set(4, { operation: "import", replaced: [1] });
+  const steps = [increment(1), put, increment(16, { start: 10_000, end: 10_010 })];
+  expect(check("siblings", [...steps, final(20)], ["disturbed"])).toBe("");
+  expect(check("siblings", [...steps, final(21)], ["disturbed"])).toContain("overwritten write");
+});
+
+test("of concurrent start values of a counter, only a later set may hide another set", () => {
+  const modify = (amount: number): Step => ({ kind: "modify", amount, values: [amount] });
+  const endsAs = (total: number, ...steps: Step[]) =>
+    check("siblings", [...steps, increment(16), final(total)], ["disturbed"]);
+  expect(endsAs(20, set(1), set(4))).toBe("");
+  expect(endsAs(17, set(1), set(4))).toContain("is missing");
+  expect(endsAs(17, set(1), modify(4))).toBe("");
+  expect(endsAs(20, set(1), modify(4))).toContain("is missing");
+  expect(endsAs(20, modify(1), modify(4))).toContain("is missing");
+});
+
+test("under last-write-wins, a degraded modify loses to the value that it could not read", () => {
+  const modify: Step = { kind: "modify", amount: 4, values: [4], isDegraded: true };
+  expect(check("lww", [set(1), modify, final(1)], ["disturbed"])).toBe("");
+  expect(check("lww", [set(1), modify, final(4)], ["disturbed"])).toContain("is missing");
+});
+
+test.each(["siblings", "consistent"] as const)(
+  "in a %s bucket, a patch removes the fields that it names, and no others",
+  (kind) => {
+    const patch = (amount: number, ...removes: number[]): Step => ({
+      kind: "patch",
+      amount,
+      removes,
+    });
+    const steps = [patch(1), patch(4), patch(16, 1)];
+    expect(check(kind, [...steps, final(20)])).toBe("");
+    expect(check(kind, [...steps, final(21)])).toContain("overwritten write is visible");
+    expect(check(kind, [...steps, final(16)])).toContain("is missing");
+  },
+);
+
 test("two increments of a consistent key must not miss each other", () => {
   const both = [1, 4].map((by) => increment(by, { start: 0, end: 10, values: [by] }));
   expect(check("siblings", both)).toBe("");

@@ -3,7 +3,7 @@ import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Circumstances } from "./circumstances.ts";
 import { type Span, settleMs } from "./conditions.ts";
 import type { Exemption } from "./exemptions.ts";
-import { isWrite, type KeyCall, mayBeApplied } from "./history.ts";
+import { isReadThenWrite, isWrite, type KeyCall, mayBeApplied } from "./history.ts";
 
 type Entries = Record<string, Exemption<[Circumstances]>>;
 
@@ -344,6 +344,8 @@ export const progressExemptions = {
         return false;
       if (error?.code !== "CONFLICT") return false;
       const writes = keys![0]!.calls.filter((call) => mayBeApplied(call) && call.start <= end);
+      // Concurrent sets of a number are no conflict.
+      if (kind !== "modify" && writes.filter(isReadThenWrite).length < 2) return false;
       const mayMissAnother = (write: KeyCall): boolean =>
         write.kind === "put" ||
         write.outcome === "unknown" ||

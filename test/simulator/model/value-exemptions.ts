@@ -24,17 +24,17 @@ export const valueExemptions = {
     guarantees,
     "An acknowledged write is kept until it expires or a write that saw it replaces it.",
   ),
-  "concurrent-update": permittedBy(
+  "concurrent-modify": permittedBy(
     guarantees,
-    "An increment or a `modify` keeps the value that it read, so it may undo a concurrent `delete` or `expire`.",
+    "A `modify` keeps the value that it read, so it may undo a concurrent `delete`.",
   ),
-  "concurrent-start-values": permittedBy(
+  "later-set-wins": permittedBy(
     guarantees,
-    "If a counter is also incremented, one of two concurrent `set`, `put` or `modify` calls can overwrite the other's number.",
+    "Of concurrent `set` calls of a counter, the later one wins.",
   ),
-  "reset-clock-error": permittedBy(
+  "degraded-modify": permittedBy(
     guarantees,
-    "Clocks order the numbers that were set before the key's first increment.",
+    "The result of a `modify` merges with a value that it could not read, or loses to it.",
   ),
   "set-with-clock-error": permittedBy(
     guarantees,
