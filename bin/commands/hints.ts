@@ -15,8 +15,7 @@ export const hintsCommand: CommandSpec = {
 
 function hintsText(reply: AdminReply<"hints">): string {
   if (reply.hints.length === 0) return "no hints\n";
-  const rows = reply.hints.toSorted((a, b) => a.holder - b.holder || a.target - b.target);
-  return formatTable(rows, {
+  return formatTable(reply.hints, {
     "held by": (row) => row.holder,
     "for node": (row) => row.target,
     keys: (row) => count(row.keys),

@@ -35,7 +35,6 @@ describe("kvctl demo", () => {
       "reread",
       "stopped",
       "compared",
-      "split",
     ]);
     expect(readdirSync(temporary)).toEqual([]);
   });

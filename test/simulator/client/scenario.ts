@@ -36,9 +36,14 @@ export class BucketScenario {
   }
 
   ownersOf(key: string): readonly [NodeId, NodeId, NodeId] {
-    const ring = new Ring(this.cluster.ring, 0);
-    const [a = 0, b = 0, c = 0] = ring.owners(ring.partitionOf(keyOf(this.kind, Buffer.from(key))));
+    const [a = 0, b = 0, c = 0] = this.allOwnersOf(key);
     return [a, b, c];
+  }
+
+  /** The key's owners in every data centre. */
+  allOwnersOf(key: string): readonly NodeId[] {
+    const ring = new Ring(this.cluster.ring, 0);
+    return ring.owners(ring.partitionOf(keyOf(this.kind, Buffer.from(key))));
   }
 
   settle<T>(promise: Promise<T>): Promise<T> {
