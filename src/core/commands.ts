@@ -84,7 +84,7 @@ export type Command =
       /** The context is too small for the counts that were read, and has this digest. Not sent. */
       readonly readDigest?: string | undefined;
       /** The call that wrote a decimal integer. Default: `put` with a context, and `set` without. */
-      readonly role?: StartRole | "put" | undefined;
+      readonly role?: StartRole | undefined;
       /** Versions that a put stores again, under their own dots. Not sent. */
       readonly kept?: Versions | undefined;
       /** Changes some siblings of `kept`, in place of a value. Not sent. */

@@ -199,7 +199,7 @@ export const extensionFields: readonly Field[] = [
   property(85, { ...result("step"), kinds: ["forward-reply"] }, "valueBytes", varint),
   property(87, command("changes"), "wantsStates", flag),
   property(87, result("changes"), "report", stateReport),
-  property(101, put, "role", oneOf([...startRoles, "put"], "role")),
+  property(101, put, "role", oneOf(startRoles, "role")),
   property(101, result("found"), "number", numberVerdict),
   field(101, result("page"), ({ entries }) => entries.some(({ number }) => number !== undefined), {
     write: (w, { entries }) => {

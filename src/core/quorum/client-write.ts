@@ -98,7 +98,7 @@ export function countsSeenBy(put: PutCommand, written: Written): CountsRead | un
 function roleOf(value: Uint8Array | undefined, role: PutCommand["role"]): SiblingRole | undefined {
   if (value === undefined) return undefined;
   if (hasCrdtPrefix(value)) return "crdt";
-  return role !== undefined && role !== "put" && isDecimal(value) ? role : undefined;
+  return isDecimal(value) ? (role ?? "put") : undefined;
 }
 
 /**
@@ -144,7 +144,7 @@ function olderSiblingChanges(
       time: newest.time - age,
       writtenAt,
       value,
-      role: newest.role === "crdt" ? roleOf(value, undefined) : undefined,
+      role: newest.role && roleOf(value, undefined),
       expiresAt,
       dropsLosers,
     };

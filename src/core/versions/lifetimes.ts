@@ -34,8 +34,11 @@ interface Span {
 const never = Number.POSITIVE_INFINITY;
 
 export function expiresAsWhole(siblings: readonly Sibling[]): boolean {
-  for (const { field, role } of siblings)
+  for (const { field, role, counterBase } of siblings) {
     if (field !== undefined || role === "crdt" || role === "expire") return true;
+    // An integer that has replaced counts is a counter's start value.
+    if (role !== undefined && role !== "delete" && counterBase?.replaced.length) return true;
+  }
   return false;
 }
 
@@ -93,7 +96,7 @@ export function withWholeExpiry(siblings: readonly Sibling[]): readonly Sibling[
 
 /** Orders the changes of a key's expiry time. A write that inherits the time keeps this number. */
 export function expiryVersionOf({ expirySetAt, role, field, time }: Sibling): Millis {
-  const hasOwnExpiry = role === "set" || (role === undefined && field === undefined);
+  const hasOwnExpiry = role === "set" || role === "put" || (role === undefined && field === undefined);
   return expirySetAt ?? (hasOwnExpiry ? time : 0);
 }
 

@@ -31,13 +31,13 @@ export interface Sibling {
 /**
  * Says how a sibling merges with others. Needs protocol 6. The order is that of the stored codes.
  *
- * - `set`, `modify`, `degraded`: how a decimal integer was written (updates/start-values.ts).
+ * - `set`, `modify`, `degraded`, `put`: how a decimal integer was written (updates/start-values.ts).
  * - `crdt`: the counts of a counter, or the state of another built-in CRDT.
  * - `delete`, `expire`: no value, but the counts that such a call saw (updates/counter-base.ts).
  * - `removal`: no value, but the plain values in which a field was removed (updates/fields.ts).
  */
 export type SiblingRole = (typeof siblingRoles)[number];
-export const startRoles = ["set", "modify", "degraded"] as const;
+export const startRoles = ["set", "modify", "degraded", "put"] as const;
 export type StartRole = (typeof startRoles)[number];
 export const siblingRoles = [...startRoles, "crdt", "delete", "expire", "removal"] as const;
 

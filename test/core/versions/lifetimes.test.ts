@@ -83,6 +83,15 @@ describe.each([
   });
 });
 
+test("a counter that both sides have set does not return to the earlier number", () => {
+  const { a, b, clock, heal } = twoSides((replica) => replica.increment(100));
+  a.write("9", "set", 60_000);
+  b.write("5", "set", 1_000);
+  heal();
+  clock.now = 30_000;
+  expect(a.number).toBe(5);
+});
+
 test("a slow clock does not add an ended lifetime to the next one", () => {
   const { a, clock } = twoSides((replica) => replica.increment(100, { ttlMs: 1_000 }));
   clock.now = 2_000;
