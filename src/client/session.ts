@@ -63,15 +63,16 @@ export class ClusterSession implements ReadWriter {
   }
 
   async update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult> {
-    const sent = update.kind === "patch" ? await this.#withSufficientQuorum(key, options) : options;
+    const changesRead = update.kind === "patch" || update.kind === "expire";
+    const sent = changesRead ? await this.#withSufficientQuorum(key, options) : options;
     const result = await this.#deps.bucket.update(key, update, sent);
     this.#recordContext(toHex(key.bytes), result.stored);
     return result;
   }
 
   /**
-   * A patch removes only the fields that the owner's read finds. Returns options under which that read
-   * has found the session's writes.
+   * A patch or an expire changes only what the owner's read finds. Returns options under which that
+   * read has found the session's writes.
    */
   async #withSufficientQuorum(key: Key, options: ReadWriteOptions): Promise<ReadWriteOptions> {
     if (!this.#contextsByKey.has(toHex(key.bytes))) return options;

@@ -212,15 +212,16 @@ export class KeyUpdate {
   async expire(ttlMs: number): Promise<Outcome<boolean>> {
     const entry = this.queueEntry();
     return this.#deps.updateQueue.run(entry, async () => {
-      if (!this.#mayReplaceAtOwner) return this.#inClient.expire(entry, ttlMs);
+      if (!this.#mayExpireAtOwner) return this.#inClient.expire(entry, ttlMs);
       const update = { kind: "expire", ttlMs: toWireTtl(ttlMs)! } as const;
       const { count, stored } = await this.#applyAtOwner(update);
       return { value: count > 0, degraded: stored.degraded };
     });
   }
 
-  /** In an ordinary bucket, the owner's read can miss a write that a session has seen. */
-  get #mayReplaceAtOwner(): boolean {
+  /** Before protocol 6, a session rewrites the values that it has read. */
+  get #mayExpireAtOwner(): boolean {
+    if (supports(this.#deps.ring(), "siblingRoles")) return true;
     const { supportsReadFirst, isConsistent } = this.#bucketOrSession;
     return supports(this.#deps.ring(), "ownerUpdates") && (supportsReadFirst || isConsistent);
   }

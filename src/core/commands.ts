@@ -178,6 +178,8 @@ export interface StoredKey {
   readonly visible: readonly Sibling[];
   /** The siblings that a write of a number or a delete replaces (updates/counter-base.ts). */
   readonly counted: readonly CounterSibling[];
+  /** False if only fallback nodes and incomplete replicas replied. */
+  readonly isFromOwner: boolean;
 }
 
 export interface PageEntry extends Entry {

@@ -8,11 +8,12 @@ import { deadlineMsMin, siblingsMax } from "../base/limits.ts";
 import type { PutCommand, ResultOf, StoredKey, UpdateCommand } from "../commands.ts";
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import { healthyExpiredKeptMax } from "../quorum/client-write.ts";
+import { hasOnlyCountsSince } from "../quorum/set.ts";
 import { type KeyTask, latestDeadlineOf } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
 import { supports } from "../ring/features.ts";
-import { isPnCounter, parseDecimal } from "../updates/counter.ts";
+import { parseDecimal } from "../updates/counter.ts";
 import {
   baseOfDelete,
   baseOfIncrement,
@@ -113,9 +114,9 @@ export class UpdatePlanner {
     // The bucket's resolver can have changed since a patch was admitted.
     if (updates.some(({ kind }) => kind === "patch") && updates.every(isEdit)) return true;
     if (updates.length === 0 || !this.mayEdit(key)) return false;
-    const { visible } = found.stored!;
+    const { visible, isFromOwner } = found.stored!;
     if (!updates.every(isEdit))
-      return found.degraded && updates.every((update) => isUninformedModify(update, visible));
+      return !isFromOwner && updates.every((update) => isUninformedModify(update, visible));
     if (updates.some(({ kind }) => kind === "increment")) return true;
     return expiresAsWhole(visible) || found.values.some(hasPnCounterPrefix);
   }
@@ -405,7 +406,9 @@ function latestWriteTimeOf({ written, context }: Found): Millis {
 /** Two retried sets must not supersede each other (quorum/set.ts). Counters come from increments. */
 function maySupersedeNewerSet({ update, operation }: UpdateCommand, found: Found): boolean {
   if (update.kind !== "set" || update.condition !== undefined || !operation.retried) return false;
-  return !isNewerThanAll(operation, found.context.operations) && !found.values.every(isPnCounter);
+  return (
+    !isNewerThanAll(operation, found.context.operations) && !hasOnlyCountsSince(operation, found)
+  );
 }
 
 /** Under last-write-wins the winner's expiry counts, and otherwise the latest. */

@@ -650,7 +650,8 @@ export class PendingGet extends PendingBatch {
     const degraded = isDegradedRead(reads, merged, this.quorumSize);
     const trace = this.trace?.text();
     const { wantsStored } = command;
-    const options = { now: wallTime, resolver, fastest, degraded, trace, wantsStored };
+    const isFromOwner = !degraded || !isDegradedRead(reads, merged, 1);
+    const options = { now: wallTime, resolver, fastest, degraded, trace, wantsStored, isFromOwner };
     const found = toFoundResult(merged, options);
     const watermark = wantsWatermark(deps, command) && watermarkOf(reads, merged);
     answer(watermark ? { ...found, context: withWatermark(found.context, watermark) } : found);

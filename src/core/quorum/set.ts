@@ -26,9 +26,10 @@ import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
 import { isDecimal, isPnCounter } from "../updates/counter.ts";
 import { baseOfOverwrite, countsReadFrom, withExpiredCounts } from "../updates/counter-base.ts";
+import { isStartValue } from "../updates/start-values.ts";
 import type { Condition } from "../updates/update.ts";
 import { isReliableOperationAge } from "../versions/future-operations.ts";
-import { containsOperation, isNewerThanAll } from "../versions/operations.ts";
+import { containsOperation, isNewerThanAll, type Operation } from "../versions/operations.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
 
 /** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
@@ -119,9 +120,18 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
 }
 
 /** A retry that finds any other value takes the check for newer writes instead. */
-function replacesCounter(set: PutCommand, { values }: ResultOf<"found">): boolean {
-  if (set.olderSiblings?.length || !values.some(isPnCounter)) return false;
-  return !set.operation.retried || values.every(isPnCounter);
+function replacesCounter(set: PutCommand, found: ResultOf<"found">): boolean {
+  if (set.olderSiblings?.length || !found.values.some(isPnCounter)) return false;
+  return !set.operation.retried || hasOnlyCountsSince(set.operation, found);
+}
+
+/** Whether the key is a counter or absent, and no write that began after `operation` has set it. */
+export function hasOnlyCountsSince(operation: Operation, found: ResultOf<"found">): boolean {
+  const starts = found.stored!.visible.filter(isStartValue);
+  return (
+    found.values.every(isPnCounter) &&
+    starts.every((one) => one.operation === undefined || isNewerThanAll(operation, [one.operation]))
+  );
 }
 
 /** Returns the update that does what the put does, at the key's owner. */

@@ -97,9 +97,10 @@ export function toFoundResult(
     readonly degraded: boolean;
     readonly trace: string | undefined;
     readonly wantsStored?: boolean | undefined;
+    readonly isFromOwner?: boolean;
   },
 ): ResultOf<"found"> {
-  const { fastest, degraded, trace } = options;
+  const { fastest, degraded, trace, isFromOwner = !degraded } = options;
   const view = viewOf(withoutLock(versions).siblings, options);
   const { visible, counted, number } = view;
   const { values, written, expiries } = valuesOf(view.values);
@@ -115,7 +116,7 @@ export function toFoundResult(
     number,
     counts: countsReadFrom(counted),
     trace,
-    stored: options.wantsStored ? { versions, visible, counted } : undefined,
+    stored: options.wantsStored ? { versions, visible, counted, isFromOwner } : undefined,
   };
 }
 

@@ -2,7 +2,8 @@
  * A counter is a start value plus counts. The start value is a decimal integer in a sibling of its
  * own, which increments leave in place, so the start values that a read finds are concurrent:
  *
- * 1. The latest `set` wins. The other writes are then as if they had come before it.
+ * 1. The latest `set` wins. The other writes are then as if they had come before it. If numbers that
+ *    were computed from that set have replaced it, they go on to rule 2.
  * 2. Otherwise each number was computed from a read, and may hold a change that the others lack. Two
  *    different ones are a conflict, and so are two equal results of `modify`.
  * 3. The result of a `modify` that could not read the key counts only if there is no other.
@@ -12,7 +13,7 @@
  */
 import { pnCounter } from "../crdt/pn-counter.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
-import { holdsValue } from "../versions/sibling.ts";
+import { holdsValue, setTimeOf } from "../versions/sibling.ts";
 import type { Sibling } from "../versions/versions.ts";
 import {
   isPnCounter,
@@ -85,8 +86,11 @@ export function isStartValue({ value, field }: Sibling): boolean {
 /** Returns undefined for a conflict. */
 function winnerOf(starts: readonly Sibling[]): Sibling | undefined {
   const sets = starts.filter(({ role }) => role === "set");
-  if (sets.length > 0) return sets.reduce((a, b) => (isLaterSibling(b, a) ? b : a));
-  const informed = starts.filter(({ role }) => role !== "degraded");
+  const set = sets[0] && sets.reduce((a, b) => (isLaterSibling(b, a) ? b : a));
+  const informed = starts.filter((one) =>
+    set ? setTimeOf(one) > set.time : one.role !== "degraded",
+  );
+  if (set && informed.length === 0) return set;
   const rivals = informed.length > 0 ? informed : starts;
   const numbers = new Set(rivals.map(({ value }) => parseDecimal(value)));
   const changes = rivals.filter(({ role }) => role === "modify" || role === "degraded");

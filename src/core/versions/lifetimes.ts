@@ -6,7 +6,8 @@
  * whose times overlap form a lifetime, which ends at the latest of their expiry times. Only the last
  * lifetime can be alive, whatever the reader's clock says: a later one began after the others ended.
  *
- * A write without a TTL inherits the expiry time that it read, and must not undo a later change.
+ * A write without a TTL inherits the expiry time that it read. If a concurrent change had ended the
+ * key before that write, the write starts a new lifetime.
  */
 import type { Millis } from "../base/ids.ts";
 import type { Sibling } from "./sibling.ts";
@@ -96,7 +97,8 @@ export function withWholeExpiry(siblings: readonly Sibling[]): readonly Sibling[
 
 /** Orders the changes of a key's expiry time. A write that inherits the time keeps this number. */
 export function expiryVersionOf({ expirySetAt, role, field, time }: Sibling): Millis {
-  const hasOwnExpiry = role === "set" || role === "put" || (role === undefined && field === undefined);
+  const hasOwnExpiry =
+    role === "set" || role === "put" || (role === undefined && field === undefined);
   return expirySetAt ?? (hasOwnExpiry ? time : 0);
 }
 
@@ -111,7 +113,8 @@ function isExpireInForce({ counterBase }: Sibling, siblings: readonly Sibling[])
 
 /**
  * Applies the last change of the expiry time to the writes that have not seen it. One that came after
- * that time starts a new lifetime. An earlier increment without a TTL expires with the counter.
+ * that time starts a new lifetime. An earlier increment without a TTL expires with the counter,
+ * and of two `expire` calls the later one counts.
  */
 function applyLatestChange(spans: readonly Span[]): Sibling[] {
   const version = spans.reduce((max, { sibling }) => Math.max(max, expiryVersionOf(sibling)), 0);
@@ -121,6 +124,7 @@ function applyLatestChange(spans: readonly Span[]): Sibling[] {
   const isChange = latest.some(
     ({ sibling }) => sibling.expirySetAt !== undefined || sibling.role === "set",
   );
+  const isExpire = latest.some(({ sibling }) => sibling.role === "expire");
   let outlivesCounts = false;
   for (const span of spans) {
     const { sibling } = span;
@@ -129,6 +133,7 @@ function applyLatestChange(spans: readonly Span[]): Sibling[] {
       span.since = Math.min(sibling.time, span.end - 1);
       outlivesCounts ||= sibling.role === "crdt";
     } else if (isChange && isIncrementWithoutTtl(sibling)) span.end = end;
+    else if (isExpire && sibling.role === "expire") span.end = end;
   }
   return outlivesCounts ? latest.map(({ sibling }) => sibling) : [];
 }

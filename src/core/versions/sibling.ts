@@ -24,7 +24,7 @@ export interface Sibling {
   /** The name of a patched object's field, as JSON text without the quotes (updates/fields.ts). */
   readonly field?: string | undefined;
   readonly role?: SiblingRole | undefined;
-  /** When the key that this write continues was created (lifetimes.ts). Default: `time`. */
+  /** When the key that this write continues was created (lifetimes.ts), or last set. Default: `time`. */
   readonly since?: Millis | undefined;
 }
 
@@ -73,6 +73,12 @@ export function withoutFields(siblings: readonly Sibling[]): readonly Sibling[] 
 
 export function isField({ field }: Sibling): boolean {
   return field !== undefined;
+}
+
+/** Returns the time of the `set` that a decimal integer comes from, or 0 if there is none. */
+export function setTimeOf({ role, time, since = 0 }: Sibling): Millis {
+  if (role === "set") return time;
+  return role === "modify" || role === "put" ? since : 0;
 }
 
 /** False for the siblings that only record a delete, an `expire` or the removal of a field. */

@@ -29,6 +29,7 @@ import {
   isField,
   type Sibling,
   type SiblingRole,
+  setTimeOf,
   withOptionalFields,
   withoutFields,
 } from "./sibling.ts";
@@ -269,8 +270,7 @@ export function applyWrite(
   if (value !== undefined) {
     const sibling = { dot, operation, time: writeTimeOf(change, kept), expiresAt, value };
     const { counterBase, role } = change;
-    const life = role === "crdt" ? currentLifetime(lifetimesOf(current.siblings), time) : undefined;
-    const since = sinceFor(sibling.time, life?.since);
+    const since = sinceOfWrite(role, sibling.time, current.siblings, context, time);
     kept.push(withOptionalFields(sibling, { counterBase, role, since }));
   } else if (change.counterBase !== undefined) {
     const reset = { dot, operation: undefined, time, expiresAt: 1, value: noBytes };
@@ -289,6 +289,26 @@ export function applyWrite(
   );
   const seen = contextAfterWrite(context, versions, { dot, operation });
   return { versions, isDuplicate: false, context: seen };
+}
+
+/**
+ * A CRDT continues the key's lifetime. A number that was computed from the result of a `set` continues
+ * that set, and keeps its rank among concurrent ones (updates/start-values.ts).
+ */
+function sinceOfWrite(
+  role: SiblingRole | undefined,
+  writtenAt: Millis,
+  stored: readonly Sibling[],
+  context: CausalContext,
+  now: Millis,
+): Millis | undefined {
+  if (role === "crdt") return sinceFor(writtenAt, currentLifetime(lifetimesOf(stored), now)?.since);
+  if (role !== "modify" && role !== "put") return undefined;
+  const read = withWholeExpiry(stored).filter(
+    (one) => coversDot(context, one.dot) && !isExpired(one, now),
+  );
+  const setAt = Math.max(0, ...withoutFields(read).map(setTimeOf));
+  return setAt === 0 ? undefined : Math.min(setAt, writtenAt);
 }
 
 /** Whether a write that has not read the expired sibling must leave it. */

@@ -29,6 +29,19 @@ test.each([
   }
 });
 
+test.each(["modify", "put"])("the later set still wins after a %s of its number", (role) => {
+  const { replicas } = replicasOf(2);
+  const [a, b] = replicas;
+  a.increment(100);
+  b.receive(a);
+  b.write("5", "set");
+  a.write("0", "set");
+  a.write("1", role);
+  a.write("2", role);
+  synchronize(replicas);
+  expect(b.number).toBe(2);
+});
+
 test("concurrent sets of plain integers stay siblings", () => {
   const { replicas } = replicasOf(2);
   replicas[0].write("1", "set");

@@ -60,6 +60,17 @@ describe.each([
     expect(b.number).toBe(2);
   });
 
+  test("follows the later of two expires, although it is shorter", () => {
+    const { a, b, clock, heal } = twoSides(prepare);
+    a.increment(0);
+    heal();
+    a.expire(60_000);
+    b.expire(10_000);
+    heal();
+    clock.now = 30_000;
+    expect(a.number).toBeUndefined();
+  });
+
   test("is extended by an expire beside an increment", () => {
     const { a, b, clock, heal } = twoSides(prepare);
     a.expire(1_000);
