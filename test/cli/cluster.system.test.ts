@@ -196,6 +196,8 @@ describe("admin commands", () => {
         "underReplicated",
         "rebuilding",
         "damagedTables",
+        "hintsUnmerged",
+        "unmergedKeys",
         "rootsAgree",
         "membershipLock",
         "missingLinks",
@@ -394,6 +396,6 @@ describe("with nodes down", () => {
     // detector marks the second node as down.
     await expect.poll(() => suggestedFlags("put", "k", "v", "--strict")).toEqual(["--r", "--w"]);
     expect(await suggestedFlags("get", "k", "--strict")).toEqual(["--r"]);
-    expect(await suggestedFlags("scan", "--timeout", "3s")).toEqual([]);
+    expect(await suggestedFlags("scan", "--timeout", "3s")).toEqual(["--r"]);
   });
 });
