@@ -375,6 +375,7 @@ export type StoreOutcome =
   | ({
       readonly kind: "partly-merged";
       readonly changed: number;
+      readonly stale: number;
       readonly unmerged: readonly UnmergedEntry[];
     } & NewlyTooLarge)
   /** Every write that is not in `rejected` is durable. */

@@ -384,8 +384,9 @@ function toMerged(rejected: readonly RejectedWrite[], changed: number): StoreOut
     if (entry === undefined) return reason;
     unmerged.push(entry);
   }
-  if (unmerged.length > 0) return { kind: "partly-merged", changed, unmerged };
-  return { kind: "merged", changed, stale: rejected.length };
+  const stale = rejected.length - unmerged.length;
+  if (unmerged.length > 0) return { kind: "partly-merged", changed, stale, unmerged };
+  return { kind: "merged", changed, stale };
 }
 
 function toReplicated(rejected: readonly RejectedWrite[]): StoreOutcome {

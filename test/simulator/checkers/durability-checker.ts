@@ -134,9 +134,12 @@ export class DurabilityChecker {
       case "merge":
         // The store skips stale entries from an older GC round, but does not report which ones. If
         // it skipped any, count none of the merged entries as durable.
-        if (outcome.kind !== "merged" || outcome.stale > 0) break;
-        for (const { key, versions } of work.entries)
-          this.#recordStored(node, "own", key, versions);
+        if (outcome.kind !== "merged" && outcome.kind !== "partly-merged") break;
+        if (outcome.stale > 0) break;
+        for (const [i, { key, versions }] of work.entries.entries()) {
+          if (outcome.kind === "merged" || outcome.unmerged.every(({ index }) => index !== i))
+            this.#recordStored(node, "own", key, versions);
+        }
         break;
       case "replicate":
         if (outcome.kind !== "replicated") break;

@@ -37,8 +37,9 @@ async function writeInIsolation(options: Partial<SimClusterOptions> = {}) {
       expect(stored).toMatchObject({ kind: "stored" });
     }
     for (let i = 0; i < 8; i++) {
-      small[`small ${id}.${i}`] = ["v"];
-      await put(cluster, id, `small ${id}.${i}`, "v", { w: 1 });
+      const key = `small ${id}.${i}`;
+      small[key] = [key];
+      await put(cluster, id, key, key, { w: 1 });
     }
   }
   return { cluster, labels, small };
@@ -85,17 +86,29 @@ test("the hints of other keys drain, and the status and the log name the key", a
 test("tombstone GC continues in the key's partition, and keeps the unmerged values", async () => {
   const gcTuning = { intervalMs: 5_000, retryMs: 2_000, restMs: 200 };
   const { cluster, labels, small } = await writeInIsolation({ gcTuning });
+  const [hinted, neighbour] = Object.keys(small)
+    .map((key) => `later ${key}`)
+    .filter((key) => partitionOfKey(key) === partitionOfKey(large)) as [string, string];
+  const owners = ownersOf(cluster, large);
+  const last = cluster.ids.find((id) => !owners.includes(id))!;
+  // The owners will learn a later counter of the actor whose values none of them has.
+  await put(cluster, last, hinted, hinted, { w: 1 });
+  cluster.network.heal();
+  cluster.network.partition(
+    [last],
+    cluster.ids.filter((id) => id !== last),
+  );
+  await cluster.run(8_000);
   cluster.network.heal();
   await cluster.run(6_000);
-  const keys = Object.keys(small).map((key) => `later ${key}`);
-  const neighbour = keys.find((key) => partitionOfKey(key) === partitionOfKey(large))!;
-  const owners = ownersOf(cluster, neighbour);
-  await put(cluster, owners[0]!, neighbour, "v");
+  await put(cluster, owners[0]!, neighbour, neighbour);
   const { context } = await get(cluster, 1, neighbour);
   await put(cluster, owners[1]!, neighbour, undefined, { context });
   await cluster.run(20_000);
   for (const owner of owners)
     expect(isEmpty(await versionsAt(cluster, owner, neighbour))).toBe(true);
+  small[hinted] = [hinted];
+  expect(await convergedValues(cluster, Object.keys(small))).toEqual(small);
   await expectDeleteToClear(cluster, labels);
 });
 
