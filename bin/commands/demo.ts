@@ -4,12 +4,12 @@ import type { CommandSpec, Invocation } from "../cli/command.ts";
 
 export const demoCommand: CommandSpec = {
   name: "demo",
-  summary: "start a local cluster, kill a node under load and verify the recovery",
+  summary: "kill nodes under load, split a cluster and verify the recovery",
   options: [
     ["--nodes <n>", "number of nodes (default 3)"],
     ["--records <n>", "number of records to import (default 171,075)"],
     ["--keep", "keep the data directories after the demo"],
-    ["--cart", "run the sibling demo: two devices edit one shopping cart"],
+    ["--cart", "run only the partition: two devices edit one shopping cart"],
     ["--embedded", "run the embedded database demo: import, crash, verify"],
   ],
   examples: [

@@ -15,7 +15,8 @@ export const hintsCommand: CommandSpec = {
 
 function hintsText(reply: AdminReply<"hints">): string {
   if (reply.hints.length === 0) return "no hints\n";
-  return formatTable(reply.hints, {
+  const rows = reply.hints.toSorted((a, b) => a.holder - b.holder || a.target - b.target);
+  return formatTable(rows, {
     "held by": (row) => row.holder,
     "for node": (row) => row.target,
     keys: (row) => count(row.keys),

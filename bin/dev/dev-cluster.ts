@@ -1,4 +1,4 @@
-/** The nodes of `kvctl dev`. They run in kvctl's own process, so that none can outlive it. */
+/** The nodes of `kvctl dev` and of the cart demo. They run in kvctl's own process, so that none can outlive it. */
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,11 +12,11 @@ import { host, savePorts } from "./ports.ts";
 interface DevClusterOptions {
   readonly directory: string;
   readonly ports: readonly number[];
-  /** 0 picks a free port, which the node keeps when it restarts. */
-  readonly redisPorts: readonly number[];
-  readonly redisSplitMulti: boolean;
+  /** 0 picks a free port, which the node keeps when it restarts. Default: no Redis listeners. */
+  readonly redisPorts?: readonly number[];
+  readonly redisSplitMulti?: boolean;
   /** The node validates it. */
-  readonly redisErrors: unknown;
+  readonly redisErrors?: unknown;
   readonly logLevel: string;
   /** Called after a node has shut itself down, for example because its disk failed. */
   onFatal(error: Error): void;
@@ -98,7 +98,7 @@ export class DevCluster {
     const data = this.#directoryOf(number);
     const flags = { ...membership, data, listen: this.endpoints[number - 1], logLevel, cacheBytes };
     const url = this.redisUrls[number - 1];
-    const redis = url === undefined ? `${host}:${redisPorts[number - 1]}` : new URL(url).host;
+    const redis = url ? new URL(url).host : redisPorts && `${host}:${redisPorts[number - 1]}`;
     // Ignore EVERWRITE_* variables, which may hold the addresses of another cluster.
     const node = await serveNode(
       undefined,
@@ -106,7 +106,7 @@ export class DevCluster {
       { ...flags, redis, redisSplitMulti, redisErrors },
       this.#network.dialFrom(number),
     );
-    this.redisUrls[number - 1] = node.redisUrl!;
+    if (node.redisUrl !== undefined) this.redisUrls[number - 1] = node.redisUrl;
     this.#running.set(number, node);
     void node.died.then(onFatal);
   }

@@ -1,42 +1,33 @@
-/** Changes a shopping cart on both sides of a network partition, then merges the two versions. */
-import { fromSiblings, orSet } from "everwrite";
+/** Changes a shopping cart on both sides of a network partition. It needs no merge code. */
 import { startCluster } from "./cluster.mjs";
 
 const key = "cart:ada";
 // With quorums of one, a node serves the cart even if it cannot reach the other replica.
 const oneReplica = { r: 1, w: 1 };
-const bothReplicas = { r: 2, w: 2 };
 
-/** Applies `orSet.add` or `orSet.remove`. An OR-Set keeps both kinds of change when it merges. */
-function change(client, operation, item, quorums) {
-  const apply = (values) => orSet.encode(operation(fromSiblings(orSet, values), item));
-  return client.update(key, apply, quorums);
-}
-
-async function show(label, client, { r }) {
-  const { values } = await client.get(key, { r });
-  const items = orSet.items(fromSiblings(orSet, values));
-  console.log(`${label}: ${items.join(", ")} (versions: ${values.length})`);
+async function show(label, client, options) {
+  console.log(`${label}: ${JSON.stringify((await client.get(key, options)).value)}`);
 }
 
 const cluster = await startCluster();
 const [phone, laptop] = cluster.clients;
 try {
-  await change(phone, orSet.add, "book", bothReplicas);
-  await change(phone, orSet.add, "pen", bothReplicas);
+  await phone.patch(key, { book: 1, pen: 2 });
 
   cluster.partition();
-  await change(phone, orSet.remove, "pen", oneReplica);
-  await change(laptop, orSet.add, "lamp", oneReplica);
-  await show("phone", phone, oneReplica); // => phone: book (versions: 1)
-  await show("laptop", laptop, oneReplica); // => laptop: book, lamp, pen (versions: 1)
-
+  await phone.patch(key, { pen: null }, oneReplica);
+  await laptop.patch(key, { lamp: 1 }, oneReplica);
+  await show("phone", phone, { r: 1 }); // => phone: {"book":1}
+  await show("laptop", laptop, { r: 1 }); // => laptop: {"book":1,"lamp":1,"pen":2}
   await cluster.heal();
-  await show("healed", phone, bothReplicas); // => healed: book, lamp (versions: 2)
+  await show("healed", phone); // => healed: {"book":1,"lamp":1}
 
-  // The next update replaces both versions with the merged cart.
-  await change(phone, orSet.add, "mug", bothReplicas);
-  await show("updated", laptop, bothReplicas); // => updated: book, lamp, mug (versions: 1)
+  // A checkout deletes the items that it saw, so an item from the other side stays.
+  cluster.partition();
+  await phone.delete(key, oneReplica);
+  await laptop.patch(key, { mug: 3 }, oneReplica);
+  await cluster.heal();
+  await show("after checkout", phone); // => after checkout: {"mug":3}
 } finally {
   await cluster.close();
 }

@@ -32,7 +32,7 @@ export async function startCluster() {
     const settings = { data: join(directory, name), n: 2, partitions: 8, ...addresses };
     reservation.close();
     nodes.push(await startNode({ ...settings, join: nodes.map((node) => node.address) }));
-    clients.push(await connect(addresses.listen, { routing: "any" }));
+    clients.push(await connect(addresses.listen, { routing: "any", valueEncoding: "json" }));
   }
 
   function partition() {

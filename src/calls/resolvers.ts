@@ -38,7 +38,7 @@ const encoder = new TextEncoder();
 
 /**
  * Merges JSON arrays into their distinct elements, sorted by JSON text. A removed element reappears
- * if another sibling still has it. Use an OR-Set if removals must persist.
+ * if another sibling still has it. Use `patch` if removals must persist.
  */
 const union: Resolver = (siblings) => {
   const elements = new Set<string>();
@@ -88,7 +88,8 @@ export type ResolverName = "lww" | "union" | "counter";
 
 /**
  * The built-in resolvers. `resolverName` distinguishes them from a custom `resolve` function, which
- * receives plain values.
+ * receives plain values. `lww` keeps the last write, and `counter` merges PN-Counters. `union` merges
+ * JSON arrays into their distinct elements, so a removed element can reappear; `patch` avoids that.
  */
 export const resolvers = {
   lww: Object.assign(lww, { resolverName: "lww" } as const),

@@ -102,8 +102,8 @@ export type UpdateFunction<V = Uint8Array> = (
 
 export interface ConnectOptions {
   /**
-   * `aware` (default) sends each request directly to an owner of the key. `any` sends it to any
-   * node, which forwards it.
+   * `aware` (default) sends each request directly to an owner of the key. `any` sends it to one of the
+   * given endpoints, which forwards it, and uses other nodes only while no endpoint is usable.
    */
   readonly routing?: "aware" | "any" | undefined;
   /**

@@ -35,6 +35,7 @@ describe("kvctl demo", () => {
       "reread",
       "stopped",
       "compared",
+      "split",
     ]);
     expect(readdirSync(temporary)).toEqual([]);
   });

@@ -139,6 +139,12 @@ describe("CRDT semantics", () => {
   });
 });
 
+test("each removed add leaves 19 bytes in an OR-Set, as its reference says", () => {
+  const addAndRemove = (set: OrSet) => orSet.remove(orSet.add(set, "book"), "book");
+  const once = addAndRemove(orSet.empty);
+  expect(orSet.encode(addAndRemove(once)).length - orSet.encode(once).length).toBe(19);
+});
+
 describe("malformed values are rejected", () => {
   test.each([
     "",

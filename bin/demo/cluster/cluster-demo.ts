@@ -1,7 +1,7 @@
 /**
  * The cluster demo: starts node processes, imports data, and kills and restarts one node under load,
  * with a watcher. It then does the same to the leader of a consistent counter, during transactions,
- * and compares all replicas.
+ * and compares all replicas. Last, it changes a cart on both sides of a partition.
  * Exits 0 only if every check passes. On exit it kills the nodes and, unless --keep is set, deletes their
  * directories.
  */
@@ -20,6 +20,7 @@ import { count, duration, plural, rate } from "../../cli/units.ts";
 import { isConverged } from "../../cluster/cluster-health.ts";
 import { type City, loadCities, parseRecordCount } from "../cities.ts";
 import { createDemoReporter, type DemoReporter } from "../reporter.ts";
+import { isMerged, runSplitCart } from "../split-cart.ts";
 import { expectedSum, transferDuring } from "./accounts.ts";
 import { counterKey, describeCounter, isExact, runCounter } from "./counter.ts";
 import { type DashboardState, startDashboard } from "./dashboard.ts";
@@ -60,7 +61,7 @@ export async function clusterDemo(invocation: Invocation): Promise<number> {
   };
   const stopDashboard = startDashboard(output, dashboard);
   try {
-    await new ClusterDemo(reporter, dashboard, nodes).run(records);
+    await new ClusterDemo(reporter, dashboard, nodes).run(records, join(scratch.path, "cart"));
     stopDashboard();
     const exitCode = await reporter.end();
     if (keep) output.note(`kept the data directories in ${scratch.path}`);
@@ -85,7 +86,7 @@ class ClusterDemo {
     this.#nodes = nodes;
   }
 
-  async run(records: number): Promise<void> {
+  async run(records: number, cartDirectory: string): Promise<void> {
     await this.#reporter.info(
       `Everwrite cluster demo: ${this.#nodes.length} node processes, ${replicaCount} replicas ` +
         "per record.",
@@ -109,6 +110,7 @@ class ClusterDemo {
       await polling;
     }
     await this.#compareReplicas();
+    await this.#splitCart(cartDirectory);
   }
 
   async #startCluster(): Promise<void> {
@@ -309,6 +311,18 @@ class ClusterDemo {
         fail: `${plural(inconsistent, "key")} inconsistent, ${count(wrong)} missing or wrong`,
       },
     );
+  }
+
+  /** Uses a cluster of its own, because only the links of nodes in this process can be cut. */
+  async #splitCart(directory: string): Promise<void> {
+    this.#beginPhase("changing a cart on both sides of a partition");
+    this.#dashboard.ring = undefined;
+    this.#dashboard.status = undefined;
+    const result = await runSplitCart(directory);
+    await this.#reporter.check(isMerged(result), "split", {
+      pass: `5 new nodes into 3 and 2: one side removed a cart's pen, the other added a lamp; both now read ${JSON.stringify(result.after.phone)}`,
+      fail: `the cart is wrong: ${JSON.stringify(result)}`,
+    });
   }
 
   #beginPhase(phase: string, progress?: (now: LoadStats) => number): LoadStats {

@@ -11,6 +11,10 @@ interface GSetType extends Crdt<GSet> {
   add(set: GSet, item: string): GSet;
 }
 
+/**
+ * A set of strings without removals, for `update` and `fromSiblings`. It needs the default
+ * `valueEncoding` or `"buffer"`. Prefer `patch`, which needs no merge code.
+ */
 export const gSet: GSetType = {
   empty: new Set(),
   add: (set, item) => new Set(set).add(item),

@@ -23,6 +23,14 @@ interface OrSetType extends Crdt<OrSet> {
   items(set: OrSet): readonly string[];
 }
 
+/**
+ * A set of strings with additions and removals, for `update` and `fromSiblings`. An add wins over a
+ * concurrent remove. It needs the default `valueEncoding` or `"buffer"`.
+ *
+ * The set grows without bound: each add that is later removed leaves 19 bytes, so about 55,000 of them
+ * reach the limit of 1 MiB, and writes then fail with VALUE_TOO_LARGE. Prefer `patch`, whose removals
+ * leave nothing.
+ */
 export const orSet: OrSetType = {
   empty: { items: new Map(), removed: new Set() },
 
