@@ -6,7 +6,7 @@
 
 import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";
 import { checkBucket } from "../../src/client/input.ts";
-import { siblingBytesMax, siblingsMax } from "../../src/core/base/limits.ts";
+import { siblingBytesMax, siblingsMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { describeKey, quote, toMapKey } from "../cli/bytes.ts";
@@ -181,7 +181,9 @@ export class ClusterWriter {
     // Siblings that join another client's write can exceed the sibling limits.
     const needsContext = settings?.resolver === "lww" || entry.siblings !== undefined;
     const isBlind = this.#options.isBlind || (isAbsent && !needsContext);
-    if (entry.siblings === undefined && typeof expiries?.[0] !== "number") {
+    // Only putSiblings takes a merged object that is over the limit on values.
+    const isPlain = entry.siblings === undefined && Buffer.byteLength(value) <= valueBytesMax;
+    if (isPlain && typeof expiries?.[0] !== "number") {
       const ttlMs = expiries === undefined ? this.#options.ttlMs : Number.POSITIVE_INFINITY;
       if (isBlind) await bucket.put(key, value, { w, strict, ttlMs, signal });
       else await bucket.set(key, value, { r, w, strict, ttlMs, signal, onDegraded });

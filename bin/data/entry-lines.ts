@@ -84,7 +84,9 @@ export function entryBuilder(encoding: Encoding, limits: EntryLimits) {
   const keyMin = limits.keyBytesMin ?? 0;
   const read = (name: "key" | "value", text?: string, base64?: string) => {
     const bytes = decodeField(name, text, base64, encoding);
-    const max = name === "key" ? limits.keyBytesMax : limits.valueBytesMax;
+    const isObject =
+      typeof bytes === "string" ? bytes.startsWith("{") : Reflect.get(bytes, 0) === 0x7b;
+    const max = name === "key" ? limits.keyBytesMax : valueBytesMaxOf(limits, isObject);
     return isInvalidLine(bytes) ? bytes : (validateField(name, bytes, max) ?? bytes);
   };
   const build = (found: LineFields): EntryLine | InvalidLine => {
@@ -112,6 +114,11 @@ export function entryBuilder(encoding: Encoding, limits: EntryLimits) {
     return { problem: `found ${siblings.length + 1} siblings, but only a cluster can store them` };
   };
   return build;
+}
+
+/** A cluster also takes a JSON object that a merge of patches has taken over the limit on values. */
+function valueBytesMaxOf(limits: EntryLimits, mayBeLarge: boolean): number {
+  return mayBeLarge ? (limits.siblingBytesMax ?? limits.valueBytesMax) : limits.valueBytesMax;
 }
 
 /** Creates a parser for import lines. The parser returns undefined for a blank line. */
@@ -250,8 +257,9 @@ function parseRecord(line: string, limits: EntryLimits): { parsed: unknown } | I
     else if (members.size < parsedValuesMax) members.set(name.slice(0, 100), "[[]]");
   }
   for (const [name, json] of members) {
-    const valuesMax = name.startsWith("values") ? limits.siblingBytesMax : undefined;
-    const max = name.startsWith("value") ? (valuesMax ?? limits.valueBytesMax) : limits.keyBytesMax;
+    // "ey" is how a JSON object begins in base64.
+    const mayBeLarge = name.startsWith("values") || /^"(\{|ey)/.test(json);
+    const max = name.startsWith("value") ? valueBytesMaxOf(limits, mayBeLarge) : limits.keyBytesMax;
     const isNested = (name === "value" && !json.startsWith('"')) || name === "versions";
     if (isNested) members.set(name, "[[]]");
     else {

@@ -735,7 +735,8 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
   ): Promise<Stored>;
   /**
    * Atomically writes up to 512 values, 16 MiB in total, as siblings of each other, oldest first.
-   * The bucket's TTL does not apply. The returned context covers the last value only.
+   * The bucket's TTL does not apply. The returned context covers the last value only. In an ordinary
+   * bucket, a JSON object may exceed 1 MiB, as the merge of patches can.
    */
   putSiblings<T extends V = V>(
     key: BytesInput,

@@ -24,6 +24,7 @@ import {
 } from "../core/base/limits.ts";
 import type { ExpiringValue } from "../core/commands.ts";
 import { validateBucketName } from "../core/ring/buckets.ts";
+import { isMergedObject } from "../core/updates/patch.ts";
 import type { Condition } from "../core/updates/update.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
@@ -143,9 +144,9 @@ export function checkedKeyList(keys: readonly BytesInput[]): readonly BytesInput
   throw invalidType(`keys must be an array of strings or Uint8Arrays, got ${describeType(keys)}`);
 }
 
-export function checkedValue(input: BytesInput): Uint8Array {
+export function checkedValue(input: BytesInput, allowsMergedObject = false): Uint8Array {
   const value = copyInputBytes(input, "value");
-  if (value.length <= valueBytesMax) return value;
+  if (value.length <= valueBytesMax || (allowsMergedObject && isMergedObject(value))) return value;
   const problem = `value is ${value.length} bytes, over the limit of ${valueBytesMax}`;
   throw new ClusterError("VALUE_TOO_LARGE", `${problem}; split it across several keys`);
 }
@@ -391,7 +392,7 @@ export function checkSiblingList(input: readonly SiblingInput<unknown>[]): void 
 
 export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[] {
   const siblings = input.map(({ value, expiresAt }) => ({
-    value: checkedValue(value),
+    value: checkedValue(value, true),
     expiresAt: toWireExpiry(expiresAt),
   }));
   const bytes = siblings.reduce((sum, { value }) => sum + value.length, 0);

@@ -76,3 +76,29 @@ test("export, backup and restore carry the object, which can be patched again", 
   await run(other, "patch", "k", '{"a": null, "c": 3}', "--bucket", "carts");
   expect((await run(other, "get", "k", "--bucket", "carts")).stdout).toBe('{"b":2,"c":3}');
 });
+
+test("an object that a merge took over 1 MiB is exported, imported and restored", async () => {
+  const run = ({ address }: RunningNode, ...args: string[]) =>
+    kvctlInProcess(["-e", address, ...args]);
+  const source = await fixture.start("large", { n: 1 });
+  const object = { a: "x".repeat(900_000), b: "y".repeat(900_000) };
+  const client = await source.client();
+  await expect(client.putSiblings("k", [{ value: "x".repeat(1_800_000) }])).rejects.toMatchObject({
+    code: "VALUE_TOO_LARGE",
+  });
+  await client.putSiblings("k", [{ value: JSON.stringify(object) }]);
+  await client.close();
+  const [backup, lines] = [join(scratch(), "large"), join(scratch(), "large.ndjson")];
+  expect((await run(source, "backup", "create", backup)).code).toBe(0);
+  expect((await run(source, "export", "--out", lines)).code).toBe(0);
+  const target = await fixture.start("large-restored", { n: 1 });
+  for (const command of [
+    ["backup", "restore", backup],
+    ["import", lines],
+  ]) {
+    expect(await run(target, ...command)).toMatchObject({ code: 0 });
+    expect(JSON.parse((await run(target, "get", "k")).stdout)).toEqual(object);
+    expect((await run(target, "patch", "k", '{"a": null}')).code).toBe(0);
+    expect(JSON.parse((await run(target, "get", "k")).stdout)).toEqual({ b: object.b });
+  }
+});

@@ -15,8 +15,8 @@ export const requestJsonLimits: JsonLimits = { depth: 64, elements: 100_000 };
 
 /** Limits of a node's report, a settings file, a session token and a backup's manifest. */
 export const documentJsonLimits: JsonLimits = { depth: 64, elements: 1_000_000 };
-/** Limits of a stored value, whose size limit bounds its elements. */
-export const valueJsonLimits: JsonLimits = { depth: 1_000, elements: Number.POSITIVE_INFINITY };
+/** Limits of a stored value. Only a merged object is large enough to have so many elements. */
+export const valueJsonLimits: JsonLimits = { depth: 1_000, elements: 1 << 20 };
 
 const quote = 0x22;
 const comma = 0x2c;

@@ -3,6 +3,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { OwnerCommand, PutCommand, UpdateCommand } from "../commands.ts";
 import { isRepeatable } from "../commands.ts";
+import { validateValue } from "../requests/validate.ts";
 import type { BucketResolver } from "../ring/ring-state.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 import { type Condition, conditionOf, type Update } from "../updates/update.ts";
@@ -46,6 +47,9 @@ export function toConsistentCommand(command: OwnerCommand | PutCommand): OwnerCo
   if (command.kind === "update") return command;
   if (command.olderSiblings?.length)
     return failed("INVALID_ARGUMENT", "a consistent bucket has no siblings; write one value");
+  // Only an ordinary key may hold a merged object that is over the limit.
+  const refusal = validateValue(command.value);
+  if (refusal !== undefined) return refusal;
   const { key, operation, sent, deadlineMs, trace } = command;
   const quorums = { r: undefined, w: undefined, strict: false };
   return {

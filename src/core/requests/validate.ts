@@ -16,6 +16,7 @@ import {
 import type { SnapshotPlan } from "../base/snapshot.ts";
 import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../commands.ts";
 import { checkTransactionSize, type KeyOperation, withIndex } from "../updates/atomic.ts";
+import { isMergedObject } from "../updates/patch.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 
 export type DataCommand = Exclude<Command, { readonly kind: "admin" }>;
@@ -45,7 +46,7 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
         validateKey(command.key) ??
         validateQuorum("r", command.readFirst?.r, limits.n) ??
         validateQuorum("w", command.w, limits.n) ??
-        validateValue(command.value) ??
+        (command.olderSiblings ? validateSibling : validateValue)(command.value) ??
         validateTtl(command.ttlMs) ??
         validateExpiry(command.expiresAt) ??
         validateSiblings(command.olderSiblings)
@@ -99,7 +100,11 @@ function validateQuorum(name: string, value: number | undefined, n: number): Fai
   return failed("QUORUM_INVALID", `${problem}; ${name} must be an integer from 1 to ${n}`);
 }
 
-function validateValue(value: Uint8Array | undefined): Failed | undefined {
+function validateSibling(value: Uint8Array | undefined): Failed | undefined {
+  return value !== undefined && isMergedObject(value) ? undefined : validateValue(value);
+}
+
+export function validateValue(value: Uint8Array | undefined): Failed | undefined {
   if (value === undefined || value.length <= valueBytesMax) return undefined;
   return failed("VALUE_TOO_LARGE", `value is ${value.length} bytes, limit ${valueBytesMax}`);
 }
@@ -116,7 +121,7 @@ function validateExpiry(expiresAt: number | undefined): Failed | undefined {
 
 function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Failed | undefined {
   return siblings
-    ?.map(({ value, expiresAt }) => validateValue(value) ?? validateExpiry(expiresAt))
+    ?.map(({ value, expiresAt }) => validateSibling(value) ?? validateExpiry(expiresAt))
     .find((error) => error !== undefined);
 }
 

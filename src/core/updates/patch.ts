@@ -1,8 +1,9 @@
 /** The JSON objects of `patch`. A field keeps the text that it was sent with, so large numbers stay exact. */
 import { type Failed, failed } from "../base/failure.ts";
-import { fieldsMax, valueBytesMax } from "../base/limits.ts";
+import { fieldsMax, siblingSetBytesMax, valueBytesMax } from "../base/limits.ts";
 import { decodeJson } from "../crdt/crdt.ts";
-import { hasCrdtPrefix } from "../crdt/prefixes.ts";
+import { pnCounter } from "../crdt/pn-counter.ts";
+import { hasCrdtPrefix, hasPnCounterPrefix } from "../crdt/prefixes.ts";
 
 /** The JSON text of each field, by name. A name is canonical JSON text without its quotes. */
 export type Fields = ReadonlyMap<string, Uint8Array>;
@@ -29,7 +30,7 @@ export function patchValue(
   if (refusal !== undefined) return refusal;
   if (value === undefined && after.size === 0) return { kind: "patched", value };
   const patched = joinObject(after);
-  if (!hasCrdtPrefix(patched)) parsed.set(patched, after);
+  parsed.set(patched, after);
   return { kind: "patched", value: patched };
 }
 
@@ -72,8 +73,19 @@ export function notAnObject(): Failed {
 
 /** Returns the fields of a stored value, or undefined if it is no object, or a counter or CRDT. */
 export function objectOf(value: Uint8Array): Fields | undefined {
-  if (!parsed.has(value)) parsed.set(value, hasCrdtPrefix(value) ? undefined : splitObject(value));
+  if (!parsed.has(value)) parsed.set(value, isCrdt(value) ? undefined : splitObject(value));
   return parsed.get(value);
+}
+
+/** A merge can take an object over the limit on values, and a restore must write it back. */
+export function isMergedObject(value: Uint8Array): boolean {
+  const isLarge = value.length > valueBytesMax && value.length < siblingSetBytesMax;
+  return isLarge && objectOf(value) !== undefined;
+}
+
+/** With its sorted names, a patched object can begin as a counter does, but not as a set does. */
+function isCrdt(value: Uint8Array): boolean {
+  return hasPnCounterPrefix(value) ? pnCounter.decode(value) !== undefined : hasCrdtPrefix(value);
 }
 
 /** Returns undefined unless the bytes are a JSON object. Of equal names, the last one counts. */

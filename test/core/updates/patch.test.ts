@@ -38,6 +38,7 @@ test.each([
   ["[1]", '{"a":1}', "WRONG_TYPE"],
   ['{"a":', '{"a":1}', "WRONG_TYPE"],
   ['{"type":"pn-counter","up":{},"down":{}}', '{"a":1}', "WRONG_TYPE"],
+  ['{"type":"pn-counter","z":1}', '{"z":null}', '{"type":"pn-counter"}'],
   ["{}", "[]", "INVALID_ARGUMENT"],
   ["{}", "", "INVALID_ARGUMENT"],
   ["{}", '{"a":1,}', "INVALID_ARGUMENT"],
