@@ -13,10 +13,9 @@ import type {
   StoreOutcome,
   StoreWorkOf,
 } from "../core/events.ts";
-import { isPnCounter } from "../core/updates/counter.ts";
+import { isDecimal, isPnCounter } from "../core/updates/counter.ts";
 import {
   baseAfterDelete,
-  baseOfDelete,
   baseOfOverwrite,
   baseOfReset,
   baseOfRewrite,
@@ -311,12 +310,12 @@ export class StoreWriter {
     if (counterBase || !siblings.some(isCounter)) return undefined;
     const known = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
     const read = known ?? [];
-    if (value === undefined) return baseOfDelete(read, time);
+    if (value === undefined) return baseOfReset(value, read, time);
     if (olderChanges?.length) return baseOfRewrite(read);
     // A counter that was put beside a reset, and not derived from it, counts from 0.
     if (isPnCounter(value) && isBesideReset(read, siblings)) return undefined;
     // The number follows the stored increments, as a set would. It must not be added to all of them.
-    if (known === undefined) return baseOfReset(value, siblings, time);
+    if (known === undefined && isDecimal(value)) return baseOfReset(value, siblings, time);
     return baseOfOverwrite(value, read, time);
   }
 

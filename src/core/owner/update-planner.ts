@@ -15,7 +15,6 @@ import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-req
 import { supports } from "../ring/features.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import {
-  baseOfDelete,
   baseOfIncrement,
   baseOfReset,
   replacedByAll,
@@ -223,8 +222,8 @@ export class UpdatePlanner {
       if (update.kind !== "expire") {
         const [value] = state.values;
         last = update;
-        if (value === undefined) counterBase = baseOfDelete(siblings, context.now);
-        else if (update.kind === "increment") counterBase = baseOfIncrement(siblings);
+        if (value !== undefined && update.kind === "increment")
+          counterBase = baseOfIncrement(siblings);
         else counterBase = baseOfReset(value, siblings, context.now);
         const isKept = value !== undefined || (counterBase !== undefined && this.mayEdit(key));
         siblings = isKept

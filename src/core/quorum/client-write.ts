@@ -86,7 +86,8 @@ export function toClientWrite(
 export function countsSeenBy(put: PutCommand, written: Written): CountsRead | undefined {
   const { value, counterBase } = put;
   // Saves most puts a pass over the siblings.
-  if (value !== undefined && !hasPnCounterPrefix(value) && !isDecimal(value)) return undefined;
+  if (value !== undefined && !counterBase && !hasPnCounterPrefix(value) && !isDecimal(value))
+    return undefined;
   const seen: CounterSibling[] = withoutFields(written.versions.siblings).filter(({ dot }) =>
     coversDot(written.context, dot),
   );

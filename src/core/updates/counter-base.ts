@@ -69,26 +69,24 @@ export function baseOfOverwrite(
   now: Millis,
 ): CounterBase | undefined {
   if (!siblings.some(isCounter)) return undefined;
-  if (value === undefined) return baseOfDelete(siblings, now);
-  return isPnCounter(value) ? baseOfIncrement(siblings) : baseOfReset(value, siblings, now);
+  return value !== undefined && isPnCounter(value)
+    ? baseOfIncrement(siblings)
+    : baseOfReset(value, siblings, now);
 }
 
-/** Returns the base of a decimal integer that replaces `siblings`. Other values have none. */
+/**
+ * Returns the base of a value or a delete that replaces `siblings`. Unless it is a decimal integer, it
+ * has one only if there are counts.
+ */
 export function baseOfReset(
-  value: Uint8Array,
+  value: Uint8Array | undefined,
   siblings: readonly CounterSibling[],
   now: Millis,
 ): CounterBase | undefined {
-  return parseDecimal(value) === undefined ? undefined : baseAbove(siblings, now);
-}
-
-/** Returns undefined if there are no counts, so that the delete leaves a plain tombstone. */
-export function baseOfDelete(
-  siblings: readonly CounterSibling[],
-  now: Millis,
-): CounterBase | undefined {
+  const isNumber = value !== undefined && parseDecimal(value) !== undefined;
+  if (!isNumber && !siblings.some(isCounter)) return undefined;
   const base = baseAbove(siblings, now);
-  return base.replaced.length === 0 ? undefined : base;
+  return isNumber || base.replaced.length > 0 ? base : undefined;
 }
 
 /** Returns the reset that the expiry of `siblings` amounts to. */

@@ -45,8 +45,9 @@ export function foldStartValues(siblings: readonly Sibling[]): FoldedSiblings {
   if (counters.length === 0) {
     if (starts.some(({ counterBase }) => counterBase?.replaced.length))
       return foldedTo(siblings.filter((one) => one === winner || !starts.includes(one)));
-    const isEvident = !isNumeric || numberOf(siblings.map(({ value }) => value)) === start;
-    return { siblings, number: isEvident ? undefined : start };
+    const kept = siblings.filter(({ role }) => role !== "degraded" || winner.role === "degraded");
+    const isEvident = !isNumeric || numberOf(kept.map(({ value }) => value)) === start;
+    return { siblings: kept, number: isEvident ? undefined : start };
   }
   const others = siblings.filter((one) => !starts.includes(one));
   if (keepsContainedStart(siblings)) return foldedTo(others);

@@ -9,8 +9,9 @@
  * A write without a TTL inherits the expiry time that it read. If a concurrent change had ended the
  * key before that write, the write starts a new lifetime.
  */
+import { groupBy } from "../base/group-by.ts";
 import type { Millis } from "../base/ids.ts";
-import type { Sibling } from "./sibling.ts";
+import { type Sibling, withoutFields } from "./sibling.ts";
 
 export interface Lifetime {
   readonly since: Millis;
@@ -54,7 +55,7 @@ export function lifetimesOf(stored: readonly Sibling[]): Lifetimes {
     return { all: [{ since, expiresAt: 0, siblings }], ended: [] };
   }
   const spans = siblings.map(spanOf);
-  const ended = applyLatestChange(spans);
+  const ended = applyChanges(spans);
   const all: Lifetime[] = [];
   const sorted = spans.sort((a, b) => a.since - b.since);
   for (let at = 0; at < sorted.length; ) {
@@ -112,30 +113,44 @@ function isExpireInForce({ counterBase }: Sibling, siblings: readonly Sibling[])
 }
 
 /**
- * Applies the last change of the expiry time to the writes that have not seen it. One that came after
- * that time starts a new lifetime. An earlier increment without a TTL expires with the counter,
- * and of two `expire` calls the later one counts.
+ * Applies changes of the expiry time to the writes that have not seen them. One that came after that
+ * time starts a new lifetime. An earlier increment without a TTL expires with the counter, and of two
+ * `expire` calls the later one counts. Returns the siblings whose counts such a new lifetime holds.
  */
-function applyLatestChange(spans: readonly Span[]): Sibling[] {
-  const version = spans.reduce((max, { sibling }) => Math.max(max, expiryVersionOf(sibling)), 0);
-  const latest = spans.filter(({ sibling }) => expiryVersionOf(sibling) === version);
-  const end = latest.reduce((max, span) => Math.max(max, span.end), 0);
+function applyChanges(spans: readonly Span[]): Sibling[] {
+  const byVersion = groupBy(spans, ({ sibling }) => [expiryVersionOf(sibling)]);
+  const ended: Sibling[] = [];
+  const older = new Set(spans);
+  let continuedFrom = never;
+  for (const [, changed] of [...byVersion].sort(([a], [b]) => b - a)) {
+    for (const span of changed) older.delete(span);
+    const end = changed.reduce((max, span) => Math.max(max, span.end), 0);
+    // A later change of the same lifetime has replaced this one.
+    const isFinal = end !== never && end <= continuedFrom;
+    continuedFrom = changed.reduce((first, span) => Math.min(first, span.since), continuedFrom);
+    const siblings = changed.map(({ sibling }) => sibling);
+    if (isFinal && applyChange(siblings, end, older)) ended.push(...withoutFields(siblings));
+  }
+  return ended;
+}
+
+/** Returns whether counts outlive the change. */
+function applyChange(changed: readonly Sibling[], end: Millis, older: Iterable<Span>): boolean {
   // A put with a context usually repeats the expiry time that its caller read.
-  const isChange = latest.some(
-    ({ sibling }) => sibling.expirySetAt !== undefined || sibling.role === "set",
-  );
-  const isExpire = latest.some(({ sibling }) => sibling.role === "expire");
-  let outlivesCounts = false;
-  for (const span of spans) {
+  const isExplicit = changed.some((one) => one.expirySetAt !== undefined || one.role === "set");
+  const isExpire = changed.some(({ role }) => role === "expire");
+  let isOutlived = false;
+  for (const span of older) {
     const { sibling } = span;
-    if (expiryVersionOf(sibling) === version || span.since >= end || span.end <= end) continue;
+    // An earlier step may have moved the span, but the sibling still holds the counts since its own start.
+    if (sinceOf(sibling) >= end || span.end <= end) continue;
     if (sibling.time >= end) {
       span.since = Math.min(sibling.time, span.end - 1);
-      outlivesCounts ||= sibling.role === "crdt";
-    } else if (isChange && isIncrementWithoutTtl(sibling)) span.end = end;
+      isOutlived ||= sibling.role === "crdt";
+    } else if (isExplicit && isIncrementWithoutTtl(sibling)) span.end = end;
     else if (isExpire && sibling.role === "expire") span.end = end;
   }
-  return outlivesCounts ? latest.map(({ sibling }) => sibling) : [];
+  return isOutlived;
 }
 
 function isIncrementWithoutTtl({ role, expirySetAt, time }: Sibling): boolean {

@@ -42,6 +42,29 @@ test.each(["modify", "put"])("the later set still wins after a %s of its number"
   expect(b.number).toBe(2);
 });
 
+test.each([
+  [["x", undefined], 1],
+  [["x", "5"], 6],
+  [[undefined, "x", undefined], 1],
+])("the writes %j remove the counts that the first one saw", (texts, total) => {
+  const { replicas } = replicasOf(2);
+  const [a, b] = replicas;
+  a.increment(100);
+  b.receive(a);
+  for (const text of texts) a.write(text);
+  b.increment(1);
+  synchronize(replicas);
+  expect(b.number).toBe(total);
+});
+
+test("a degraded modify leaves no sibling beside the integer that it missed", () => {
+  const { replicas } = replicasOf(2);
+  replicas[0].write("100", "set");
+  replicas[1].degradedModify(1);
+  synchronize(replicas);
+  expect(replicas[0].texts).toEqual(["100"]);
+});
+
 test("concurrent sets of plain integers stay siblings", () => {
   const { replicas } = replicasOf(2);
   replicas[0].write("1", "set");

@@ -60,6 +60,14 @@ describe.each([
     expect(b.number).toBe(2);
   });
 
+  test("keeps only that increment after several short lifetimes on the other side", () => {
+    const { a, b, clock, heal } = twoSides(prepare);
+    for (let i = 0; i < 3; i++, clock.now += 500) a.increment(1, { ttlMs: 300 });
+    b.increment(1);
+    heal();
+    expect([a.number, a.increment(1).count, a.number]).toEqual([1, 2, 2]);
+  });
+
   test("follows the later of two expires, although it is shorter", () => {
     const { a, b, clock, heal } = twoSides(prepare);
     a.increment(0);
