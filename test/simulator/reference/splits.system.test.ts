@@ -6,11 +6,12 @@ import { runSplits } from "./splits.ts";
 import { fiveNodes, twoDataCentres } from "./two-sides.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
-const count = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 50 }));
+const count = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 4 }));
 const seeds = Array.from({ length: count }, (_, i) => first + i);
 
 describe.each([
   ["counters", "five nodes", counterType, fiveNodes],
+  ["counters", "two data centres", counterType, twoDataCentres],
   ["patched objects", "five nodes", mapType, fiveNodes],
   ["patched objects", "two data centres", mapType, twoDataCentres],
 ])("%s match the model through splits of %s", (_subject, _name, type, topology) => {

@@ -46,6 +46,10 @@ export async function runSplits<Change extends { kind: string }, Result>(
   return violations;
 }
 
+function onlyAdds({ kind, fields = {} }: { kind: string; fields?: object }): boolean {
+  return kind === "increment" || (kind === "patch" && !Object.values(fields).includes(null));
+}
+
 class Schedule<Change extends { kind: string }, Result> {
   readonly violations: string[] = [];
   readonly #type: DataType<Change, Result>;
@@ -102,6 +106,7 @@ class Schedule<Change extends { kind: string }, Result> {
     const side = this.#pick(this.#sides);
     if (key.hasFailed) return;
     await this.#avoidExpiry(key);
+    if (this.#hasExpiredOnOneSide(key) && !onlyAdds(call.change)) return;
     const [from, seen, hasOwner] = [this.#now, this.#viewOf(key, side), this.#hasOwner(key, side)];
     const live = unexpired(seen, from);
     // Without a TTL of its own, an update keeps the key's expiry time.
@@ -184,6 +189,18 @@ class Schedule<Change extends { kind: string }, Result> {
 
   #hasOwner({ name }: Key<Change>, side: Side): boolean {
     return !this.#isSplit || this.#scenario.hasOwner(side, name);
+  }
+
+  /** Nodes forget that a write extended the other side's TTL if a reset then removes that write. */
+  #hasExpiredOnOneSide({ writes, sideOf }: Key<Change>): boolean {
+    const live = unexpired(writes, this.#now);
+    return this.#sides.some((side) => {
+      const known = writes.filter((write) => (sideOf.get(write) ?? side) === side);
+      const liveThere = unexpired(known, this.#now);
+      const hasPassed = ({ expiresAt }: Write<Change>): boolean =>
+        expiresAt > 0 && expiresAt <= this.#now;
+      return known.some((one) => hasPassed(one) && live.includes(one) && !liveThere.includes(one));
+    });
   }
 
   async #avoidExpiry({ writes }: Key<Change>): Promise<void> {

@@ -67,8 +67,16 @@ export class TwoSides {
   }
 
   async split(): Promise<void> {
-    this.cluster.network.partition(this.a.nodes, this.b.nodes);
-    await this.cluster.run(detectionMs);
+    const { cluster, a, b } = this;
+    cluster.network.partition(a.nodes, b.nodes);
+    await cluster.run(detectionMs);
+    // The failure detector takes longer after an earlier split.
+    const hasDetected = (side: Side, other: Side): boolean =>
+      side.nodes.every(
+        (id) => cluster.coreOf(id).localStatus().unreachableMembers === other.nodes.length,
+      );
+    if (!(await cluster.pollUntil(() => hasDetected(a, b) && hasDetected(b, a), 60_000)))
+      throw new Error("the nodes did not detect the split");
   }
 
   /** Ends a split or a delay between data centres, and waits until the replicas agree. */
