@@ -46,13 +46,21 @@ function evaluate(writes: readonly CounterWrite[], modify: "resets" | "adds"): T
   if (starts.length === 0) return [counts.length === 0 ? undefined : sum];
   const totalFrom = ({ change }: CounterWrite): number =>
     ("value" in change ? change.value : 0) + sum;
-  // The latest set wins, as if it had followed the other calls.
-  const sets = starts.filter(({ change }) => change.kind === "set");
-  if (sets.length > 0) return latestOf(sets).map(totalFrom);
-  // Each other number may hold a change, so none of them wins, unless the rest could not read.
-  const informed = starts.filter((write) => !isDegraded(write));
-  if (starts.length === 1) return starts.map(totalFrom);
-  return informed.length === 1 ? ["CONFLICT", ...informed.map(totalFrom)] : ["CONFLICT"];
+  // The latest set wins, as if it had followed the other calls, and so do the numbers computed from it.
+  const setsOf = (start: CounterWrite): CounterWrite[] => {
+    const past = resets.filter((one) => one === start || start.saw.has(one));
+    const overwrites = past.filter(({ change }) => ["set", "delete"].includes(change.kind));
+    return unseenBy(overwrites, overwrites).filter(({ change }) => change.kind === "set");
+  };
+  const latestSets = latestOf(starts.flatMap(setsOf));
+  const groups = latestSets.map((set) => starts.filter((start) => setsOf(start).includes(set)));
+  // Each computed number may hold a change, so none wins over another, unless that could not read.
+  const isComputed = starts.every(({ change }) => change.kind !== "set");
+  return [...groups, ...(isComputed ? [starts] : [])].flatMap((rivals): Total[] => {
+    if (rivals.length === 1) return rivals.map(totalFrom);
+    const informed = rivals.filter((write) => !isDegraded(write));
+    return informed.length === 1 ? ["CONFLICT", ...informed.map(totalFrom)] : ["CONFLICT"];
+  });
 }
 
 function isDegraded({ change }: CounterWrite): boolean {

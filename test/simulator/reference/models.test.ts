@@ -28,6 +28,7 @@ describe("a counter at 100", () => {
     ["a delete beside an increment", [1], ["A", remove], ["B", increment(1)]],
     ["a set beside an increment", [102], ["A", set(101)], ["B", increment(1)]],
     ["two sets", [5], ["A", set(9)], ["B", set(5)]],
+    ["two sets and a modify of the later", [6], ["A", set(9)], ["B", set(5)], ["B", modify(5, 1)]],
     ["a set beside a delete", [9], ["A", set(9)], ["B", remove]],
     ["two deletes", [undefined], ["A", remove], ["B", remove]],
     ["a modify beside an increment", [111], ["A", modify(100, 10)], ["B", increment(1)]],
