@@ -28,12 +28,14 @@ function versionsText(reply: AdminReply<"versions">): string {
     const extraDots = versions.dots.length === 0 ? "" : `  and ${formatDots(versions.dots)}`;
     lines.push(`node ${node} (${role})  vector ${formatDots(versions.vector)}${extraDots}`);
     if (versions.isTombstone) lines.push("  deleted");
-    for (const { dot, time, bytes, head, expiresAt } of versions.siblings) {
+    for (const { dot, time, bytes, head, expiresAt, field, role: kind } of versions.siblings) {
       const until = expiresAt === 0 ? "" : `  expires ${new Date(expiresAt).toISOString()}`;
       const value = escapeBytes(Buffer.from(head, "hex"));
       const ellipsis = bytes > head.length / 2 ? "…" : "";
       const when = new Date(time).toISOString();
-      lines.push(`  ${formatDots([dot])}  ${when}  ${count(bytes)} B  ${value}${ellipsis}${until}`);
+      const name = field === undefined ? "" : `field ${escapeBytes(Buffer.from(field))}: `;
+      const content = `${name}${value}${ellipsis}${kind ? `  (${kind})` : ""}`;
+      lines.push(`  ${formatDots([dot])}  ${when}  ${count(bytes)} B  ${content}${until}`);
     }
   }
   return `${lines.join("\n")}\n`;

@@ -102,3 +102,9 @@ test("an object that a merge took over 1 MiB is exported, imported and restored"
     expect(JSON.parse((await run(target, "get", "k")).stdout)).toEqual({ b: object.b });
   }
 });
+
+test("versions names each field", async () => {
+  const run = (...args: string[]) => kvctlInProcess(["-e", node.address, ...args]);
+  await run("patch", "described", '{"pen": 2}');
+  expect((await run("versions", "described")).stdout).toContain("field pen: 2");
+});

@@ -15,6 +15,9 @@ export interface DescribedVersions {
     readonly bytes: number;
     /** The first 64 bytes of the value, in hex. */
     readonly head: string;
+    /** The start of a patched field's name, as JSON text without the quotes. */
+    readonly field?: string | undefined;
+    readonly role?: string | undefined;
   }[];
   readonly isTombstone: boolean;
 }
@@ -26,12 +29,14 @@ export function describeVersions(stored: Versions): DescribedVersions {
   return {
     vector: versions.vector.map(({ actor, counter }) => [actor, counter]),
     dots: versions.dots.map(({ actor, counter }) => [actor, counter]),
-    siblings: versions.siblings.map(({ dot, time, expiresAt, value }) => ({
+    siblings: versions.siblings.map(({ dot, time, expiresAt, value, field, role }) => ({
       dot: [dot.actor, dot.counter],
       time,
       expiresAt,
       bytes: value.length,
       head: hexOf(value.subarray(0, headBytes)),
+      ...(field !== undefined && { field: field.slice(0, headBytes) }),
+      ...(role && { role }),
     })),
     isTombstone: isTombstone(versions),
   };
