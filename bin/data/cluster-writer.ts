@@ -7,6 +7,7 @@
 import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";
 import { checkBucket } from "../../src/client/input.ts";
 import { siblingBytesMax, siblingsMax, valueBytesMax } from "../../src/core/base/limits.ts";
+import { isPnCounter } from "../../src/core/updates/counter.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { describeKey, quote, toMapKey } from "../cli/bytes.ts";
@@ -179,7 +180,10 @@ export class ClusterWriter {
     if (settings?.consistent) return this.#writeConsistent(bucket, entry, settings);
     // Under last-write-wins, a put without a context can lose to a delete from a faster clock.
     // Siblings that join another client's write can exceed the sibling limits.
-    const needsContext = settings?.resolver === "lww" || entry.siblings !== undefined;
+    // The counts of a counter must follow those of its delete, which the coordinator may not have.
+    const isCounter =
+      isAbsent && isPnCounter(typeof value === "string" ? Buffer.from(value) : value);
+    const needsContext = settings?.resolver === "lww" || entry.siblings !== undefined || isCounter;
     const isBlind = this.#options.isBlind || (isAbsent && !needsContext);
     // Only putSiblings takes a merged object that is over the limit on values.
     const isPlain = entry.siblings === undefined && Buffer.byteLength(value) <= valueBytesMax;

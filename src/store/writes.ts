@@ -309,7 +309,8 @@ export class StoreWriter {
     const siblings = withoutFields(current.siblings);
     if (counterBase || !siblings.some(isCounter)) return undefined;
     const known = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
-    const read = known ?? [];
+    // A counter that is put after a delete, as by a restore, can hold the deleted counts again.
+    const read = known?.length ? known : siblings.filter(({ role }) => role === "delete");
     if (value === undefined) return baseOfReset(value, read, time);
     if (olderChanges?.length) return baseOfRewrite(read);
     // A counter that was put beside a reset, and not derived from it, counts from 0.

@@ -204,6 +204,8 @@ export function rebasedValues(
   const start = latestStartOf(counters, siblings.slice(visible.length));
   return visible.map((one) => {
     if (!counters.includes(one)) return one.value;
+    // From protocol 6, a counter without a base was put whole, and is no increment of a read.
+    if (one.role === "crdt" && !hasBase(one)) return one.value;
     // An application's own writer counts from 0 after a reset, under the same name.
     const known = hasBase(one) ? replaced : filterWriters(replaced, isNodeWriter);
     const counts = addCounts(addCounts(countsOf(one), replacedBy(one)), known, -1);
