@@ -166,13 +166,13 @@ test("restore overwrites its keys, keeps other keys and omits expired values", a
   });
 });
 
-test("restore reads only keys with siblings if the target is empty, and else every key", async () => {
+test("restore reads only counters and keys with siblings if the target is empty, and else every key", async () => {
   const [file, target] = [await createBackup(), await newTarget()];
   const reads = watchReads();
   await target.restore(file);
-  expect(reads()).toEqual(["cart"]);
+  expect(reads().sort()).toEqual(["cart", "home"]);
   await target.restore(file);
-  expect(reads()).toHaveLength(1 + Object.keys(await contents(client)).length);
+  expect(reads()).toHaveLength(2 + Object.keys(await contents(client)).length);
 });
 
 test("restore into an empty target keeps expiry times, and replaces deleted keys", async () => {
