@@ -5,7 +5,7 @@
 
 import { logName, manifestName, parseFileName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
-import { hasCode, isResourceShortage, isTransientError } from "../errors.ts";
+import { hasCode, isError, isResourceShortage, isTransientError } from "../errors.ts";
 import { type FileEvidence, readFileEvidence } from "../manifest/file-evidence.ts";
 import { readCurrent, readManifest } from "../manifest/manifest.ts";
 import { liveFiles, type ManifestState, type UnfinishedFiles } from "../manifest/version.ts";
@@ -109,5 +109,5 @@ function evidenceOf(
 }
 
 function isDenied(error: unknown): boolean {
-  return hasCode(error, "EACCES") || (error instanceof Error && hasCode(error.cause, "EACCES"));
+  return hasCode(error, "EACCES") || (isError(error) && hasCode(error.cause, "EACCES"));
 }

@@ -91,11 +91,11 @@ export function totalOf(found: Found, key: BytesInput): number | undefined {
 }
 
 /** Returns the node's verdict on concurrent integers, unless a resolver has chosen a value. */
-export function verdictOf(found: Found<unknown>): NumberVerdict | undefined {
+export function verdictOf(found: Found): NumberVerdict | undefined {
   if (!(found instanceof FoundValues)) return undefined;
   const { merged } = found;
   // The `counter` resolver would take two equal results of `modify` for one.
-  const isChosen = merged !== undefined && !(merged instanceof Uint8Array && isPnCounter(merged));
+  const isChosen = merged !== undefined && !isPnCounter(merged);
   return isChosen ? undefined : found.number;
 }
 
