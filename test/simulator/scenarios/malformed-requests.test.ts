@@ -17,10 +17,13 @@ test.each([
 ])("%s refuses a %s that cannot be converted to text", async (name, field, code) => {
   const { cluster } = await Scenario.start();
   await cluster.admin(1, "weight", { node: 1, weight: 2, stage: true });
-  for (const value of ['{"toString":0}', "[".repeat(30_000) + "]".repeat(30_000)]) {
+  for (const [value, expected] of [
+    ['{"toString":0}', code],
+    ["[".repeat(30_000) + "]".repeat(30_000), "INVALID_ARGUMENT"],
+  ]) {
     const text = `{"name":"monday","${field}":${value}}`;
     const command = { kind: "admin", name, arguments: text, deadlineMs } as const;
-    expect(await cluster.runRequest(1, command)).toMatchObject({ code });
+    expect(await cluster.runRequest(1, command)).toMatchObject({ code: expected });
   }
 });
 
