@@ -119,12 +119,12 @@ describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
           for (; !isReset; count++) await counting.increment(key);
         };
         const counted = loop();
-        let siblingsMax = 0;
+        let resetsMax = 0;
+        const resetsOf = ({ siblings }) => new Set(siblings.map((one) => one.counterBase?.setAt));
         s.cluster.intercept = (_from, _to, message) => {
           const writes = message.kind === "write-batch" ? message.writes : [message];
           for (const one of writes)
-            if (one.kind === "write")
-              siblingsMax = Math.max(siblingsMax, one.versions.siblings.length);
+            if (one.kind === "write") resetsMax = Math.max(resetsMax, resetsOf(one.versions).size);
           return false;
         };
         await s.settle(resetting.set(key, start));
@@ -133,8 +133,8 @@ describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
         const total = await s.settle(other.getNumber(key));
         expect(total, key).toBeGreaterThanOrEqual(start);
         expect(total, key).toBeLessThanOrEqual(start + count);
-        // The start value and the counts are one sibling each.
-        if (!isDecimal) expect(siblingsMax, key).toBeLessThanOrEqual(2);
+        // In the owner's queue, the set leaves no counts of the earlier reset beside it.
+        if (!isDecimal) expect(resetsMax, key).toBe(1);
       }
     }),
   );
