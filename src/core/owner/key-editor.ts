@@ -112,7 +112,9 @@ export class KeyEditor {
     const others = operations.filter(({ at, nonce }) =>
       held.every((one) => one?.at !== at || one.nonce !== nonce),
     );
-    return { kept: { ...this.#read, siblings }, edit: { superseded, added, operations: others } };
+    const { vector, dots, operations: known } = this.#read;
+    const kept = { vector, dots, operations: known, siblings };
+    return { kept, edit: { superseded, added, operations: others } };
   }
 
   #increment(view: KeyView, update: UpdateOf<"increment">): Edited | Failed {
@@ -207,10 +209,9 @@ export class KeyEditor {
   ): Sibling {
     const time = Math.max(this.#time, after + 1);
     const sibling = { dot: unassignedDot, operation, time, expiresAt, value };
-    return withOptionalFields(sibling, {
-      ...optional,
-      since: sinceFor(time, view.since ?? this.#time),
-    });
+    const { expirySetAt, counterBase, field, role } = optional;
+    const since = sinceFor(time, view.since ?? this.#time);
+    return withOptionalFields(sibling, { expirySetAt, counterBase, field, role, since });
   }
 
   /** Replaces the visible siblings. `holdsResets` means that a new one has the base of the others. */

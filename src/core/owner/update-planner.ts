@@ -5,7 +5,13 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { deadlineMsMin, siblingsMax } from "../base/limits.ts";
-import type { PutCommand, ResultOf, StoredKey, UpdateCommand } from "../commands.ts";
+import {
+  copyPut,
+  type PutCommand,
+  type ResultOf,
+  type StoredKey,
+  type UpdateCommand,
+} from "../commands.ts";
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import { healthyExpiredKeptMax } from "../quorum/client-write.ts";
 import { hasOnlyCountsSince } from "../quorum/set.ts";
@@ -177,14 +183,15 @@ export class UpdatePlanner {
       const refusal =
         condition && checkCondition(condition, true, { digest, version: () => undefined });
       const outcome = refusal ?? editor.apply(update, id);
-      return outcome.kind === "failed" ? outcome : { ...outcome, isWrite: editor.hasChanged };
+      if (outcome.kind === "failed") return outcome;
+      return { kind: "applied", count: outcome.count, isWrite: editor.hasChanged };
     });
     if (!mustWrite) return { outcomes, put: undefined };
     const { kept, edit } = editor.result(operations);
-    return {
-      outcomes,
-      put: { ...this.#basicPut(tasks, updateOf(tasks[0]!).operation), kept, edit },
-    };
+    const put = copyPut(this.#basicPut(tasks, updateOf(tasks[0]!).operation));
+    put.kept = kept;
+    put.edit = edit;
+    return { outcomes, put };
   }
 
   #planReplacement(key: Key, tasks: readonly KeyTask[], found: Found): Plan {

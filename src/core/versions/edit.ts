@@ -46,17 +46,15 @@ export function applyEdit(
   const late = new Set(supersededFields(edit.added.filter(isField), current));
   const added = edit.added
     .filter((one) => !late.has(one))
-    .map(({ operation, time, expiresAt, value, ...optional }) =>
-      withOptionalFields({ dot: nextDot(), operation, time, expiresAt, value }, optional),
-    );
+    .map((one) => {
+      const { operation, time, expiresAt, value } = one;
+      return withOptionalFields({ dot: nextDot(), operation, time, expiresAt, value }, one);
+    });
   // Even an edit that adds nothing is an event, which replicas compare and tombstone GC waits for.
   const { actor, counter } = added.at(-1)?.dot ?? nextDot();
-  const { dots, operations: supersededIds } = contextOf({
-    ...noVersions,
-    siblings: edit.superseded,
-  });
+  const { dots, operations: supersededIds } = contextOf(versionsOf([], edit.superseded));
   // The IDs come last. A merge would take them to supersede all fields of their patches.
-  const rest = merge(current, { ...noVersions, dots });
+  const rest = merge(current, versionsOf(dots, []));
   // `current` may hold a superseded field under the dot of another attempt.
   const names = new Set(edit.superseded.filter(isField).map(writeIdOf));
   const isAttempt = (one: Sibling): boolean =>
@@ -69,7 +67,13 @@ export function applyEdit(
     [...rest.siblings.filter((one) => !isAttempt(one)), ...added],
   );
   const seen = contextOf(read);
-  const context = { ...seen, dots: uniqueDots([...seen.dots, ...added.map(dotOf)]) };
+  const seenDots = uniqueDots([...seen.dots, ...added.map(dotOf)]);
+  const context = { vector: seen.vector, dots: seenDots, operations: seen.operations };
   const own = { dot: { actor, counter }, operation };
   return { versions, isDuplicate: false, context: contextAfterWrite(context, versions, own) };
+}
+
+/** Avoids a spread: a second V8 hidden class would deoptimize the code that handles versions. */
+function versionsOf(dots: readonly Dot[], siblings: readonly Sibling[]): Versions {
+  return { vector: noVersions.vector, dots, operations: noVersions.operations, siblings };
 }
