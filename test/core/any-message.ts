@@ -246,7 +246,7 @@ const keyOperation = fc.oneof(
   fc.record({ key: anyKey, update: fc.constant(undefined), condition }),
   fc.record({
     key: anyKey,
-    update: update.filter(({ kind }) => kind !== "expire"),
+    update: update.filter(({ kind }) => kind !== "expire" && kind !== "patch"),
     condition: fc.constant(undefined),
   }),
 );
