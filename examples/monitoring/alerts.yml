@@ -37,7 +37,7 @@ groups:
           severity: critical
         annotations:
           summary: "Node {{ $labels.node }} of {{ $labels.job }} has a stalled disk"
-          description: Check the disk for errors, throttling and other load, or replace the node.
+          description: Check the disk for errors, throttling and other load. Replace the node only if its disk has failed.
 
       - alert: EverwriteDiskSlow
         expr: max by (job, node, cause) (everwrite_node_unhealthy{cause=~"slow-disk|slow-sync"}) == 1

@@ -32,7 +32,11 @@ const checkDisk = "check the disk for errors, throttling and other load";
 
 /** The probes are public, so these texts contain no paths or addresses. */
 const descriptions: Readonly<Record<HealthIssue["cause"], Description>> = {
-  "stalled-disk": ["fault", "has a stalled disk", `${checkDisk}, or replace the node`],
+  "stalled-disk": [
+    "fault",
+    "has a stalled disk",
+    `${checkDisk}; replace the node only if its disk has failed`,
+  ],
   "slow-disk": ["fault", "has a much slower disk than its peers", checkDisk],
   "slow-node": [
     "fault",

@@ -46,17 +46,16 @@ export function liveness(phase: NodePhase): ProbeResult {
     : { isOk: true, text: "ok" };
 }
 
-/** Fails if the node cannot serve requests, or if it is slow and a peer can serve them instead. */
+/** Fails if the node cannot serve requests, or if it has a fault and a peer can serve them instead. */
 export function readiness(phase: NodePhase, health?: ReadinessInput): ProbeResult {
   const reason = unreadyReasons[phase];
   if (reason !== undefined) return { isOk: false, text: reason };
   const problems = health?.issues.filter(({ severity }) => severity !== "info") ?? [];
   const describe = ({ message, cause, remedy }: HealthIssue): string =>
     `${message} (${cause}); ${remedy}`;
-  const fault = problems.find(
-    ({ cause, severity }) =>
-      cause === "stalled-disk" || (severity === "fault" && health?.hasHealthyPeer),
-  );
-  if (fault !== undefined) return { isOk: false, text: `NOT_READY: ${describe(fault)}` };
+  const fault = problems.find(({ severity }) => severity === "fault");
+  // A fault of all nodes, such as a stall of shared storage, must not stop the reads that still work.
+  if (fault !== undefined && health?.hasHealthyPeer)
+    return { isOk: false, text: `NOT_READY: ${describe(fault)}` };
   return { isOk: true, text: ["ok", ...problems.map(describe)].join("\nwarning: ") };
 }

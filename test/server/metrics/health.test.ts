@@ -7,7 +7,7 @@ import { readiness } from "../../../src/server/metrics/health.ts";
 import { SyncMonitor } from "../../../src/server/metrics/sync-monitor.ts";
 
 test.each([
-  ["stalled-disk", false, false],
+  ["stalled-disk", false, true],
   ["slow-disk", false, true],
   ["slow-node", false, true],
   ["slow-link", false, true],

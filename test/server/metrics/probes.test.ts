@@ -120,7 +120,7 @@ test("both probes fail after a failed fsync", async () => {
   expect(await health).toEqual({ livez: failure, readyz: failure, ready: 0 });
 });
 
-test("a lone node whose fast disk stalls stays live, and is not ready until the fsync returns", async () => {
+test("a lone node whose fast disk stalls stays live and ready, and warns until the fsync returns", async () => {
   const node = await fixture.start("a", { n: 1, durability: "sync" });
   const client = await fixture.connect(node);
   const blocking = vi.spyOn(fs, "fdatasyncSync");
@@ -132,7 +132,9 @@ test("a lone node whose fast disk stalls stays live, and is not ready until the 
   sync.mockImplementation((_fd, done) => void stalled.push(done));
   void client.set("key", "value").catch(() => undefined);
   try {
-    await expect.poll(() => probe(node, "/readyz")).toMatch(/^503 .*node 1 has a stalled disk/);
+    await expect
+      .poll(() => probe(node, "/readyz"))
+      .toMatch(/^200 ok\nwarning: node 1 has a stalled disk/);
     expect(await probe(node, "/livez")).toBe(ok);
     expect(await client.admin("status")).toMatchObject({ nodes: [{ health: "stalled-disk" }] });
     const metrics = await scrape(node);
@@ -143,5 +145,26 @@ test("a lone node whose fast disk stalls stays live, and is not ready until the 
     sync.mockRestore();
     for (const done of stalled) done(null);
   }
-  await expect.poll(() => probe(node, "/readyz")).toMatch(/^200 ok/);
+  await expect.poll(() => probe(node, "/readyz")).toMatch(/^200 ok(?!.*stalled)/s);
+});
+
+test("nodes whose disks all stall are ready with a warning, and serve reads", async () => {
+  const first = await fixture.start("a", { n: 2, durability: "sync" });
+  const second = await fixture.start("b", { join: [first.address], durability: "sync" });
+  const client = await fixture.connect(first);
+  await expect.poll(() => client.admin("status")).toMatchObject({ transfers: 0, rebuilding: 0 });
+  await client.set("key", "value");
+
+  const stalled: fs.NoParamCallback[] = [];
+  const sync = vi.spyOn(fs, "fdatasync").mockImplementation((_fd, done) => void stalled.push(done));
+  void client.set("other", "value").catch(() => undefined);
+  try {
+    for (const node of [first, second]) {
+      await expect.poll(() => probe(node, "/readyz")).toMatch(/^200 ok\nwarning: .*stalled disk/);
+      expect(await probe(node, "/v1/kv/key")).toMatch(/^200 .*value/);
+    }
+  } finally {
+    sync.mockRestore();
+    for (const done of stalled) done(null);
+  }
 });
