@@ -24,6 +24,8 @@ x-node: &node
       - fetch('https://' + process.env.EVERWRITE_ADVERTISE + '/readyz').then((r) => process.exit(Number(!r.ok)))
     interval: 10s
     start_period: 1m
+  # A node sizes its cache by this limit, or without one by the host's memory.
+  mem_limit: 1g
   restart: unless-stopped
   stop_grace_period: 1m
   ulimits:

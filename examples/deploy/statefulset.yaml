@@ -114,8 +114,15 @@ spec:
             httpGet: { scheme: HTTPS, port: 7400, path: /readyz }
             periodSeconds: 5
             timeoutSeconds: 5
+          # Keep serving until the Service stops routing to this pod. A node refuses requests after SIGTERM.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "5"]
+          # A node sizes its cache by the memory limit, or without one by the host's memory.
           resources:
-            requests: { cpu: 500m, memory: 512Mi }
+            requests: { cpu: 500m, memory: 1Gi }
+            limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
