@@ -133,7 +133,7 @@ function healthLines(cluster: Status): string[] {
   const lines = [...damageLines(cluster.damagedTables), ...unmergedLines(cluster.unmergedKeys)];
   const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = cluster;
   const { transfers, timeLeftMs, staged, nodes, membershipLock, clusterProtocol } = cluster;
-  const { healthIssues = [] } = cluster;
+  const { healthIssues = [], singleRackPartitions = 0 } = cluster;
   for (const { severity, message, remedy } of healthIssues)
     lines.push(`${severity === "info" ? " " : "!"} ${message}; ${remedy}`);
   const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);
@@ -145,11 +145,16 @@ function healthLines(cluster: Status): string[] {
   }
   lines.push(...nodes.filter(isSkewed).map(clockSkewLine));
   lines.push(...certificateLines(nodes, Date.now()));
+  const scope = new Set(nodes.map(({ dc }) => dc)).size > 1 ? " in some data centre" : "";
   if (underReplicated > 0) {
-    const scope = new Set(nodes.map(({ dc }) => dc)).size > 1 ? " in some data centre" : "";
     lines.push(
       `! ${plural(underReplicated, "partition")} with fewer than ${n} live owners${scope}`,
     );
+  }
+  if (singleRackPartitions > 0) {
+    const problem = `${plural(singleRackPartitions, "partition")} with all replicas in one rack${scope}`;
+    // Running moves may already spread them.
+    lines.push(`! ${problem}${transfers > 0 ? "" : "; add nodes or weight to the smaller racks"}`);
   }
   if (nodes.some(({ protocol }) => (protocol ?? 0) > clusterProtocol)) {
     const until = "until every member is up and upgraded";

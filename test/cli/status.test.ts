@@ -56,6 +56,13 @@ test("status says that owners are counted by data centre, if there are several",
   expect(statusText({ ...short, nodes })).toContain("fewer than 3 live owners in some data centre");
 });
 
+test("status reports partitions in a single rack, and stays healthy", () => {
+  const status = { ...healthy, singleRackPartitions: 36 };
+  expect(statusText(status)).toContain("! 36 partitions with all replicas in one rack; add nodes");
+  expect([isHealthy(status), isConverged(status)]).toEqual([true, true]);
+  expect(statusText(healthy)).not.toContain("one rack");
+});
+
 test("--wait continues while a node is leaving or cannot reach another", () => {
   const leaving = { ...node(4), state: "leaving", partitions: 0 } as const;
   expect(isConverged({ ...healthy, nodes: [...healthy.nodes, leaving] })).toBe(false);

@@ -10,7 +10,7 @@ import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { applyChanges } from "../ring/membership-changes.ts";
 import { moveSyncOf } from "../ring/move-rule.ts";
-import { findRackConflicts, type Owners } from "../ring/planner.ts";
+import { findRackConflicts, findSingleRackPartitions, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
 import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
 import { Ring, type RingView } from "../ring/ring.ts";
@@ -195,8 +195,14 @@ function collectWarnings(input: PlanInput, next: RingState, moves: PlannedMove[]
     const problem = "a consistent bucket moves to another data centre, which needs protocol 4";
     warnings.push(`${problem}; the moves wait until every node is upgraded`);
   }
-  const rackConflicts = findRackConflicts(next.members, targetOwners(next)).length;
+  const target = targetOwners(next);
+  const inOneRack = findSingleRackPartitions(next.members, target).length;
+  if (inOneRack > 0) {
+    const problem = `${inOneRack} partitions will have all replicas of a data centre in one rack`;
+    warnings.push(`${problem}; add nodes or weight to the smaller racks`);
+  }
+  const rackConflicts = findRackConflicts(next.members, target).length - inOneRack;
   if (rackConflicts > 0)
-    warnings.push(`${rackConflicts} partitions will have two replicas in one rack`);
+    warnings.push(`${rackConflicts} partitions will have more than one replica in a rack`);
   return warnings;
 }

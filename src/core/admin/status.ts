@@ -9,6 +9,7 @@ import { firstRelease } from "../base/protocol-version.ts";
 import { type UnmergedKey, unmergedKeyRemedy } from "../base/unmerged-keys.ts";
 import type { NodeContext } from "../node-context.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
+import { findSingleRackPartitions } from "../ring/planner.ts";
 import {
   clusterProtocolOf,
   countPartitionsByNode,
@@ -99,6 +100,11 @@ export interface Status {
   readonly staged: number;
   /** Number of partitions with fewer than n live owners in some data centre. */
   readonly underReplicated: number;
+  /**
+   * Number of partitions whose replicas in some data centre are all in one rack, although it has
+   * several. Absent if an older release answers.
+   */
+  readonly singleRackPartitions?: number;
   /** True until the ring lists a moved member's address. */
   readonly addressChangePending?: boolean;
   /** Running members where `from` cannot reach `to`. */
@@ -189,6 +195,7 @@ export function buildStatus(
     membershipLock: diagnoseQuorumLoss({ state, reports, isLive }),
     staged: state.staged.length,
     underReplicated: findUnderReplicated(state, isLive).length,
+    singleRackPartitions: findSingleRackPartitions(state.members, state.owners).length,
     rebuilding: [...reports.values()].reduce((sum, { rebuilding }) => sum + rebuilding, 0),
     addressChangePending: [...reports.values()].some((report) => report.addressChangePending),
     missingLinks: [...reports].flatMap(([from, { unreachable = [] }]) =>

@@ -64,11 +64,12 @@ export function countReplicas(rows: Rows, nodeCount: number): number[] {
 
 /** To use more racks, the result may copy up to `copiesRatio` times the minimum. */
 export function placeReplicas(problem: PlacementProblem, copiesRatio: number): number[][] {
-  const { partitions, replicas, fairShares, racks, present } = problem;
-  const held = countReplicas(present, racks.length);
-  const shares = roundShares(fairShares, held, racks, partitions, replicas);
+  const { partitions, replicas, fairShares, present } = problem;
+  const held = countReplicas(present, fairShares.length);
+  const shares = roundShares(fairShares, held, problem.racks, partitions, replicas);
+  const racks = mergeSmallRacks(problem, shares);
   const rackMax = sumByRack(shares, racks).map((total) => Math.ceil(total / partitions));
-  const placement = new PlacementSolver({ ...problem, shares, rackMax });
+  const placement = new PlacementSolver({ ...problem, racks, shares, rackMax });
   placement.keepCurrentReplicas();
   placement.placeAtCost(0);
   const copiesMax = Math.floor(copiesRatio * placement.unplacedCount);
@@ -84,6 +85,21 @@ export function placeReplicas(problem: PlacementProblem, copiesRatio: number): n
   if (present.some((row) => row.length < replicas))
     for (const fraction of swappedFractions) placement.spreadSwaps(fraction);
   return placement.ownersByPartition();
+}
+
+/**
+ * If the other racks together hold fewer replicas than there are partitions, some partitions are
+ * wholly in the largest rack. The others then count as one rack, with a limit of one replica of each
+ * partition, so that as many partitions as possible survive the loss of the largest.
+ */
+function mergeSmallRacks(
+  { partitions, replicas, racks }: PlacementProblem,
+  shares: readonly number[],
+): readonly number[] {
+  const totals = sumByRack(shares, racks);
+  const largest = totals.findIndex((total) => total > (replicas - 1) * partitions);
+  if (largest === -1 || replicas === 1 || totals.length <= 2) return racks;
+  return racks.map((rack) => (rack === largest ? 0 : 1));
 }
 
 /** A deterministic hash that spreads tie-breaks evenly over the ring. */

@@ -4,9 +4,10 @@
  * Each data centre is planned independently. It holds n replicas of each partition on distinct
  * members. With fewer than n members, every member holds one replica. A member's share of the
  * replicas is proportional to its weight. A rack holds at most its proportional share of a
- * partition's replicas, rounded up. With n or more equal racks, that limit is one replica. Within
- * these constraints the plan moves as few replicas as possible, or up to half as many more for
- * fewer distinct owner sets or to use more racks.
+ * partition's replicas, rounded up. With n or more equal racks, that limit is one replica. As few
+ * partitions as the shares allow are wholly in one rack. Within these constraints the plan moves as
+ * few replicas as possible, or up to half as many more for fewer distinct owner sets or to use more
+ * racks.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -43,6 +44,23 @@ export function planOwners(
 
 /** Returns the partitions that span fewer racks than they could. */
 export function findRackConflicts(members: readonly Member[], owners: Owners): readonly number[] {
+  return findInFewerRacks(members, owners, Number.POSITIVE_INFINITY);
+}
+
+/** Returns the partitions whose replicas in some data centre share one rack, although it has several. */
+export function findSingleRackPartitions(
+  members: readonly Member[],
+  owners: Owners,
+): readonly number[] {
+  return findInFewerRacks(members, owners, 2);
+}
+
+/** Lowers `racksMin` to the number of racks or replicas in each data centre. */
+function findInFewerRacks(
+  members: readonly Member[],
+  owners: Owners,
+  racksMin: number,
+): readonly number[] {
   const present = members.filter(({ state }) => state === "member");
   const conflicts = namesOfDataCentres(present).flatMap((name) => {
     const dcMembers = members.filter(({ dc }) => dc === name);
@@ -51,7 +69,7 @@ export function findRackConflicts(members: readonly Member[], owners: Owners): r
     return owners.flatMap((row, partition) => {
       const dcOwners = row.filter((node) => racks.has(node));
       const used = new Set(dcOwners.map((node) => racks.get(node)));
-      return used.size < Math.min(dcOwners.length, count) ? [partition] : [];
+      return used.size < Math.min(dcOwners.length, count, racksMin) ? [partition] : [];
     });
   });
   return [...new Set(conflicts)].sort((a, b) => a - b);

@@ -387,3 +387,12 @@ describe("ring force", () => {
     expect(admin.execute("ring-force", { lost: "2" })).toMatchObject({ code: "NODE_UNKNOWN" });
   });
 });
+
+test("plan counts the partitions in a single rack apart from other rack conflicts", () => {
+  const members = [..."abcaaaab"].map((rack, i) => memberOf(i + 1, { rack }));
+  const admin = new AdminHarness(ringOf(members, 256));
+  expect(admin.execute("plan", { changes: [{ kind: "leave", node: 8 }] })["warnings"]).toEqual([
+    expect.stringMatching(/^36 partitions will have all replicas of a data centre in one rack/),
+    "220 partitions will have more than one replica in a rack",
+  ]);
+});

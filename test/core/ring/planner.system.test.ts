@@ -4,7 +4,12 @@
  * possible. The test computes the minimum number of moves independently of the planner.
  */
 import { describe, expect, test } from "vitest";
-import { findRackConflicts, type Owners, planOwners } from "../../../src/core/ring/planner.ts";
+import {
+  findRackConflicts,
+  findSingleRackPartitions,
+  type Owners,
+  planOwners,
+} from "../../../src/core/ring/planner.ts";
 import type { Member } from "../../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
@@ -363,6 +368,40 @@ describe("racks", () => {
     expect(owners.every((row) => row.filter((node) => node < 5).length <= 2)).toBe(true);
   });
 
+  test("hold a whole partition only as often as balance requires, after any history", () => {
+    const random = randomFrom(seed);
+    for (let round = 0; round < sized({ short: 30, long: 600 }); round++) {
+      const n = 2 + pick(random, 3);
+      const members = membersOf(4, 3);
+      let owners = emptyOwners(64);
+      for (let id = 5; id <= 14; id++) {
+        if (members.length > 4 && pick(random, 4) === 0)
+          members.splice(3 + pick(random, members.length - 3), 1);
+        else {
+          const rack = `r${pick(random, 4) === 0 ? pick(random, 4) : 0}`;
+          members.push(memberOf(id, { rack, weight: 1 + pick(random, 3) }));
+        }
+        owners = planOwners(members, n, owners, [], pick(random, 2) === 0);
+        const rackOf = new Map(members.map(({ id, rack }) => [id, Number(rack.slice(1))]));
+        for (const plan of [owners, planOwners(members, n, emptyOwners(64))]) {
+          expectBalanced(members, n, plan);
+          const totals = countOf(plan.map((row) => row.map((node) => rackOf.get(node)!)));
+          expect(
+            findSingleRackPartitions(members, plan),
+            `seed ${seed}, round ${round}`,
+          ).toHaveLength(Math.max(0, Math.max(...totals.values()) - (n - 1) * 64));
+        }
+      }
+    }
+  });
+
+  test("of 5, 1 and 1 nodes leave 36 of 256 partitions in one rack of a new cluster", () => {
+    const members = [..."abcaaaa"].map((rack, i) => memberOf(i + 1, { rack }));
+    const owners = planOwners(members, 3, emptyOwners(256));
+    expect(findSingleRackPartitions(members, owners)).toHaveLength(36);
+    expect(findSingleRackPartitions(membersOf(7), owners)).toEqual([]);
+  });
+
   test("that are added later cause moves that spread the replicas", () => {
     const before = planOwners(membersOf(6), 3, emptyOwners(64));
     const members = membersOf(6, 3);
@@ -395,7 +434,8 @@ describe("racks", () => {
 
 /**
  * Finds the minimum number of moves from `before` by exhaustive search. A candidate assignment must
- * give each node as many replicas as `after` does, and must keep each rack within its share.
+ * give each node as many replicas as `after` does, and must keep each rack within its share. If one
+ * rack must hold whole partitions, no partition may have two replicas outside it.
  */
 function bruteForceMinMoves(
   before: Owners,
@@ -410,10 +450,11 @@ function bruteForceMinMoves(
     totals.set(rackOf.get(id)!, (totals.get(rackOf.get(id)!) ?? 0) + count);
   }
   const fits = (row: readonly number[]): boolean =>
-    [...totals].every(
-      ([rack, total]) =>
-        row.filter((id) => rackOf.get(id) === rack).length <= Math.ceil(total / before.length),
-    );
+    [...totals].every(([rack, total]) => {
+      const held = row.filter((id) => rackOf.get(id) === rack).length;
+      const heldMax = Math.ceil(total / before.length);
+      return held <= heldMax && (heldMax < row.length || held >= row.length - 1);
+    });
   const rows = all.filter(fits);
   let cheapest = Infinity;
   const choose = (p: number, moves: number): void => {
