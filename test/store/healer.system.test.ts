@@ -41,7 +41,8 @@ async function open(
   tuning = {},
 ) {
   const clock = new ModelClock();
-  const healer = new Healer({ warn() {}, error() {} });
+  const errorEvents: string[] = [];
+  const healer = new Healer({ warn() {}, error: (event) => void errorEvents.push(event) });
   const repair = hasRepair ? healer.repair : undefined;
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const engine = await openWithEnv(
@@ -63,7 +64,7 @@ async function open(
     await scrub();
     await healer.recover(engine);
   };
-  return { engine, healer, scrub, heal, clock };
+  return { engine, healer, scrub, heal, clock, errorEvents };
 }
 
 type Damage = (bytes: Uint8Array, indexAt: number) => Uint8Array | undefined;
@@ -481,5 +482,26 @@ test.each([
   expect(past).toMatchObject({ code: "SNAPSHOT_UNAVAILABLE" });
   openStore.mockRestore();
   await healer.close();
+  await engine.close();
+});
+
+test("a full disk is not logged as a failed repair while no file is damaged", async () => {
+  const disk = new MemoryDisk();
+  const { engine, healer, errorEvents } = await open(disk);
+  await engine.put(metaKey("ring"), "new");
+  disk.capacityBytes = 0;
+  await healer.repair.saveMetadata();
+  expect(errorEvents).toEqual([]);
+  disk.capacityBytes = Number.POSITIVE_INFINITY;
+  await engine.close();
+});
+
+test("a full disk is logged as a failed repair if it prevents a quarantine", async () => {
+  const disk = await damagedDisk(flipDataBit);
+  const { engine, heal, errorEvents } = await open(disk);
+  disk.capacityBytes = 0;
+  await heal();
+  expect(errorEvents).toEqual(["node.damage", "table.repair-failed"]);
+  disk.capacityBytes = Number.POSITIVE_INFINITY;
   await engine.close();
 });

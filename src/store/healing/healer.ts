@@ -14,7 +14,11 @@
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type EngineError, isFileDamage } from "../../../native-free-engine/errors.ts";
 import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
-import { type TableLoss, TableRepair } from "../../../native-free-engine/online-repair.ts";
+import {
+  isDiskFullError,
+  type TableLoss,
+  TableRepair,
+} from "../../../native-free-engine/online-repair.ts";
 import type {
   DamagedTable,
   RefillState,
@@ -281,6 +285,8 @@ export class Healer {
   }
 
   #logFailure(error: unknown): void {
+    // The node logs `disk.full`. That is a failed repair only if a file awaits quarantine.
+    if (isDiskFullError(error) && this.repair.pending.length === 0) return;
     // The node reports LOG_FAILED as the reason why it stops.
     if (!isEngineError(error, "CLOSED") && !isEngineError(error, "LOG_FAILED"))
       this.#log.error("table.repair-failed", { why: messageOf(error) });
