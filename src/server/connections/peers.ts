@@ -15,7 +15,7 @@ import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { laneOf } from "../../core/protocol/kinds.ts";
 import type { MacKey } from "../../core/protocol/signed-context.ts";
 import type { MemberAddresses } from "../../core/ring/address-changes.ts";
-import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts";
+import { clusterProtocolOf, type Member, type RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
 import {
   addressHeader,
@@ -216,7 +216,13 @@ export class Peers {
         (checkMemberCertificate(ring, hello.node, authResult?.certificate) ??
           this.#inboundPeers.checkDuplicate(hello)));
     if (refusal !== undefined) {
-      this.#logRefusal({ remote, node: hello?.node, why: refusal.message });
+      // A node that missed the epoch in which it left learns of it from this refusal.
+      const hasLeft = refusal.code === "NODE_UNKNOWN" && this.#stateOf(hello?.node) === "left";
+      this.#logRefusal(hasLeft ? "debug" : "warn", {
+        remote,
+        node: hello?.node,
+        why: refusal.message,
+      });
       if (hello && refusal.code === "CLUSTER_MISMATCH") {
         const { clusterId, node: by } = hello;
         this.#deps.onForeignClusterPeer({ clusterId, by, address: parseAddressHeader(headers) });
@@ -279,11 +285,11 @@ export class Peers {
   }
 
   /** Throttles equal lines, because a refused peer keeps redialling each lane. */
-  #logRefusal(fields: object): void {
+  #logRefusal(level: "debug" | "warn", fields: object): void {
     const key = JSON.stringify(fields);
     const log =
       this.#refusalLogs.get(key) ??
-      throttleLog((line: object) => this.#deps.log.warn("peer.refused", line));
+      throttleLog((line: object) => this.#deps.log[level]("peer.refused", line));
     setBounded(this.#refusalLogs, key, log, refusalLogsMax);
     log(fields);
   }
@@ -384,7 +390,8 @@ export class Peers {
         onDown: (why, code) => {
           // NOT_READY is normal while a peer starts or stops, and the connection is retried.
           if (code === "NOT_READY") log.debug("peer.not-ready", { node: id });
-          else if (code !== undefined && !this.#hasLeft()) logRefusal({ node: id, code, why });
+          else if (code !== undefined && !this.#expectsRefusal(code))
+            logRefusal({ node: id, code, why });
           if (code === "NODE_UNKNOWN") this.#deps.onRefusedAsUnknown(id, address);
           // On first contact, these codes mean that the peer is starting, or has yet to close the
           // connections of this node's previous process. Do not report it as down.
@@ -396,8 +403,14 @@ export class Peers {
     this.#peers.set(id, { address, links, isUp: undefined, isAnnounced: false });
   }
 
-  #hasLeft(): boolean {
-    return this.#ring.members.some(({ id, state }) => id === this.#deps.self && state === "left");
+  /** Peers can learn before this node that its leave is complete. */
+  #expectsRefusal(code: string): boolean {
+    const state = this.#stateOf(this.#deps.self);
+    return state === "left" || (state === "leaving" && code === "NODE_UNKNOWN");
+  }
+
+  #stateOf(node: NodeId | undefined): Member["state"] | undefined {
+    return this.#ring.members.find(({ id }) => id === node)?.state;
   }
 
   #updateLinkState(id: NodeId): void {

@@ -409,3 +409,18 @@ test.each([
     expect(warnings).toHaveLength(warningCount);
   },
 );
+
+test.each([
+  ["leaving", []],
+  ["member", ["peer.refuses-us"]],
+] as const)(
+  "a node that has left but sees itself as %s causes the warnings %j",
+  async (state, events) => {
+    const network = await createPeerNetwork(2);
+    const members = network.ring.members.map((one) => (one.id === 2 ? { ...one, state } : one));
+    startPeer({ ...network, ring: withNodeLeft(network.ring, 2) }, 1);
+    const { refusedBy } = startPeer({ ...network, ring: { ...network.ring, members } }, 2);
+    await until(() => refusedBy.includes(1));
+    expect(network.logged.map(({ event }) => event)).toEqual(events);
+  },
+);
