@@ -47,6 +47,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "bin/import/leveldb/source.ts",
     "bin/cli/files.ts",
     "bin/cli/output-file.ts",
+    "bin/cli/partial-files.ts",
     "bin/cli/replace-file.ts",
     "native-free-engine/base/file-id.ts",
     "native-free-engine/base/location.ts",

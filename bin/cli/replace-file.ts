@@ -1,12 +1,12 @@
 /** Writes a file under a temporary name, and renames it once it is complete and durable. */
 
-import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { nodeDisk } from "../../native-free-engine/env/node-disk.ts";
 import { retryFileCall } from "../../src/busy-files.ts";
 import { CommandError } from "./exit.ts";
+import { newPartialPath, removeStalePartials } from "./partial-files.ts";
 
 /** Creates or replaces a file, with mode 0600. A failure or an exit leaves the old file in place. */
 export async function replaceFile<T>(
@@ -20,7 +20,9 @@ export async function replaceFile<T>(
   if (existing?.isFile() === false) {
     throw new CommandError("FILE", `cannot write ${path}: it is not a regular file`);
   }
-  const temporary = `${destination}.${randomBytes(4).toString("hex")}.partial`;
+  // The new file may need their disk space.
+  await removeStalePartials(destination);
+  const temporary = await newPartialPath(destination);
   const removeTemporary = (): void => {
     try {
       rmSync(temporary);
