@@ -9,6 +9,8 @@ import { userInfo } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Client, RunningNode } from "../../../src/index.ts";
+import { atomicBodyBytesMax } from "../../../src/server/http/atomic-handler.ts";
+import { httpOptions } from "../../../src/server/listener/http-connections.ts";
 import { launchBrowser, shouldSkipBrowserTests } from "../../console/browser.ts";
 import { openEventSource } from "../../console/event-source.ts";
 import { spawnSync } from "../../support/blocking-spawn.mjs";
@@ -99,6 +101,28 @@ describe.skipIf(skipNginx)("behind nginx", () => {
     expect((await put(body)).status).toBe(204);
     expect((await send(proxy, "GET /db/v1/kv/large")).bytes.equals(body)).toBe(true);
     expect((await put(Buffer.alloc(body.length + 1))).outcome).toBe("413 VALUE_TOO_LARGE");
+  });
+
+  test("a transaction of the maximum size succeeds, and a larger one gets the node's error", async () => {
+    await client.createBucket("accounts", { consistent: true });
+    const headers = { "content-type": "application/json" };
+    const json = JSON.stringify({ operations: [{ type: "increment", key: "a" }] });
+    const post = (bytes: number) =>
+      send(proxy, "POST /db/v1/atomic?bucket=accounts", { headers, body: json.padEnd(bytes) });
+    expect((await post(atomicBodyBytesMax)).status).toBe(200);
+    expect((await post(atomicBodyBytesMax + 1)).json).toMatchObject({ status: 413, applied: "no" });
+  });
+
+  test("a watch with a URL near the node's limit succeeds, and a longer one gets its error", async () => {
+    const urlOf = (bytes: number): string => {
+      const keys = Array.from({ length: bytes / 128 }, (_, i) => `key=${i}`.padEnd(127, "x"));
+      return `/db/v1/watch?${keys.join("&")}`;
+    };
+    const { maxHeaderSize } = httpOptions;
+    const watch = await fetch(`http://${proxy.address}${urlOf(maxHeaderSize - 1024)}`);
+    await watch.body?.cancel();
+    expect(watch.status).toBe(200);
+    expect((await send(proxy, `GET ${urlOf(maxHeaderSize)}`)).json).toMatchObject({ status: 431 });
   });
 
   test("the console and the OpenAPI server URL stay under the prefix", async () => {
