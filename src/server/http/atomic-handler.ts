@@ -14,7 +14,7 @@ import {
   oneValueRule,
   valueIn,
 } from "./batch-handlers.ts";
-import { decodeKey, encodeValue, withJsonBody } from "./json-body.ts";
+import { boundedList, decodeKey, encodeValue, withJsonBody } from "./json-body.ts";
 import { ttlOf, watchCallerClose } from "./key-handlers.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
 import { jsonResponse } from "./responses.ts";
@@ -54,9 +54,8 @@ const operation = z.discriminatedUnion("type", [
 type Item = z.output<typeof operation>;
 
 const { operations: countMax } = transactionLimits;
-/** Checks the length first, because a long list of invalid items would produce as many errors. */
 export const atomicBody = z.strictObject({
-  operations: z.array(z.unknown()).max(countMax).pipe(z.array(operation).min(1).max(countMax)),
+  operations: boundedList(z.array(operation).min(1), countMax),
 });
 
 export const runAtomic = withJsonBody(

@@ -3,7 +3,14 @@ import { z } from "zod";
 import type { Condition } from "../../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
 import type { BatchWrite, Read } from "../requests/operations.ts";
-import { decodeKey, decodeValue, encodeValue, totalOf, withJsonBody } from "./json-body.ts";
+import {
+  boundedList,
+  decodeKey,
+  decodeValue,
+  encodeValue,
+  totalOf,
+  withJsonBody,
+} from "./json-body.ts";
 import {
   checkConditionAllowed,
   existedOf,
@@ -22,9 +29,7 @@ const keysPerGroup = 100;
 const responseBytesTarget = 16 << 20;
 
 const key = z.string().meta({ description: "Percent-encoded, as in a listing." });
-/** Checks the length first, because a long list of invalid items would produce as many errors. */
-const listOf = <Item extends z.ZodType>(item: Item) =>
-  z.array(z.unknown()).max(batchKeysMax).pipe(z.array(item).max(batchKeysMax));
+const listOf = <Item extends z.ZodType>(item: Item) => boundedList(z.array(item), batchKeysMax);
 
 const ifVersion = z
   .string()

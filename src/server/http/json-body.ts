@@ -36,6 +36,18 @@ export function withJsonBody<Schema extends z.ZodType>(
   };
 }
 
+/**
+ * Limits a list's length, and checks that first, because a long list of invalid items would produce
+ * as many errors. Unlike a pipe, `preprocess` keeps the item schema in the OpenAPI document.
+ */
+export function boundedList<Item extends z.ZodType>(list: z.ZodArray<Item>, maximum: number) {
+  return z.preprocess((input, context) => {
+    if (Array.isArray(input) && input.length > maximum)
+      context.addIssue({ code: "too_big", origin: "array", maximum, inclusive: true, input });
+    return input;
+  }, list.max(maximum));
+}
+
 export function refuseUnlessJson(headers: IncomingHttpHeaders): HttpResponse | undefined {
   const { "content-type": type = "", "content-encoding": encoding = "identity" } = headers;
   if (/^application\/(merge-patch\+)?json\s*(;|$)/i.test(type) && encoding === "identity")

@@ -279,6 +279,7 @@ export const responses = {
       },
       {
         usage: object(keyCount),
+        singleRackPartitions: integer,
         hintsUnmerged: integer,
         unmergedKeys: array(
           object({ bucket: string, key: string, nodes: array(integer), remedy: string }),
@@ -412,7 +413,7 @@ export function describeOperation(operation: Operation): object {
 }
 
 function describeJsonBody(body: z.ZodType): object {
-  const { $schema: _dialect, ...schema } = z.toJSONSchema(body);
+  const { $schema: _dialect, ...schema } = z.toJSONSchema(body, { io: "input" });
   return { content: { "application/json": { schema } } };
 }
 

@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client, RunningNode } from "../../../src/index.ts";
+import { keysBody } from "../../../src/server/http/batch-handlers.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { send } from "./http-client.ts";
 
@@ -136,4 +137,27 @@ test("creating a bucket is idempotent, and refuses other settings", async () => 
   const { paths } = (await send(node, "GET /v1/openapi.json")).json;
   const { schema } = paths["/v1/batch/put"].post.requestBody.content["application/json"];
   expect(schema.properties.entries.items.required).toEqual(["key"]);
+});
+
+test("the OpenAPI document does not require a field that has a default", async () => {
+  const { paths } = (await send(node, "GET /v1/openapi.json")).json;
+  const { schema } = paths["/v1/atomic"].post.requestBody.content["application/json"];
+  expect(schema.required).toEqual(["operations"]);
+  const increment = schema.properties.operations.items.oneOf.find((one) => one.properties.by);
+  expect(increment).toMatchObject({
+    required: ["type", "key"],
+    properties: { by: { default: 1 } },
+  });
+});
+
+test("the OpenAPI document declares the headers of a TTL change of an absent key", async () => {
+  const { paths } = (await send(node, "GET /v1/openapi.json")).json;
+  const { status, headers } = await send(node, "PUT /v1/ttl/absent?ttlMs=1000");
+  expect([status, headers["everwrite-acks"]]).toEqual([404, expect.any(String)]);
+  expect(paths["/v1/ttl/{key}"].put.responses[404].headers).toHaveProperty("Everwrite-Acks");
+});
+
+test("the items of a list that is too long are not validated", () => {
+  const { error } = keysBody.safeParse({ keys: new Array(100_000).fill(0) });
+  expect(error?.issues.map(({ code }) => code)).toEqual(["too_big"]);
 });
