@@ -12,6 +12,7 @@ import {
 } from "./coverage.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
 import { exemptionTable } from "./model/exemption-table.ts";
+import type { CallCounts } from "./model/progress.ts";
 import { reproCommand } from "./reproduce.ts";
 import { runSeed } from "./run.ts";
 import { shrink } from "./shrink.ts";
@@ -147,10 +148,16 @@ function printExemptions(reports: readonly SeedReport[]): number {
       `exemption ${name.padEnd(28)}${`${sum(({ exemptions }) => exemptions[name] ?? 0)}`.padStart(9)}`,
     );
   const printShare = (group: keyof SeedReport["demand"], title: string): number => {
-    const calls = sum(({ demand }) => demand[group].calls);
-    const percent = (100 * sum(({ demand }) => demand[group].required)) / (calls || 1);
-    print(`under ${title}, ${percent.toFixed(1)}% of ${calls} calls had to succeed`);
-    return percent;
+    const [percent] = (["all", "withoutFixedRate"] as const).map((subset) => {
+      const total = (name: keyof CallCounts) => sum(({ demand }) => demand[group][subset][name]);
+      const percentOf = (name: keyof CallCounts) => (100 * total(name)) / (total("calls") || 1);
+      const label = subset === "all" ? `under ${title}` : "  without the fixed-rate calls";
+      print(
+        `${label}, ${percentOf("required").toFixed(1)}% of ${total("calls")} calls had to succeed, and ${percentOf("bounded").toFixed(1)}% had a latency bound`,
+      );
+      return percentOf("required");
+    });
+    return percent!;
   };
   printShare("none", "no fault");
   printShare("several", "several faults");

@@ -31,6 +31,7 @@ export interface CallMix {
   readonly allowsOrdinary: boolean;
   /** The percentage of calls with a timeout below a second. */
   readonly impatientPercent: number;
+  readonly isFixedRate?: boolean;
 }
 
 export interface CallerDeps {
@@ -139,7 +140,8 @@ export class Caller {
   newAttempt(operation: string, access: Attempt["access"]): Attempt {
     const isImpatient = this.chance(this.situation.impatientPercent);
     const timeoutMs = isImpatient ? 100 + this.random.below(900) : deadlineMsDefault;
-    return { operation, access, timeoutMs, via: this.via, dc: this.#dc };
+    const { isFixedRate } = this.situation;
+    return { operation, access, timeoutMs, isFixedRate, via: this.via, dc: this.#dc };
   }
 
   handleOf({ name }: ModelBucket): Bucket<string> {

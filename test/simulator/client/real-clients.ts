@@ -113,7 +113,12 @@ export class RealClients {
 
   /** Adds single-key calls with the default timeout, which do not wait for earlier ones. */
   callAtFixedRate(fromMs: number, toMs: number): void {
-    const situation = { ...this.#situation, impatientPercent: 0, newKeyPercent: 20 };
+    const situation = {
+      ...this.#situation,
+      impatientPercent: 0,
+      newKeyPercent: 20,
+      isFixedRate: true,
+    };
     const deps = { ...this.#depsOf("fixed rate"), situation };
     const callers = this.#callers.map((caller) => caller.with(deps));
     for (let ms = fromMs; ms < toMs; ms += fixedRateIntervalMs) {

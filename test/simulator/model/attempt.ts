@@ -17,6 +17,8 @@ export interface Attempt {
   readonly scriptHolders?: readonly NodeId[];
   /** For `modify`, the value that each run of its function has read. */
   readonly valuesRead?: readonly (string | undefined)[];
+  /** Whether the call is one of those that the steady phase adds once a failover must have ended. */
+  readonly isFixedRate?: boolean | undefined;
   readonly bucket?: ModelBucket;
   /** Default: the whole bucket. */
   readonly keys?: readonly ModelKey[];

@@ -84,10 +84,12 @@ test.each<[string, Fault[], Call]>([
 });
 
 test("a call that succeeded counts as required only if its failure would be a violation", () => {
-  const calls = [{ start: 1_000 }, { via: [1] }, { timeoutMs: 100 }, {}].map(callWith);
+  const calls = [{ start: 1_000 }, { via: [1] }, { timeoutMs: 100 }, { isFixedRate: true }].map(
+    callWith,
+  );
   expect(countDemand(calls, conditionsWith([slow(1)]), 5).single).toEqual({
-    calls: 4,
-    required: 1,
+    all: { calls: 4, required: 1, bounded: 2 },
+    withoutFixedRate: { calls: 3, required: 0, bounded: 1 },
   });
 });
 

@@ -11,8 +11,13 @@ import {
   progressExemptions,
 } from "./progress-exemptions.ts";
 
-/** The number of calls, and of those that had to succeed, under no fault, one fault and several. */
-export type Demand = Record<"none" | "single" | "several", { calls: number; required: number }>;
+/** The number of calls, of those that had to succeed, and of those with a latency bound. */
+export type CallCounts = Record<"calls" | "required" | "bounded", number>;
+/** The counts under no fault, one fault and several. */
+export type Demand = Record<
+  "none" | "single" | "several",
+  Record<"all" | "withoutFixedRate", CallCounts>
+>;
 
 type Name = keyof typeof progressExemptions;
 
@@ -54,8 +59,9 @@ export function checkProgress(
 }
 
 export function emptyDemand(): Demand {
-  const zero = { calls: 0, required: 0 };
-  return { none: { ...zero }, single: { ...zero }, several: { ...zero } };
+  const zero = { calls: 0, required: 0, bounded: 0 };
+  const group = () => ({ all: { ...zero }, withoutFixedRate: { ...zero } });
+  return { none: group(), single: group(), several: group() };
 }
 
 /** Counts the calls for which no error, other than that for siblings, would have been accepted. */
@@ -70,14 +76,18 @@ export function countDemand(
     const success = new Circumstances(call, "success", conditions);
     const isExempt = (at: Circumstances): boolean =>
       exemptionsFrom[at.promise].some((name) => progressExemptions[name].applies(at));
+    const isBounded = !isExempt(new Circumstances(call, "latency", conditions));
     const mayTimeOut =
       progressExemptions["short-timeout"].applies(success) &&
-      (call.timeoutMs / 2 <= latencyLimitOf(call, conditions, roundMs) ||
-        isExempt(new Circumstances(call, "latency", conditions)));
+      (call.timeoutMs / 2 <= latencyLimitOf(call, conditions, roundMs) || !isBounded);
     const size = success.faultCount;
-    const count = demand[size === 0 ? "none" : size === 1 ? "single" : "several"];
-    count.calls += 1;
-    if (!mayTimeOut && !isExempt(success)) count.required += 1;
+    const isRequired = !mayTimeOut && !isExempt(success);
+    const group = demand[size === 0 ? "none" : size === 1 ? "single" : "several"];
+    for (const count of call.isFixedRate ? [group.all] : Object.values(group)) {
+      count.calls += 1;
+      count.required += Number(isRequired);
+      count.bounded += Number(isBounded);
+    }
   }
   return demand;
 }
