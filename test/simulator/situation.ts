@@ -226,6 +226,7 @@ export function chooseSituation(options: RunOptions): Situation {
       partitions: pick("partitions", [2, 2, 4, 8]),
       groupsFirstOwners: pick("first owners", [true, false]),
       diskMsMax: pick("disk", [1, 5, 20]),
+      cpuMsPerKey: pick("cpu", [0.02, 0.1, 0.5]),
       memtableBytes: lasting ? 256 << 10 : pick("memtable", [8 << 10, 16 << 10, 64 << 10]),
       durability,
       selfHealing: pick("healing", [true, false, false]),
@@ -278,7 +279,7 @@ export function describeSituation({ cluster, buckets, gc, ...rest }: Situation):
   const { nodes, n, partitions, durability, dcOf = () => "" } = cluster;
   const dcs = Array.from({ length: nodes }, (_, i) => dcOf(i + 1));
   return [
-    `nodes in ${dcs.join(" ")}, n=${n}, ${partitions} partitions, durability ${durability}, ${gc} GC, syncs of up to ${cluster.diskMsMax} ms`,
+    `nodes in ${dcs.join(" ")}, n=${n}, ${partitions} partitions, durability ${durability}, ${gc} GC, syncs of up to ${cluster.diskMsMax} ms, ${cluster.cpuMsPerKey} ms of CPU time per key`,
     `buckets: ${buckets.join(" ")}; clients' clock: ${rest.clientClockMs} ms`,
     `operations: ${rest.operations.join(" ")}`,
     ...(rest.load ? [`load: ${JSON.stringify(rest.load)}`] : []),

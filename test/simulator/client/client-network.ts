@@ -18,7 +18,9 @@ import { OutboxFlusher } from "../../../src/transport/outbox.ts";
 import { type DialOptions, handshakeMsMax, type Socket } from "../../../src/transport/sockets.ts";
 import { randomStream } from "../faults/schedule.ts";
 import type { SimCluster } from "../harness/cluster.ts";
-import type { Host, SimIncarnation } from "../harness/host.ts";
+import { costOfFrame } from "../harness/cpu-costs.ts";
+import { EventLoop } from "../harness/event-loop.ts";
+import { type Host, runEvent, type SimIncarnation } from "../harness/host.ts";
 import { SimSocket, type Stream } from "./sockets.ts";
 import { type TimerGate, VirtualGlobals } from "./virtual-globals.ts";
 
@@ -50,6 +52,8 @@ const drainMsMax = { coordinator: 5_000, replica: 1_000 } as const;
 export class ClientNetwork {
   readonly cluster: SimCluster;
   readonly globals: VirtualGlobals;
+  /** All clients run in one process. */
+  readonly eventLoop: EventLoop;
   readonly #random: Random;
   readonly #listeners = new WeakMap<SimIncarnation, Listener>();
   /** Per node, the time until which the network holds the data that clients send to it. */
@@ -60,7 +64,13 @@ export class ClientNetwork {
 
   constructor(cluster: SimCluster, seed: number) {
     this.cluster = cluster;
-    this.globals = new VirtualGlobals(cluster.timeline, randomStream(seed, "client globals"));
+    this.eventLoop = new EventLoop(cluster.timeline, cluster.cpuMsPerKey);
+    this.globals = new VirtualGlobals(
+      cluster.timeline,
+      randomStream(seed, "client globals"),
+      (callback, isImmediate) =>
+        isImmediate ? this.eventLoop.setImmediate(callback) : this.eventLoop.run(callback),
+    );
     this.#random = randomStream(seed, "client network");
     cluster.onEffect = (node, effect) => {
       if (effect.kind !== "ring") return;
@@ -164,17 +174,16 @@ export class ClientNetwork {
     const id = members.findLast(({ address }) => address === options.address)?.id ?? 0;
     const host = cluster.hostOf(id);
     const listener = host?.incarnation && this.#listenerOf(host, host.incarnation);
-    const toClient = this.#newStream(id, () => 0);
-    const toNode = this.#newStream(id, () => this.#heldUntil.get(id) ?? 0);
     const incarnation = host?.incarnation;
+    const { toClient, toNode } = this.#newStreams(id, incarnation);
     const clientEnd: SimSocket = new SimSocket(
-      (deliver) =>
+      (deliver, frame) =>
         toNode(() => {
           // A machine resets the connections of a process that no longer runs.
           if (listener === undefined || host?.incarnation !== incarnation)
             toClient(() => clientEnd.onClosed());
           else listener.gate(deliver);
-        }),
+        }, frame),
       () => nodeEnd,
     );
     const nodeEnd: SimSocket = new SimSocket(toClient, () => clientEnd);
@@ -205,6 +214,34 @@ export class ClientNetwork {
     return clientEnd;
   }
 
+  /** Returns both directions of a connection, including the waits for each end's event loop. */
+  #newStreams(
+    node: NodeId,
+    incarnation: SimIncarnation | undefined,
+  ): Record<"toClient" | "toNode", Stream> {
+    const { eventLoop } = this;
+    const toClient = this.#newStream(node, () => 0);
+    const toNode = this.#newStream(node, () => this.#heldUntil.get(node) ?? 0);
+    const charge = (frame: Uint8Array | undefined): void => {
+      if (frame?.length && eventLoop.hasCosts) eventLoop.charge(costOfFrame(frame));
+    };
+    return {
+      toNode: (deliver, frame) => {
+        charge(frame);
+        eventLoop.send(() => toNode(deliver));
+      },
+      toClient: (deliver, frame) => {
+        const receive = (): void => {
+          charge(frame);
+          deliver();
+        };
+        const transmit = (): void => toClient(() => eventLoop.run(receive));
+        if (incarnation === undefined) transmit();
+        else incarnation.eventLoop.send(transmit);
+      },
+    };
+  }
+
   #newStream(node: NodeId, heldUntil: () => number): Stream {
     const { timeline, network } = this.cluster;
     const inFlight: (() => void)[] = [];
@@ -222,14 +259,19 @@ export class ClientNetwork {
     };
   }
 
+  /** Returns a flusher whose immediates run in the node's event loop, and not in the clients'. */
+  #newFlusher({ eventLoop }: SimIncarnation): OutboxFlusher {
+    const flusher = new OutboxFlusher();
+    const schedule = flusher.schedule.bind(flusher);
+    const gate: TimerGate = (flush) => eventLoop.send(flush);
+    flusher.schedule = (outbox) => this.globals.withGate(gate, () => schedule(outbox));
+    return flusher;
+  }
+
   #listenerOf(host: Host, incarnation: SimIncarnation): Listener {
     const known = this.#listeners.get(incarnation);
     if (known !== undefined) return known;
-    const gate: TimerGate = (callback) => {
-      if (host.incarnation !== incarnation) return;
-      if (host.backlog === undefined) callback();
-      else host.backlog.push(() => gate(callback));
-    };
+    const gate: TimerGate = (callback) => runEvent(host, incarnation, callback);
     const ring = this.cluster.ringOf(host.id);
     const { clusterId } = ring;
     const wallTime = () => incarnation.clock.wall();
@@ -270,7 +312,7 @@ export class ClientNetwork {
     const clients = new Clients({
       ring,
       requests,
-      flusher: new OutboxFlusher(),
+      flusher: this.#newFlusher(incarnation),
       keepAlive: this.globals.withGate(gate, () => new KeepAlive()),
       log: silentLog,
       limits: clientLimits,

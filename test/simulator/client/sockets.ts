@@ -2,8 +2,8 @@
 import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Socket, SocketEvents } from "../../../src/transport/sockets.ts";
 
-/** Calls `deliver` at the other end, after everything that was sent before. */
-export type Stream = (deliver: () => void) => void;
+/** Calls `deliver` at the other end, after everything that was sent before. A ping has no `frame`. */
+export type Stream = (deliver: () => void, frame?: Uint8Array) => void;
 
 export class SimSocket implements Socket {
   readonly version = protocolVersionMax;
@@ -22,7 +22,7 @@ export class SimSocket implements Socket {
   }
 
   send(bytes: Uint8Array): void {
-    this.#transmit((remote) => remote.events?.onMessage(bytes));
+    this.#transmit((remote) => remote.events?.onMessage(bytes), bytes);
   }
 
   probe(): boolean {
@@ -57,7 +57,7 @@ export class SimSocket implements Socket {
     this.events?.onClose("the connection closed", undefined);
   }
 
-  #transmit(onArrival: (remote: SimSocket) => void): void {
+  #transmit(onArrival: (remote: SimSocket) => void, frame?: Uint8Array): void {
     if (this.#isClosed) return;
     this.#stream(() => {
       const remote = this.#remote();
@@ -65,6 +65,6 @@ export class SimSocket implements Socket {
       remote.#receivedSinceProbe = true;
       remote.receiveProgress += 1;
       onArrival(remote);
-    });
+    }, frame);
   }
 }

@@ -18,16 +18,17 @@ class VirtualTimer {
 }
 
 /** Runs a due timer callback, or defers or drops it if its process is paused or has crashed. */
-export type TimerGate = (callback: () => void) => void;
+export type TimerGate = (callback: () => void, isImmediate?: boolean) => void;
 
 export class VirtualGlobals {
   /** The clock behind `Date.now()`. All clients share it. */
   clock: MachineClock;
   readonly #timeline: Timeline;
   readonly #random: Random;
-  #gate: TimerGate = (callback) => callback();
+  #gate: TimerGate;
 
-  constructor(timeline: Timeline, random: Random) {
+  constructor(timeline: Timeline, random: Random, gate: TimerGate = (callback) => callback()) {
+    this.#gate = gate;
     this.#timeline = timeline;
     this.#random = random;
     this.clock = new MachineClock(timeline);
@@ -92,7 +93,7 @@ export class VirtualGlobals {
       if (repeats) schedule();
       callback();
     };
-    const schedule = (): void => this.#timeline.after(ms, () => gate(fire));
+    const schedule = (): void => this.#timeline.after(ms, () => gate(fire, ms === 0));
     schedule();
     return timer;
   }

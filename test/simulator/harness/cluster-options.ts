@@ -23,6 +23,8 @@ export interface SimClusterOptions {
   readonly conditions?: NetworkConditions;
   /** Maximum duration of a disk sync. */
   readonly diskMsMax?: number;
+  /** The CPU time to store one key. cpu-costs.ts derives the other costs of nodes and clients. Default: 0. */
+  readonly cpuMsPerKey?: number;
   /** Memtable size of each node. Use a small value to produce SSTables from little data. */
   readonly memtableBytes?: number;
   /** With "os", a power cut can lose acknowledged ordinary writes. Default: "sync". */
@@ -57,6 +59,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
   return {
     ...defaults,
     ...engine,
+    cpuMsPerKey: 0,
     groupsFirstOwners: false,
     owners: undefined,
     gcTuning: {},

@@ -144,6 +144,10 @@ export class SimCluster {
     return this.#options.w;
   }
 
+  get cpuMsPerKey(): number {
+    return this.#options.cpuMsPerKey;
+  }
+
   get live(): readonly NodeId[] {
     return this.ids.filter((id) => this.#host(id).incarnation !== undefined);
   }
@@ -580,9 +584,12 @@ export class SimCluster {
 
   /** Stops the delivery of events to the process, and closes its connections. */
   #detach(host: Host): void {
-    if (host.incarnation !== undefined) this.onExit(host.incarnation);
-    host.incarnation?.driver?.stop();
+    const { incarnation } = host;
+    incarnation?.eventLoop.flushOutput();
     host.incarnation = undefined;
+    incarnation?.driver?.stop();
+    incarnation?.eventLoop.close();
+    if (incarnation !== undefined) this.onExit(incarnation);
     host.backlog = undefined;
     host.isFrozen = false;
     host.cpuQuota = undefined;

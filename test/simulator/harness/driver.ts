@@ -13,7 +13,14 @@ import { silentLog } from "../../../src/server/logging/log.ts";
 import { NodeCounters } from "../../../src/server/metrics/counters.ts";
 import { Lua } from "../../../src/server/redis/lua.ts";
 import type { InvariantMonitor } from "../checkers/invariant-monitor.ts";
-import type { Host, SimIncarnation, UntimedEvent } from "./host.ts";
+import { costOfEvent, costOfStoreWork } from "./cpu-costs.ts";
+import {
+  type Host,
+  runEvent,
+  type SimIncarnation,
+  type UntimedEvent,
+  whenRunning,
+} from "./host.ts";
 import type { Timeline } from "./timeline.ts";
 import type { Trace } from "./trace.ts";
 
@@ -34,7 +41,7 @@ export interface SimDriverDeps {
   post(from: NodeId, to: NodeId, message: Message): void;
 }
 
-/** Length of a simulated event-loop turn. Replica requests within one turn are batched. */
+/** Length of a turn of an idle event loop. Replica requests within one turn are batched. */
 const turnMs = 0.2;
 
 /** A node that handles more events at one instant is in a loop, which the timeline cannot see. */
@@ -52,15 +59,15 @@ export class SimDriver {
 
   start(host: Host, incarnation: SimIncarnation): void {
     const { timeline, monitor } = this.#deps;
-    const { clock, store, pendingReplies } = incarnation;
+    const { clock, store, eventLoop, pendingReplies } = incarnation;
     const run = (action: () => void): void => this.#run(host, incarnation, action);
     const after = (ms: number, action: () => void): void =>
       timeline.afterSync(ms, () => run(action));
     incarnation.driver = new Driver({
       self: host.id,
-      core: withLoopCheck(incarnation.node),
+      core: instrumentedCore(incarnation),
       clock,
-      cpuMs: () => 0,
+      cpuMs: () => eventLoop.cpuMs,
       repeat: (everyMs, action) => {
         let isCancelled = false;
         const fire = (): void => {
@@ -76,11 +83,13 @@ export class SimDriver {
       log: silentLog,
       counters: new NodeCounters(),
       store: {
-        run: (work, done) =>
+        run: (work, done) => {
+          if (eventLoop.hasCosts) eventLoop.charge(costOfStoreWork(work));
           store.run(work, (outcome) => {
             if (host.incarnation === incarnation) monitor.onStoreResult(host.id, work, outcome);
-            run(() => done(outcome));
-          }),
+            this.#runCallback(host, incarnation, () => done(outcome));
+          });
+        },
         deliverOutcomes: () => store.deliverOutcomes(),
       },
       evaluate: (job) => {
@@ -91,8 +100,11 @@ export class SimDriver {
         const delayMs = isInterrupted ? 10 : runMs;
         return new Promise((resolve) => after(delayMs, () => resolve(outcome)));
       },
-      send: (to, message) => this.#deps.post(host.id, to, message),
-      beforeFlush: (action) => after(turnMs, action),
+      send: (to, message) => eventLoop.send(() => this.#deps.post(host.id, to, message)),
+      beforeFlush: (action) =>
+        eventLoop.hasWaitingEvents
+          ? eventLoop.setImmediate(() => run(action))
+          : after(turnMs, action),
       reply: (id, result) => {
         const onReply = pendingReplies.get(id);
         pendingReplies.delete(id);
@@ -118,19 +130,25 @@ export class SimDriver {
 
   /** Passes an event to the node's driver, as the server layer does. */
   step(host: Host, incarnation: SimIncarnation, event: UntimedEvent): void {
-    this.#run(host, incarnation, () => deliver(incarnation.driver!, event));
+    const action = (): void => deliver(incarnation.driver!, event);
+    if (event.kind === "damage") this.#runCallback(host, incarnation, action);
+    else this.#run(host, incarnation, action);
   }
 
-  /** Drops `action` if the process has crashed, and queues it if the process is frozen. */
   #run(host: Host, incarnation: SimIncarnation, action: () => void): void {
-    if (host.incarnation !== incarnation) return;
-    if (host.backlog !== undefined) {
-      host.backlog.push(() => this.#run(host, incarnation, action));
-      return;
-    }
-    // The driver uses microtasks to batch events and to expire its cached time.
-    this.#deps.timeline.markAsyncWork();
-    action();
+    runEvent(host, incarnation, () => {
+      // The driver uses microtasks to batch events and to expire its cached time.
+      this.#deps.timeline.markAsyncWork();
+      action();
+    });
+  }
+
+  /** The store calls the driver directly, so its callbacks wait for no other event. */
+  #runCallback(host: Host, incarnation: SimIncarnation, action: () => void): void {
+    whenRunning(host, () => {
+      this.#deps.timeline.markAsyncWork();
+      if (host.incarnation === incarnation) action();
+    });
   }
 
   #observe(node: NodeId, effect: Effect): void {
@@ -155,7 +173,8 @@ function deliver(driver: Driver, event: UntimedEvent): void {
   else unreachable(event);
 }
 
-function withLoopCheck(core: Core): Core {
+/** Charges CPU time for each event, and detects loops. */
+function instrumentedCore({ node: core, eventLoop }: SimIncarnation): Core {
   let instant = 0;
   let steps = 0;
   return {
@@ -167,6 +186,7 @@ function withLoopCheck(core: Core): Core {
       steps = event.now === instant ? steps + 1 : 0;
       instant = event.now;
       if (steps > stepsPerInstantMax) throw new Error(`a node loops on ${event.kind} events`);
+      if (eventLoop.hasCosts) eventLoop.charge(costOfEvent(event));
       return core.step(event);
     },
   };

@@ -28,6 +28,7 @@ import { abandon } from "../../support/leaks.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import type { Schedule } from "../../support/memory-disk/file.ts";
 import { EngineClock, MachineClock } from "./clocks.ts";
+import { EventLoop } from "./event-loop.ts";
 import type { Timeline } from "./timeline.ts";
 
 /** The contents of a data directory. */
@@ -49,6 +50,8 @@ export interface DiskState {
   /** Whether an I/O error was injected since the process started. */
   isFailing?: boolean;
   isDamaged?: boolean;
+  /** Receives the completions of disk operations. */
+  eventLoop?: EventLoop;
 }
 
 /** One node's part of a checkpoint. */
@@ -85,6 +88,7 @@ export interface SimIncarnation {
   readonly store: Store | Healer;
   readonly engine: Engine;
   readonly engineClock: EngineClock;
+  readonly eventLoop: EventLoop;
   /** The clock that timestamps the core's events. */
   readonly clock: NodeClock;
   readonly scriptCache: ScriptCache;
@@ -101,6 +105,7 @@ export interface IncarnationDeps {
   /** A number for this process start, unique across all nodes of the cluster. */
   readonly incarnation: number;
   readonly partitions: number;
+  readonly cpuMsPerKey: number;
   readonly memtableBytes: number;
   readonly changeLogBytes: number;
   readonly durability: "sync" | "os";
@@ -160,7 +165,11 @@ export function createDiskFactory(
         const finish = (): void => {
           try {
             if (delayLeftMs() > 0) timeline.after(Math.min(delayLeftMs(), syncPollMs), finish);
-            else resolve(run());
+            else {
+              const result = run();
+              if (state.eventLoop === undefined) resolve(result);
+              else state.eventLoop.run(() => resolve(result));
+            }
           } catch (error) {
             reject(error as Error);
           }
@@ -275,7 +284,36 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     quorumTuning,
     scriptCache,
   });
-  return { node, store, engine, engineClock, clock, scriptCache, pendingReplies: new Map() };
+  const eventLoop = new EventLoop(timeline, deps.cpuMsPerKey, (action) =>
+    whenRunning(host, action),
+  );
+  host.diskState.eventLoop = eventLoop;
+  return {
+    node,
+    store,
+    engine,
+    engineClock,
+    eventLoop,
+    clock,
+    scriptCache,
+    pendingReplies: new Map(),
+  };
+}
+
+/** Defers `action` while the host's process is paused. */
+export function whenRunning(host: Host, action: () => void): void {
+  if (host.backlog === undefined) action();
+  else host.backlog.push(() => whenRunning(host, action));
+}
+
+/** Runs `action` as an event of the process, or drops it if the process ends first. */
+export function runEvent(host: Host, incarnation: SimIncarnation, action: () => void): void {
+  if (host.incarnation !== incarnation) return;
+  whenRunning(host, () =>
+    incarnation.eventLoop.run(() => {
+      if (host.incarnation === incarnation) action();
+    }),
+  );
 }
 
 /** Moves the checkpoint off the disk, as an operator should. */
