@@ -6,6 +6,7 @@
 
 import { assert } from "../../native-free-engine/base/assert.ts";
 import { dateNow, performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
+import { EventLoopMonitor } from "../core/base/event-loop.ts";
 import { failed } from "../core/base/failure.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { NumberTable } from "../core/base/number-table.ts";
@@ -76,6 +77,7 @@ export class Connection {
   readonly #redialer: Redialer;
   readonly #inFlightLimit = new RequestWindow();
   /** `watch-ring` serves as the ping. It omits the time, which a frozen node would read late. */
+  readonly #loop = new EventLoopMonitor();
   readonly #silence = new SilenceTimer(() => this.requestRing(), pingAfterMs);
   #sendProgress = 0;
   #lastRequestId = 0;
@@ -203,7 +205,8 @@ export class Connection {
     // A node that is still reading a large backlog has not received the ping yet.
     if (bufferedBytes > 0 && sendProgress !== this.#sendProgress) this.#resetSilence();
     this.#sendProgress = sendProgress;
-    const silentMs = this.#silence.check(now);
+    this.#loop.onTick(now, 0);
+    const silentMs = this.#silence.check(this.#loop.listeningMs(now));
     if (this.isUnresponsive) this.avoidUntil = Number.POSITIVE_INFINITY;
     return silentMs;
   }

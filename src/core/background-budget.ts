@@ -3,12 +3,12 @@
  * Their share of time grows linearly and is halved when a tick arrives late while the node serves
  * clients. Without clients, the background work would only throttle itself.
  */
+
+import type { EventLoopView } from "./base/event-loop.ts";
 import type { Millis } from "./base/ids.ts";
 
 const tuning = {
   shareMin: 0.02,
-  /** A tick that is more than this many milliseconds late indicates a busy event loop. */
-  lateMs: 20,
   growthPerSecond: 0.25,
   /** Minimum interval between halvings of the background time share, so a stall counts once. */
   decreaseIntervalMs: 250,
@@ -17,12 +17,15 @@ const tuning = {
 } as const;
 
 export class BackgroundBudget {
+  readonly #loop: EventLoopView;
   #timeShare = 1;
-  #lastTickAt: Millis | undefined;
-  #nextTickAt: Millis = 0;
   #lastDecreaseAt: Millis = 0;
   #hasNewRequests = false;
   #servingUntil: Millis = 0;
+
+  constructor(loop: EventLoopView) {
+    this.#loop = loop;
+  }
 
   /** Records that the node coordinates a client request, or serves one as a replica. */
   onClientRequest(): void {
@@ -38,16 +41,13 @@ export class BackgroundBudget {
     return this.#timeShare;
   }
 
-  tick(now: Millis, everyMs: Millis): void {
-    const elapsedMs = this.#lastTickAt === undefined ? 0 : now - this.#lastTickAt;
-    const isLate = elapsedMs > 0 && now - this.#nextTickAt > tuning.lateMs;
-    this.#lastTickAt = now;
-    this.#nextTickAt = now + everyMs;
+  tick(now: Millis): void {
+    const { isBusy, tickGapMs } = this.#loop;
     if (this.#hasNewRequests) this.#servingUntil = now + tuning.servingMs;
     this.#hasNewRequests = false;
-    if (isLate && this.isServing(now)) this.#halveTimeShare(now);
+    if (isBusy && this.isServing(now)) this.#halveTimeShare(now);
     else
-      this.#timeShare = Math.min(1, this.#timeShare + (tuning.growthPerSecond * elapsedMs) / 1_000);
+      this.#timeShare = Math.min(1, this.#timeShare + (tuning.growthPerSecond * tickGapMs) / 1_000);
   }
 
   #halveTimeShare(now: Millis): void {

@@ -3,10 +3,9 @@
  * were dropped, the new node's first requests would wait for their timeouts.
  */
 import type { Millis, NodeId } from "./base/ids.ts";
+import { peerTimeoutMs } from "./base/timeouts.ts";
 import type { Message } from "./messages.ts";
 
-/** Fetching the ring takes one round trip. After this time, the sender has asked another node. */
-const holdMsMax = 1_000;
 const messagesMax = 1_024;
 
 export interface HeldMessage {
@@ -33,7 +32,7 @@ export class HeldMessages {
     ring: { isMember(node: NodeId): boolean },
     deliver: (held: HeldMessage) => void,
   ): void {
-    const recent = this.#held.filter(({ at }) => now - at <= holdMsMax);
+    const recent = this.#held.filter(({ at }) => now - at <= peerTimeoutMs);
     this.#held = recent.filter(({ from }) => !ring.isMember(from));
     for (const held of recent) if (ring.isMember(held.from)) deliver(held);
   }

@@ -8,13 +8,12 @@
  */
 
 import type { Millis, NodeId } from "./base/ids.ts";
+import { recheckIntervalMs } from "./base/timeouts.ts";
 import type { StoreOutcome, StoreWork } from "./events.ts";
 import type { MarkerMessage, MessageOf } from "./messages.ts";
 import type { LaneStatus, MarkedLane, MarkerView, NodeContext } from "./node-context.ts";
 import { supports } from "./ring/features.ts";
 
-/** Markers can be lost too, so a waiting sender sends a new one at this interval. */
-const markerIntervalMs = 100;
 /** Once a marker has waited this long for the store, further ones are answered with `isStalled`. */
 const storeWaitMsMax = 6_000;
 
@@ -73,7 +72,7 @@ export class Markers implements MarkerView {
     if (!supports(ring().state, "markers") || !ring().isMember(node)) return "cleared";
     const times = this.#times[lane].get(node) ?? new MarkerTimes();
     if (times.cleared >= dueAt) return "cleared";
-    if (now - times.sent >= markerIntervalMs) {
+    if (now - times.sent >= recheckIntervalMs) {
       times.sent = Math.ceil(now);
       this.#times[lane].set(node, times);
       effects.send(node, { kind: `${lane}-marker`, started, sentAt: times.sent });

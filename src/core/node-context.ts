@@ -1,5 +1,6 @@
 /** The dependencies that a node's state machines share, and the interfaces between them. */
 
+import type { EventLoopView } from "./base/event-loop.ts";
 import type { Failed } from "./base/failure.ts";
 import type { HealthView } from "./base/health.ts";
 import type { Millis, NodeId, Partition } from "./base/ids.ts";
@@ -26,8 +27,7 @@ export interface NodeContext {
   readonly wallTime: (now: Millis) => Millis;
   /** Returns the largest measured difference between this node's wall clock and a live peer's. */
   readonly clockSkewMs: () => Millis;
-  /** Returns the time at which this process last resumed after a pause. */
-  readonly resumedAt: () => Millis;
+  readonly loop: EventLoopView;
   /** Returns this node's current ring. */
   readonly ring: () => RingView;
   /** Returns the start time of a member's process, as last reported by gossip. */

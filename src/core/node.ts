@@ -11,12 +11,13 @@ import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./background-budget.ts";
 import type { RefillState } from "./base/damage.ts";
+import { EventLoopMonitor } from "./base/event-loop.ts";
 import { type Failed, failed } from "./base/failure.ts";
 import type { HealthView } from "./base/health.ts";
 import type { Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
-import { pauseMsMin } from "./base/timeouts.ts";
+import { maintenanceIntervalMs } from "./base/timeouts.ts";
 import { nameOfKey } from "./base/unmerged-keys.ts";
 import { type Command, type Result, versionRequiredByCommand } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
@@ -106,8 +107,6 @@ type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
 const noEffects: readonly Effect[] = [];
 const loggedClockStepMsMin = 1_000;
-/** While the node serves clients, only one tick in this interval runs maintenance, to save CPU time. */
-const maintenanceIntervalMs = 50;
 const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
   "write-batch",
   "replicate",
@@ -132,8 +131,7 @@ export class Node implements EffectSink {
   readonly #evaluations = new NumberTable<(outcome: RedisOutcome, now: Millis) => void>();
   #lastTicket = 0;
   #maintenanceAt: Millis = 0;
-  #lastEventAt: Millis = Number.NEGATIVE_INFINITY;
-  #resumedAt: Millis = Number.NEGATIVE_INFINITY;
+  readonly #loop = new EventLoopMonitor();
   #wallOffsetMs: Millis = 0;
   readonly #liveness: Liveness;
   readonly #markers: Markers;
@@ -158,7 +156,7 @@ export class Node implements EffectSink {
   readonly #pubsub: PubSub;
   readonly #admin: Admin;
   readonly #tombstoneGc: TombstoneGc;
-  readonly #backgroundBudget = new BackgroundBudget();
+  readonly #backgroundBudget = new BackgroundBudget(this.#loop);
 
   constructor(options: NodeOptions) {
     const { self, started, ring, random, r, w, gcTuning, certificateExpiry } = options;
@@ -171,6 +169,7 @@ export class Node implements EffectSink {
       effects: this,
       liveness: this.#liveness,
       ring: () => this.#ring,
+      loop: this.#loop,
       isServing: (now) => this.#backgroundBudget.isServing(now),
       isCatchingUp: () => this.#replicaState.isCatchingUp,
       onChange: () => this.#onHealthChange(),
@@ -186,7 +185,7 @@ export class Node implements EffectSink {
       markers: this.#markers,
       wallTime: options.wallTime ?? ((now) => now + this.#wallOffsetMs),
       clockSkewMs: () => this.#gossip.clockSkew.largestMs(),
-      resumedAt: () => this.#resumedAt,
+      loop: this.#loop,
       ring: () => this.#ring,
       startedOf: (node) => this.#gossip.heartbeatOf(node)?.started,
       share: () => this.#backgroundBudget.share(),
@@ -319,7 +318,7 @@ export class Node implements EffectSink {
       ...context,
     });
     this.#transactions = new Transactions({
-      now: () => this.#lastEventAt,
+      now: () => this.#loop.now,
       probes,
       peerClocks: this.#gossip.peerClocks,
       nextRequestId: () => this.#coordinator.nextRequestId(),
@@ -335,7 +334,7 @@ export class Node implements EffectSink {
       ...context,
     });
     this.#admin = new Admin({
-      now: () => this.#lastEventAt,
+      now: () => this.#loop.now,
       r,
       w,
       propose,
@@ -462,8 +461,7 @@ export class Node implements EffectSink {
   step(event: Event): readonly Effect[] {
     const { now } = event;
     const ringBefore = this.#ring;
-    if (now - this.#lastEventAt > pauseMsMin) this.#resumedAt = now;
-    this.#lastEventAt = now;
+    this.#loop.onEvent(now);
     this.#health.setTime(now);
     this.#coordinator.flushIfOverdue(now);
     switch (event.kind) {
@@ -492,8 +490,9 @@ export class Node implements EffectSink {
         break;
       case "tick":
         this.#setWallOffset(event.wallOffsetMs ?? 0);
-        this.#health.tick(now, event.everyMs, event.cpuMs ?? 0);
-        this.#tick(now, event.everyMs);
+        this.#loop.onTick(now, event.everyMs);
+        this.#health.tick(now, event.cpuMs ?? 0);
+        this.#tick(now);
         break;
       case "damage":
         this.#replicaState.markLost(now, event.partition);
@@ -712,8 +711,9 @@ export class Node implements EffectSink {
     if (Math.abs(byMs) >= loggedClockStepMsMin) this.notice({ kind: "clock-stepped", byMs });
   }
 
-  #tick(now: Millis, everyMs: Millis): void {
-    this.#backgroundBudget.tick(now, everyMs);
+  #tick(now: Millis): void {
+    this.#backgroundBudget.tick(now);
+    // While the node serves clients, most ticks skip maintenance, to save CPU time.
     if (now >= this.#maintenanceAt || !this.#backgroundBudget.isServing(now))
       this.#tickMaintenance(now);
     this.#rebalancer.tick(now);

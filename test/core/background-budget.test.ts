@@ -4,15 +4,18 @@
  */
 import { expect, test } from "vitest";
 import { BackgroundBudget } from "../../src/core/background-budget.ts";
+import { EventLoopMonitor } from "../../src/core/base/event-loop.ts";
 
 function shareAfter(
   ticks: readonly (readonly [now: number, everyMs: number])[],
   hasClients = true,
 ): number {
-  const budget = new BackgroundBudget();
+  const loop = new EventLoopMonitor();
+  const budget = new BackgroundBudget(loop);
   for (const [now, everyMs] of ticks) {
     if (hasClients) budget.onClientRequest();
-    budget.tick(now, everyMs);
+    loop.onTick(now, everyMs);
+    budget.tick(now);
   }
   return budget.share();
 }

@@ -1,4 +1,5 @@
 import { expect, test, vi } from "vitest";
+import { EventLoopMonitor } from "../../src/core/base/event-loop.ts";
 import { PubSub } from "../../src/core/pubsub/pubsub.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { stubContext } from "./harness/node-context.ts";
@@ -12,9 +13,11 @@ test.each([
   ({ ticks, count }) => {
     const [send, done] = [vi.fn(), vi.fn()];
     const ring = new Ring(ringOf(membersOf(2)), 1);
+    const loop = new EventLoopMonitor();
     const pubsub = new PubSub({
       ...stubContext(),
       self: 1,
+      loop,
       ring: () => ring,
       effects: { send },
       liveness: { isLive: () => true },
@@ -22,10 +25,14 @@ test.each([
       scheduleFlush: () => {},
       isRetiring: () => false,
     } as never);
+    loop.onTick(0, 10);
     pubsub.tick(0);
     pubsub.call(0, { kind: "publish", channel: "c", message: "m", done });
     pubsub.flush(0);
-    for (const now of ticks) pubsub.tick(now);
+    for (const now of ticks) {
+      loop.onTick(now, 10);
+      pubsub.tick(now);
+    }
     const { started, request } = send.mock.calls[0][1];
     pubsub.receive(2_001, 2, { kind: "pubsub-reply", started, request, counts: [1] } as never);
     expect(done.mock.calls).toEqual([[count]]);

@@ -5,7 +5,11 @@ import type { UpdateCommand } from "../../src/core/commands.ts";
 import { LateCheck } from "../../src/core/requests/late-writes.ts";
 import { PauseDetector, WriteAgeEstimator } from "../../src/server/requests/request-age.ts";
 
-const deps = { wallTime: (now: number) => now, resumedAt: () => -Infinity, clockSkewMs: () => 0 };
+const deps = {
+  wallTime: (now: number) => now,
+  loop: { resumedAt: -Infinity },
+  clockSkewMs: () => 0,
+};
 
 /** Returns the check of each write. All are sent at time 0, with a timeout of 5 s. */
 function checksAt(arrivals: readonly number[], value = Uint8Array.of(1)) {

@@ -7,6 +7,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import { isDiskCause, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { documentJsonLimits, exceededJsonLimit } from "../base/json-limits.ts";
+import { peerTimeoutMs } from "../base/timeouts.ts";
 import type { ResultCallback } from "../commands.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { SurveyMessage } from "../messages.ts";
@@ -28,7 +29,6 @@ import { EpochWaiters, Surveys } from "./survey.ts";
 import type { AnswerDeps, PassedCommand, SurveyAnswers } from "./survey-schema.ts";
 
 const auditCharactersMax = 500;
-const broadcastTimeoutMs = 1_000;
 /** Fraction of a ring change's timeout that is reserved for finding out why a quorum failed. */
 const diagnosisTimeFraction = 0.2;
 /** Fraction of a command's timeout that a voter gets, so that it answers within the survey. */
@@ -71,8 +71,7 @@ export class Admin {
       announceGeneration: this.#announceGeneration,
       waitForEpoch: (epoch, done) => {
         const question = { ask: "epoch", epoch } as const;
-        if (!this.#surveys.ask(this.#deps.now(), question, broadcastTimeoutMs, () => done()))
-          done();
+        if (!this.#surveys.ask(this.#deps.now(), question, peerTimeoutMs, () => done())) done();
       },
       createConsistentBucket: (...args) => this.#bucketCreations.create(...args),
       shareScripts: (request) => this.#scriptSharing.request(request),
@@ -115,7 +114,7 @@ export class Admin {
     const answer = (): void => send(toResult(bucketSettingsOf(outcome)));
     // Another caller may have just created the bucket, and still wait for the other nodes.
     const { epoch, at } = this.#lastEpochChange;
-    if (epoch === outcome.epoch && this.#deps.now() - at >= broadcastTimeoutMs) answer();
+    if (epoch === outcome.epoch && this.#deps.now() - at >= peerTimeoutMs) answer();
     else this.#handlerDeps.waitForEpoch(outcome.epoch, answer);
     return true;
   }
@@ -203,7 +202,7 @@ export class Admin {
         if (isAnyLive && this.#deps.now() < deadline) send(silent, silent);
         else done(silent);
       };
-      const timeoutMs = Math.min(broadcastTimeoutMs, deadline - this.#deps.now());
+      const timeoutMs = Math.min(peerTimeoutMs, deadline - this.#deps.now());
       const question = { ask: "force", generation } as const;
       if (!this.#surveys.ask(this.#deps.now(), question, timeoutMs, onAnswers, recipients))
         done(awaited);

@@ -16,6 +16,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import { deadlineMsDefault } from "../base/limits.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { NodeContext, Propose, RingCallback } from "../node-context.ts";
 import type { BucketUpdate } from "../ring/bucket-changes.ts";
@@ -57,7 +58,6 @@ type Answers = ReadonlyMap<NodeId, { readonly hasValue: boolean; readonly promis
 const tuning = {
   /** Bounds the wait for a lost message, a slow member, and a sick member without a verdict. */
   surveyMs: 1_500,
-  proposalMs: 5_000,
   /** The first voter takes over a bucket that has been pending for this long. */
   takeoverMs: 5_000,
   takeoverMsPerVoter: 500,
@@ -142,7 +142,7 @@ export class BucketCreations {
       this.#deps.now(),
       (state) => beginCreation(state, update, home),
       onBegun,
-      tuning.proposalMs,
+      deadlineMsDefault,
     );
   }
 
@@ -158,7 +158,7 @@ export class BucketCreations {
         if (refusal === undefined || (consistency && !consistency.pending)) done(undefined);
         else waitForEpoch(state.epoch, () => done(refusal));
       };
-      propose(this.#deps.now(), change, onEnded, tuning.proposalMs);
+      propose(this.#deps.now(), change, onEnded, deadlineMsDefault);
     });
   }
 

@@ -8,6 +8,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { type OpenedSnapshot, snapshotLimits } from "../base/snapshot.ts";
+import { peerTimeoutMs } from "../base/timeouts.ts";
 import type { NodeContext } from "../node-context.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { bucketQuorumsOf, type Quorums } from "../ring/move-rule.ts";
@@ -22,7 +23,6 @@ export interface OpenSnapshotDeps extends NodeContext {
   readonly ask: Surveys["ask"];
 }
 
-const surveyMs = 1_000;
 /** `open` may take twice as long as the probe, plus this time. */
 const openMarginMs = 100;
 const openMsMax = 0.7 * snapshotLimits.holdMs;
@@ -83,7 +83,7 @@ class Attempt {
       const problem = `a consistent bucket needs a majority of nodes ${lacking.join(", ")}`;
       this.#answer(failed("QUORUM_UNAVAILABLE", `${problem}; start those that are down`));
     } else
-      this.#run("probe", [...new Set(groups.flat())], surveyMs, undefined, (ready) =>
+      this.#run("probe", [...new Set(groups.flat())], peerTimeoutMs, undefined, (ready) =>
         this.#open([...ready.keys()], now() - startedAt),
       );
   }
@@ -99,7 +99,7 @@ class Attempt {
     this.#holders = nodes;
     this.#run("open", nodes, timeoutMs, undefined, (opened) => {
       const time = Math.floor(this.#deps.wallTime(this.#deps.now()));
-      this.#run("confirm", this.#holders, surveyMs, opened, (confirmed) => {
+      this.#run("confirm", this.#holders, peerTimeoutMs, opened, (confirmed) => {
         const plans = this.#quorums.map((quorums) => planOf(quorums, confirmed, time));
         this.#answer({ id: this.#id, buckets: this.#buckets, plans });
       });

@@ -5,6 +5,7 @@
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import { firstRelease, protocolVersionMax } from "../base/protocol-version.ts";
+import { peerPollIntervalMs } from "../base/timeouts.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import { clusterProtocolOf, currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { MembershipDeps } from "./membership.ts";
@@ -12,9 +13,6 @@ import type { StateReport } from "./report.ts";
 import type { Surveys } from "./survey.ts";
 
 type UpgradeDeps = Pick<MembershipDeps, "ring" | "propose">;
-
-/** Interval between polls of members' protocol versions. Also the timeout of a poll or proposal. */
-const pollIntervalMs = 2_000;
 
 export class ProtocolUpgrade {
   readonly #deps: UpgradeDeps;
@@ -31,12 +29,13 @@ export class ProtocolUpgrade {
     this.#now = now;
     const { state, self } = this.#deps.ring();
     if (clusterProtocolOf(state) >= protocolVersionMax || now < this.#nextPollAt) return;
-    this.#nextPollAt = now + pollIntervalMs;
+    this.#nextPollAt = now + peerPollIntervalMs;
     if (self !== Math.min(...votersOf(state))) return;
-    this.#surveys.ask(now, { ask: "state", partitions: [] }, pollIntervalMs, (reports) => {
+    this.#surveys.ask(now, { ask: "state", partitions: [] }, peerPollIntervalMs, (reports) => {
       const change = (current: RingState): RingState => withCommonProtocol(current, reports);
       // Ignore the outcome: if the proposal fails, the next poll proposes the upgrade again.
-      if (change(state) !== state) this.#deps.propose(this.#now, change, () => {}, pollIntervalMs);
+      if (change(state) !== state)
+        this.#deps.propose(this.#now, change, () => {}, peerPollIntervalMs);
     });
   }
 }

@@ -5,15 +5,14 @@
  */
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import { deadlineMsDefault } from "../base/limits.ts";
+import { connectMsMax } from "../base/timeouts.ts";
 import { supports } from "../ring/features.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import type { AdminRequest } from "./handler.ts";
 import { membersSince } from "./storage.ts";
 import { type AnswerDeps, parseQuestion, type ScriptsAnswer } from "./survey-schema.ts";
 
-/** Time after the node's start in which a command waits for peers to open their connections. */
-const connectMsMax = 2_000;
-const offerTimeoutMs = 5_000;
 /** Limit on concurrent offers, which count towards the limit on surveys. */
 const offersMax = 4;
 
@@ -82,11 +81,11 @@ export class ScriptSharing {
     };
     this.#offeringTo.add(peer);
     const question = { ask: "scripts", flush: false, add, find: [], offer } as const;
-    runSurvey(question, offerTimeoutMs, () => done(), done, [peer]);
+    runSurvey(question, deadlineMsDefault, () => done(), done, [peer]);
   }
 
   #offerLater(peer: NodeId): void {
     if (this.#nextOfferAt.get(peer) === Number.POSITIVE_INFINITY)
-      this.#nextOfferAt.set(peer, this.#deps.now() + offerTimeoutMs);
+      this.#nextOfferAt.set(peer, this.#deps.now() + deadlineMsDefault);
   }
 }

@@ -5,6 +5,7 @@
  */
 
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
+import { backgroundTimeoutMs } from "../base/timeouts.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../events.ts";
 import type { TreeBody, TreeMessage } from "../messages.ts";
 import type { MarkerView } from "../node-context.ts";
@@ -48,7 +49,6 @@ interface OutstandingRequest {
   attemptCount: number;
 }
 
-const replyTimeoutMs = 3_000;
 const sendAttemptsMax = 3;
 const throttlePauseMsMax = 1_000;
 
@@ -86,7 +86,7 @@ export class ExchangeChannel {
     const pending = this.#pendingRequest;
     if (pending === undefined) return;
     const { markers, peer } = this.#deps;
-    const status = markers.poll(now, peer, "bulk", pending.sentAt + replyTimeoutMs);
+    const status = markers.poll(now, peer, "bulk", pending.sentAt + backgroundTimeoutMs);
     if (status === "pending") return;
     if (status === "stalled" || pending.attemptCount >= sendAttemptsMax) this.fail(now, "timeout");
     else {

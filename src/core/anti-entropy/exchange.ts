@@ -9,6 +9,7 @@
 
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
+import { maintenanceIntervalMs } from "../base/timeouts.ts";
 import type { TreeMessage } from "../messages.ts";
 import type { RebuildView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -38,8 +39,6 @@ const tuning = {
   rebuildShareMax: 0.5,
 } as const;
 
-/** Exchanges start in batches at this interval, so that their messages can be sent together. */
-const startIntervalMs = 50;
 /** Maximum replica rebuilds started per batch. Larger batches would delay client requests. */
 const rebuildsPerBatchMax = 8;
 const dutyCycleMin = 0.02;
@@ -171,7 +170,7 @@ export class Exchanges {
       else comparison.stop(now);
     }
     if (now >= this.#nextStartAt) {
-      this.#nextStartAt = now + startIntervalMs;
+      this.#nextStartAt = now + maintenanceIntervalMs;
       for (const [name, until] of this.#backoffUntil)
         if (now >= until) this.#backoffUntil.delete(name);
       this.#startRebuilds(now);

@@ -3,7 +3,7 @@
  * lost on a frozen node, so clients and peers must detect one sooner than the keep-alive does.
  */
 import type { Millis } from "./ids.ts";
-import { idleTickMs, unresponsiveMs } from "./timeouts.ts";
+import { unresponsiveMs } from "./timeouts.ts";
 
 export class SilenceTimer {
   readonly #ping: () => void;
@@ -29,11 +29,10 @@ export class SilenceTimer {
     return this.#silentMs >= unresponsiveMs;
   }
 
-  /** Call regularly while a reply is due. Returns the length of the silence. */
-  check(now: Millis): Millis {
-    // A longer gap is a pause of this process, which may have left replies unread.
-    this.#silentMs += Math.min(idleTickMs, now - (this.#checkedAt ?? now));
-    this.#checkedAt = now;
+  /** Call regularly while a reply is due, with the event loop's clock. Returns the length of the silence. */
+  check(listeningMs: Millis): Millis {
+    this.#silentMs += listeningMs - (this.#checkedAt ?? listeningMs);
+    this.#checkedAt = listeningMs;
     if (this.#silentMs >= this.#nextPingMs) {
       this.#nextPingMs = this.#silentMs + this.#repeatMs;
       this.#ping();

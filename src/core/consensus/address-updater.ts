@@ -3,6 +3,7 @@
  * uses the new addresses, so requests do not wait for that epoch. Clients learn them from the ring.
  */
 import type { Millis } from "../base/ids.ts";
+import { backgroundRetryMs } from "../base/timeouts.ts";
 import type { NodeContext, Propose } from "../node-context.ts";
 import { type MemberAddresses, withAddresses } from "../ring/address-changes.ts";
 import type { RingState } from "../ring/ring-state.ts";
@@ -11,7 +12,6 @@ import { votersOf } from "./proposer.ts";
 /** A voter waits this long for each live voter with a lower ID, so that proposals rarely compete. */
 const staggerMs = 250;
 const proposalTimeoutMs = 2_000;
-const retryDelayMs = 1_000;
 
 export class AddressUpdater {
   readonly #context: NodeContext;
@@ -52,7 +52,7 @@ export class AddressUpdater {
     const rank = voters.filter((id) => id < self && liveness.isLive(id)).length;
     this.#proposeAt ??= now + rank * staggerMs;
     if (now < this.#proposeAt) return;
-    this.#proposeAt = now + retryDelayMs;
+    this.#proposeAt = now + backgroundRetryMs;
     this.#isProposing = true;
     const done = (): void => {
       this.#isProposing = false;

@@ -15,6 +15,7 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { failed } from "../base/failure.ts";
 import { needsRelay } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import { resendMs } from "../base/timeouts.ts";
 import type { EpochMessage } from "../messages.ts";
 import type { NodeContext, Propose, RingCallback } from "../node-context.ts";
 import { decodeRing, encodeRing } from "../protocol/ring.ts";
@@ -38,9 +39,6 @@ export interface EpochDeps extends NodeContext {
 }
 
 type VoteRequest = Extract<EpochMessage, { kind: "prepare" | "accept" }>;
-
-/** Rate limit per peer: at most one ring and one ring request are sent in this interval. */
-const resendIntervalMs = 200;
 
 export class Epochs {
   readonly #deps: EpochDeps;
@@ -289,7 +287,7 @@ function compareRings(a: RingState, b: RingState): number {
 
 function passesRateLimit(last: Map<NodeId, Millis>, node: NodeId, now: Millis): boolean {
   const at = last.get(node);
-  if (at !== undefined && now - at < resendIntervalMs) return false;
+  if (at !== undefined && now - at < resendMs) return false;
   last.set(node, now);
   return true;
 }

@@ -9,6 +9,8 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import { deadlineMsDefault } from "../base/limits.ts";
+import { controlRetryMs, retryMs } from "../base/timeouts.ts";
 import type { Ballot, EpochMessage } from "../messages.ts";
 import type { NodeContext, RingCallback, RingChange } from "../node-context.ts";
 import { encodeRing } from "../protocol/ring.ts";
@@ -57,10 +59,6 @@ interface BallotAttempt {
 }
 
 const queuedProposalsMax = 64;
-const resendIntervalMs = 250;
-/** Timeout for saving the local promise, after which the proposer tries a new ballot. */
-const promiseSaveTimeoutMs = 5_000;
-const backoffMsMin = 50;
 const backoffMsMax = 1_600;
 /** A node that may have forgotten its ballots skips up to this many rounds, to avoid reusing one. */
 const skippedRoundsMax = 2 ** 28;
@@ -180,7 +178,7 @@ export class Proposer {
       acceptedBy: new Set(),
       phase: abstains ? "promising" : "reserving",
       value: undefined,
-      resendAt: now + promiseSaveTimeoutMs,
+      resendAt: now + deadlineMsDefault,
     };
     this.#attempt = attempt;
     if (abstains) {
@@ -300,7 +298,7 @@ export class Proposer {
   /** Sends the current phase's request to the voters that have not replied. */
   #sendPhaseRequests(now: Millis, attempt: BallotAttempt): void {
     const { epoch, ballot, phase, value, promises, acceptedBy } = attempt;
-    attempt.resendAt = now + resendIntervalMs;
+    attempt.resendAt = now + controlRetryMs;
     const { self, effects } = this.#deps;
     for (const node of this.#voters()) {
       if (node === self) continue;
@@ -327,7 +325,7 @@ export class Proposer {
    * the time for a whole ballot, so that the rival can finish on a slow network too.
    */
   #backOff(now: Millis): void {
-    const ceiling = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(this.#rejectionCount, 10));
+    const ceiling = Math.min(backoffMsMax, retryMs * 2 ** Math.min(this.#rejectionCount, 10));
     const ballotMs = Math.min(backoffMsMax, 3 * this.#phaseMs);
     this.#backoffUntil = now + 1 + ballotMs + this.#deps.random.below(ceiling);
   }

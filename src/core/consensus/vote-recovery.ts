@@ -14,6 +14,7 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
+import { backgroundRetryMs, controlRetryMs } from "../base/timeouts.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { Ballot, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -35,8 +36,6 @@ const unknownEpoch = 0;
 export const allVotesLostRecord = recoveryRecord.encode(unknownEpoch);
 /** Sentinel epoch for "no votes lost". Epoch 1 is the initial ring, which needs no vote. */
 const noVotesLost = 1;
-const resendIntervalMs = 1_000;
-const saveRetryMs = 250;
 /** Recovery picks a random ballot round up to this value, to avoid reusing a forgotten ballot. */
 const ballotRoundMax = 1 << 30;
 
@@ -112,7 +111,7 @@ export class VoteRecovery {
   tick(now: Millis): void {
     if (this.#needsSave && now >= this.#saveRetryAt) this.#saveRecoveryState();
     if (!this.isRunning || this.#isRestoring || now < this.#resendAt) return;
-    this.#resendAt = now + resendIntervalMs;
+    this.#resendAt = now + backgroundRetryMs;
     const { self, effects, random } = this.#deps;
     const epoch = this.#deps.ring().state.epoch + 1;
     if (!votersOf(this.#deps.ring().state).includes(self)) return;
@@ -173,7 +172,7 @@ export class VoteRecovery {
       if (outcome.kind !== "failed") return;
       effects.notice({ kind: "refused", what: "vote recovery", why: outcome.message });
       this.#needsSave = true;
-      this.#saveRetryAt = now + saveRetryMs;
+      this.#saveRetryAt = now + controlRetryMs;
     });
   }
 }

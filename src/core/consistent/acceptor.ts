@@ -6,7 +6,7 @@
 
 import { setBounded } from "../base/bounded-map.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import { unresponsiveMs } from "../base/timeouts.ts";
+import { roundResendMs, unresponsiveMs } from "../base/timeouts.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -41,8 +41,6 @@ const leaseMs = unresponsiveMs / 2;
 
 const noTargets: readonly NodeId[] = [];
 const refusedWritesMax = 4_096;
-/** For this long after the reply to a claim, a resent copy gets a reply without another step-down. */
-const claimCrossingMs = 500;
 const answeredClaimsMax = 4_096;
 /** With a stalled disk, this many batches may wait. Otherwise they would fill the memory. */
 const stalledBatchesMax = 64;
@@ -122,7 +120,7 @@ export class BallotAcceptor {
   #stepDown(now: Millis, from: NodeId, claim: BallotRequest, done: (now: Millis) => void): void {
     const name = `${from}:${claim.id}`;
     const answeredAt = this.#answeredClaims.get(name);
-    if (answeredAt !== undefined && now - answeredAt < claimCrossingMs) done(now);
+    if (answeredAt !== undefined && now - answeredAt < roundResendMs) done(now);
     else
       this.#deps.stepDown(now, claim.partition, from, (later) => {
         setBounded(this.#answeredClaims, name, later, answeredClaimsMax);

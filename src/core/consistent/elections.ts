@@ -13,6 +13,7 @@
 
 import { type HealthView, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { peerTimeoutMs, retryMs } from "../base/timeouts.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
@@ -42,8 +43,6 @@ export interface ElectionsDeps extends NodeContext {
 
 const tuning = {
   electionMs: 2_000,
-  /** How long a claim waits for owners beyond the majority, one of which may be the leader. */
-  claimMs: 1_000,
   /** How long a leader may delay its reply to a claim. */
   stepDownMs: 600,
   /** The least time that its writes then get to finish, if a new term has used up `stepDownMs`. */
@@ -57,8 +56,6 @@ const tuning = {
   termRoundTrips: 3,
   /** How long after a change of owners the earlier owners get claims. */
   formerOwnersMs: 10_000,
-  /** The mean delay before a node that lost an election, or stepped down, tries again. */
-  backoffMs: 50,
 } as const;
 
 /** One ballot of a leader in one partition. */
@@ -294,7 +291,7 @@ export class Elections {
 
   #backOff(now: Millis, state: Leadership): void {
     state.election = undefined;
-    state.notBefore = now + tuning.backoffMs / 2 + this.#deps.random.below(tuning.backoffMs);
+    state.notBefore = now + retryMs / 2 + this.#deps.random.below(retryMs);
   }
 
   #stateOf(partition: Partition): Leadership {
@@ -305,7 +302,7 @@ export class Elections {
 
 /** True once every awaited owner has accepted a claim, or has had enough time. */
 export function hasAllReplies(now: Millis, round: Round, health: HealthView): boolean {
-  if (now - round.startedAt >= tuning.claimMs) return true;
+  if (now - round.startedAt >= peerTimeoutMs) return true;
   // After a move, a node in its hold-down may have led until now, because no other owner could.
   const isFormerLeader = (node: NodeId): boolean =>
     round.spec.others?.includes(node) === true &&

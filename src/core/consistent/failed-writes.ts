@@ -1,10 +1,8 @@
 /** Explains why a leader's write missed its majority, and whether it can still take effect. */
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import { refusalWaitMs } from "../base/timeouts.ts";
 import type { Round, Vote } from "./round.ts";
-
-/** How long a refused write waits for the remaining owners. Below the delay of a resend. */
-export const refusalWaitMs = 400;
 
 /** True if the round failed for lack of space. A fenced round may succeed in the next term. */
 export function isShortOfSpace(round: Round): boolean {

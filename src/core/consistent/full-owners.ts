@@ -3,13 +3,13 @@
  * a value first goes to enough of them. A refused value is then stored nowhere, and its leader keeps the term.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
+import { refusalWaitMs } from "../base/timeouts.ts";
 import type { BallotRequest } from "../messages.ts";
 import type { LivenessView } from "../node-context.ts";
 import { liveByLatency } from "../requests/placement.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isRestamped } from "../versions/ballots.ts";
-import { refusalWaitMs } from "./failed-writes.ts";
 import { hasJointMajority, type Round } from "./round.ts";
 
 /** An accepted write does not end this time, because a full owner accepts a record that shrinks. */

@@ -18,6 +18,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
+import { diskFullMs, recheckIntervalMs } from "../base/timeouts.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
@@ -104,10 +105,6 @@ type Stored = Extract<StoreOutcome, { kind: "versions" }>;
 
 const noTargets: readonly NodeId[] = [];
 const staleKeysMax = 256;
-/** After a write has failed for lack of space, the disks count as full for this long. */
-const shortOfSpaceMs = 60_000;
-/** A blocked key is read again this often, because its lock may go stale, or another leader release it. */
-const lockCheckIntervalMs = 100;
 
 export class Leader {
   readonly #deps: LeaderDeps;
@@ -162,7 +159,7 @@ export class Leader {
   /** Call on each tick. */
   checkLocks(now: Millis): void {
     if (now < this.#nextLockCheckAt) return;
-    this.#nextLockCheckAt = now + lockCheckIntervalMs;
+    this.#nextLockCheckAt = now + recheckIntervalMs;
     for (const queue of this.#blocked.values()) this.#unblock(queue);
   }
 
@@ -589,7 +586,7 @@ export class Leader {
 
   /** Fails the tasks that needed the write, and retries the others. */
   #onWriteFailed(now: Millis, batch: Batch, round: Round): void {
-    if (isShortOfSpace(round)) this.#shortOfSpaceUntil = now + shortOfSpaceMs;
+    if (isShortOfSpace(round)) this.#shortOfSpaceUntil = now + diskFullMs;
     const changed = batch.tasks.filter(({ mayBeApplied }) => mayBeApplied);
     if (changed.length === 0 && isShortOfSpace(round)) {
       this.#fail(now, batch, restampFailureOf(round));

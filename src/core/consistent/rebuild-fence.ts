@@ -6,6 +6,7 @@
  * learns the promises.
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { backgroundTimeoutMs, recheckIntervalMs } from "../base/timeouts.ts";
 import type { NodeContext, UnfencedRebuild } from "../node-context.ts";
 import { type Ballot, fenceAbove, noBallot } from "../versions/ballots.ts";
 import { type Elections, hasAllReplies, promisedIn } from "./elections.ts";
@@ -18,8 +19,6 @@ export interface RebuildFenceDeps extends NodeContext {
   unfencedRebuilds(): Iterable<UnfencedRebuild>;
 }
 
-const checkIntervalMs = 100;
-const attemptMs = 3_000;
 /** A joining node may gain every partition. Fencing them all at once would delay requests. */
 const runningMax = 16;
 
@@ -34,7 +33,7 @@ export class RebuildFence {
 
   tick(now: Millis): void {
     if (now < this.#nextCheckAt) return;
-    this.#nextCheckAt = now + checkIntervalMs;
+    this.#nextCheckAt = now + recheckIntervalMs;
     for (const rebuild of this.#deps.unfencedRebuilds()) {
       if (this.#running.size >= runningMax) return;
       if (!this.#running.has(rebuild.partition)) this.#claim(now, rebuild);
@@ -49,7 +48,7 @@ export class RebuildFence {
     rounds.start(now, {
       request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
       others: [self, ...rebuild.sources, ...elections.formerOwnersOf(now, partition)],
-      deadlineAt: now + attemptMs,
+      deadlineAt: now + backgroundTimeoutMs,
       isDone: (at, round) =>
         (this.#meetsEveryMajority(round) && hasAllReplies(at, round, health)) || undefined,
       onEnd: (at, round, isMet) => {
@@ -81,7 +80,7 @@ export class RebuildFence {
     rounds.start(now, {
       request: { kind: "promise", id: rounds.nextId(), partition, ballot },
       others: [self, ...rebuild.sources],
-      deadlineAt: now + attemptMs,
+      deadlineAt: now + backgroundTimeoutMs,
       isDone: (_, { votes }) =>
         votes.every(({ node, reply }) => reply !== undefined || !liveness.isLive(node)) ||
         undefined,

@@ -4,6 +4,7 @@ import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { ballotRequestsMax, frameBytesTarget } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
+import { notReadyRetryMs, roundResendMs } from "../base/timeouts.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { liveByLatency } from "../requests/placement.ts";
@@ -18,10 +19,6 @@ export interface RoundsDeps extends NodeContext {
   readonly acceptor: Pick<BallotAcceptor, "serve">;
 }
 
-/** Resend delay for an owner that is not ready. */
-const notReadyRetryMs = 100;
-/** After this time without a reply, a marker checks whether the request was lost. */
-const replyTimeoutMs = 500;
 /** After this time, a round that has asked only a majority asks the other owners too. */
 const askAllAfterMs = 10;
 
@@ -161,7 +158,7 @@ export class Rounds {
     if (reply !== undefined && reply.status !== "not-ready" && !isIncomplete) return;
     if (vote.isInFlight) {
       if (node === self) return;
-      if (markers.poll(now, node, "data", sentAt + replyTimeoutMs) !== "cleared") return;
+      if (markers.poll(now, node, "data", sentAt + roundResendMs) !== "cleared") return;
     }
     vote.isInFlight = true;
     vote.sentAt = now;

@@ -61,7 +61,6 @@ export class Gossip {
   #registeredRing: RingState | undefined;
   #probeSequence = 0;
   #heartbeatCounter = 0;
-  #lastTickAt: Millis | undefined;
   #nextGossipAt: Millis = 0;
   #nextProbeAt: Millis = 0;
 
@@ -127,9 +126,7 @@ export class Gossip {
   tick(now: Millis): void {
     const { liveness } = this.#deps;
     this.registerPeers(now);
-    const gap = this.#lastTickAt === undefined ? 0 : now - this.#lastTickAt;
-    this.#lastTickAt = now;
-    if (gap > gossipDefaults.stallMs) liveness.resetSilence(now);
+    if (this.#deps.loop.tickGapMs > gossipDefaults.stallMs) liveness.resetSilence(now);
     liveness.tick(now);
     if (now >= this.#nextProbeAt) {
       this.#nextProbeAt = now + gossipDefaults.probeMs;

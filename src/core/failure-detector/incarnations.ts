@@ -20,6 +20,7 @@
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import { membersMax, ownIncarnationsMax, peerIncarnationsMax } from "../base/limits.ts";
+import { controlRetryMs } from "../base/timeouts.ts";
 import type { Incarnation, IncarnationMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { incarnationList } from "../protocol/background-messages.ts";
@@ -31,8 +32,6 @@ const tuning = {
    * How far the saved heartbeat limit is set ahead of the counter. Renewed at the halfway point.
    */
   heartbeatReservation: 120,
-  /** Retry interval for unanswered queries and failed writes. */
-  retryMs: 250,
   /** Interval between saves of peers' heartbeats. A peer's restart is saved on the next tick. */
   saveMs: 60_000,
 } as const;
@@ -128,7 +127,7 @@ export class Incarnations {
     if (isLow && now >= this.#saveRetryAt) this.#saveOwnRecord();
     if (this.#lostIncarnations.length > 0 && this.#deps.isRebuilt()) this.#recordLostIncarnations();
     if (now >= this.#nextQueryAt && this.#heartbeatCeiling > 0) {
-      this.#nextQueryAt = now + tuning.retryMs;
+      this.#nextQueryAt = now + controlRetryMs;
       this.#queryPeers();
     }
     if (this.#hasUnsavedIncarnation || (this.#hasUnsavedHeartbeat && now >= this.#nextPeerSaveAt))
@@ -204,7 +203,7 @@ export class Incarnations {
     const work = { kind: "save-meta", name: ownIncarnationsRecordName, bytes } as const;
     effects.store(work, (outcome, later) => {
       this.#isSavingOwnRecord = false;
-      if (outcome.kind === "failed") this.#saveRetryAt = later + tuning.retryMs;
+      if (outcome.kind === "failed") this.#saveRetryAt = later + controlRetryMs;
       else this.#heartbeatCeiling = Math.max(this.#heartbeatCeiling, heartbeat);
     });
   }

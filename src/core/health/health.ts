@@ -14,7 +14,7 @@ import {
   ranks,
 } from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
-import { unresponsiveMs } from "../base/timeouts.ts";
+import { connectMsMax, diskFullMs, unresponsiveMs } from "../base/timeouts.ts";
 import type { RejectedWrite, StoreOutcome } from "../events.ts";
 import type { Message } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -26,7 +26,9 @@ import { LocalDelays } from "./local-delays.ts";
 import { isWorking, PeerHealth } from "./peer-health.ts";
 import { SendDelay } from "./send-delay.ts";
 
-export interface HealthDeps extends LinkCongestionDeps, Pick<NodeContext, "self" | "liveness"> {
+export interface HealthDeps
+  extends LinkCongestionDeps,
+    Pick<NodeContext, "self" | "liveness" | "loop"> {
   /** True while the node waits for the hints from before its start. */
   isCatchingUp(): boolean;
   /** Called when a verdict or the contact with a peer has changed. */
@@ -38,12 +40,8 @@ const tuning = {
   neighbours: 4,
   /** A node that is passed over has this long to finish its writes. Then calls stop waiting for it. */
   handoverMs: 3_000,
-  /** A node that starts can reach one peer this much earlier than another. */
-  connectMs: 2_000,
   /** A gap of this length between two events is an outage, if a peer has noticed it. */
   pauseMs: 2_000,
-  /** A disk counts as full for this long after it has refused a write. */
-  fullMs: 60_000,
   /** Damage that outlasts this time has not been quarantined, as on a full disk. */
   quarantineMs: 1_000,
   /** The hold-down after each further request that meets such damage. */
@@ -51,7 +49,7 @@ const tuning = {
 } as const;
 
 export class Health implements HealthView {
-  readonly delays = new LocalDelays();
+  readonly delays: LocalDelays;
   contactVersion = 0;
   readonly #deps: HealthDeps;
   readonly #peers = new Map<NodeId, PeerHealth>();
@@ -78,6 +76,7 @@ export class Health implements HealthView {
 
   constructor(deps: HealthDeps) {
     this.#deps = deps;
+    this.delays = new LocalDelays(deps.loop);
     this.#links = new LinkCongestion(deps, this.#peers);
   }
 
@@ -172,7 +171,7 @@ export class Health implements HealthView {
     const peer = this.#peers.get(node);
     if (peer === undefined || peer.isReplyDue) return;
     peer.isReplyDue = true;
-    peer.silence.check(this.#now);
+    peer.silence.check(this.#deps.loop.listeningMs(this.#now));
     this.#due.add(peer);
   }
 
@@ -208,7 +207,7 @@ export class Health implements HealthView {
       if (isCorruption(reason)) this.#onDamage();
       if (reason.kind !== "failed" || reason.code !== "DISK_FULL") continue;
       this.#isOutdated ||= this.#now >= this.#fullUntil;
-      this.#fullUntil = this.#now + tuning.fullMs;
+      this.#fullUntil = this.#now + diskFullMs;
     }
   }
 
@@ -261,14 +260,15 @@ export class Health implements HealthView {
 
   /** Call before each event. */
   setTime(now: Millis): void {
-    if (now - this.#now > unresponsiveMs / 2) this.contactVersion += 1;
-    if (this.#sampledAt !== undefined && now - this.#now >= tuning.pauseMs) this.#resumedAt = now;
+    const { pauseMs } = this.#deps.loop;
+    if (pauseMs > unresponsiveMs / 2) this.contactVersion += 1;
+    if (this.#sampledAt !== undefined && pauseMs >= tuning.pauseMs) this.#resumedAt = now;
     this.#now = now;
   }
 
-  tick(now: Millis, everyMs: Millis, cpuMs: Millis): void {
+  tick(now: Millis, cpuMs: Millis): void {
     const { cause } = this.delays;
-    this.delays.tick(now, everyMs, cpuMs);
+    this.delays.tick(now, cpuMs);
     this.#isOutdated ||= this.delays.cause !== cause;
     // One ping a second can miss every short outage of a node that gets no requests during its hold-down.
     for (const { id, cause } of this.#neighbours)
@@ -276,7 +276,7 @@ export class Health implements HealthView {
     for (const peer of this.#due) {
       if (!peer.isReplyDue || !this.#peers.has(peer.id)) this.#due.delete(peer);
       else {
-        peer.silence.check(now);
+        peer.silence.check(this.#deps.loop.listeningMs(now));
         this.#isOutdated ||= peer.hasContact && peer.isMissing;
       }
     }
@@ -439,10 +439,10 @@ export class Health implements HealthView {
 
   #causeWithoutFault(now: Millis): HealthCause | undefined {
     const relayed = this.unreachablePeers().map((node) => this.#peers.get(node)!);
-    const isCutOff = (peer: PeerHealth): boolean => now - peer.relayedSince >= tuning.connectMs;
+    const isCutOff = (peer: PeerHealth): boolean => now - peer.relayedSince >= connectMsMax;
     // After a partition, a node that finds a relay has stale data, and cannot read the other owners.
     const isLost = ({ contactLosses, hasContact, contactChangedAt }: PeerHealth): boolean =>
-      contactLosses > 0 && !hasContact && now - contactChangedAt >= tuning.connectMs;
+      contactLosses > 0 && !hasContact && now - contactChangedAt >= connectMsMax;
     if (relayed.filter((one) => this.#isLocal(one.id) && (isCutOff(one) || isLost(one))).length > 1)
       return "poorly-connected";
     // A leader with a full disk needs both other owners for a majority, so it cannot wait for a link.

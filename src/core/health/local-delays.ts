@@ -3,6 +3,7 @@
  * own work explains do not count, because that work would follow the leadership to another node.
  */
 
+import type { EventLoopView } from "../base/event-loop.ts";
 import type { HealthReport } from "../base/health.ts";
 import type { Millis, Ticket } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
@@ -39,12 +40,16 @@ export class LocalDelays {
   #isNodeSlow = false;
   #isDiskSlow = false;
   /** One write at a time is timed. Its time leaves out pauses and long turns of the event loop. */
-  #write: { readonly ticket: Ticket; countedTo: Millis; ms: Millis } | undefined;
+  #write: { readonly ticket: Ticket; readonly startedAt: Millis; ms: Millis } | undefined;
   /** Since when every timed write has failed, as in a directory that is not writable. */
   #failingSince: Millis | undefined;
   #keepsFailing = false;
-  #tickDueAt: Millis = Number.POSITIVE_INFINITY;
   #interval = new Interval();
+  readonly #loop: EventLoopView;
+
+  constructor(loop: EventLoopView) {
+    this.#loop = loop;
+  }
 
   get cause(): "stalled-disk" | "slow-node" | "slow-disk" | undefined {
     if (this.#write !== undefined && this.#write.ms >= tuning.stallMs) return "stalled-disk";
@@ -54,7 +59,7 @@ export class LocalDelays {
   }
 
   onWriteStarted(now: Millis, ticket: Ticket): void {
-    this.#write ??= { ticket, countedTo: now, ms: 0 };
+    this.#write ??= { ticket, startedAt: now - this.#loop.totalLateMs(now), ms: 0 };
   }
 
   onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
@@ -64,11 +69,10 @@ export class LocalDelays {
     this.#write = undefined;
   }
 
-  tick(now: Millis, everyMs: Millis, cpuMs: Millis): void {
+  tick(now: Millis, cpuMs: Millis): void {
     const interval = this.#interval;
-    const lateMs = Math.max(0, now - this.#tickDueAt);
+    const { lateMs } = this.#loop;
     this.#timeWrite(now);
-    this.#tickDueAt = now + everyMs;
     this.#keepsFailing = now - (this.#failingSince ?? now) >= tuning.stallMs;
     interval.cpuMs += cpuMs;
     interval.lateMs += lateMs;
@@ -105,8 +109,7 @@ export class LocalDelays {
   #timeWrite(now: Millis): void {
     const write = this.#write;
     if (write === undefined) return;
-    write.ms += Math.max(0, Math.min(now, this.#tickDueAt) - write.countedTo);
-    write.countedTo = now;
+    write.ms = Math.max(0, now - this.#loop.totalLateMs(now) - write.startedAt);
     this.#interval.writeMsMax = Math.max(this.#interval.writeMsMax ?? 0, write.ms);
   }
 }

@@ -16,6 +16,7 @@
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { pageBytesTarget } from "../base/limits.ts";
+import { backgroundRetryMs } from "../base/timeouts.ts";
 import { toUnmergedEntry } from "../base/unmerged-keys.ts";
 import type { HintAddress, StoreWork } from "../events.ts";
 import type { HintMessage, MessageOf } from "../messages.ts";
@@ -51,7 +52,6 @@ const tuning = {
  * minutes for which the peer waits (rebalance/catch-up.ts).
  */
 const noHintsSendsMax = 10;
-const noHintsIntervalMsMin = 1_000;
 const batchPauseMsMax = 2_000;
 /** A batch is merged in one event-loop turn, and deleted in another, at up to 0.1 ms a hint. */
 const localBatch = { pagesMin: 1, keysMax: 256 };
@@ -283,7 +283,7 @@ export class HintedHandoff {
     if (!isLive || processStartedAt === undefined) return;
     if (noHintsSendCount >= noHintsSendsMax || now < nextNoHintsAt) return;
     target.noHintsSendCount += 1;
-    target.nextNoHintsAt = now + noHintsIntervalMsMin * 2 ** noHintsSendCount;
+    target.nextNoHintsAt = now + backgroundRetryMs * 2 ** noHintsSendCount;
     this.#deps.effects.send(node, { kind: "no-hints", since: processStartedAt });
   }
 

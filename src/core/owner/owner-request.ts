@@ -10,7 +10,7 @@ import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "..
 import { ranks } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import { silentMsMax } from "../base/timeouts.ts";
+import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
 import {
   isReadOnly,
   isRepeatable,
@@ -45,9 +45,6 @@ export interface OwnerRoute {
 }
 
 const noNodes: readonly NodeId[] = [];
-const retryMs = 50;
-/** A lock often waits until its timeout, and only the leader's reply tells contention from an outage. */
-const lockReplyMs = 200;
 
 export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   command: OwnerCommand;
@@ -277,8 +274,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     // The owner's timeout error arrives before this request times out.
     const remainingMs = this.deadlineAt - now;
     const marginMs = isLockOrReadStep(this.command)
-      ? Math.min(lockReplyMs, remainingMs / 4)
-      : Math.min(retryMs, remainingMs / 10);
+      ? Math.min(lockReplyMarginMs, remainingMs / 4)
+      : Math.min(replyMarginMs, remainingMs / 10);
     const deadlineMs = Math.max(deadlineMsMin, Math.floor(remainingMs - marginMs));
     const { effects, started, peerClocks } = this.deps;
     const command = new LateCheck(this.deps, now).withoutWait({ ...this.command, deadlineMs });

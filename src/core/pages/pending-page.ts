@@ -12,6 +12,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import { isDiskCause, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
+import { notReadyRetryMs } from "../base/timeouts.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import {
@@ -171,11 +172,11 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
 
   #checkTimeout(now: Millis, query: Query): void {
     const { deadlineMs } = this.command;
-    const { liveness, markers, tuning } = this.deps;
+    const { liveness, markers } = this.deps;
     const waitedMs = now - query.sentAt;
     const isLive = liveness.isLive(query.node);
     if (query.reply !== undefined) {
-      if (query.reply.isStarting && waitedMs >= tuning.notReadyRetryMs) this.#send(now, query);
+      if (query.reply.isStarting && waitedMs >= notReadyRetryMs) this.#send(now, query);
     } else if (query.isUnresponsive) {
       // A restart or a closed connection may have dropped the request or its reply.
       const dueAt = query.sentAt + deadlineMs / requestsPerReplicaMax;

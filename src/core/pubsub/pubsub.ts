@@ -6,7 +6,7 @@
 
 import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import { pauseMsMin } from "../base/timeouts.ts";
+import { connectMsMax, controlRetryMs, pauseMsMin } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { PubSubAnswer, PubSubCall, PubSubMessage } from "../pubsub-messages.ts";
@@ -41,9 +41,6 @@ interface PendingBroadcast {
 const replyTimeoutMs = 900;
 /** A pause of this node counts only this much towards that timeout, because the replies may be unread. */
 const countedPauseMs = 50;
-const announceIntervalMs = 250;
-/** How long a starting node waits for a silent peer. */
-const startMsMax = 2_000;
 
 export class PubSub {
   readonly #deps: PubSubDeps;
@@ -54,7 +51,6 @@ export class PubSub {
   readonly #currentPeers = new Set<NodeId>();
   readonly #queue = new PublishQueue();
   #startDeadlineAt: Millis | undefined;
-  #tickedAt: Millis | undefined;
   #hasStarted = false;
   #sequence = 0;
   #publishedAt: Millis = 0;
@@ -123,9 +119,8 @@ export class PubSub {
 
   tick(now: Millis): void {
     const { health, liveness, ring } = this.#deps;
-    const elapsedMs = now - (this.#tickedAt ?? now);
-    const pausedMs = elapsedMs > pauseMsMin ? elapsedMs - countedPauseMs : 0;
-    this.#tickedAt = now;
+    const { tickGapMs } = this.#deps.loop;
+    const pausedMs = tickGapMs > pauseMsMin ? tickGapMs - countedPauseMs : 0;
     for (const [request, pending] of this.#pending) {
       pending.deadlineAt = Math.min(pending.deadlineAt + pausedMs, now + replyTimeoutMs);
       const { awaited, deadlineAt } = pending;
@@ -136,10 +131,10 @@ export class PubSub {
       this.#settle(request, pending);
     }
     this.#sendBatches(now);
-    this.#startDeadlineAt ??= now + startMsMax;
+    this.#startDeadlineAt ??= now + connectMsMax;
     if (now >= this.#startDeadlineAt) this.#hasStarted = true;
     if (this.phase === "departing") this.#disconnectClients(now);
-    if (now - this.#announcedAt < announceIntervalMs) return;
+    if (now - this.#announcedAt < controlRetryMs) return;
     this.#announcedAt = now;
     const { selfState = "left" } = ring();
     this.#receiver.retainSenders((node) => ring().isMember(node));
@@ -147,7 +142,7 @@ export class PubSub {
     // Without an announcement, a peer would notice a lost batch only at the next one.
     const isBehind = (peer: NodeId): boolean => this.#sequence > 0 && !this.#currentPeers.has(peer);
     const behind = this.#peers().filter((peer) => liveness.isLive(peer) && isBehind(peer));
-    if (behind.length === 0 || now - this.#publishedAt < announceIntervalMs) return;
+    if (behind.length === 0 || now - this.#publishedAt < controlRetryMs) return;
     const announcement = this.#newBatch(now, { kind: "publish", publications: [] });
     for (const peer of behind) this.#deps.effects.send(peer, announcement);
   }

@@ -15,6 +15,7 @@ import { failed } from "../base/failure.ts";
 import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
+import { notReadyRetryMs, peerTimeoutMs } from "../base/timeouts.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
@@ -63,8 +64,6 @@ import {
 type GetCommand = CommandOf<"get">;
 type ReadReply = MessageOf<"read-reply">;
 
-/** After replying to the client, a read waits this long for slow replicas, to repair them too. */
-const repairWaitMs = 1_000;
 const noNodes: readonly NodeId[] = [];
 const noCandidates: ReadCandidates = { nodes: noNodes, owners: 0, remoteOwners: 0, reachable: 0 };
 
@@ -168,8 +167,8 @@ export class PendingGet extends PendingBatch {
 
   onTimer(now: Millis): Millis {
     if (this.isAnswered) {
-      if (now - this.answeredAt >= repairWaitMs) this.end();
-      return this.answeredAt + repairWaitMs;
+      if (now - this.answeredAt >= peerTimeoutMs) this.end();
+      return this.answeredAt + peerTimeoutMs;
     }
     if ((this.isStrict || this.#awaitsFormerOwner(now)) && this.#restartIfMoved(now)) return now;
     const bucket = this.#newConsistentBucket();
@@ -544,12 +543,12 @@ export class PendingGet extends PendingBatch {
 
   /** Queries another node for each replica that is down or slow. Retries after NOT_READY. */
   #checkTimeouts(now: Millis): void {
-    const { liveness, tuning } = this.deps;
+    const { liveness } = this.deps;
     const overdueAfterMs = replicaTimeoutOf(this.deps, this.group.deadlineMs);
     // The wait for a node with space ends with a verdict on its health.
     let isChanged = this.#hasFullDiskReply();
     for (const read of this.reads) {
-      if (read.state === "starting" && now - read.sentAt >= tuning.notReadyRetryMs) {
+      if (read.state === "starting" && now - read.sentAt >= notReadyRetryMs) {
         this.#retryRead(now, read, "was starting");
       }
       if (read.state !== "waiting") continue;
@@ -688,7 +687,7 @@ export class PendingGet extends PendingBatch {
       hintFor: [],
       relay: [],
       repair: true,
-      deadlineMs: repairWaitMs,
+      deadlineMs: peerTimeoutMs,
     });
   }
 

@@ -6,6 +6,7 @@
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
+import { resendMs } from "../base/timeouts.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { Message, MessageOf, ReplicaMessage } from "../messages.ts";
 import { PendingBatch } from "../requests/pending-batch.ts";
@@ -21,9 +22,6 @@ import type { Trace } from "../requests/trace.ts";
 import { supports } from "../ring/features.ts";
 
 export type Write = MessageOf<"write">;
-
-/** Minimum resend interval for a pending owner, which may still be starting or lack the new ring. */
-const resendMs = 200;
 
 export abstract class PendingWrite extends PendingBatch {
   /** The placement of the first key. The other keys may have other fallback nodes. */

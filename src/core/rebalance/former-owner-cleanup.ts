@@ -9,6 +9,7 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { ExchangePair } from "../anti-entropy/schedule.ts";
 import { groupBy } from "../base/group-by.ts";
 import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.ts";
+import { peerPollIntervalMs } from "../base/timeouts.ts";
 import { rootOf, rootQuery } from "../events.ts";
 import type { CompletenessView, NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -43,8 +44,6 @@ interface FormerReplica {
 }
 
 const handoversMax = 16;
-/** Minimum interval between asking the owners whether their replicas are complete. */
-const queryIntervalMs = 2_000;
 
 export class FormerOwnerCleanup {
   readonly #deps: FormerOwnerCleanupDeps;
@@ -175,7 +174,7 @@ export class FormerOwnerCleanup {
 
   #queryOwners(now: Millis, partitions: readonly Partition[]): void {
     if (now < this.#nextQueryAt) return;
-    this.#nextQueryAt = now + queryIntervalMs;
+    this.#nextQueryAt = now + peerPollIntervalMs;
     const byNode = groupBy(partitions, (partition) => this.#deps.ring().owners(partition));
     for (const [node, asked] of byNode) this.#deps.queryCompleteness(node, asked);
   }

@@ -11,6 +11,7 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
+import { backgroundTimeoutMs } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { supports } from "../ring/features.ts";
@@ -18,6 +19,7 @@ import { payloadBytesOf } from "../versions/versions.ts";
 import { countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
 import type { TransferThrottle } from "./throttle.ts";
 import type { TransferTuning } from "./transfer-tuning.ts";
+import { limitedChunkMs } from "./transfer-tuning.ts";
 
 /**
  * The outcome of an inbound transfer or of its initial check. `skipped`: no stream is needed,
@@ -53,8 +55,6 @@ interface ChunkRequest {
  */
 const emptyLeavesMin = leavesPerTree / 4;
 const requestAttemptsMax = 3;
-/** Under a rate limit, one request asks for about this much time's worth of chunks. */
-const limitedRequestMs = 100;
 const noLeaves = new Uint8Array(0);
 
 export class InboundTransfer {
@@ -167,8 +167,8 @@ export class InboundTransfer {
     const { source } = this;
     if (request === undefined || source === undefined || this.#isMerging || this.#isThrottled)
       return;
-    const { markers, tuning } = this.#deps;
-    const status = markers.poll(now, source, "bulk", request.lastActivityAt + tuning.timeoutMs);
+    const { markers } = this.#deps;
+    const status = markers.poll(now, source, "bulk", request.lastActivityAt + backgroundTimeoutMs);
     if (status === "pending") return;
     this.#timeoutCount += 1;
     if (status === "stalled" || this.#timeoutCount >= requestAttemptsMax) this.#end(now, "timeout");
@@ -179,7 +179,7 @@ export class InboundTransfer {
     const { source, partition, resumeAfterKey } = this;
     if (source === undefined) return;
     const { effects, tuning, throttle } = this.#deps;
-    const allowedChunks = Math.ceil(throttle.bytesIn(limitedRequestMs) / tuning.chunkBytes);
+    const allowedChunks = Math.ceil(throttle.bytesIn(limitedChunkMs) / tuning.chunkBytes);
     const chunks = this.#hasStartedStream ? Math.min(tuning.chunks, allowedChunks) : 0;
     const requestId = this.#deps.nextRequestId();
     this.#request = {

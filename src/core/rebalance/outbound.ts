@@ -15,6 +15,7 @@ import { payloadBytesOf } from "../versions/versions.ts";
 import { compareLeaves, countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
 import type { TransferThrottle } from "./throttle.ts";
 import type { TransferTuning } from "./transfer-tuning.ts";
+import { limitedChunkMs } from "./transfer-tuning.ts";
 
 export interface OutboundTransfersDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
@@ -37,8 +38,6 @@ interface SendTask {
 
 /** Limit on chunks per request, well above the number that a receiver asks for. */
 const chunksPerRequestMax = 16;
-/** Under a rate limit, a chunk holds about this much time's worth of bytes. */
-const limitedChunkMs = 100;
 /** A transfer that is throttled for this long ends with `busy`, before the target times out. */
 const throttledMsMax = 1_500;
 /** Anti-entropy is cheaper than a stream if this many leaves are equal per differing leaf. */

@@ -21,6 +21,7 @@
 import { groupBy } from "../base/group-by.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { epochsPerGeneration } from "../base/limits.ts";
+import { backgroundRetryMs, recheckIntervalMs } from "../base/timeouts.ts";
 import type { ReplicaStatus } from "../messages.ts";
 import type {
   CompletenessView,
@@ -72,15 +73,11 @@ interface RebuildProgress {
 }
 
 export const replicaStateRecordName = "standing";
-const saveRetryMs = 1_000;
 /**
  * Minimum interval between saves of completed rebuilds. Each save costs an fsync. If the node
  * crashes before a save, it only has to repeat those rebuilds.
  */
 const saveIntervalMs = 500;
-/** Interval between checks of whether a rebuild can finish without an owner that went down. */
-const checkIntervalMs = 100;
-const queryIntervalMs = 1_000;
 
 export class ReplicaState implements ReplicaStateView {
   readonly #deps: ReplicaStateDeps;
@@ -258,7 +255,7 @@ export class ReplicaState implements ReplicaStateView {
     if (this.#completeFlags === undefined) return;
     this.ringChanged(now);
     if (now >= this.#nextCheckAt) {
-      this.#nextCheckAt = now + checkIntervalMs;
+      this.#nextCheckAt = now + recheckIntervalMs;
       this.#queryPeerCompleteness(now);
       for (const [partition, progress] of this.#rebuilds) {
         this.#updateCompletePeers(now, partition, progress);
@@ -417,7 +414,7 @@ export class ReplicaState implements ReplicaStateView {
    */
   #queryPeerCompleteness(now: Millis): void {
     if (now < this.#nextQueryAt) return;
-    this.#nextQueryAt = now + queryIntervalMs;
+    this.#nextQueryAt = now + backgroundRetryMs;
     const { liveness } = this.#deps;
     const byPeer = groupBy(this.#rebuilds.keys(), (partition) => {
       const others = this.#otherOwners(partition);
@@ -485,7 +482,7 @@ export class ReplicaState implements ReplicaStateView {
       this.#isSaving = false;
       if (outcome.kind !== "failed") return;
       this.#isDirty = true;
-      this.#saveRetryAt = later + saveRetryMs;
+      this.#saveRetryAt = later + backgroundRetryMs;
     });
   }
 }

@@ -14,7 +14,6 @@ export const transferDefaults = {
   startDelayMs: 100,
   /** Chunks per request. */
   chunks: 4,
-  timeoutMs: 3_000,
   /** Limit on concurrent outbound transfers. */
   outboundMax: 2,
   /** Idle timeout after which a transfer frees its slot in the `outboundMax` concurrency limit. */
@@ -25,3 +24,6 @@ export const transferDefaults = {
 };
 
 export type TransferTuning = Readonly<typeof transferDefaults>;
+
+/** Under a rate limit, a chunk or a request covers about this much time's worth of bytes. */
+export const limitedChunkMs = 100;

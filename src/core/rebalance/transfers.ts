@@ -7,6 +7,7 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { maintenanceIntervalMs, peerPollIntervalMs } from "../base/timeouts.ts";
 import type { TransferMessage } from "../messages.ts";
 import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
 import { type InboundResult, InboundTransfer } from "./inbound.ts";
@@ -50,11 +51,8 @@ interface TransferTask {
   notBefore: Millis;
 }
 
-const checkIntervalMs = 50;
 /** Limit on concurrent checks of whether a partition must be streamed. */
 const probesMax = 8;
-/** Delay before retrying an owner that refused a transfer. Such an owner is usually rebuilding. */
-const refusalBackoffMs = 2_000;
 
 export class Transfers {
   readonly #deps: TransferDeps;
@@ -92,7 +90,7 @@ export class Transfers {
       else inbound.stop();
     }
     if (now >= this.#nextCheckAt) {
-      this.#nextCheckAt = now + checkIntervalMs;
+      this.#nextCheckAt = now + maintenanceIntervalMs;
       this.#syncTasks();
     }
     this.#startTransfers(now);
@@ -180,7 +178,7 @@ export class Transfers {
     const { self, liveness } = this.#deps;
     const { partition } = inbound;
     const ring = this.#deps.ring();
-    for (const [node, at] of refusedBy) if (now - at >= refusalBackoffMs) refusedBy.delete(node);
+    for (const [node, at] of refusedBy) if (now - at >= peerPollIntervalMs) refusedBy.delete(node);
     const owners = ring.owners(partition).filter((node) => node !== self && !refusedBy.has(node));
     const first = owners.length === 0 ? 0 : partition % owners.length;
     const localDc = ring.dcOf(self);

@@ -81,7 +81,7 @@ export function mayBeLate({ at, deadlineAt, caller, isAwaited }: SendTime, now: 
   return now - at > (isAwaited ? silentOwnerMs : freshMsMax);
 }
 
-export type LateCheckDeps = Pick<NodeContext, "wallTime" | "resumedAt" | "clockSkewMs">;
+export type LateCheckDeps = Pick<NodeContext, "wallTime" | "loop" | "clockSkewMs">;
 
 /** Checks writes as of one instant, so that repeating a check gives the same answer. */
 export class LateCheck {
@@ -94,7 +94,7 @@ export class LateCheck {
   constructor(deps: LateCheckDeps, now: Millis) {
     this.now = now;
     this.#deps = deps;
-    this.#resumedAt = deps.resumedAt();
+    this.#resumedAt = deps.loop.resumedAt;
   }
 
   verdict(sent: SendTime, write: CheckedWrite): LateVerdict {

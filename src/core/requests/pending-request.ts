@@ -4,6 +4,7 @@ import type { Failed } from "../base/failure.ts";
 import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
+import { peerTimeoutMs } from "../base/timeouts.ts";
 import type { AtomicCommand, Command, CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { PeerClocks } from "../failure-detector/peer-clocks.ts";
 import type { ReplicaMessage } from "../messages.ts";
@@ -22,9 +23,6 @@ export const quorumDefaults = {
   hedgeFactor: 3,
   hedgeMsMin: 2,
   hedgeOneIn,
-  replicaTimeoutMs: 1_000,
-  /** Retry delay for a replica that is still starting. */
-  notReadyRetryMs: 100,
   /** How long the coordinator waits for a replica's ack before it stores a hint for the replica. */
   hintAfterMs: 2_000,
   /** Timeout for a relay node in another data centre. */
@@ -101,8 +99,8 @@ export interface RequestTable {
 export const timeoutCheckIntervalMs = 50;
 
 /** After this time, a request also asks another node in place of a silent replica. */
-export function replicaTimeoutOf({ tuning, health }: RequestDeps, deadlineMs: Millis): Millis {
-  return Math.min(Math.max(tuning.replicaTimeoutMs, health.overloadMs), deadlineMs / 2);
+export function replicaTimeoutOf({ health }: RequestDeps, deadlineMs: Millis): Millis {
+  return Math.min(Math.max(peerTimeoutMs, health.overloadMs), deadlineMs / 2);
 }
 
 /** The state machine of one request in flight (Dynamo, section 5). */

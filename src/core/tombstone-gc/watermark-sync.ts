@@ -9,6 +9,7 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { backgroundRetryMs } from "../base/timeouts.ts";
 import type { PartitionGcState } from "../events.ts";
 import type { MessageOf, PartitionRound } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
@@ -24,8 +25,6 @@ export interface GcReplicaState extends ReplicaStateView {
   markLost(now: Millis, partition: Partition): void;
 }
 
-/** Retry interval for watermark requests and round announcements. */
-const retryMs = 1_000;
 /** How long to wait for live owners to report their GC round before serving a partition anyway. */
 const roundCheckTimeoutMs = 10_000;
 
@@ -163,7 +162,7 @@ export class WatermarkSync {
     const isRetryDue = this.#pendingChecks.size > 0 && now >= this.#reannounceAt;
     if (this.#announcedRing !== ring || isRetryDue) {
       this.#notifiedPeers.clear();
-      this.#reannounceAt = now + retryMs;
+      this.#reannounceAt = now + backgroundRetryMs;
     }
     this.#announcedRing = ring;
     for (const { id } of ring.state.members) {
@@ -217,7 +216,7 @@ export class WatermarkSync {
   #requestWatermark(now: Millis, peer: NodeId, partition: Partition): void {
     if (this.#installingRounds.has(partition)) return;
     const requestedAt = this.#watermarkRequestedAt.get(partition);
-    if (requestedAt !== undefined && now - requestedAt < retryMs) return;
+    if (requestedAt !== undefined && now - requestedAt < backgroundRetryMs) return;
     this.#watermarkRequestedAt.set(partition, now);
     const rounds = [{ partition, round: this.roundOf(partition) }];
     this.#deps.effects.send(peer, { kind: "rounds", rounds });

@@ -12,7 +12,7 @@ import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { keyOf } from "../base/key.ts";
 import { requestsMax } from "../base/limits.ts";
-import { silentMsMax } from "../base/timeouts.ts";
+import { forwardedTimeoutMsMin, lockReplyMarginMs, silentMsMax } from "../base/timeouts.ts";
 import { isReadOnly, type Result } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
@@ -36,10 +36,6 @@ interface Contention {
 /** A key stays contended for this long after its last two transactions that overlapped. */
 const contendedMs = 5_000;
 const contendedKeysMax = 4_096;
-/** The leader's timeout is shorter by this, so that its error arrives in time. */
-const replyMs = 200;
-/** With a shorter timeout, the reply could come too late to say that nothing was applied. */
-const forwardedTimeoutMsMin = 1_000;
 const closeCheckIntervalMs = 1;
 const emptyKey = new Uint8Array(0);
 
@@ -109,7 +105,7 @@ export class Forwarding {
     }
     this.#pending.set(request, { transaction, leader });
     transaction.isForwarded = true;
-    const deadlineMs = Math.round(transaction.deadlineAt - now) - replyMs;
+    const deadlineMs = Math.round(transaction.deadlineAt - now) - lockReplyMarginMs;
     const command = new LateCheck(this.#deps, now).withoutWait({
       ...transaction.command,
       deadlineMs,

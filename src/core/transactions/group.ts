@@ -15,6 +15,7 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { concurrentValueBytesMax, deadlineMsMin, transactionLimits } from "../base/limits.ts";
+import { peerTimeoutMs, stepRetryMs } from "../base/timeouts.ts";
 import { staleLockMs, versionsPerLock } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
@@ -58,11 +59,8 @@ export interface GroupScheduler {
 }
 
 const renewIntervalMs = 0.3 * staleLockMs;
-const retryMs = 25;
 /** A transaction that this many groups have left out runs alone, and so waits for its keys. */
 const skipsMax = 3;
-/** After a step has taken this long, only the transactions that use its key go on waiting for it. */
-const stallMs = 1_000;
 
 export class Group {
   readonly #deps: GroupDeps;
@@ -175,7 +173,7 @@ export class Group {
     const from = attempt.requestedCount;
     const last = this.#lockOrder.nextWaiting(attempt.names, from);
     attempt.requestedCount = last + 1;
-    attempt.stallsAt = this.#deps.now() + stallMs;
+    attempt.stallsAt = this.#deps.now() + peerTimeoutMs;
     for (let index = from; index <= last; index++) this.#lock(attempt, index, index === last);
   }
 
@@ -274,7 +272,7 @@ export class Group {
         for (const name of added) needed.add(name);
       }
     }
-    attempt.stallsAt = this.#deps.now() + stallMs;
+    attempt.stallsAt = this.#deps.now() + peerTimeoutMs;
     for (const [name, bytes] of large) {
       if (needed.has(name)) this.#lock(attempt, names.indexOf(name), false, 2 * bytes);
       else skipped.push(name);
@@ -299,7 +297,7 @@ export class Group {
       const isContended = failure.code === "CONFLICT" || (isShort && this.#hasWaited(member));
       this.#exclude(member, isContended ? keysHeldFailure(member) : notApplied(failure));
     }
-    this.#abort(attempt, this.#splitAt([name]) ? 0 : retryMs);
+    this.#abort(attempt, this.#splitAt([name]) ? 0 : stepRetryMs);
   }
 
   #hasWaited(member: Transaction): boolean {
@@ -387,7 +385,7 @@ export class Group {
         mayRepeatCommit(failure) &&
         this.#hasTime(latest.deadlineAt)
       )
-        this.#retryLater(() => this.#commit(attempt, evaluation), retryMs);
+        this.#retryLater(() => this.#commit(attempt, evaluation), stepRetryMs);
       // Without its lock, the primary may have been aborted, or committed and finished by another node.
       else this.#onUncertainCommit(attempt, uncertainCommit(failure));
     });
@@ -398,7 +396,7 @@ export class Group {
     const scheduler = this.#scheduler;
     attempt.mayBeCommitted = true;
     attempt.phase = "unlocking";
-    attempt.stallsAt = this.#deps.now() + stallMs;
+    attempt.stallsAt = this.#deps.now() + peerTimeoutMs;
     // A larger group releases its keys together, or the transactions that wait would form several groups.
     if (this.#members.size === 1) scheduler.release(this, attempt.names.slice(0, 1));
     for (const member of this.#members) member.answer(evaluation.resultOf(member));
@@ -456,7 +454,7 @@ export class Group {
   }
 
   #hasTime(deadlineAt: Millis): boolean {
-    return deadlineAt - this.#deps.now() > retryMs + deadlineMsMin;
+    return deadlineAt - this.#deps.now() > stepRetryMs + deadlineMsMin;
   }
 
   #retryLater(run: () => void, delayMs: Millis): void {

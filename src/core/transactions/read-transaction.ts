@@ -7,6 +7,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { concurrentValueBytesMax, deadlineMsMin } from "../base/limits.ts";
+import { stepRetryMs } from "../base/timeouts.ts";
 import type { AtomicCommand, Result, ResultOf } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
@@ -31,7 +32,6 @@ export type ReadCallback = (result: Result | undefined) => void;
 
 /** The first pass counts too. */
 const changedPassesMax = 3;
-const retryMs = 25;
 
 export class ReadTransaction {
   readonly keys: readonly Key[];
@@ -153,8 +153,11 @@ export class ReadTransaction {
   #onFailure(failure: Failed): void {
     const isTimeout = failure.code === "READ_TIMEOUT";
     const problem = `too few of a key's owners answered within ${this.#command.deadlineMs} ms`;
-    if ((isTimeout || failure.retry === "later") && this.#remainingMs > 2 * retryMs + deadlineMsMin)
-      this.#nextPassAt = this.#deps.now() + retryMs;
+    if (
+      (isTimeout || failure.retry === "later") &&
+      this.#remainingMs > 2 * stepRetryMs + deadlineMsMin
+    )
+      this.#nextPassAt = this.#deps.now() + stepRetryMs;
     else if (isTimeout && this.isDelayedByLocks)
       this.#done(keysHeldFailure({ command: this.#command }));
     else

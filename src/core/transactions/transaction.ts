@@ -4,11 +4,10 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
+import { commitMarginMsMax } from "../base/timeouts.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
 import { valueBytesIn } from "../updates/atomic.ts";
 
-/** Locking ends this long before the deadline, so that the commit or the error is in time. */
-const commitMarginMsMax = 150;
 /** The largest difference between leaders' clocks for which keys still expire together. */
 export const expirySkewMsMax = 1_000;
 

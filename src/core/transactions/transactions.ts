@@ -5,6 +5,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../base/limits.ts";
+import { resendMs } from "../base/timeouts.ts";
 import {
   type AtomicCommand,
   type Result,
@@ -33,9 +34,6 @@ export interface TransactionsDeps extends ForwardingDeps {
   request(now: Millis, command: UpdateCommand, answer: ResultCallback): void;
   readonly evaluateRedis: Evaluate;
 }
-
-/** The delay before a recovery that has not freed its key is repeated. */
-const recoveryRetryMs = 200;
 
 export class Transactions {
   readonly #deps: TransactionsDeps;
@@ -139,7 +137,7 @@ export class Transactions {
     this.#recoveries.set(name, Infinity);
     const { effects } = this.#deps;
     const sender = this.#transactionDeps;
-    const end = (): void => void this.#recoveries.set(name, this.#deps.now() + recoveryRetryMs);
+    const end = (): void => void this.#recoveries.set(name, this.#deps.now() + resendMs);
     const step = { kind: "decide", attempt, decision: "abort", writes: [] } as const;
     this.#send(keyOf(key.bucket, primary), step, deadlineMsDefault, (result) => {
       if (result.kind === "failed" || result.outcome === "pending") return end();

@@ -1,6 +1,7 @@
 /** Tests failure detection and gossip on a simulated network. */
 
 import { describe, expect, test } from "vitest";
+import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import { Gossip, gossipDefaults } from "../../../src/core/failure-detector/gossip.ts";
@@ -13,7 +14,12 @@ import { Network, seed } from "../harness/network.ts";
 import { stubContext, stubEffects } from "../harness/node-context.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
 
-class GossipCluster extends Network<{ gossip: Gossip; liveness: Liveness; stopped: boolean }> {
+class GossipCluster extends Network<{
+  gossip: Gossip;
+  liveness: Liveness;
+  loop: EventLoopMonitor;
+  stopped: boolean;
+}> {
   override now = 1_000;
   heartbeatsPerMessageMax = 0;
   /** The hint count that each node reports. */
@@ -27,10 +33,12 @@ class GossipCluster extends Network<{ gossip: Gossip; liveness: Liveness; stoppe
     for (let id = 1; id <= count; id++) {
       const liveness = new Liveness(id);
       const ring = new Ring(state, id);
+      const loop = new EventLoopMonitor();
       const gossip = new Gossip({
         pings: { reportFor: () => undefined, watchedPeers: () => [], onPingSent() {}, onPong() {} },
         ...stubContext(),
         self: id,
+        loop,
         effects: { ...stubEffects([]), send: (to, message) => this.#send(id, to, message) },
         random: seededRandom(seed * 1000 + id),
         liveness,
@@ -39,13 +47,14 @@ class GossipCluster extends Network<{ gossip: Gossip; liveness: Liveness; stoppe
         heartbeatMax: () => Number.POSITIVE_INFINITY,
         onHeartbeat: () => {},
       });
-      this.nodes.set(id, { gossip, liveness, stopped: false });
+      this.nodes.set(id, { gossip, liveness, loop, stopped: false });
     }
   }
 
   tick(): void {
-    for (const { gossip, liveness, stopped } of this.nodes.values()) {
+    for (const { gossip, liveness, loop, stopped } of this.nodes.values()) {
       if (stopped) continue;
+      loop.onTick(this.now, 10);
       gossip.tick(this.now);
       if (!liveness.takeChanged()) continue;
       gossip.gossipNow();

@@ -1,5 +1,6 @@
 /** Stub values for a `NodeContext`, so that a test sets only the fields that it needs. */
 
+import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
@@ -17,7 +18,7 @@ export function stubContext(): Omit<NodeContext, "ring"> {
     health: stubHealth(),
     wallTime: (now) => now,
     clockSkewMs: () => 0,
-    resumedAt: () => Number.NEGATIVE_INFINITY,
+    loop: new EventLoopMonitor(),
     startedOf: () => undefined,
     share: () => 1,
   };

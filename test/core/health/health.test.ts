@@ -1,5 +1,6 @@
 /** Tests node 1's verdicts while node 2 restarts. Node 3 is the second observer. */
 import { expect, test } from "vitest";
+import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 import type { HealthReport } from "../../../src/core/base/health.ts";
 import { Health } from "../../../src/core/health/health.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
@@ -13,10 +14,12 @@ function stopPeer(
   const ring = new Ring({ ...state, protocol: 5 }, 1);
   let isLinkUp = true;
   let sequence = 0;
+  const loop = new EventLoopMonitor();
   const health = new Health({
     isCatchingUp: () => false,
     ...stubContext(),
     liveness: stubLiveness((node) => node !== 2 || isLinkUp),
+    loop,
     ring: () => ring,
     isServing: () => false,
     onChange: () => {},
@@ -24,6 +27,7 @@ function stopPeer(
   health.onRingChanged();
   const healthy = health.reportFor(2)!;
   const ping = (now: number, from: number, fields: Partial<HealthReport> = {}): void => {
+    loop.onEvent(now);
     health.setTime(now);
     const report = { ...healthy, ...fields, sequence: ++sequence };
     health.onMessage(now, from, { kind: "ping", sequence: 0, health: report });
@@ -68,7 +72,7 @@ test.each([
   ["one peer's loss of contact without a pause", 100, 1, undefined],
 ])("a node's own verdict after %s", (_, now, contactLosses, cause) => {
   const { health, ping, setLink } = stopPeer("shutdown");
-  health.tick(0, 10, 0);
+  health.tick(0, 0);
   setLink(true);
   ping(now, 2, { started: 2, contactLosses });
   expect(health.causeOf(1)).toBe(cause);

@@ -1,5 +1,6 @@
 /** Tests which delays make a node judge itself slow. */
 import { expect, test } from "vitest";
+import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 import { LocalDelays } from "../../../src/core/health/local-delays.ts";
 
 /** Runs turns of `turnMs`, each write lasting `writeTurns` of them. Returns the cause at the end. */
@@ -11,11 +12,13 @@ function causeAfter({
   roundTripMs = 1,
   peerMs = 1,
 }) {
-  const delays = new LocalDelays();
+  const loop = new EventLoopMonitor();
+  const delays = new LocalDelays(loop);
   const peer = { latencyMs: peerMs, diskMs: peerMs };
   for (let turn = 0; turn * turnMs <= seconds * 1_000; turn++) {
     const now = turn * turnMs;
-    delays.tick(now, 10, cpuMs);
+    loop.onTick(now, 10);
+    delays.tick(now, cpuMs);
     if (turn % writeTurns === 0) {
       delays.onStoreOutcome(now, turn - writeTurns, { kind: "durable" });
       delays.onWriteStarted(now, turn);
@@ -52,12 +55,14 @@ test.each([
   [{ kind: "replicated", rejected: [{ reason: ioError }] }, "stalled-disk"],
   [{ kind: "failed", code: "DISK_FULL" }, undefined],
 ])("2 s of the outcome %j give the cause %s, until a write succeeds", (failure, cause) => {
-  const delays = new LocalDelays();
+  const loop = new EventLoopMonitor();
+  const delays = new LocalDelays(loop);
   const causes = [failure, failure, failure, { kind: "durable" }].map((outcome, second) => {
     const now = 1_000 * second;
     delays.onWriteStarted(now, second);
     delays.onStoreOutcome(now, second, outcome);
-    delays.tick(now, 1_000, 0);
+    loop.onTick(now, 1_000);
+    delays.tick(now, 0);
     delays.sample(1_000, 1, []);
     expect(delays.needsDiskProbe).toBe(cause !== undefined && outcome === failure);
     return delays.cause;
@@ -66,12 +71,14 @@ test.each([
 });
 
 test("a node with a small share of a core is busy until its event loop has kept up for 3 s", () => {
-  const delays = new LocalDelays();
+  const loop = new EventLoopMonitor();
+  const delays = new LocalDelays(loop);
   let now = 0;
   const busy = [10, 200, 200, 200, 10, 10, 10].map((turnMs) => {
     for (let ms = 0; ms < 1_000; ms += turnMs) {
       now += turnMs;
-      delays.tick(now, 10, turnMs / 10);
+      loop.onTick(now, 10);
+      delays.tick(now, turnMs / 10);
     }
     delays.sample(1_000, 1, []);
     return delays.isBusy;

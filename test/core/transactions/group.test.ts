@@ -15,7 +15,7 @@ test.each([
     ring: () => ring,
     now: () => now,
     wallTime: () => now,
-    resumedAt: () => 0,
+    loop: { resumedAt: 0 },
     random: { below: () => 1 },
     send: (_key, step, _timeoutMs, done) => sent.push({ step, done }),
     evaluate: (_command, _input, done) => done({ result: {}, written: new Map() }),

@@ -1,0 +1,58 @@
+/**
+ * The core's only measurement of its own event loop. A gap between two events is a pause of the
+ * process, or one long event. A late tick can also follow a long turn of many short events.
+ */
+import type { Millis } from "./ids.ts";
+import { idleTickMs, pauseMsMin } from "./timeouts.ts";
+
+/** A tick that is later than this indicates a busy event loop. */
+const busyLateMs = 20;
+
+export type EventLoopView = Readonly<Omit<EventLoopMonitor, "onEvent" | "onTick">>;
+
+export class EventLoopMonitor {
+  /** The time of the current event. */
+  now: Millis = Number.NEGATIVE_INFINITY;
+  /** The pause before the current event, or 0. The first event follows an infinite pause. */
+  pauseMs: Millis = 0;
+  /** The end of the last pause. */
+  resumedAt: Millis = Number.NEGATIVE_INFINITY;
+  /** The time between the last two ticks. */
+  tickGapMs: Millis = 0;
+  /** How long the last tick was overdue. */
+  lateMs: Millis = 0;
+  #tickedAt: Millis | undefined;
+  #tickDueAt: Millis = Number.POSITIVE_INFINITY;
+  #totalLateMs: Millis = 0;
+  #listeningMs: Millis = 0;
+
+  get isBusy(): boolean {
+    return this.lateMs > busyLateMs;
+  }
+
+  onEvent(now: Millis): void {
+    this.pauseMs = now - this.now > pauseMsMin ? now - this.now : 0;
+    if (this.pauseMs > 0) this.resumedAt = now;
+    this.now = now;
+  }
+
+  /** `everyMs` is the time until the next tick. */
+  onTick(now: Millis, everyMs: Millis): void {
+    this.#listeningMs = this.listeningMs(now);
+    this.tickGapMs = now - (this.#tickedAt ?? now);
+    this.lateMs = Math.max(0, now - this.#tickDueAt);
+    this.#totalLateMs += this.lateMs;
+    this.#tickedAt = now;
+    this.#tickDueAt = now + everyMs;
+  }
+
+  /** The total time for which ticks have been overdue. */
+  totalLateMs(now: Millis): Millis {
+    return this.#totalLateMs + Math.max(0, now - this.#tickDueAt);
+  }
+
+  /** The clock for a peer's silence. It stops in a pause or a long turn, which leaves replies unread. */
+  listeningMs(now: Millis): Millis {
+    return this.#listeningMs + Math.min(idleTickMs, now - (this.#tickedAt ?? now));
+  }
+}
