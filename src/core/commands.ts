@@ -8,6 +8,7 @@ import type { KeyRange } from "./base/key-range.ts";
 import type { SnapshotPlan } from "./base/snapshot.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
+import type { PartFailure } from "./updates/atomic-batch.ts";
 import type { NumberVerdict } from "./updates/counter.ts";
 import type { CounterSibling, CountsRead } from "./updates/counter-base.ts";
 import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
@@ -125,6 +126,8 @@ export type Command =
       /** The smallest of the keys. Its leader coordinates with the fewest messages. */
       readonly key: Key;
       readonly operations: readonly KeyOperation[];
+      /** For a batch of transactions, the number of operations of each. Needs protocol 6. */
+      readonly partSizes?: readonly number[] | undefined;
       /** Runs in place of `operations`, which are then one get for each key. Sent only between nodes. */
       readonly redis?: RedisAtomic | undefined;
       /** Whether the caller has closed its connection since it sent the command. Not sent. */
@@ -287,6 +290,8 @@ export type Result =
   | {
       readonly kind: "atomic";
       readonly results: readonly OperationResult[];
+      /** For a batch, one entry for each part. */
+      readonly failures?: readonly (PartFailure | undefined)[] | undefined;
       /** For the `redis` part of the command. */
       readonly replies?: readonly TransactionReplies[] | undefined;
     }
@@ -357,7 +362,7 @@ export const commandTraits = {
     access: "write",
     hedge: "if-silent",
     ops: ["atomic"],
-    protocol: ({ redis }) => (redis?.update.allowsLargeMessages ? 5 : 4),
+    protocol: ({ redis, partSizes }) => (partSizes ? 6 : redis?.update.allowsLargeMessages ? 5 : 4),
   },
   scan: {
     access: "read",

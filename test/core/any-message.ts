@@ -255,7 +255,13 @@ const atomic = fc
   .map(([name, operations, id, deadlineMs]) => {
     const inBucket = operations.map((one) => ({ ...one, key: keyOf(name, one.key.bytes) }));
     return atomicCommand(inBucket, id, deadlineMs);
-  });
+  })
+  .chain((one) => fc.constantFrom(one, { ...one, partSizes: one.operations.map(() => 1) }));
+const partFailure = fc.record({
+  code: fc.constantFrom("PRECONDITION_FAILED", "WRONG_TYPE"),
+  message: text,
+  index: fc.option(small, { nil: undefined }),
+});
 
 const logPosition = fc.record({ log: actor, offset: safeInteger });
 const command: fc.Arbitrary<Command> = fc.oneof(
@@ -339,6 +345,9 @@ const result: fc.Arbitrary<Result> = fc.oneof(
   }),
   fc.record({
     kind: fc.constant("atomic" as const),
+    failures: fc.option(fc.array(fc.option(partFailure, { nil: undefined }), { maxLength: 3 }), {
+      nil: undefined,
+    }),
     results: fc.array(
       fc.record({
         value: fc.option(value, { nil: undefined }),

@@ -49,6 +49,9 @@ export const conditionVersionsMax = 64;
 export const transactionLimits = { operations: 1_000, keys: 100, valueBytes: 4 << 20 } as const;
 /** Maximum keys of the transactions that commit as one group. */
 export const groupKeysMax = 512;
+export const groupTransactionsMax = 1_024;
+/** Limits the time for which a group's evaluation blocks the event loop. */
+export const groupOperationsMax = 4_096;
 /** Maximum tolerated clock skew. Beyond it, write times of different nodes are not comparable. */
 export const skewMsMax = 60_000;
 export const membersMax = 1000;

@@ -1,6 +1,7 @@
 /** Applies the steps of transactions to the record of one key. Has no effects. */
 
 import type { Millis } from "../base/ids.ts";
+import { groupTransactionsMax } from "../base/limits.ts";
 import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
 import { type LockContent, lockRecord } from "../protocol/transaction.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
@@ -44,7 +45,7 @@ export const staleLockMs = 1_000;
  */
 const lockWaitMsMax = 1_000;
 /** A lock reserves one version for each transaction of a group. It stores the last of them. */
-export const versionsPerLock = 1_024;
+export const versionsPerLock = groupTransactionsMax;
 const noWrites: readonly KeyWrite[] = [];
 
 /** Ignores a lock that was left in a dropped bucket of the same name. */

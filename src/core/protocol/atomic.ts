@@ -1,10 +1,13 @@
 /** Encodes and decodes the `atomic` command and its results. */
+
+import type { ClusterCode } from "../base/error-codes.ts";
 import { keyOf } from "../base/key.ts";
-import { transactionLimits } from "../base/limits.ts";
+import { groupOperationsMax, groupTransactionsMax } from "../base/limits.ts";
 import { type AtomicCommand, atomicCommand } from "../commands.ts";
 import type { KeyOperation, OperationResult } from "../updates/atomic.ts";
+import type { PartFailure } from "../updates/atomic-batch.ts";
 import { readBucket } from "./key.ts";
-import { block, list, optional, struct, text } from "./layout.ts";
+import { block, list, optional, struct, text, varint } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import {
   readCondition,
@@ -24,8 +27,18 @@ export const operationResults = list(
     count: optional({ write: writeInteger, read: readInteger }, "count flag"),
   }),
   3,
-  transactionLimits.operations,
+  groupOperationsMax,
 );
+
+export const partSizes = list(varint, 1, groupTransactionsMax);
+
+const partFailure = struct<PartFailure>({
+  // A newer release may send another code. The client reports it as INTERNAL.
+  code: { write: text.write, read: (reader) => reader.text() as ClusterCode },
+  message: text,
+  index: optional(varint, "index flag"),
+});
+export const partFailures = list(optional(partFailure, "failure flag"), 1, groupTransactionsMax);
 
 export function writeAtomic(writer: WireWriter, command: AtomicCommand): void {
   writer.text(command.key.bucket);
@@ -43,11 +56,7 @@ export function writeAtomic(writer: WireWriter, command: AtomicCommand): void {
 
 export function readAtomic(reader: WireReader): AtomicCommand {
   const bucket = readBucket(reader);
-  const operations = reader.list(
-    () => readKeyOperation(reader, bucket),
-    3,
-    transactionLimits.operations,
-  );
+  const operations = reader.list(() => readKeyOperation(reader, bucket), 3, groupOperationsMax);
   if (operations.length === 0) reader.fail("a transaction has no operation");
   return atomicCommand(operations, readOperation(reader, false), reader.varint());
 }

@@ -15,6 +15,7 @@ import type { RingState } from "../ring/ring-state.ts";
 import type { NumberVerdict } from "../updates/counter.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
 import { startRoles } from "../versions/sibling.ts";
+import { partFailures, partSizes } from "./atomic.ts";
 import { hash, varints } from "./background-messages.ts";
 import { healthReport } from "./health.ts";
 import { readBucket, readKey, writeKey } from "./key.ts";
@@ -227,6 +228,8 @@ export const extensionFields: readonly Field[] = [
       },
     },
   ),
+  property(110, command("atomic"), "partSizes", partSizes),
+  property(110, result("atomic"), "failures", partFailures),
 ];
 
 function field<T>(

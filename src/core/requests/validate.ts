@@ -15,7 +15,8 @@ import {
 } from "../base/limits.ts";
 import type { SnapshotPlan } from "../base/snapshot.ts";
 import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../commands.ts";
-import { checkTransactionSize, type KeyOperation, withIndex } from "../updates/atomic.ts";
+import { checkTransactionSize, withIndex } from "../updates/atomic.ts";
+import { checkBatchSize } from "../updates/atomic-batch.ts";
 import { isMergedObject } from "../updates/patch.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 
@@ -59,7 +60,7 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
         validateUpdate(command.update)
       );
     case "atomic":
-      return checkTransactionSize(command.operations) ?? validateOperations(command.operations);
+      return validateAtomic(command);
     case "scan":
       return validateScan(command, limits.partitions) ?? validateQuorum("r", command.r, limits.n);
     case "range":
@@ -136,7 +137,11 @@ function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
   return error ?? validateTtl(update.ttlMs) ?? validateExpiry(update.expiresAt);
 }
 
-function validateOperations(operations: readonly KeyOperation[]): Failed | undefined {
+function validateAtomic({ operations, partSizes }: CommandOf<"atomic">): Failed | undefined {
+  const refusal = partSizes
+    ? checkBatchSize(operations, partSizes)
+    : checkTransactionSize(operations);
+  if (refusal !== undefined) return refusal;
   for (const [index, { key, update }] of operations.entries()) {
     const error = validateKey(key) ?? (update && validateUpdate(update));
     if (error !== undefined) return withIndex(error, index);

@@ -73,6 +73,8 @@ const protocolOfFeature = {
 
   /** The `patch` update, and siblings with a field name. */
   patches: 6,
+  /** An `atomic` command may carry several transactions. */
+  transactionBatches: 6,
   /** A sibling may have a role, and a context has the counts that were read. */
   siblingRoles: 6,
   /** A listing takes `r`. */

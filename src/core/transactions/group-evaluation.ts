@@ -11,13 +11,15 @@ import { checkValueBytes, type TransactionInput } from "../updates/atomic.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
 import { absentKey, type KeyState } from "../updates/update.ts";
 import { earlierKeyVersion } from "../versions/ballots.ts";
-import { expirySkewMsMax, type Transaction } from "./transaction.ts";
+import { expirySkewMsMax, partCountOf, type Transaction } from "./transaction.ts";
 
 /** What a transaction does, given the state of its keys. */
 export interface Evaluation {
   readonly result: Result;
   /** The new states of the changed keys, by the result of `toMapKey`. Empty after a failure. */
   readonly written: ReadonlyMap<string, KeyState>;
+  /** For a batch, the versions of those states. Default: each key's `nextVersion`. */
+  readonly versions?: ReadonlyMap<string, string>;
 }
 
 /** Calls `done` once, possibly synchronously. */
@@ -57,6 +59,8 @@ export class GroupEvaluation {
   /** The time at which the whole group takes effect. */
   readonly #now: Millis;
   readonly #endsAt: Millis;
+  /** The parts of the members after the one that is being evaluated. */
+  #laterPartCount: number;
   #writtenBytes = 0;
   #redisWorkBytes = 0;
 
@@ -66,6 +70,7 @@ export class GroupEvaluation {
     this.#endsAt = deps.now() + evaluationMsMax;
     this.#keys = keys;
     this.#members = members;
+    this.#laterPartCount = partCountOf(members);
     this.#now = timeOf([...keys.values()], deps.lockingMs);
     for (const [name, key] of keys) {
       if ((key.state.expiresAt || Infinity) > this.#now) continue;
@@ -96,7 +101,7 @@ export class GroupEvaluation {
   /** A key's last write is stored under the lock's version, which replaces its member's own here. */
   resultOf(member: Transaction): Result {
     const { result } = this.#evaluations.get(member)!;
-    if (this.#members.length === 1) return result;
+    if (this.#members.length === 1 && member.partCount === 1) return result;
     const withStoredVersion = (text: string, index: number): string => {
       const name = toMapKey(member.command.operations[index]!.key);
       const { revision, nextVersion } = this.#keys.get(name)!;
@@ -108,13 +113,22 @@ export class GroupEvaluation {
     const results = result.results.map(({ value, version, count }, index) => {
       return { value, version: version && withStoredVersion(version, index), count };
     });
-    return { ...result, results };
+    if (result.failures === undefined) return { ...result, results };
+    let end = 0;
+    const failures = result.failures.map((failure, part) => {
+      const start = end;
+      end += member.command.partSizes![part]!;
+      if (failure?.index === undefined) return failure;
+      return { ...failure, message: withStoredVersion(failure.message, start + failure.index) };
+    });
+    return { ...result, results, failures };
   }
 
   #evaluate(index: number, done: () => void): void {
     const { evaluate, bucketTtlMs, checkTimeToCommit, exclude } = this.#deps;
     const member = this.#members[index]!;
-    const keys = this.#keysOf(index);
+    this.#laterPartCount -= member.partCount;
+    const keys = this.#keysOf(member, this.#laterPartCount);
     let oldBytes = 0;
     for (const { state } of keys.values()) oldBytes += bytesOf(state);
     const workBytes = redisWorkBytesOf(member, keys);
@@ -141,17 +155,16 @@ export class GroupEvaluation {
         this.#writtenBytes = groupBytes;
         this.#evaluations.set(member, evaluation);
         for (const [name, state] of evaluation.written)
-          this.#write(name, state, keys.get(name)!.nextVersion);
+          this.#write(name, state, evaluation.versions?.get(name) ?? keys.get(name)!.nextVersion);
       }
       done();
     });
   }
 
   /** Each member writes under its own version, from the range that the lock has reserved. */
-  #keysOf(index: number): ReadonlyMap<string, LockedKey> {
-    const laterCount = this.#members.length - 1 - index;
+  #keysOf({ names }: Transaction, laterCount: number): ReadonlyMap<string, LockedKey> {
     const keys = new Map<string, LockedKey>();
-    for (const name of this.#members[index]!.names) {
+    for (const name of names) {
       const key = this.#keys.get(name)!;
       keys.set(
         name,

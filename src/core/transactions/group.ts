@@ -35,7 +35,7 @@ import {
   uncertainCommit,
 } from "./step-failures.ts";
 import { finishCommit, type StepCallback, type StepSender, unlock } from "./steps.ts";
-import { keysHeldFailure, type Transaction } from "./transaction.ts";
+import { keysHeldFailure, partCountOf, type Transaction } from "./transaction.ts";
 
 export interface GroupDeps extends NodeContext, StepSender {
   /** The time of the current event. */
@@ -74,7 +74,7 @@ export class Group {
   #retry: { readonly at: Millis; run(): void } | undefined;
 
   constructor(deps: GroupDeps, scheduler: GroupScheduler, members: readonly Transaction[]) {
-    assert(members.length <= versionsPerLock, "a lock reserves a version for each member");
+    assert(partCountOf(members) <= versionsPerLock, "a lock reserves a version for each part");
     this.#deps = deps;
     this.#scheduler = scheduler;
     this.#bucket = members[0]!.command.key.bucket;
@@ -148,12 +148,13 @@ export class Group {
     if (this.#splitAt(pending)) this.#abort(attempt);
   }
 
-  /** Requeues the members that use the stalled keys, and returns true, if there are other members. */
+  /** Excludes the members that use the stalled keys, and returns true, if other members or parts do not. */
   #splitAt(stalled: readonly string[]): boolean {
     const users = this.#usersOf(stalled);
-    const isSplit = users.length < this.#members.size;
+    const refusals = users.map((member) => member.checkStalled(stalled));
+    const isSplit = users.length < this.#members.size || refusals.some(Boolean);
     this.#scheduler.setStalled(stalled, true);
-    if (isSplit) for (const member of users) this.#exclude(member, undefined);
+    if (isSplit) for (const [i, member] of users.entries()) this.#exclude(member, refusals[i]);
     else this.#scheduler.release(this, stalled);
     return isSplit;
   }

@@ -6,7 +6,8 @@
 
 import { type Failed, failed, overloaded } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import { groupKeysMax, requestsMax, transactionLimits } from "../base/limits.ts";
+import { groupOperationsMax, groupTransactionsMax, requestsMax } from "../base/limits.ts";
+import { groupKeysMaxFor } from "../updates/atomic.ts";
 import { Backlog } from "./backlog.ts";
 import { Group, type GroupDeps, type GroupScheduler } from "./group.ts";
 import { costOf, hasLargeValues, RunningLimit } from "./running-limit.ts";
@@ -19,8 +20,6 @@ interface Running {
   reserved: readonly string[];
 }
 
-/** Limits the time for which a group's evaluation blocks the event loop. */
-const groupOperationsMax = 4_096;
 /** A search of a key's backlog ends after this many transactions that cannot run. */
 const passedMax = 64;
 /** Beyond `requestsMax`, a transaction may still join backlogs of this size, as those of other keys. */
@@ -92,7 +91,10 @@ export class Scheduler implements GroupScheduler {
 
   tick(now: Millis): void {
     for (const group of this.#running.keys()) group.tick(now);
-    for (const one of this.#waiting) if (now >= one.lockDeadlineAt) this.#failIfOutOfTime(one);
+    for (const one of this.#waiting) {
+      if (now >= one.lockDeadlineAt) this.#failIfOutOfTime(one);
+      else if (one.partCount > 1) this.#refuseIfStalled(one);
+    }
     if (this.#waiting.size === 0) for (const limit of this.#limits) limit.forgetTurns();
   }
 
@@ -146,12 +148,13 @@ export class Scheduler implements GroupScheduler {
   }
 
   #enqueue(transaction: Transaction): void {
-    const { names, groupSizeMax, operationCount } = transaction;
+    const { names, groupSizeMax, operationCount, partCount } = transaction;
     const newNames = names.filter((name) => !this.#backlogs.has(name));
     const share = Math.max(
       1 / groupSizeMax,
+      partCount / groupTransactionsMax,
       Math.min(1, operationCount / groupOperationsMax),
-      newNames.length / groupKeysMaxOf(transaction),
+      newNames.length / groupKeysMaxFor(names.length),
     );
     for (const name of newNames) this.#backlogs.set(name, new Backlog());
     for (const name of names) this.#backlogs.get(name)!.add(transaction, share);
@@ -228,6 +231,13 @@ export class Scheduler implements GroupScheduler {
     return this.#stalled.size === 0 ? noNames : names.filter((name) => this.#stalled.has(name));
   }
 
+  #refuseIfStalled(batch: Transaction): void {
+    const refusal = batch.checkStalled(this.#stalledNamesOf(batch));
+    if (refusal === undefined) return;
+    this.#dequeue(batch);
+    batch.answer(refusal);
+  }
+
   #failIfOutOfTime(transaction: Transaction): boolean {
     const now = this.#deps.now();
     const limit = this.#limitOf(transaction);
@@ -248,10 +258,11 @@ export class Scheduler implements GroupScheduler {
   #startGroupOf(first: Transaction): void {
     const [members, names] = [[first], new Set(first.names)];
     const stalled = this.#stalledNamesOf(first);
-    const keysMax = Math.min(groupKeysMaxOf(first), this.#limitOf(first).freeCost);
-    let { groupSizeMax, operationCount } = first;
+    const keysMax = Math.min(groupKeysMaxFor(first.names.length), this.#limitOf(first).freeCost);
+    let { groupSizeMax, operationCount, partCount } = first;
     const fits = (other: Transaction): boolean =>
       members.length < other.groupSizeMax &&
+      partCount + other.partCount <= groupTransactionsMax &&
       operationCount + other.operationCount <= groupOperationsMax &&
       other.names.reduce((count, name) => count + Number(!names.has(name)), names.size) <=
         keysMax &&
@@ -269,6 +280,7 @@ export class Scheduler implements GroupScheduler {
           members.push(other);
           for (const one of other.names) names.add(one);
           groupSizeMax = Math.min(groupSizeMax, other.groupSizeMax);
+          partCount += other.partCount;
           operationCount += other.operationCount;
         }
       }
@@ -304,11 +316,6 @@ export class Scheduler implements GroupScheduler {
 }
 
 const noNames: readonly string[] = [];
-
-/** A group has room for eight such transactions. Otherwise large ones that overlap would each run alone. */
-function groupKeysMaxOf({ names }: Transaction): number {
-  return Math.min(groupKeysMax, Math.max(transactionLimits.keys, 8 * names.length));
-}
 
 function backlogFailure({ size }: Backlog, { command }: Transaction): Failed {
   const problem = `${size} transactions are waiting for one of the keys, and need over ${command.deadlineMs} ms`;

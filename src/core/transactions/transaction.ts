@@ -1,4 +1,4 @@
-/** One caller's transaction, from its arrival at the coordinator to its reply. */
+/** One caller's transaction or batch, from its arrival at the coordinator to its reply. */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
@@ -7,6 +7,7 @@ import { type Key, toMapKey } from "../base/key.ts";
 import { commitMarginMsMax } from "../base/timeouts.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
 import { valueBytesIn } from "../updates/atomic.ts";
+import { splitIntoParts } from "../updates/atomic-batch.ts";
 
 /** The largest difference between leaders' clocks for which keys still expire together. */
 export const expirySkewMsMax = 1_000;
@@ -18,6 +19,8 @@ export class Transaction {
   /** By the result of `toMapKey`. */
   readonly keys = new Map<string, Key>();
   readonly names: readonly string[];
+  /** The number of versions that it needs from each lock. Over 1 only for a batch. */
+  readonly partCount: number;
   /** The number of operations or Redis commands. */
   readonly operationCount: number;
   /** The size of the values that its operations carry. The Redis listener limits its own memory. */
@@ -40,6 +43,7 @@ export class Transaction {
     const { deadlineMs, operations, redis } = command;
     for (const { key } of operations) this.keys.set(toMapKey(key), key);
     this.names = [...this.keys.keys()];
+    this.partCount = command.partSizes?.length ?? 1;
     this.operationCount =
       redis?.update.transactions.reduce((sum, { commands }) => sum + commands.length, 0) ??
       operations.length;
@@ -52,12 +56,32 @@ export class Transaction {
     this.#answer = answer;
   }
 
+  /**
+   * Refuses a batch of which only some parts use the stalled keys, so that its client sends the others
+   * without them. The failure's index is that of the first operation on such a key.
+   */
+  checkStalled(stalled: readonly string[]): Failed | undefined {
+    const { operations, partSizes } = this.command;
+    if (partSizes === undefined || stalled.length === 0) return undefined;
+    const names = new Set(stalled);
+    const isStalled = operations.map(({ key }) => names.has(toMapKey(key)));
+    const index = isStalled.indexOf(true);
+    if (index < 0 || splitIntoParts(isStalled, partSizes).every((part) => part.includes(true)))
+      return undefined;
+    const problem = "a key of a transaction in the same batch is locked or unavailable";
+    return { ...failed("CONFLICT", `${problem}; retry, or raise the timeout`), index };
+  }
+
   answer(result: Result): void {
     const answer = this.#answer;
     assert(answer !== undefined, "a transaction has one result");
     this.#answer = undefined;
     answer(result);
   }
+}
+
+export function partCountOf(members: readonly Transaction[]): number {
+  return members.reduce((sum, { partCount }) => sum + partCount, 0);
 }
 
 export function byArrival(a: Transaction, b: Transaction): number {

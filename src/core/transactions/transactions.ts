@@ -16,12 +16,13 @@ import {
 import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
 import { needsThread } from "../redis/run.ts";
 import { validateCommand } from "../requests/validate.ts";
-import { supports } from "../ring/features.ts";
-import { applyOperations } from "../updates/atomic.ts";
+import { checkSupport, supports } from "../ring/features.ts";
+import { applyOperations, type TransactionInput } from "../updates/atomic.ts";
+import { applyParts } from "../updates/atomic-batch.ts";
 import type { TransactionStep } from "../updates/transaction-step.ts";
 import { Forwarding, type ForwardingDeps } from "./forwarding.ts";
 import type { GroupDeps } from "./group.ts";
-import type { Evaluate } from "./group-evaluation.ts";
+import type { Evaluate, Evaluation } from "./group-evaluation.ts";
 import { ReadTransactions } from "./read-transactions.ts";
 import { Scheduler } from "./scheduler.ts";
 import { finishCommit, type StepCallback, unlock } from "./steps.ts";
@@ -53,11 +54,8 @@ export class Transactions {
     this.#transactionDeps = {
       send: (key, step, timeoutMs, done) => this.#send(key, step, timeoutMs, done),
       evaluate: (command, input, done) => {
-        if (command.redis !== undefined) return deps.evaluateRedis(command, input, done);
-        const outcome = applyOperations(command.operations, input);
-        if (outcome.kind === "failed") done({ result: outcome, written: new Map() });
-        else
-          done({ result: { kind: "atomic", results: outcome.results }, written: outcome.written });
+        if (command.redis !== undefined) deps.evaluateRedis(command, input, done);
+        else done(evaluateOperations(command, input));
       },
       onContention: (names) => this.#forwarding.onContention(deps.now(), names),
       forward: (member) => this.#forwarding.forward(deps.now(), member),
@@ -108,7 +106,8 @@ export class Transactions {
 
   #validate(command: AtomicCommand): Failed | undefined {
     const { state, partitions } = this.#deps.ring();
-    return validateCommand(command, { n: state.n, partitions });
+    const refusal = command.partSizes && checkSupport(state, "transactionBatches", "a batch");
+    return refusal ?? validateCommand(command, { n: state.n, partitions });
   }
 
   #runWithLocks(transaction: Transaction): void {
@@ -188,6 +187,21 @@ export class Transactions {
 }
 
 const none: readonly never[] = [];
+
+function evaluateOperations(
+  { operations, partSizes }: AtomicCommand,
+  input: TransactionInput,
+): Evaluation {
+  if (partSizes === undefined) {
+    const outcome = applyOperations(operations, input);
+    if (outcome.kind === "failed") return { result: outcome, written: new Map() };
+    return { result: { kind: "atomic", results: outcome.results }, written: outcome.written };
+  }
+  const outcome = applyParts(operations, partSizes, input);
+  if (outcome.kind === "failed") return { result: outcome, written: new Map() };
+  const { results, failures, written, versions } = outcome;
+  return { result: { kind: "atomic", results, failures }, written, versions };
+}
 
 function unexpected({ kind }: Result): Failed {
   return failed("INTERNAL", `a step has a result of kind ${kind}`, { applied: "maybe" });

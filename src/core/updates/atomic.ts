@@ -3,7 +3,7 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
-import { transactionLimits } from "../base/limits.ts";
+import { groupKeysMax, transactionLimits } from "../base/limits.ts";
 import { addToDecimal } from "./counter.ts";
 import type { LockedKey } from "./transaction-step.ts";
 import {
@@ -45,7 +45,7 @@ export interface AppliedOperations {
   readonly written: ReadonlyMap<string, KeyState>;
 }
 
-const noResult: OperationResult = { value: undefined, version: undefined, count: undefined };
+export const noResult: OperationResult = { value: undefined, version: undefined, count: undefined };
 /** A key can be read repeatedly, before and after it is written. */
 const returnedBytesMax = 2 * transactionLimits.valueBytes;
 
@@ -88,6 +88,17 @@ export function checkValueBytes(
   return failed("VALUE_TOO_LARGE", `${problem}, over the limit of ${bytesMax}; split it`);
 }
 
+export function checkReturnedBytes(results: readonly OperationResult[]): Failed | undefined {
+  let bytes = 0;
+  for (const { value } of results) bytes += value?.length ?? 0;
+  return checkValueBytes("returned", bytes, returnedBytesMax);
+}
+
+/** A group has room for eight such transactions. Otherwise large ones that overlap would each run alone. */
+export function groupKeysMaxFor(keyCount: number): number {
+  return Math.min(groupKeysMax, Math.max(transactionLimits.keys, 8 * keyCount));
+}
+
 /** Returns the failure of the first operation that has one, with its index. */
 export function applyOperations(
   operations: readonly KeyOperation[],
@@ -95,7 +106,6 @@ export function applyOperations(
 ): AppliedOperations | Failed {
   const written = new Map<string, KeyState>();
   const results: OperationResult[] = [];
-  let returnedBytes = 0;
   for (const [index, { key, update, condition }] of operations.entries()) {
     const name = toMapKey(key);
     const locked = keys.get(name)!;
@@ -111,13 +121,9 @@ export function applyOperations(
     if (condition !== undefined || update?.kind === "delete") results.push(noResult);
     else if (outcome !== undefined)
       results.push({ value: undefined, version: version(), count: outcome.count });
-    else {
-      results.push({ ...noResult, value, version: value && version() });
-      returnedBytes += value?.length ?? 0;
-    }
+    else results.push({ ...noResult, value, version: value && version() });
   }
-  const refusal = checkValueBytes("returned", returnedBytes, returnedBytesMax);
-  return refusal ?? { kind: "applied", results, written };
+  return checkReturnedBytes(results) ?? { kind: "applied", results, written };
 }
 
 export function withIndex(failure: Failed, index: number): Failed {

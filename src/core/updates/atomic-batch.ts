@@ -1,0 +1,110 @@
+/**
+ * A batch is one `atomic` command that carries several transactions of a client, its parts. They share
+ * their locks and their commit. Each part sees the earlier ones, and succeeds or fails alone.
+ */
+import { type Failed, failed } from "../base/failure.ts";
+import { toMapKey } from "../base/key.ts";
+import { groupKeysMax, groupOperationsMax, groupTransactionsMax } from "../base/limits.ts";
+import { earlierKeyVersion } from "../versions/ballots.ts";
+import {
+  type AppliedOperations,
+  applyOperations,
+  checkReturnedBytes,
+  checkTransactionSize,
+  checkValueBytes,
+  type KeyOperation,
+  noResult,
+  type OperationResult,
+  type TransactionInput,
+  valueBytesIn,
+} from "./atomic.ts";
+import type { LockedKey } from "./transaction-step.ts";
+import type { KeyState } from "./update.ts";
+
+/** The failure of a part, which has changed nothing. Its `index` counts from the part's first operation. */
+export type PartFailure = Required<Pick<Failed, "code" | "message" | "index">>;
+
+interface AppliedParts extends AppliedOperations {
+  /** One entry for each part. The operations of a failed part have empty results. */
+  readonly failures: readonly (PartFailure | undefined)[];
+  /** The version of the last write of each changed key. */
+  readonly versions: ReadonlyMap<string, string>;
+}
+
+/** Divides the operations of a batch, or their results, among its parts. */
+export function splitIntoParts<T>(items: readonly T[], partSizes: readonly number[]): T[][] {
+  let end = 0;
+  return partSizes.map((size) => {
+    end += size;
+    return items.slice(end - size, end);
+  });
+}
+
+/** Each part has the limits of a transaction, and the batch has those of a group. */
+export function checkBatchSize(
+  operations: readonly KeyOperation[],
+  partSizes: readonly number[],
+): Failed | undefined {
+  const total = partSizes.reduce((sum, size) => sum + size, 0);
+  if (total !== operations.length) {
+    const problem = `the batch has ${operations.length} operations, but its parts have ${total}`;
+    return failed("INVALID_ARGUMENT", problem);
+  }
+  const keyCount = new Set(operations.map(({ key }) => toMapKey(key))).size;
+  let refusal =
+    checkCount("transactions", partSizes.length, groupTransactionsMax) ??
+    checkCount("operations", total, groupOperationsMax) ??
+    checkCount("keys", keyCount, groupKeysMax) ??
+    checkValueBytes("new", valueBytesIn(operations));
+  for (const part of splitIntoParts(operations, partSizes)) refusal ??= checkTransactionSize(part);
+  return refusal;
+}
+
+function checkCount(unit: string, count: number, max: number): Failed | undefined {
+  if (count <= max) return undefined;
+  const problem = `the batch has ${count} ${unit}, over the limit of ${max}`;
+  return failed("INVALID_ARGUMENT", `${problem}; split it`);
+}
+
+/**
+ * The last part writes under each key's `nextVersion`, and the others under the versions below it. With
+ * a shared version, the result of an overwritten part would satisfy a later `ifVersion`.
+ */
+export function applyParts(
+  operations: readonly KeyOperation[],
+  partSizes: readonly number[],
+  { keys, now, bucketTtlMs }: TransactionInput,
+): AppliedParts | Failed {
+  const written = new Map<string, KeyState>();
+  const versions = new Map<string, string>();
+  const results: OperationResult[] = [];
+  const failures = splitIntoParts(operations, partSizes).map((part, index) => {
+    const laterCount = partSizes.length - 1 - index;
+    const partKeys = new Map<string, LockedKey>();
+    let oldBytes = 0;
+    for (const { key } of part) {
+      const name = toMapKey(key);
+      if (partKeys.has(name)) continue;
+      const locked = keys.get(name)!;
+      const state = written.get(name) ?? locked.state;
+      const revision = versions.get(name) ?? locked.revision;
+      const nextVersion = earlierKeyVersion(locked.nextVersion, laterCount);
+      partKeys.set(name, { ...locked, state, revision, nextVersion });
+      oldBytes += state.values[0]?.length ?? 0;
+    }
+    const outcome =
+      checkValueBytes("old", oldBytes) ??
+      applyOperations(part, { keys: partKeys, now, bucketTtlMs });
+    if (outcome.kind === "failed") {
+      results.push(...part.map(() => noResult));
+      return { code: outcome.code, message: outcome.message, index: outcome.index };
+    }
+    results.push(...outcome.results);
+    for (const [name, state] of outcome.written) {
+      written.set(name, state);
+      versions.set(name, partKeys.get(name)!.nextVersion);
+    }
+    return undefined;
+  });
+  return checkReturnedBytes(results) ?? { kind: "applied", results, written, failures, versions };
+}
