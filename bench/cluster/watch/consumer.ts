@@ -2,9 +2,7 @@
  * Runs the consumer of a measurement in its own process, so that it does not share an event loop
  * with the writer, and so that its memory can be measured.
  */
-import { fork } from "node:child_process";
-import { once } from "node:events";
-import { onExit } from "../../lib/cleanup.ts";
+import { forkCallable } from "../../lib/child-calls.ts";
 import type { Percentiles } from "../../lib/latency.ts";
 import type { Topic } from "./subscription.ts";
 
@@ -45,13 +43,6 @@ export interface ConsumerCalls {
   resume(): Promise<readonly string[]>;
 }
 
-export interface ConsumerCall {
-  readonly name: keyof ConsumerCalls;
-  readonly argument: unknown;
-}
-
-export type ConsumerReply = { readonly result: unknown } | { readonly error: string };
-
 export interface Consumer extends ConsumerCalls, AsyncDisposable {
   readonly pid: number;
 }
@@ -64,34 +55,20 @@ export function monotonicMs(): number {
 
 /** Resolves once every viewer is ready. */
 export async function startConsumer(task: ConsumerTask, viewers: Viewers): Promise<Consumer> {
-  const script = new URL("../bench/watch-child.js", import.meta.url);
   const semiSpace = ["--min-semi-space-size=64", "--max-semi-space-size=64"];
   const execArgv = viewers.collectsRarely ? semiSpace : [];
-  const child = fork(script, [JSON.stringify(task)], { execArgv });
-  const kill = (): void => void child.kill("SIGKILL");
-  const unregister = onExit(kill);
-  const exited = once(child, "exit");
-  const call = async <T>(name: keyof ConsumerCalls, argument?: unknown): Promise<T> => {
-    child.send({ name, argument } satisfies ConsumerCall, () => {});
-    const [reply] = await Promise.race([
-      once(child, "message"),
-      exited.then(([code, signal]) => [{ error: `it exited with ${signal ?? code}` }]),
-    ]);
-    if (reply.error !== undefined)
-      throw new Error(`the consumer of ${task.store} failed: ${reply.error}`);
-    return reply.result;
-  };
-  const close = async (): Promise<void> => {
-    kill();
-    await exited;
-    unregister();
-  };
+  const { pid, call, close } = forkCallable<ConsumerCalls>({
+    script: "watch-child",
+    label: `the consumer of ${task.store}`,
+    task,
+    execArgv,
+  });
   await call("open", viewers).catch(async (error: unknown) => {
     await close();
     throw error;
   });
   return {
-    pid: child.pid!,
+    pid,
     open: (others) => call("open", others),
     deliveries: (count) => call("deliveries", count),
     backlog: (since) => call("backlog", since),

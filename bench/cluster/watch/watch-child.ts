@@ -1,14 +1,10 @@
 /** The consumer process of `bench watch`: subscribes, and records when each write arrives. */
+
 import { setTimeout as sleep } from "node:timers/promises";
+import { serveCalls } from "../../lib/child-calls.ts";
 import { LatencyHistogram } from "../load-generator.ts";
 import { Arrivals } from "./arrivals.ts";
-import {
-  type ConsumerCall,
-  type ConsumerCalls,
-  type ConsumerReply,
-  type ConsumerTask,
-  monotonicMs,
-} from "./consumer.ts";
+import { type ConsumerCalls, type ConsumerTask, monotonicMs } from "./consumer.ts";
 import { watchStores } from "./stores.ts";
 import { keyOf, type Subscription } from "./subscription.ts";
 
@@ -126,15 +122,4 @@ function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-function reply(message: ConsumerReply): void {
-  process.send?.(message);
-}
-
-process.on("message", ({ name, argument }: ConsumerCall) => {
-  // The parent's `Consumer` type pairs each name with its argument.
-  calls[name](argument as never).then(
-    (result) => reply({ result }),
-    (error: unknown) => reply({ error: messageOf(error) }),
-  );
-});
-process.on("disconnect", () => process.exit());
+serveCalls(calls);
