@@ -29,6 +29,7 @@ const entries = [
   ...["bench/main", "bench/engine/child", "bench/engine/scene-child"],
   "bench/engine/micro/micro-child",
   ...["bench/cluster/client-child", "bench/cluster/echo-server", "bench/cluster/watch/watch-child"],
+  "bench/cluster/overload/overload-child",
 ];
 
 /**

@@ -6,6 +6,12 @@ import {
   UsageError,
 } from "../lib/arguments.ts";
 import {
+  type OverloadOptions,
+  overloadFlags,
+  overloadUsage,
+  parseOverloadOptions,
+} from "./overload/options.ts";
+import {
   batchCallers,
   type ClusterWorkload,
   keysPerBatch,
@@ -15,7 +21,15 @@ import {
 import { allStores } from "./stores/all.ts";
 
 /** The benchmark groups that `bench cluster` accepts as arguments. */
-export const partNames = ["speed", "paced", "costs", "profile", "faults", "leaders"] as const;
+export const partNames = [
+  "speed",
+  "paced",
+  "costs",
+  "profile",
+  "faults",
+  "leaders",
+  "overload",
+] as const;
 export type ClusterBenchPart = (typeof partNames)[number];
 
 export interface ClusterBenchOptions {
@@ -51,6 +65,7 @@ export interface ClusterBenchOptions {
     readonly parallel: number;
   };
   readonly leadersSeconds: number;
+  readonly overload: OverloadOptions;
   readonly directory: string | undefined;
   /** Directory in which to install the other databases' npm packages. */
   readonly peersDirectory: string | undefined;
@@ -62,7 +77,7 @@ const storeNames = allStores.map(({ name }) => stripParentheses(name));
 const defaultParts: readonly ClusterBenchPart[] = ["speed", "paced", "costs", "faults"];
 
 export const clusterUsage = `\
-bench cluster [PART…]  benchmark local clusters (default: all except profile and leaders)
+bench cluster [PART…]  benchmark local clusters (default: speed, paced, costs and faults)
   speed                write and read throughput of each store, on three nodes (closed loop)
   paced                latency of each store at --rate (open loop)
   costs                CPU time, messages and bytes per operation; version metadata size
@@ -72,6 +87,7 @@ bench cluster [PART…]  benchmark local clusters (default: all except profile a
                        the lasting faults (Linux): slow-disk, stalled-disk, slow-network,
                        slow-process, flapping, cut-link, dropped-connections, narrow-link
   leaders              leader changes in a healthy cluster at full load
+  overload             bursts and ten times capacity, beside a light reader; exits 1 on a missed goal
 
 --stores a,b           any of ${storeNames.slice(0, 4).join(", ")},
                        ${storeNames.slice(4).join(", ")}
@@ -95,7 +111,9 @@ bench cluster [PART…]  benchmark local clusters (default: all except profile a
 --parallel 1           clusters that run lasting faults at the same time
 --dir D                server data directory (default: the system's temporary directory)
 --peers-dir D          where to install the other stores' client libraries
---json FILE            save the results`;
+--json FILE            save the results
+
+${overloadUsage}`;
 
 /** Parses the arguments of `bench cluster`. Returns undefined for `--help`. */
 export function parseClusterOptions(argv: readonly string[]): ClusterBenchOptions | undefined {
@@ -118,8 +136,9 @@ export function parseClusterOptions(argv: readonly string[]): ClusterBenchOption
   const seconds = parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 });
   const keyRange = { min: 1000, max: 10_000_000 };
   const rateRange = { min: 1, max: 1_000_000 };
+  const isOnlyOverload = parts.length === 1 && parts[0] === "overload";
   // The latency bound applies from 10 s after a fault began.
-  const durationRange = { min: 11, max: 3600 };
+  const durationRange = { min: isOnlyOverload ? 1 : 11, max: 3600 };
   return {
     parts: parts.length === 0 ? defaultParts : parts,
     stores: allStores
@@ -147,6 +166,7 @@ export function parseClusterOptions(argv: readonly string[]): ClusterBenchOption
       parallel: parseIntegerFlag("parallel", values.parallel, { min: 1, max: 16 }),
     },
     leadersSeconds: parseIntegerFlag("duration", values.duration ?? "300", durationRange),
+    overload: parseOverloadOptions(values),
     directory: values.dir,
     peersDirectory: values["peers-dir"],
     json: values.json,
@@ -172,6 +192,7 @@ function parseFlags(argv: readonly string[]) {
   const text = { type: "string" } as const;
   return parseBenchArguments(argv, {
     help: { type: "boolean", short: "h", default: false },
+    ...overloadFlags,
     n: text,
     baseline: text,
     workloads: text,

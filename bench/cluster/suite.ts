@@ -16,6 +16,7 @@ import { ReportWriter } from "../report/report.ts";
 import { everwriteName, metricsTable } from "../report/table.ts";
 import { planLastingFaults, runLastingFaults } from "./faults/lasting/suite.ts";
 import { type ClusterBenchOptions, clusterUsage, parseClusterOptions } from "./options.ts";
+import { planOverload, runOverload } from "./overload/suite.ts";
 import { batchCallers, type ClusterRow, isBatchWorkload, keysPerBatch } from "./plan.ts";
 import { estimateRoundsSeconds, runRounds } from "./rounds.ts";
 import { planScenarios } from "./scenarios.ts";
@@ -48,7 +49,11 @@ export async function runClusterSuite(
   if (!hasJobControl && options.parts.includes("faults"))
     output.note("frozen: skipped because Windows cannot pause a process with SIGSTOP");
   const lasting = planLastingFaults(options, output.note);
-  const seconds = estimateSeconds(run) + lasting.batches.length * lasting.batchSeconds;
+  const overload = planOverload(options);
+  const seconds =
+    estimateSeconds(run) +
+    overload.reduce((sum, planned) => sum + planned.seconds, 0) +
+    lasting.batches.length * lasting.batchSeconds;
   output.note(`estimated duration: ${formatRoughDuration(seconds)}`);
   output.print(describeEnvironment(environment));
   for (const warning of environmentWarnings(environment)) output.print(`warning: ${warning}`);
@@ -57,6 +62,7 @@ export async function runClusterSuite(
   await compareStores(run, results, progress);
   await runScenarios(run, results, progress);
   await runLastingFaults(lasting, { options, directory, output, results, progress });
+  await runOverload(overload, { options, directory, output, results, progress });
   for (const line of results.report.notes) output.print(`- ${line}`);
   for (const line of stealWarnings()) output.print(`warning: ${line}`);
   if (json !== undefined) output.note(`saved ${json}`);
@@ -111,7 +117,7 @@ function prepareStores(
 function buildNotes({ options, stores, unavailable }: RunContext): string[] {
   const { rounds, rate, n, valueBytes, seconds, warmUpSeconds } = options;
   // These notes describe the comparison of stores and the costs.
-  if (options.parts.every((part) => part === "faults" || part === "leaders")) return [];
+  if (options.parts.every((part) => ["faults", "leaders", "overload"].includes(part))) return [];
   return [
     `medians of ${rounds} interleaved rounds, each with new server and client processes`,
     `${n.toLocaleString("en-US")} preloaded keys of 16 B, values of ${valueBytes} B`,

@@ -30,7 +30,7 @@ export interface BenchMetric {
   readonly unit: string;
   /** Set in a time series: the end of the interval that the value describes. */
   readonly atSeconds?: number;
-  /** Target maximum or minimum. Saved for result file compatibility; never printed or enforced. */
+  /** Target maximum or minimum. Only `cluster overload` prints and enforces it. */
   readonly goal?: { readonly most: number } | { readonly least: number };
 }
 

@@ -4,6 +4,10 @@ import { connect, type Socket } from "node:net";
 
 export type Argv = readonly (string | number)[];
 
+export function encodeCommand(argv: Argv): string {
+  return `*${argv.length}\r\n${argv.map((one) => `$${`${one}`.length}\r\n${one}\r\n`).join("")}`;
+}
+
 export class RedisConnection {
   readonly #socket: Socket;
   #input = "";
@@ -26,9 +30,7 @@ export class RedisConnection {
 
   /** Pipelines commands whose replies have no line break within a string. Rejects on an error. */
   run(...commands: readonly Argv[]): Promise<string[]> {
-    const encode = (argv: Argv): string =>
-      `*${argv.length}\r\n${argv.map((one) => `$${`${one}`.length}\r\n${one}\r\n`).join("")}`;
-    this.#socket.write(commands.map(encode).join(""), "latin1");
+    this.#socket.write(commands.map(encodeCommand).join(""), "latin1");
     return new Promise((resolve, reject) => {
       this.#pending = { lines: commands.length, resolve, reject };
     });

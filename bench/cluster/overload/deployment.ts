@@ -1,0 +1,165 @@
+/** Starts new nodes or a new directory with a load process, and reads the nodes' counters. */
+import { join } from "node:path";
+import { connect } from "../../../src/index.ts";
+import { type CallableChild, forkCallable } from "../../lib/child-calls.ts";
+import { withTempDirectory } from "../../lib/cleanup.ts";
+import { SlowSyncs } from "../injection/slow-syncs.ts";
+import { fetchNodeStats, type NodeStatsReply, sumCounters } from "../node-stats.ts";
+import { freePorts } from "../servers.ts";
+import { type ClusterStatus, spawnBenchCluster } from "../stores/everwrite.ts";
+import {
+  type Addresses,
+  bucketName,
+  connectClient,
+  connectNative,
+  type RowClient,
+} from "./clients.ts";
+import type { OverloadCase } from "./options.ts";
+import type { LoadCalls, LoadTask } from "./overload-child.ts";
+
+export interface DeploymentOptions extends OverloadCase {
+  readonly directory: string;
+  readonly task: LoadTask;
+}
+
+export interface Changes {
+  readonly leaderChanges: number;
+  /** Changes of any node's verdict on itself or a peer. */
+  readonly healthChanges: number;
+}
+
+export interface Deployment {
+  readonly generator: CallableChild<LoadCalls>;
+  /** A client in this process. */
+  readonly reader: RowClient;
+  /** Makes every partition elect a leader, if it has none. */
+  electLeaders(): Promise<void>;
+  /** Returns the changes since the previous call, or since the start. */
+  takeChanges(): Promise<Changes>;
+}
+
+type Defer = (close: () => unknown) => void;
+
+/** These keys miss a given partition with a probability of e^-12. */
+const probeKeysPerPartition = 12;
+const probeOptions = { timeoutMs: 60_000 };
+/** A load process is killed after this time beyond its planned durations. */
+const overrunSecondsMax = 900;
+
+export function withDeployment<T>(
+  options: DeploymentOptions,
+  use: (deployment: Deployment) => Promise<T>,
+): Promise<T> {
+  return withTempDirectory(options.directory, async (directory) => {
+    const closers: (() => unknown)[] = [];
+    try {
+      return await use(await deploy({ ...options, directory }, (close) => closers.push(close)));
+    } finally {
+      for (const close of closers.reverse()) await Promise.allSettled([close()]);
+    }
+  });
+}
+
+async function deploy(options: DeploymentOptions, defer: Defer): Promise<Deployment> {
+  const { directory, target, load, task } = options;
+  const syncs = new SlowSyncs(join(directory, "sync-ms"));
+  const start = target === "directory" ? startDirectory : startCluster;
+  const addresses = await start(options, load === "burst" ? [] : syncs.flags, defer);
+  const generator = forkChild(task, ["--expose-gc"], defer);
+  await generator.call("connect", { addresses, load });
+  const reader = await connectClient(addresses, load, 0);
+  defer(reader.close);
+  const observer = await observe(addresses, defer);
+  syncs.setDelay(task.syncMs);
+  return { generator, reader, ...observer };
+}
+
+async function observe(
+  addresses: Addresses,
+  defer: Defer,
+): Promise<Pick<Deployment, "electLeaders" | "takeChanges">> {
+  const { client, close } = await connectNative(addresses);
+  defer(close);
+  // With at most three nodes, each owns every partition.
+  const { partitions } = ((await client.admin("status")) as ClusterStatus).nodes[0]!;
+  const keys = Array.from({ length: partitions * probeKeysPerPartition }, (_, i) => `probe-${i}`);
+  const electLeaders = async (): Promise<void> => {
+    await client.bucket(bucketName).getMany(keys, probeOptions);
+  };
+  const readTotals = async (): Promise<Changes> => {
+    const { "notices.elected": elections = 0, "notices.health": healthChanges = 0 } = sumCounters(
+      addresses.directory === undefined
+        ? await fetchNodeStats(addresses.endpoints, probeOptions)
+        : [(await client.admin("stats", {}, probeOptions)) as NodeStatsReply],
+    );
+    // A partition's first election is not a change. An ordinary bucket has no elections.
+    return { leaderChanges: Math.max(0, elections - partitions), healthChanges };
+  };
+  let totals = await readTotals();
+  return {
+    electLeaders,
+    async takeChanges() {
+      const before = totals;
+      await electLeaders();
+      totals = await readTotals();
+      return {
+        leaderChanges: totals.leaderChanges - before.leaderChanges,
+        healthChanges: totals.healthChanges - before.healthChanges,
+      };
+    },
+  };
+}
+
+async function startCluster(
+  { directory, target, load }: DeploymentOptions,
+  flags: readonly string[],
+  defer: Defer,
+): Promise<Addresses> {
+  const settings = load === "redis" ? { redis: "127.0.0.1:0" } : {};
+  const nodes = await spawnBenchCluster(
+    { directory, nodes: 3, durability: "sync", settings },
+    flags,
+  );
+  for (const { server } of nodes) defer(() => server.stop("SIGKILL"));
+  const endpoints = nodes.map(({ address }) => address);
+  await using client = await connect(endpoints);
+  await client.createBucket(bucketName, { consistent: target === "consistent" });
+  const redisPorts = nodes.flatMap(({ redisUrl }) =>
+    redisUrl ? Number(new URL(redisUrl).port) : [],
+  );
+  return { endpoints, redisPorts };
+}
+
+/** The process of a burst holds the directory itself. An open loop has a separate holder. */
+async function startDirectory(
+  { directory, load, task }: DeploymentOptions,
+  flags: readonly string[],
+  defer: Defer,
+): Promise<Addresses> {
+  const path = join(directory, "db");
+  if (load === "burst") return { directory: path, endpoints: [], redisPorts: [] };
+  const [httpPort, redisPort] = await freePorts(2);
+  const node = { listen: `127.0.0.1:${httpPort}`, redis: `127.0.0.1:${redisPort}` };
+  await forkChild(task, flags, defer).call("holdDirectory", { path, node });
+  return { directory: path, endpoints: [node.listen], redisPorts: [redisPort!] };
+}
+
+function forkChild(
+  task: LoadTask,
+  execArgv: readonly string[],
+  defer: Defer,
+): CallableChild<LoadCalls> {
+  const child = forkCallable<LoadCalls>({
+    script: "overload-child",
+    label: "the load process",
+    task,
+    execArgv,
+  });
+  const seconds = task.seconds + 2 * task.capacitySeconds + overrunSecondsMax;
+  const limit = setTimeout(child.close, 1000 * seconds);
+  defer(() => {
+    clearTimeout(limit);
+    return child.close();
+  });
+  return child;
+}

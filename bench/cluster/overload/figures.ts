@@ -1,0 +1,83 @@
+/** The figures of an overload, with their goals. */
+import type { BenchMetric } from "../../lib/scenario.ts";
+import { alignColumns } from "../../report/table.ts";
+import { metric } from "../faults/recording.ts";
+import type { Changes } from "./deployment.ts";
+import type { Outcomes, ReaderFigures } from "./outcomes.ts";
+
+export interface LoadRecording extends Changes {
+  readonly outcomes: Outcomes;
+  readonly readers: Readonly<Record<"same client" | "other process", ReaderFigures>>;
+}
+
+interface LoadConditions {
+  /** Calls per second of 64 callers. */
+  readonly capacity: number;
+  readonly syncMs: number;
+  readonly mayRefuse: boolean;
+}
+
+type Goal = NonNullable<BenchMetric["goal"]>;
+
+const zero: Goal = { most: 0 };
+
+/** Rounds down, so that "under 300" is "at most 299". */
+function figure(name: string, unit: string, value: number, goal?: Goal): BenchMetric {
+  return { ...metric(name, unit, Math.floor(value)), ...(goal && { goal }) };
+}
+
+export function loadFigures(
+  { outcomes, readers, leaderChanges, healthChanges }: LoadRecording,
+  { capacity, syncMs, mayRefuse }: LoadConditions,
+): BenchMetric[] {
+  const { succeeded, no, maybe, seconds } = outcomes;
+  return [
+    figure("calls", "", succeeded + no + maybe),
+    figure("capacity", "calls/s", capacity),
+    figure("successes", "calls/s", succeeded / seconds),
+    figure("share of capacity", "%", (100 * succeeded) / seconds / capacity, { least: 70 }),
+    figure('failed, applied "no"', "", no, mayRefuse ? undefined : zero),
+    figure('failed, applied "maybe"', "", maybe, zero),
+    ...Object.entries(readers).flatMap(([place, reads]) => [
+      figure(`${place}: reads`, "", reads.succeeded + reads.no + reads.maybe),
+      figure(`${place}: failed reads`, "", reads.no + reads.maybe, zero),
+      figure(`${place}: read p99`, "ms", reads.p99Ms, { most: 299 + syncMs }),
+    ]),
+    figure("leader changes", "", leaderChanges, zero),
+    figure("health changes", "", healthChanges, zero),
+  ];
+}
+
+export function memoryFigure(bytes: number): BenchMetric {
+  return figure("memory besides its value", "bytes", bytes, { most: 1023 });
+}
+
+export function findMisses(figures: readonly BenchMetric[]): string[] {
+  return figures.flatMap(({ name, value, goal }) =>
+    goal !== undefined && !isMet(goal, value)
+      ? `${name} is ${formatValue(value)}; the goal is ${describeGoal(goal)}`
+      : [],
+  );
+}
+
+export function figuresTable(title: string, figures: readonly BenchMetric[]): string {
+  const lines = figures.map(({ name, unit, value, goal }) => [
+    unit === "" ? name : `${name}, ${unit}`,
+    formatValue(value),
+    ...(goal === undefined ? [] : [describeGoal(goal), isMet(goal, value) ? "met" : "missed"]),
+  ]);
+  return alignColumns([[title, "measured", "goal"], ...lines]).trimEnd();
+}
+
+function isMet(goal: Goal, value: number): boolean {
+  return "most" in goal ? value <= goal.most : value >= goal.least;
+}
+
+function describeGoal(goal: Goal): string {
+  if ("least" in goal) return `at least ${goal.least}`;
+  return goal.most === 0 ? "0" : `under ${goal.most + 1}`;
+}
+
+function formatValue(value: number): string {
+  return value.toLocaleString("en-US");
+}

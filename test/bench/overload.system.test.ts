@@ -1,0 +1,31 @@
+/** Runs `bench cluster overload` at a tiny size. Its goals depend on timing, so it may miss them. */
+import { readdirSync } from "node:fs";
+import { expect, test } from "vitest";
+import { kvctl, scratch } from "../cli/run-kvctl.ts";
+import { isLongRun } from "../support/test-size.ts";
+
+const tiny = "--n 1000 --seconds 1 --duration 1 --factor 1 --clients 2 --timeout-ms 60000".split(
+  " ",
+);
+
+test.for([
+  ["directory", "burst"],
+  ["directory", "http,redis"],
+  ["ordinary", "burst"],
+  ["consistent", "native,redis"],
+] as const)("measures %s under %s and removes its data", async ([target, loads], { skip }) => {
+  skip(!isLongRun && target !== "directory");
+  const directory = scratch();
+  const selection = ["--targets", target, "--loads", loads, "--dir", directory];
+  const { code, stdout, stderr } = await kvctl([
+    "bench",
+    "cluster",
+    "overload",
+    ...selection,
+    ...tiny,
+  ]);
+  expect(stdout).not.toContain("not measured");
+  expect(stdout.match(/^successes, calls\/s +[1-9]/gm), stdout + stderr).toHaveLength(2);
+  expect(code).toBe(/^missed: /m.test(stdout) ? 1 : 0);
+  expect(readdirSync(directory)).toEqual([]);
+});
