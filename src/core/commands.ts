@@ -56,6 +56,8 @@ export type Command =
       readonly watermark?: "wanted" | "unwanted" | "implied" | undefined;
       /** The owner that applies the key's updates coordinates the read. Older nodes ignore it. */
       readonly atOwner?: true | undefined;
+      /** Needs `atOwner` in an ordinary bucket. Sent from protocol 6. */
+      readonly reservation?: Reservation | undefined;
       /** Asks for `stored` in the result. Not sent. */
       readonly wantsStored?: true | undefined;
       /** Makes an ordinary read ask every reachable owner in this data centre, and need a majority. */
@@ -96,6 +98,8 @@ export type Command =
       readonly sent?: SendTime | undefined;
       /** The client's monotonic time when it sent this attempt. Sent only in a request. */
       readonly clientClock?: Millis | undefined;
+      /** The reservation that this write uses and ends. */
+      readonly reservationId?: number | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
       readonly w: number | undefined;
@@ -113,6 +117,7 @@ export type Command =
       /** As in a put. */
       readonly sent?: SendTime | undefined;
       readonly clientClock?: Millis | undefined;
+      readonly reservationId?: number | undefined;
       /** A consistent bucket ignores the quorum settings. */
       readonly r: number | undefined;
       readonly w: number | undefined;
@@ -174,6 +179,15 @@ export type Command =
       readonly arguments: string;
       readonly deadlineMs: number;
     };
+
+/** Asks the key's owner to delay other writes after a read (owner/reservations.ts). */
+export interface Reservation {
+  readonly id: number;
+  /** Counts from the reply to the read. 0 cancels the reservation. */
+  readonly durationMs: Millis;
+  /** The time since the call began. The oldest call gets the next reservation. */
+  readonly ageMs: Millis;
+}
 
 export interface StoredKey {
   readonly versions: Versions;
@@ -308,7 +322,7 @@ export type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind
 export type PutCommand = CommandOf<"put">;
 export type UpdateCommand = CommandOf<"update">;
 export type AtomicCommand = CommandOf<"atomic">;
-/** The commands that go to the key's first usable owner. Only consistent buckets queue reads. */
+/** The commands that go to the key's first usable owner. */
 export type OwnerCommand = CommandOf<"get" | "update">;
 export type ResultCallback = (result: Result) => void;
 
@@ -461,6 +475,7 @@ export function copyPut(put: PutCommand): Mutable<PutCommand> {
     readFirst: put.readFirst,
     sent: put.sent,
     clientClock: put.clientClock,
+    reservationId: put.reservationId,
     operation: put.operation,
     w: put.w,
     strict: put.strict,
@@ -478,6 +493,7 @@ export function copyUpdate(command: UpdateCommand): Mutable<UpdateCommand> {
     operation: command.operation,
     sent: command.sent,
     clientClock: command.clientClock,
+    reservationId: command.reservationId,
     r: command.r,
     w: command.w,
     strict: command.strict,

@@ -80,6 +80,8 @@ type ReplicaBody =
   | { readonly kind: "forward-reply"; readonly result: Result }
   /** The caller of a forwarded transaction has closed its connection. Needs protocol 5. */
   | { readonly kind: "caller-closed" }
+  /** Asks the receiver to send the key's sets and puts to its first owner. No reply. Needs protocol 6. */
+  | { readonly kind: "key-contended"; readonly key: Key }
   /** Requests one page of a partition in token order. */
   | {
       readonly kind: "list";

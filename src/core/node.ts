@@ -635,6 +635,7 @@ export class Node implements EffectSink {
         return;
       case "forward":
       case "caller-closed":
+      case "key-contended":
       case "list-reply":
       case "range-reply":
         this.#coordinator.receive(now, from, message);

@@ -103,6 +103,7 @@ export function randomDataCommand(random: Random, now: number): Command {
       kind: "get",
       ...common,
       atOwner: maybe(true),
+      reservation: maybe({ id: 1, durationMs: anyOf(random, [0, 50, 2 ** 40]), ageMs: 0 }),
       watchDc: maybe("dc1"),
       watermark: maybe("wanted"),
     },

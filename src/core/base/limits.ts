@@ -43,6 +43,8 @@ export const requestsPerBatchMax = 256;
 export const requestBatchBytesMax = 128 << 10;
 /** Maximum requests or replies in one message between the owners of consistent keys. */
 export const ballotRequestsMax = 256;
+/** The longest reservation of a key, and the longest time for which it delays a request. */
+export const reservationMsMax = 1_000;
 /** Maximum versions in one condition, as in a list of entity tags. */
 export const conditionVersionsMax = 64;
 /** `valueBytes` limits the old values of a transaction's keys, and separately the new ones. */

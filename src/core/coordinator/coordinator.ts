@@ -21,8 +21,10 @@ import {
   shiftSendTime,
 } from "../commands.ts";
 import type { ForwardPath, ReplicaMessage } from "../messages.ts";
+import { ContendedKeys } from "../owner/contended-keys.ts";
 import { OrdinaryUpdates } from "../owner/ordinary-updates.ts";
 import { PendingOwnerRequest } from "../owner/owner-request.ts";
+import { Reservations } from "../owner/reservations.ts";
 import { checkOrdinaryUpdate, toConsistentCommand } from "../owner/to-owner-command.ts";
 import { PendingRange } from "../pages/range.ts";
 import { PendingScan } from "../pages/scan.ts";
@@ -34,7 +36,8 @@ import type { Write } from "../quorum/pending-write.ts";
 import { PendingPut } from "../quorum/put.ts";
 import { lacksReplica } from "../quorum/read-replies.ts";
 import { PendingRelay } from "../quorum/relay.ts";
-import { coordinateSet, type SetDeps, toUpdate } from "../quorum/set.ts";
+import { coordinateContendedSet, coordinateSet, type SetDeps, toUpdate } from "../quorum/set.ts";
+import type { KeyTask } from "../requests/key-queues.ts";
 import { LateCheck, mayBeLate } from "../requests/late-writes.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
@@ -87,6 +90,10 @@ export class Coordinator {
   /** Holds IDs, not requests, so that a finished request can be freed before its timer fires. */
   readonly #timers = new TimerWheel<RequestId>();
   readonly #startTimes = new Float64Array(startTimeHistorySize);
+  readonly #reservations = new Reservations();
+  readonly #contendedKeys: ContendedKeys;
+  readonly #ordinaryQueues = { submit: (task: KeyTask) => this.#submit(task, false) };
+  readonly #consistentQueues = { submit: (task: KeyTask) => this.#submit(task, true) };
   readonly #forwardReceiver: ForwardReceiver;
   readonly #ordinaryUpdates: OrdinaryUpdates;
   readonly #loadShedder = new LoadShedder();
@@ -145,6 +152,7 @@ export class Coordinator {
       },
     };
     this.watches = new WatchRequests(deps, () => this.nextRequestId());
+    this.#contendedKeys = new ContendedKeys(deps);
     this.#ordinaryUpdates = new OrdinaryUpdates({
       now: () => this.#now,
       run: (command, answer) => this.#coordinate(this.#now, command, answer),
@@ -237,6 +245,10 @@ export class Coordinator {
       this.#forwardReceiver.onCallerClosed(from, message.request);
       return;
     }
+    if (message.kind === "key-contended") {
+      this.#contendedKeys.add(now, message.key);
+      return;
+    }
     if (message.kind === "write") {
       if (message.deadlineMs > 0) this.#relay(now, from, message);
       return;
@@ -292,6 +304,8 @@ export class Coordinator {
     this.#loadShedder.tick(now);
     this.#advanceTimers(now);
     this.#ordinaryUpdates.tick(now);
+    this.#reservations.tick(now);
+    this.#contendedKeys.tick(now);
     this.#deps.backlogs.tick(now);
     this.watches.tick(now);
   }
@@ -351,15 +365,58 @@ export class Coordinator {
       this.#routeToOwner(now, command, consistency, answer, mayForward, path);
     else if (command.kind === "get" && command.atOwner)
       this.#routeToOwner(now, command, undefined, answer, mayForward, path);
-    else if (command.kind === "put" && command.readFirst !== undefined)
-      coordinateSet(this.#setDeps, command, answer);
-    else if (command.kind === "put" && command.readDigest !== undefined) {
+    else if (command.kind === "put" && command.readFirst !== undefined) {
+      if (this.#contendedKeys.has(command.key) && !command.olderSiblings?.length)
+        coordinateContendedSet(this.#setDeps, command, answer);
+      else coordinateSet(this.#setDeps, command, answer);
+    } else if (command.kind === "put" && command.readDigest !== undefined) {
       const condition = { kind: "unchanged", digest: command.readDigest } as const;
       const update = toUpdate(command, command.deadlineMs, condition);
       this.#routeToOwner(now, update, undefined, answer, mayForward);
     } else if (command.kind === "put" && mayForward && this.#needsReplicaOfRead(command))
       this.#forward(now, command, answer);
+    else if (command.kind === "put" && this.#contendedKeys.has(command.key))
+      this.#routeContendedPut(now, command, answer, mayForward);
     else this.#routeRequest(now, command, answer, mayForward);
+  }
+
+  /** Lets the key's first owner coordinate the put, after any reservation. */
+  #routeContendedPut(
+    now: Millis,
+    command: PutCommand,
+    answer: ResultCallback,
+    mayForward: boolean,
+  ): void {
+    const { self, probes, ring } = this.#deps;
+    const first = probes.firstOwnerOf(ring().partitionOf(command.key)) ?? self;
+    if (mayForward && first !== self) this.#forward(now, { ...command, fastest: first }, answer);
+    else if (!this.#reservations.affects(command))
+      this.#routeRequest(now, command, answer, mayForward);
+    else {
+      const finish = (_: Millis, result: Result): void => {
+        request.isAnswered = true;
+        answer(result);
+      };
+      const request = { command, deadlineAt: now + command.deadlineMs, isAnswered: false, finish };
+      this.#unansweredCount += 1;
+      this.#reservations.submit(now, request, () => {
+        this.#unansweredCount -= 1;
+        const put = this.#withRemainingTime(now, command);
+        this.#routeRequest(this.#now, put, (result) => finish(this.#now, result), mayForward);
+      });
+    }
+  }
+
+  /** Adds the task to its key's queue on this node, after any reservation. */
+  #submit(task: KeyTask, isConsistent: boolean): void {
+    const { command } = task;
+    const queues = isConsistent ? this.#deps.leader : this.#ordinaryUpdates;
+    if (!this.#reservations.affects(command)) queues.submit(task);
+    else {
+      if (command.kind === "get" && !isConsistent)
+        this.#contendedKeys.announce(this.#now, command.key);
+      this.#reservations.submit(this.#now, task, () => queues.submit(task));
+    }
   }
 
   #routeToOwner(
@@ -370,7 +427,7 @@ export class Coordinator {
     mayForward: boolean,
     path?: ForwardPath,
   ): void {
-    const { probes, leader } = this.#deps;
+    const { probes } = this.#deps;
     const { bucket } = given.key;
     const command =
       given.kind === "update" && consistency === undefined
@@ -379,7 +436,7 @@ export class Coordinator {
     if (command.kind === "failed") answer(command);
     else if (consistency?.pending) answer(bucketPending(bucket));
     else {
-      const queues = consistency === undefined ? this.#ordinaryUpdates : leader;
+      const queues = consistency === undefined ? this.#ordinaryQueues : this.#consistentQueues;
       const route = { probes, home: consistency?.home, isOrigin: mayForward, path, queues };
       this.#startRequest(
         now,

@@ -44,9 +44,9 @@ export class OrdinaryUpdates {
 
   submit(task: KeyTask): void {
     const { command } = task;
-    if (command.kind === "get") {
-      const read = { ...command, deadlineMs: remainingMsOf(this.#deps.now(), [task]) };
-      this.#deps.run(read, (result) => task.finish(this.#deps.now(), result));
+    // A read with a reservation must see the updates that are already queued.
+    if (command.kind === "get" && command.reservation === undefined) {
+      this.#get(task);
       return;
     }
     const queue = this.#queues.add(task);
@@ -80,8 +80,19 @@ export class OrdinaryUpdates {
     handovers.startBatch(now(), partition, start);
   }
 
+  #get(task: KeyTask): void {
+    const { command } = task;
+    assert(command.kind === "get", "updates run in batches");
+    const read = { ...command, deadlineMs: remainingMsOf(this.#deps.now(), [task]) };
+    this.#deps.run(read, (result) => task.finish(this.#deps.now(), result));
+  }
+
   #read(batch: Batch): void {
     const { queue, partition } = batch;
+    while (queue.tasks[0]?.isAnswered || queue.tasks[0]?.command.kind === "get") {
+      const task = queue.tasks.shift()!;
+      if (!task.isAnswered) this.#get(task);
+    }
     if (this.#queues.release(queue)) {
       this.#unwritten.delete(batch);
       this.#deps.handovers.onBatchEnded(this.#deps.now(), partition);
@@ -142,7 +153,7 @@ export class OrdinaryUpdates {
   }
 }
 
-/** Takes the leading tasks that have the same quorums. With `separatesEdits`, all or none are edits. */
+/** Takes the leading updates that have the same quorums. With `separatesEdits`, all or none are edits. */
 function takeBatch({ tasks }: KeyQueue, separatesEdits: boolean): KeyTask[] {
   const first = updateOf(tasks[0]!);
   const differs = ({ update, r, w, strict, trace }: UpdateCommand): boolean =>
@@ -151,7 +162,7 @@ function takeBatch({ tasks }: KeyQueue, separatesEdits: boolean): KeyTask[] {
     w !== first.w ||
     strict !== first.strict ||
     trace !== first.trace;
-  const end = tasks.findIndex((task) => differs(updateOf(task)));
+  const end = tasks.findIndex(({ command }) => command.kind === "get" || differs(command));
   const taken = end < 0 ? tasks : tasks.slice(0, end);
   // The batch ends with its last delete. A full disk would refuse it together with a later value.
   const lastDelete = taken.findLastIndex((task) => updateOf(task).update.kind === "delete");

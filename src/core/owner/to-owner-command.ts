@@ -58,6 +58,7 @@ export function toConsistentCommand(command: OwnerCommand | PutCommand): OwnerCo
     update: updateOf(command),
     operation,
     sent,
+    reservationId: command.reservationId,
     deadlineMs,
     trace,
     ...quorums,

@@ -387,7 +387,7 @@ function isOverwrite(update: UpdateCommand["update"]): boolean {
 }
 
 export function updateOf({ command }: KeyTask): UpdateCommand {
-  assert(command.kind === "update", "only a consistent bucket queues reads");
+  assert(command.kind === "update", "only a consistent bucket has reads in a batch");
   return command;
 }
 

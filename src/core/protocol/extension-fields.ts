@@ -74,6 +74,7 @@ const time: FieldCodec<number> = {
 const forwardPath = struct({ isRelayed: oneOf([false, true], "relay flag"), refusedBy: varints });
 const unmergedEntry = struct({ index: varint, isTooLarge: oneOf([false, true], "size flag") });
 const actor: Codec<Actor> = { write: (w, id) => w.hex(id, 8), read: (r) => r.actor() };
+const reservation = struct({ id: varint, durationMs: varint, ageMs: varint });
 const olderSibling = struct({ expiresAt: varint, value: block });
 
 const numberVerdict: Codec<NumberVerdict> = {
@@ -230,6 +231,8 @@ export const extensionFields: readonly Field[] = [
   ),
   property(110, command("atomic"), "partSizes", partSizes),
   property(110, result("atomic"), "failures", partFailures),
+  property(111, command("get"), "reservation", reservation),
+  property(111, command("put", "update"), "reservationId", varint),
 ];
 
 function field<T>(

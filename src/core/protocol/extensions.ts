@@ -41,6 +41,7 @@ export function versionRequiredBy(message: Message): number {
   if (message.kind === "range" || message.kind === "range-reply") return 3;
   if (isInGroup(message, "pubsub")) return message.kind === "publish-fragment" ? 5 : 4;
   if (isInGroup(message, "marker") || message.kind === "caller-closed") return 5;
+  if (message.kind === "key-contended") return 6;
   const command = commandOf(message);
   if (command !== undefined) return versionRequiredByCommand(command);
   const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);

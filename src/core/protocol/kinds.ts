@@ -18,6 +18,7 @@ export const kinds = {
   range: 0x09,
   "range-reply": 0x0a,
   "caller-closed": 0x0b,
+  "key-contended": 0x0c,
   hints: 0x10,
   "hints-reply": 0x11,
   "no-hints": 0x12,

@@ -52,6 +52,9 @@ export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage)
       break;
     case "caller-closed":
       break;
+    case "key-contended":
+      writeKey(writer, message.key);
+      break;
     case "forward-reply":
       writeResult(writer, message.result);
       break;
@@ -115,6 +118,8 @@ export function readReplicaMessage(
     }
     case "caller-closed":
       return { kind, request };
+    case "key-contended":
+      return { kind, request, key: readKey(reader) };
     case "forward-reply":
       return { kind, request, result: readResult(reader) };
     case "list": {

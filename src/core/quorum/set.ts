@@ -119,6 +119,23 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
   });
 }
 
+/** Sends the set of a contended key through the owner's queue, where a reservation can delay it. */
+export function coordinateContendedSet(
+  deps: SetDeps,
+  set: PutCommand,
+  answer: ResultCallback,
+): void {
+  const deadlineAt = deps.now() + set.deadlineMs;
+  deps.runAtOwner(toUpdate(set, set.deadlineMs), (result) => {
+    const deadlineMs = Math.floor(deadlineAt - deps.now());
+    const isRefused =
+      result.kind === "failed" && result.applied === "no" && result.retry !== "repeat";
+    if (isRefused && deadlineMs >= deadlineMsMin)
+      coordinateSet(deps, { ...set, deadlineMs }, answer);
+    else answer(result);
+  });
+}
+
 /** A retry that finds any other value takes the check for newer writes instead. */
 function replacesCounter(set: PutCommand, found: ResultOf<"found">): boolean {
   if (set.olderSiblings?.length || !found.values.some(isPnCounter)) return false;
@@ -140,11 +157,23 @@ export function toUpdate(
   deadlineMs: Millis,
   condition?: Condition,
 ): UpdateCommand {
-  const { key, value, ttlMs, expiresAt, operation, sent, w, strict, trace } = set;
+  const { key, value, ttlMs, expiresAt, operation, sent, reservationId, w, strict, trace } = set;
   const update: UpdateCommand["update"] =
     value === undefined
       ? { kind: "delete", condition }
       : { kind: "set", value, ttlMs, expiresAt, condition };
   const r = set.readFirst?.r;
-  return { kind: "update", key, update, operation, sent, r, w, strict, deadlineMs, trace };
+  return {
+    kind: "update",
+    key,
+    update,
+    operation,
+    sent,
+    reservationId,
+    r,
+    w,
+    strict,
+    deadlineMs,
+    trace,
+  };
 }

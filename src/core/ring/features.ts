@@ -81,6 +81,8 @@ const protocolOfFeature = {
   listingQuorums: 6,
   /** A reply names the entries that could not be merged, so that the sender continues with the others. */
   unmergedKeys: 6,
+  /** A read may reserve its key for the write that follows it. */
+  reservations: 6,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

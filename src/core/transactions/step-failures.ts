@@ -4,7 +4,7 @@ import { type Failed, failed } from "../base/failure.ts";
 
 /** A late transaction is repeated by its caller, if that is still waiting. */
 export function mayTryAgain({ code, retry }: Failed): boolean {
-  return code === "WRITE_TIMEOUT" || retry === "later";
+  return code === "WRITE_TIMEOUT" || retry === "later" || retry === "back-off";
 }
 
 export function mayRepeatCommit({ code, retry }: Failed): boolean {

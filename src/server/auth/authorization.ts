@@ -56,6 +56,8 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
     const action = command.kind === "atomic" ? "write in a transaction" : opOf(command);
     return forbidden(`${principal.name} is read-only and may not ${action}`);
   }
+  if (principal.role === "read" && command.kind === "get" && command.reservation !== undefined)
+    return forbidden(`${principal.name} is read-only and may not reserve a key`);
   if (principal.role === "newcomer") return forbidden("a joining node may not read or write data");
   if (principal.scopes === undefined || isWithinScopes(command, principal.scopes)) return undefined;
   // Name no command, because a put or delete is often refused at its preceding read.

@@ -15,7 +15,7 @@ export const requestKinds: readonly Kind[] = [
   ...(["list", "list-reply", "hints", "hints-reply", "write-batch", "write-batch-reply"] as const),
   ...(["read-batch", "read-batch-reply"] as const),
   ...(["ballot-requests", "ballot-replies"] as const),
-  ...(["handover-ask", "handover", "caller-closed"] as const),
+  ...(["handover-ask", "handover", "caller-closed", "key-contended"] as const),
 ];
 
 /** Messages of failure detection and rollback detection. */
