@@ -501,7 +501,7 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
   "write-batch-reply": { stored: fc.array(safeInteger, { maxLength: 5 }) },
   forward: { request: safeInteger, started: safeInteger, receiver: safeInteger, command },
   "caller-closed": { request: safeInteger },
-  "key-contended": { request: safeInteger, key },
+  "key-contended": { request: safeInteger, key: anyKey },
   "forward-reply": { request: safeInteger, result },
   list: {
     request: safeInteger,

@@ -61,6 +61,9 @@ export function failed(
   return { kind: "failed", code, message, applied, retry, retryAfterMs: 0 };
 }
 
+/** Clients recognize this text, because the released codes of a lock timeout have other causes too. */
+export const lockTimeoutProblem = "other transactions did not release the key";
+
 export function overloaded(message: string, retryAfterMs: number): Failed {
   return { ...failed("OVERLOADED", message, { retry: "back-off" }), retryAfterMs };
 }

@@ -6,7 +6,14 @@
  * cannot reach the first owner, or has an older verdict, does not make a second one.
  */
 
-import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
+import {
+  allowsTakeover,
+  asUncertain,
+  type Failed,
+  failed,
+  lockTimeoutProblem,
+  overloaded,
+} from "../base/failure.ts";
 import { ranks } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
@@ -325,7 +332,7 @@ function isLockOrReadStep(command: OwnerCommand): boolean {
 }
 
 function lockTimeoutFailure(command: OwnerCommand, when: string): Failed {
-  const message = `other transactions did not release the key ${when}; retry, or raise the timeout`;
+  const message = `${lockTimeoutProblem} ${when}; retry, or raise the timeout`;
   if (isLockOrReadStep(command)) return failed("CONFLICT", message);
   if (isReadOnly(command)) return failed("READ_TIMEOUT", message);
   return overloaded(message, retryMs);

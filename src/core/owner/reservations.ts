@@ -32,6 +32,7 @@ interface ReservingRead extends Waiter {
   readonly id: number;
   readonly durationMs: Millis;
   readonly callBeganAt: Millis;
+  readonly arrivedAt: Millis;
 }
 
 export class Reservations {
@@ -70,6 +71,7 @@ export class Reservations {
 
 class ReservedKey {
   #holder: ReservingRead | undefined;
+  #grantedAt: Millis = 0;
   /** Unknown until the holder's read is answered. */
   #endsAt: Millis | undefined;
   #reads: ReservingRead[] = [];
@@ -87,7 +89,7 @@ class ReservedKey {
     const holder = this.#holder;
     if (command.kind === "get") {
       const { id, durationMs, ageMs } = command.reservation!;
-      this.#addRead({ id, durationMs, callBeganAt: now - ageMs, ...waiter });
+      this.#addRead({ id, durationMs, callBeganAt: now - ageMs, arrivedAt: now, ...waiter });
     } else if (holder === undefined || endsTransaction(command)) waiter.run();
     else if (command.reservationId === holder.id) {
       this.#ready.push(waiter);
@@ -113,17 +115,23 @@ class ReservedKey {
     if (this.#holder?.request.isAnswered)
       this.#endsAt ??= now + Math.min(reservationMsMax, this.#holder.durationMs);
     if (now >= (this.#endsAt ?? Infinity) || this.#delayedWrites.some(isDue)) this.#release();
-    // A live caller asks again, and its age keeps its position. A dead one must not get a reservation.
-    const refused = this.#reads.filter(isDue);
+    const due = this.#reads.filter(isDue);
     this.#reads = this.#reads.filter((read) => !isDue(read));
-    for (const { request } of refused)
-      request.finish(now, failed("CONFLICT", "other clients have reserved the key; retry"));
+    for (const read of due) {
+      // A refusal tells the caller that the queue makes progress, which is false during an outage.
+      if (this.#holder?.request.isAnswered === false && this.#grantedAt <= read.arrivedAt)
+        this.#ready.push(read);
+      // A live caller asks again, and its age keeps its position. A dead one gets no reservation.
+      else
+        read.request.finish(now, failed("CONFLICT", "other clients have reserved the key; retry"));
+    }
   }
 
   /** Grants the next reservation if the key is free, and starts the requests that are ready. */
   advance(now: Millis): void {
     if (this.#holder === undefined && this.#reads.length > 0) {
       this.#holder = this.#reads.reduce((a, b) => (b.callBeganAt < a.callBeganAt ? b : a));
+      this.#grantedAt = now;
       this.#startReadsOf(this.#holder.id);
     }
     while (this.#ready.length > 0 && this.#mayStartNext(now)) {
