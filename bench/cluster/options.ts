@@ -10,7 +10,7 @@ import {
   overloadFlags,
   overloadUsage,
   parseOverloadOptions,
-} from "./overload/options.ts";
+} from "./overload-options.ts";
 import {
   batchCallers,
   type ClusterWorkload,

@@ -5,6 +5,7 @@ import { type CallableChild, forkCallable } from "../../lib/child-calls.ts";
 import { withTempDirectory } from "../../lib/cleanup.ts";
 import { SlowSyncs } from "../injection/slow-syncs.ts";
 import { fetchNodeStats, type NodeStatsReply, sumCounters } from "../node-stats.ts";
+import type { OverloadCase } from "../overload-options.ts";
 import { freePorts } from "../servers.ts";
 import { type ClusterStatus, spawnBenchCluster } from "../stores/everwrite.ts";
 import {
@@ -14,7 +15,6 @@ import {
   connectNative,
   type RowClient,
 } from "./clients.ts";
-import type { OverloadCase } from "./options.ts";
 import type { LoadCalls, LoadTask } from "./overload-child.ts";
 
 export interface DeploymentOptions extends OverloadCase {

@@ -3,8 +3,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type OpenOptions, open } from "../../../src/index.ts";
 import { serveCalls } from "../../lib/child-calls.ts";
 import { closedLoop } from "../load-generator.ts";
+import type { Load, OverloadOptions } from "../overload-options.ts";
 import { type Addresses, bucketName, connectClient, type RowClient, rowOf } from "./clients.ts";
-import type { Load, OverloadOptions } from "./options.ts";
 import {
   OutcomeCounter,
   type Outcomes,

@@ -3,6 +3,7 @@ import type { BenchOutput, BenchProgress } from "../../lib/output.ts";
 import type { BenchMetric } from "../../lib/scenario.ts";
 import type { ReportWriter } from "../../report/report.ts";
 import type { ClusterBenchOptions } from "../options.ts";
+import { type OverloadCase, selectCases, type Target } from "../overload-options.ts";
 import { type Deployment, type DeploymentOptions, withDeployment } from "./deployment.ts";
 import {
   figuresTable,
@@ -11,7 +12,6 @@ import {
   loadFigures,
   memoryFigure,
 } from "./figures.ts";
-import { type OverloadCase, selectCases, type Target } from "./options.ts";
 import { readDuring } from "./outcomes.ts";
 
 interface PlannedCase extends OverloadCase {

@@ -1,5 +1,5 @@
 /** The arguments of `bench cluster overload`. */
-import { parseIntegerFlag, UsageError } from "../../lib/arguments.ts";
+import { parseIntegerFlag, UsageError } from "../lib/arguments.ts";
 
 const targets = ["ordinary", "consistent", "directory"] as const;
 /** A protocol's name selects the open-loop load through that protocol. */
