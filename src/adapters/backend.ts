@@ -22,18 +22,20 @@ export interface AdapterOptions extends AdapterOpenOptions {
   readonly uri?: AdapterLocation | undefined;
 }
 
-/** `getMany` has one timeout for all its keys, so a larger batch is read in several calls. */
-const keysPerRead = 256;
+/** A given `timeoutMs` covers all keys of a `getMany`, so a larger batch is then read in several calls. */
+const keysPerTimeout = 256;
 
 export class Backend {
   readonly #open: () => Promise<Database>;
   readonly #isOwner: boolean;
+  readonly #keysPerRead: number;
   readonly #pending = new Set<Promise<unknown>>();
   #opening: Promise<Database> | undefined;
   #closing: Promise<void> | undefined;
 
   constructor({ uri, location = uri, ...options }: AdapterOptions) {
     this.#isOwner = !isDatabase(location);
+    this.#keysPerRead = options.timeoutMs === undefined ? Number.POSITIVE_INFINITY : keysPerTimeout;
     try {
       this.#open = openerOf(location, options);
     } catch (error) {
@@ -59,9 +61,10 @@ export class Backend {
   readMany<T>(keys: readonly string[], convert: (found: Found<string>) => T): Promise<T[]> {
     return this.run(async (database) => {
       const results: T[] = [];
-      for (let start = 0; start < keys.length; start += keysPerRead) {
-        const part = keys.slice(start, start + keysPerRead);
-        results.push(...(await database.getMany(part, { valueEncoding: "utf8" })).map(convert));
+      for (let start = 0; start < keys.length; start += this.#keysPerRead) {
+        const part = keys.slice(start, start + this.#keysPerRead);
+        for (const found of await database.getMany(part, { valueEncoding: "utf8" }))
+          results.push(convert(found));
       }
       return results;
     });

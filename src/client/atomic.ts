@@ -5,26 +5,24 @@ import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts
 import { checkedKey } from "../calls/arguments.ts";
 import { newOperation } from "../calls/operation-ids.ts";
 import { atIndex, throwIfFailed, toKeyOperation } from "../calls/transaction-operations.ts";
+import { toMapKey } from "../core/base/key.ts";
 import { atomicCommand } from "../core/commands.ts";
 import {
   checkOperationCount,
   checkTransactionSize,
   type KeyOperation,
   type OperationResult,
+  valueBytesIn,
 } from "../core/updates/atomic.ts";
 import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
 import type { AtomicOperation, AtomicOptions, Conditions } from "./api.ts";
-import {
-  checkedCondition,
-  checkedSignal,
-  checkedTimeout,
-  checkedValue,
-  checkIncrement,
-  isOptionsObject,
-} from "./input.ts";
+import type { CallScope } from "./call.ts";
+import type { ClientDeps } from "./client-deps.ts";
+import { checkedCondition, checkedValue, checkIncrement, isOptionsObject } from "./input.ts";
 import { KeyRequests, requireFeature } from "./key-requests.ts";
+import { laneOf } from "./lane.ts";
+import { callOverheadBytes } from "./queue-memory.ts";
 import { unexpectedReplyError } from "./results.ts";
-import type { ClientDeps } from "./scan-pages.ts";
 
 type Input = AtomicOperation<unknown>;
 
@@ -51,21 +49,33 @@ export async function runAtomic(
   );
   const sent = inputs.map(({ type, key }) => ({ type, key }));
   throwIfFailed(checkTransactionSize(operations));
-  const timeoutMs = checkedTimeout(options.timeoutMs, deps.timeoutMs);
-  const signal = checkedSignal(options.signal);
   requireFeature(deps.ring(), "transactions", "a transaction");
-  const command = atomicCommand(operations, newOperation(), 0);
-  const reply = await deps.calls.run({
-    command,
-    position: command.key,
-    bucket: new KeyRequests(bucket, deps),
-    signedContext: undefined,
-    preferred: 0,
-    timeoutMs,
-    signal,
-  });
-  if (reply.result.kind !== "atomic") throw unexpectedReplyError(reply.result);
+  const keys = new Map<string, boolean>();
+  let bytes = valueBytesIn(operations);
+  for (const { key, update } of operations) {
+    const name = toMapKey(key);
+    keys.set(name, update !== undefined || keys.get(name) === true);
+    bytes += callOverheadBytes + 2 * name.length;
+    for (const clear of deps.clears) clear.beforeCall(name);
+  }
   const hasWritten = operations.some(({ update }) => update !== undefined);
+  const run = ({ lane, deadline, signal }: CallScope) => {
+    const command = atomicCommand(operations, newOperation(), 0);
+    return deps.calls.run({
+      command,
+      position: command.key,
+      bucket: new KeyRequests(bucket, deps),
+      signedContext: undefined,
+      preferred: 0,
+      lane,
+      deadline,
+      signal,
+    });
+  };
+  const access = hasWritten ? "write" : "read";
+  const lane = laneOf(hasWritten, true);
+  const reply = await deps.queue.run({ keys, access, lane, bytes, limits: options }, { run });
+  if (reply.result.kind !== "atomic") throw unexpectedReplyError(reply.result);
   return reply.result.results.map((result, index) => {
     try {
       return decodeResult(sent[index]!, result, codec);

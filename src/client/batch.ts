@@ -4,9 +4,6 @@ import { invalidType } from "../errors.ts";
 import type { BytesInput, PutOptions, ReadOptions, Stored, WriteResult } from "./api.ts";
 import { isOptionsObject } from "./input.ts";
 
-/** Limits the value bytes in flight, so that large writes do not time out in a send queue. */
-const inFlightBytesMax = 8 << 20;
-
 type WriteError = Extract<WriteResult, { ok: false }>["error"];
 
 interface BatchEntry {
@@ -17,8 +14,7 @@ interface BatchEntry {
 
 /** A write whose key and value have been validated and copied. */
 export interface PreparedWrite extends Pick<ReadOptions, "onDegraded"> {
-  readonly valueBytes: number;
-  /** Starts the write. May throw synchronously. */
+  /** Queues the write. */
   send(): Promise<Stored>;
 }
 
@@ -60,39 +56,39 @@ function checkedIterable<T>(input: Iterable<T>, label: string): Iterable<T> {
 }
 
 /**
- * Prepares all writes, then starts them in input order. A malformed list therefore writes nothing,
+ * Prepares all writes, then queues them in input order. A malformed list therefore writes nothing,
  * and the caller can reuse its buffers as soon as the call returns. Writes that start together
- * share one request per node.
+ * share one request per node. With a `refusal`, every write fails with it.
  */
 export async function runBatch(
   entries: Iterable<BatchEntry>,
-  concurrencyMax: number,
+  refusal: Error | undefined,
   prepare: (entry: BatchEntry) => PreparedWrite,
 ): Promise<WriteResult[]> {
   const writes = Array.from(entries, (entry) => {
     try {
-      const { valueBytes, send, onDegraded } = prepare(entry);
-      return { key: entry.key, valueBytes, send, onDegraded };
+      if (refusal !== undefined) throw refusal;
+      const { send, onDegraded } = prepare(entry);
+      return { key: entry.key, send, onDegraded };
     } catch (error) {
-      return { key: entry.key, valueBytes: 0, send: () => Promise.reject(error) };
+      return { key: entry.key, send: () => Promise.reject(error) };
     }
   });
-  const largest = writes.reduce((max, { valueBytes }) => Math.max(max, valueBytes), 1);
-  const concurrency = Math.min(concurrencyMax, Math.ceil(inFlightBytesMax / largest));
   const results: WriteResult[] = new Array(writes.length);
-  let nextIndex = 0;
-  const worker = async (): Promise<void> => {
-    while (nextIndex < writes.length) {
-      const index = nextIndex++;
-      const { key, send } = writes[index]!;
-      try {
-        results[index] = { key, ok: true, ...(await send()) };
-      } catch (error) {
-        results[index] = { key, ok: false, error: error as WriteError };
-      }
-    }
-  };
-  await Promise.all(writes.slice(0, concurrency).map(worker));
+  let pendingCount = writes.length;
+  await new Promise<void>((resolve) => {
+    if (pendingCount === 0) resolve();
+    writes.forEach(({ key, send }, index) => {
+      const end = (result: WriteResult): void => {
+        results[index] = result;
+        if (--pendingCount === 0) resolve();
+      };
+      send().then(
+        (stored) => end({ key, ok: true, ...stored }),
+        (error: WriteError) => end({ key, ok: false, error }),
+      );
+    });
+  });
   // A callback that throws must not turn a stored write into a failed result.
   for (const [index, result] of results.entries())
     if (result.ok && result.degraded) writes[index]!.onDegraded?.(result.key);

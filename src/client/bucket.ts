@@ -16,12 +16,10 @@ import {
   type ValueCodec,
   viewCodec,
 } from "../../native-free-engine/base/value-encoding.ts";
-import { checkedKey, checkedKeyBytes, deadlineAfter, toWireTtl } from "../calls/arguments.ts";
-import { deleteScannedKeys } from "../calls/clear.ts";
-import { listingQuorumOfClear } from "../calls/pages.ts";
+import { toWireTtl } from "../calls/arguments.ts";
 import { isCustomResolver, lww, resolverNameOf } from "../calls/resolvers.ts";
 import { findBucketResolver } from "../calls/siblings.ts";
-import { type Key, toMapKey } from "../core/base/key.ts";
+import type { Key } from "../core/base/key.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
   AtomicOperation,
@@ -56,17 +54,19 @@ import type {
 } from "./api.ts";
 import { runAtomic } from "./atomic.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
-import { mapConcurrently } from "./concurrency.ts";
-import { reportIfDegraded } from "./degraded.ts";
+import { Clear } from "./clear.ts";
+import { type Outcome, reportIfDegraded } from "./degraded.ts";
 import { incrementCombiner } from "./increment-combiner.ts";
 import {
   boundOptionNames,
   checkExpiry,
   checkedCodec,
   checkedCondition,
+  checkedContext,
   checkedKeyEncoding,
   checkedKeyList,
-  checkedTimeout,
+  checkedQuorum,
+  checkedSiblings,
   checkedValue,
   checkIncrement,
   checkOptions,
@@ -75,10 +75,13 @@ import {
   lenientOptions,
   readsNumbers,
 } from "./input.ts";
+import { checkedKeyName, keyOfName } from "./key-names.ts";
 import { KeyRequests, type ReadWriter, requireFeature } from "./key-requests.ts";
+import { laneOf } from "./lane.ts";
 import { valueToModify } from "./modify.ts";
-import { queueOverwrite } from "./overwrite.ts";
+import { overwriteCombiner } from "./overwrite.ts";
 import { checkedPatch, patchCombiner } from "./patch.ts";
+import type { Access, QueuedCall, Task } from "./queued-call.ts";
 import { isFromConsistentKey } from "./read-then-write.ts";
 import {
   applyResolver,
@@ -90,11 +93,16 @@ import {
 } from "./results.ts";
 import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
-import { KeyUpdate, type Overwritten, type UpdateDeps } from "./update.ts";
-import { type Combiner, queueCombinable } from "./update-batch.ts";
+import { KeyUpdate, type Overwritten, type UpdateDeps, type UpdateTarget } from "./update.ts";
+import { CombinableTask } from "./update-batch.ts";
 
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
 type ReadValueOptions = WithEncoding<GetOptions<unknown>> & Partial<NumberOption>;
+
+const noOptions = Object.freeze({});
+
+/** Whether a call is queued by itself, or as one key of a batch or of a `clear`. */
+type Origin = "single" | "batch" | "clear";
 
 /** The defaults of a client or bucket handle. */
 export interface Encodings {
@@ -108,92 +116,101 @@ export class ClusterBucket
   readonly #deps: UpdateDeps;
   readonly #name: string;
   readonly #encodings: Encodings;
-  readonly #session: ClusterSession | undefined;
   readonly #requests: ReadWriter;
+  readonly #target: UpdateTarget;
 
   constructor(name: string, deps: UpdateDeps, encodings: Encodings, session?: ClusterSession) {
     this.#name = name;
     this.#deps = deps;
     this.#encodings = encodings;
-    this.#session = session;
     this.#requests = session ?? new KeyRequests(name, deps);
+    this.#target = { deps, bucket: name, requests: this.#requests, session };
   }
 
-  // `get` and `put` are not async, which saves a promise per call.
-  get(key: BytesInput, rawOptions: ReadValueOptions = {}): Promise<Found<unknown>> {
-    try {
-      return this.#get(key, lenientOptions("get", rawOptions));
-    } catch (error) {
-      return Promise.reject(error);
-    }
+  // Most calls are not async functions, which saves about 300 bytes for each waiting call.
+  get(key: BytesInput, options: ReadValueOptions = noOptions): Promise<Found<unknown>> {
+    return rejecting(() => this.#get(key, copyOf(lenientOptions("get", options))));
   }
 
-  put(key: BytesInput, value: unknown, rawOptions: WithEncoding<PutOptions> = {}): Promise<Stored> {
-    try {
-      const options = lenientOptions("put", rawOptions);
-      const encoded = this.#codecOf(options).encode(value, key);
-      return this.#requests.put(this.#keyOf(key), checkedValue(encoded), options);
-    } catch (error) {
-      return Promise.reject(error);
-    }
-  }
-
-  async set(
+  put(
     key: BytesInput,
     value: unknown,
-    options: WithEncoding<SetOptions> = {},
+    options: WithEncoding<PutOptions> = noOptions,
   ): Promise<Stored> {
-    checkOptions("set", options);
-    return reportIfDegraded(
-      this.#prepareWrite("set", key, value, { ...options }).send(),
-      key,
-      options,
+    return rejecting(() =>
+      this.#prepareWrite("put", key, value, copyOf(lenientOptions("put", options))).send(),
     );
   }
 
-  async delete(key: BytesInput, rawOptions: DeleteOptions = {}): Promise<Deleted> {
-    const options = lenientOptions("delete", rawOptions);
-    if (options.context === undefined || options.context === null || checkedCondition(options))
-      return reportIfDegraded(this.#deleteAll(this.#keyOf(key), { ...options }), key, options);
-    const stored = await this.#requests.put(this.#keyOf(key), undefined, options);
-    // In a consistent bucket, only the delete of a value has a version.
-    const existed = isFromConsistentKey(stored.context) ? stored.version !== undefined : undefined;
-    return { ...stored, existed };
+  set(
+    key: BytesInput,
+    value: unknown,
+    options: WithEncoding<SetOptions> = noOptions,
+  ): Promise<Stored> {
+    return rejecting(() => {
+      checkOptions("set", options);
+      const stored = this.#prepareWrite("set", key, value, copyOf(options)).send();
+      return reportIfDegraded(stored, key, options);
+    });
+  }
+
+  delete(key: BytesInput, rawOptions: DeleteOptions = noOptions): Promise<Deleted> {
+    return rejecting(() => {
+      const options = copyOf(lenientOptions("delete", rawOptions));
+      const name = this.#nameOf(key);
+      if (checkedCondition(options) || options.context === undefined || options.context === null)
+        return reportIfDegraded(this.#deleteAll(name, options), key, options);
+      return this.#put(name, undefined, options).then((stored) => ({
+        ...stored,
+        // In a consistent bucket, only the delete of a value has a version.
+        existed: isFromConsistentKey(stored.context) ? stored.version !== undefined : undefined,
+      }));
+    });
   }
 
   del(key: BytesInput, options?: DeleteOptions): Promise<Deleted> {
     return this.delete(key, options);
   }
 
-  async has(key: BytesInput, options: ReadOptions = {}): Promise<boolean> {
-    checkOptions("has", options);
-    return (await this.#read(key, options)).values.length > 0;
+  has(key: BytesInput, options: ReadOptions = noOptions): Promise<boolean> {
+    return rejecting(() => {
+      checkOptions("has", options);
+      return this.#read(key, copyOf(options), hasValue);
+    });
   }
 
-  async getNumber(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
-    checkOptions("getNumber", options);
-    return totalOf(await this.#read(key, options), key);
+  getNumber(key: BytesInput, options: ReadOptions = noOptions): Promise<number | undefined> {
+    return rejecting(() => {
+      checkOptions("getNumber", options);
+      return this.#read(key, copyOf(options), totalOf);
+    });
   }
 
-  async ttl(key: BytesInput, options: ReadOptions = {}): Promise<number | undefined> {
-    checkOptions("ttl", options);
-    const read = this.#newUpdate(this.#keyOf(key), options).readTtl();
-    return (await reportIfDegraded(read, key, options)).value;
+  ttl(key: BytesInput, options: ReadOptions = noOptions): Promise<number | undefined> {
+    return rejecting(() => {
+      checkOptions("ttl", options);
+      return this.#runUpdate(key, "read", options, (update) => update.readTtl()).then(bareValue);
+    });
   }
 
-  async expire(key: BytesInput, ttlMs: number, options: ReadWriteOptions = {}): Promise<boolean> {
-    checkOptions("expire", options);
-    if (toWireTtl(ttlMs) === undefined) {
-      throw new ClusterError("TTL_INVALID", "ttlMs is missing; pass Infinity to remove the expiry");
-    }
-    const written = this.#newUpdate(this.#keyOf(key), options).expire(ttlMs);
-    return (await reportIfDegraded(written, key, options)).value;
+  expire(key: BytesInput, ttlMs: number, options: ReadWriteOptions = noOptions): Promise<boolean> {
+    return rejecting(() => {
+      checkOptions("expire", options);
+      if (toWireTtl(ttlMs) === undefined)
+        throw new ClusterError(
+          "TTL_INVALID",
+          "ttlMs is missing; pass Infinity to remove the expiry",
+        );
+      return this.#runUpdate(key, "update", options, (update) => update.expire(ttlMs)).then(
+        bareValue,
+      );
+    });
   }
 
   async modify(
     key: BytesInput,
     fn: ModifyFunction<unknown>,
-    options: WithEncoding<ModifyOptions<unknown>> = {},
+    options: WithEncoding<ModifyOptions<unknown>> = noOptions,
   ): Promise<unknown> {
     checkOptions("modify", options);
     checkFunction("modify", fn);
@@ -201,7 +218,6 @@ export class ClusterBucket
     const codec = this.#codecOf(options);
     let written: Uint8Array | undefined;
     let staysAbsent = false;
-    const update = this.#newUpdate(this.#keyOf(key), withByteResolver(options, codec, key));
     const change = (found: Found) => {
       const current = valueToModify(key, found, codec.isText === true);
       return encodeResult(fn(current && codec.decode(current, key)), (value) => {
@@ -212,54 +228,67 @@ export class ClusterBucket
         return written;
       });
     };
-    const modified = update.modify(change, () => staysAbsent);
-    await reportIfDegraded(modified, key, options);
+    await this.#runUpdate(key, "update", withByteResolver(options, codec, key), (update) =>
+      update.modify(change, () => staysAbsent),
+    );
     return written && codec.decode(copyForCaller(written), key);
   }
 
   async update(
     key: BytesInput,
     merge: UpdateFunction<unknown>,
-    rawOptions: WithEncoding<GetOptions<unknown> & PutOptions> = {},
+    rawOptions: WithEncoding<GetOptions<unknown> & PutOptions> = noOptions,
   ): Promise<Updated<unknown>> {
     const options = lenientOptions("update", rawOptions);
     checkFunction("update", merge);
     const codec = this.#codecOf(options);
-    const update = this.#newUpdate(this.#keyOf(key), withByteResolver(options, codec, key));
     let written: Uint8Array | undefined;
     const encode = (value: unknown): Uint8Array | undefined => {
       const isDelete = value === undefined || value === DELETE;
       written = isDelete ? undefined : checkedValue(codec.encode(value, key));
       return written;
     };
-    const updated = update.run((found) =>
-      encodeResult(merge(mergedValues(found).map((bytes) => codec.decode(bytes, key))), encode),
+    const change = (found: Found) =>
+      encodeResult(merge(mergedValues(found).map((bytes) => codec.decode(bytes, key))), encode);
+    const stored = await this.#runUpdate(
+      key,
+      "update",
+      withByteResolver(options, codec, key),
+      (update) => update.run(change),
     );
-    const stored = await reportIfDegraded(updated, key, options);
     // The getter is not enumerable, so the result prints and serializes like that of any write.
     const get = () => written && codec.decode(copyForCaller(written), key);
     return Object.defineProperty({ ...stored }, "value", { get }) as Updated<unknown>;
   }
 
-  async increment(input: BytesInput, by = 1, options: IncrementOptions = {}): Promise<number> {
-    const key = this.#keyOf(input);
-    checkIncrement(by, options);
-    const isLww = findBucketResolver(this.#deps.ring(), this.#name) === lww;
-    if ((isLww && !this.#requests.isConsistent) || options.resolve !== undefined) {
-      const problem = "an lww bucket or a resolve option would discard concurrent increments";
-      throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
-    }
-    const total = this.#combine(key, incrementCombiner, by, options);
-    return (await reportIfDegraded(total, input, options)).value;
+  increment(key: BytesInput, by = 1, options: IncrementOptions = noOptions): Promise<number> {
+    return rejecting(() => {
+      const name = this.#nameOf(key);
+      checkIncrement(by, options);
+      const isLww = findBucketResolver(this.#deps.ring(), this.#name) === lww;
+      if ((isLww && !this.#requests.isConsistent) || options.resolve !== undefined) {
+        const problem = "an lww bucket or a resolve option would discard concurrent increments";
+        throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
+      }
+      const task = new CombinableTask(this.#target, incrementCombiner, by, copyOf(options));
+      return reportIfDegraded(this.#queue(name, "update", 0, options, task), key, options).then(
+        bareValue,
+      );
+    });
   }
 
-  async patch(input: BytesInput, fields: unknown, options: PatchOptions = {}): Promise<Stored> {
-    const key = this.#keyOf(input);
-    checkOptions("patch", options);
-    checkOwnerUpdate(options);
-    const patch = checkedPatch(key.bytes, fields);
-    requireFeature(this.#deps.ring(), "patches", "patch");
-    return reportIfDegraded(this.#combine(key, patchCombiner, patch, options), input, options);
+  patch(key: BytesInput, fields: unknown, options: PatchOptions = noOptions): Promise<Stored> {
+    return rejecting(() => {
+      const name = this.#nameOf(key);
+      checkOptions("patch", options);
+      checkOwnerUpdate(options);
+      const patch = checkedPatch(key, fields);
+      requireFeature(this.#deps.ring(), "patches", "patch");
+      const task = new CombinableTask(this.#target, patchCombiner, patch, copyOf(options));
+      // A patch holds its fields as text and as bytes.
+      const stored = this.#queue(name, "update", 2 * patch.bytes.length, options, task);
+      return reportIfDegraded(stored, key, options);
+    });
   }
 
   async atomic(
@@ -278,11 +307,14 @@ export class ClusterBucket
     checkOptions("putSiblings", options);
     checkSiblingList(siblings);
     const codec = this.#codecOf(options);
-    const encoded = siblings.map(({ value, expiresAt }) => ({
-      value: codec.encode(value, key),
-      expiresAt,
-    }));
-    return this.#requests.putSiblings(key, encoded, options);
+    const encoded = checkedSiblings(
+      siblings.map(({ value, expiresAt }) => ({ value: codec.encode(value, key), expiresAt })),
+    );
+    const bytes = encoded.reduce((sum, { value }) => sum + value.length, 0);
+    const copy = copyOf(options);
+    return this.#queue(this.#nameOf(key), "write", bytes, options, {
+      run: (call) => this.#requests.putSiblings(this.#keyOf(call), encoded, copy, call),
+    });
   }
 
   async getMany(
@@ -291,15 +323,10 @@ export class ClusterBucket
   ): Promise<Found<unknown>[]> {
     const options = { ...lenientOptions("getMany", rawOptions) };
     const inputs = checkedKeyList(keys);
-    const copies = inputs.map((key) => checkedKeyBytes(key));
-    const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
-    const { batchConcurrency } = this.#deps.calls;
-    // Reads that all start now have the same timeout, so they can share the options.
-    if (copies.length <= batchConcurrency)
-      return Promise.all(copies.map((key, i) => this.#get(key, options, inputs[i])));
-    return mapConcurrently(copies, batchConcurrency, (key, i) =>
-      this.#get(key, { ...options, timeoutMs: remainingMs() }, inputs[i]),
-    );
+    const names = inputs.map((key) => this.#nameOf(key));
+    const refusal = this.#checkRoom("read");
+    if (refusal !== undefined && names.length > 0) throw refusal;
+    return Promise.all(inputs.map((key, i) => this.#get(key, options, "batch", names[i])));
   }
 
   putMany(
@@ -321,10 +348,10 @@ export class ClusterBucket
     options: ReadWriteOptions = {},
   ): Promise<WriteResult[]> {
     checkOptions("deleteMany", options);
-    return runBatch(parseKeys(keys), this.#deps.calls.batchConcurrency, (entry) => {
-      const key = this.#keyOf(entry.key);
-      const { onDegraded } = options;
-      return { valueBytes: 0, send: () => this.#deleteAll(key, options), onDegraded };
+    const copy = copyOf(options);
+    return runBatch(parseKeys(keys), this.#checkRoom("update"), ({ key }) => {
+      const name = this.#nameOf(key);
+      return { send: () => this.#deleteAll(name, copy, "batch"), onDegraded: copy.onDegraded };
     });
   }
 
@@ -336,15 +363,14 @@ export class ClusterBucket
           `option ${name} is undefined; to delete every key, call clear() without it`,
         );
     }
-    const { prefix, gt, gte, lt, lte, timeoutMs, signal } = options;
-    const r = listingQuorumOfClear(this.#deps.ring(), options.r);
-    const listing = { prefix, gt, gte, lt, lte, r, timeoutMs, signal };
-    const keys = scanBucket(this.#deps, this.#name, listing, "view", "keys", (key) =>
-      this.#keyOf(key),
-    );
-    return deleteScannedKeys(keys, this.#deps.calls.batchConcurrency, (key) =>
-      reportIfDegraded(this.#overwrite(key, undefined, options), key.bytes, options),
-    );
+    const copy = copyOf(options);
+    const deleteKey = (name: string) =>
+      reportIfDegraded(
+        this.#deleteAll(name, copy, "clear"),
+        keyOfName(this.#name, name).bytes,
+        copy,
+      );
+    return new Clear(this.#deps, this.#name, copy, deleteKey).start();
   }
 
   scan(
@@ -400,25 +426,37 @@ export class ClusterBucket
   }
 
   session(token?: string): SessionBucket {
-    const { timeoutMs, ring } = this.#deps;
+    const { ring } = this.#deps;
     const n = (): number => ring()?.n ?? 1;
-    const session = new ClusterSession({ bucket: this.#requests, timeoutMs, n }, token);
+    const session = new ClusterSession({ bucket: this.#requests, n }, token);
     return new SessionBucket(this.#name, this.#deps, this.#encodings, session);
   }
 
-  /** `input` is the key as the caller passed it. */
-  #get(key: BytesInput, options: ReadValueOptions, input = key): Promise<Found<unknown>> {
+  #get(
+    key: BytesInput,
+    options: ReadValueOptions,
+    origin?: Origin,
+    name?: string,
+  ): Promise<Found<unknown>> {
     if (readsNumbers(options))
-      return this.#read(key, options as ReadOptions, input).then((found) =>
-        numberFound(found, key),
-      );
+      return this.#read(key, options as ReadOptions, numberFound, origin, name);
     const codec = this.#codecOf(options);
-    const found = this.#read(key, withByteResolver(options, codec, key), input);
-    return codec === viewCodec ? found : found.then((bytes) => decodeFound(bytes, codec, key));
+    const decode = (found: Found) => (codec === viewCodec ? found : decodeFound(found, codec, key));
+    return this.#read(key, withByteResolver(options, codec, key), decode, origin, name);
   }
 
-  #read(key: BytesInput, options: GetOptions, input = key): Promise<Found> {
-    return reportIfDegraded(this.#requests.get(key, options), input, options);
+  #read<T>(
+    key: BytesInput,
+    options: GetOptions,
+    convert: (found: Found, key: BytesInput) => T,
+    origin?: Origin,
+    name = this.#nameOf(key),
+  ): Promise<T> {
+    const run = (call: QueuedCall) => {
+      const read = this.#requests.get(this.#keyOf(call), options, call);
+      return reportIfDegraded(read, key, options).then((found) => convert(found, key));
+    };
+    return this.#queue(name, "read", 0, options, { run }, origin);
   }
 
   async #writeMany(
@@ -428,66 +466,114 @@ export class ClusterBucket
   ): Promise<WriteResult[]> {
     checkOptions(`${method}Many`, defaults);
     const shared = entryOptions(defaults, {});
-    return runBatch(
-      parseEntries(entries),
-      this.#deps.calls.batchConcurrency,
-      ({ key, value, options }) => {
-        if (options === undefined) return this.#prepareWrite(method, key, value, shared);
-        checkOptions(method, options);
-        return this.#prepareWrite(method, key, value, entryOptions(shared, options));
-      },
-    );
+    return runBatch(parseEntries(entries), this.#checkRoom("update"), ({ key, value, options }) => {
+      if (options === undefined) return this.#prepareWrite(method, key, value, shared, "batch");
+      checkOptions(method, options);
+      return this.#prepareWrite(method, key, value, entryOptions(shared, options), "batch");
+    });
   }
 
   #prepareWrite(
     method: "put" | "set",
     input: BytesInput,
     value: unknown,
-    options: WithEncoding<PutOptions & ReadOptions>,
+    options: WithEncoding<PutOptions & SetOptions>,
+    origin?: Origin,
   ): PreparedWrite {
-    const key = this.#keyOf(input);
+    const name = this.#nameOf(input);
     const bytes = checkedValue(this.#codecOf(options).encode(value, input));
     checkExpiry(options);
+    checkedCondition(options);
     const send = () =>
       method === "set"
-        ? this.#overwrite(key, bytes, options)
-        : this.#requests.put(key, bytes, options);
-    return { valueBytes: bytes.length, send, onDegraded: options.onDegraded };
+        ? this.#overwrite(name, bytes, options, origin)
+        : this.#put(name, bytes, options, origin);
+    return { send, onDegraded: options.onDegraded };
   }
 
-  #deleteAll(key: Key, options: SetOptions): Promise<Deleted> {
-    return this.#overwrite(key, undefined, options) as Promise<Deleted>;
+  #put(
+    name: string,
+    value: Uint8Array | undefined,
+    options: PutOptions,
+    origin?: Origin,
+  ): Promise<Stored> {
+    const run = (call: QueuedCall) => this.#requests.put(this.#keyOf(call), value, options, call);
+    return this.#queue(name, "write", value?.length ?? 0, options, { run }, origin);
   }
 
-  async #overwrite(
-    key: Key,
+  #deleteAll(name: string, options: SetOptions, origin?: Origin): Promise<Deleted> {
+    return this.#overwrite(name, undefined, options, origin) as Promise<Deleted>;
+  }
+
+  #overwrite(
+    name: string,
     value: Uint8Array | undefined,
     options: SetOptions,
+    origin?: Origin,
   ): Promise<Overwritten> {
-    const condition = checkedCondition(options);
-    const { isConsistent } = this.#requests;
-    const write = { value, options, condition, isConsistent, session: this.#session };
-    return queueOverwrite(this.#deps.updateQueue, this.#newUpdate(key, options), write);
+    const task = new CombinableTask(this.#target, overwriteCombiner, value, options);
+    return this.#queue(name, "update", value?.length ?? 0, options, task, origin);
   }
 
-  #combine<Change, Result>(
-    key: Key,
-    combiner: Combiner<Change, Result>,
-    change: Change,
-    options: IncrementOptions,
-  ): Promise<Result> {
-    const call = { combiner, change, options, session: this.#session };
-    return queueCombinable(this.#deps.updateQueue, toMapKey(key), call, (signal) =>
-      this.#newUpdate(key, { ...options, signal }),
+  #runUpdate<T extends Pick<Stored, "degraded">>(
+    key: BytesInput,
+    access: Access,
+    given: IncrementOptions,
+    action: (update: KeyUpdate) => Promise<T>,
+  ): Promise<T> {
+    const options = copyOf(given);
+    const run = (call: QueuedCall) => action(new KeyUpdate(this.#target, call, options));
+    return reportIfDegraded(
+      this.#queue(this.#nameOf(key), access, 0, options, { run }),
+      key,
+      options,
     );
   }
 
-  #newUpdate(key: Key, options: IncrementOptions): KeyUpdate {
-    return new KeyUpdate(this.#deps, this.#requests, key, options);
+  #queue<T>(
+    name: string,
+    access: Access,
+    valueBytes: number,
+    options: ReadOptions & PutOptions,
+    task: Task<T>,
+    origin: Origin = "single",
+  ): Promise<T> {
+    const { queue, clears } = this.#deps;
+    if (clears.size > 0 && origin !== "clear") for (const clear of clears) clear.beforeCall(name);
+    const lane = this.#laneOf(access);
+    const bytes = name.length + valueBytes;
+    const spec = {
+      keys: name,
+      access,
+      lane,
+      bytes,
+      limits: options,
+      isInBatch: origin !== "single",
+    };
+    return rejecting(() => {
+      // The request is built later, but bad input must not wait for that.
+      checkedQuorum("r", options.r);
+      checkedQuorum("w", options.w);
+      if (access === "write") checkedContext(options.context);
+      return queue.run(spec, task);
+    });
   }
 
-  #keyOf(input: BytesInput): Key {
-    return checkedKey(this.#name, input);
+  /** A batch is admitted or refused as a whole. */
+  #checkRoom(access: Access): ClusterError | undefined {
+    return this.#deps.queue.checkRoom(this.#laneOf(access));
+  }
+
+  #laneOf(access: Access): number {
+    return laneOf(access !== "read", this.#requests.isConsistent);
+  }
+
+  #nameOf(input: BytesInput): string {
+    return checkedKeyName(this.#name, input);
+  }
+
+  #keyOf(call: QueuedCall): Key {
+    return keyOfName(this.#name, call.keyName);
   }
 
   #codecOf({ valueEncoding }: Partial<EncodingOption>): ValueCodec {
@@ -526,6 +612,28 @@ function withByteResolver(
   if (!isCustomResolver(resolve)) return { ...options, resolve: resolverNameOf(resolve) };
   const decode = (bytes: Uint8Array) => codec.decode(bytes, key);
   return { ...options, resolve: (values) => codec.encode(resolve(values.map(decode)), key) };
+}
+
+/** Turns a synchronous error into a rejection, as an async function does. */
+function rejecting<T>(call: () => Promise<T>): Promise<T> {
+  try {
+    return call();
+  } catch (error) {
+    return Promise.reject(error);
+  }
+}
+
+/** The caller may change its options while the call waits. */
+function copyOf<Options extends object>(options: Options): Options {
+  return options === noOptions ? options : { ...options };
+}
+
+function hasValue({ values }: Found): boolean {
+  return values.length > 0;
+}
+
+function bareValue<T>({ value }: Outcome<T>): T {
+  return value;
 }
 
 function checkFunction(call: string, fn: unknown): void {

@@ -1,18 +1,15 @@
 /**
- * Dispatches calls to connections and handles timeouts, retries and hedging. One deadline covers
+ * Sends the requests of running calls, and handles timeouts, retries and hedging. One deadline covers
  * all attempts of a call. All attempts of a write share an operation ID, so it applies once. A write
  * that nodes do not deduplicate is sent again only if it was certainly not applied.
  */
 
-import {
-  clearInterval,
-  performance,
-  setInterval,
-} from "../../native-free-engine/base/real-timers.ts";
+import { performance, queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import type { Failed } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { silentMsMax } from "../core/base/timeouts.ts";
-import { ClusterError } from "../errors.ts";
+import { type Command, isWrite } from "../core/commands.ts";
+import { type ClusterCode, ClusterError } from "../errors.ts";
 import { AbandonedTransactions } from "./abandoned-transactions.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
@@ -28,6 +25,7 @@ import {
   clientClosedError,
   commandForAttempt,
   connectionLostFailure,
+  describeWait,
   hasSideEffects,
   isRepeatableCall,
   isServedByFirstOwner,
@@ -35,16 +33,19 @@ import {
   retryPolicyOf,
   silentNodeError,
 } from "./call.ts";
+import { CallClock } from "./call-clock.ts";
 import type { NodeReply } from "./connection.ts";
+import type { Deadline } from "./deadline.ts";
 import { Hedging } from "./hedging.ts";
-import { HotKeyLimit } from "./hot-key-limit.ts";
+import { LaneProgress, laneCount, showsProgress } from "./lane.ts";
 import type { OutageRetries } from "./outage-retries.ts";
 import { isLate } from "./request-window.ts";
 
-/** Interval of the single timer that checks all calls for timeouts and hedging. */
-const tickIntervalMs = 5;
-/** A longer gap between ticks means that the event loop stalled and replies may be unread. */
-const stallThresholdMs = 2 * tickIntervalMs;
+/**
+ * A lane starts no further call while this many of its requests wait for a connection. More than one
+ * may wait, so that one full window leaves no other connection idle.
+ */
+const waitingPerLaneMax = 16;
 const attemptsMax = 12;
 /** Maximum retries of a call on other nodes after errors specific to one node, like DISK_FULL. */
 const failoversMax = 2;
@@ -52,42 +53,41 @@ const backoffMsMin = 20;
 const backoffMsMax = 500;
 
 export class CallDispatcher {
+  readonly clock = new CallClock();
+  /** By lane. */
+  readonly progress = Array.from({ length: laneCount }, () => new LaneProgress());
+  /** Called when further calls may be able to start. */
+  onRoom = (): void => {};
   readonly #connections: ConnectionSource;
-  readonly #callsMax: number;
   readonly #hedging: Hedging;
   readonly #outageRetries: OutageRetries | undefined;
   /** All pending calls, in no particular order. An array costs less per call than a Set. */
   readonly #calls: Call[] = [];
-  /** Calls that wait for a usable connection, oldest first. */
-  readonly #waitingCalls = new Set<Call>();
+  /** By lane, the calls that wait for a usable connection or for its window, oldest first. */
+  readonly #waitingCalls = Array.from({ length: laneCount }, () => new Set<Call>());
   readonly #callsInBackoff = new Set<Call>();
   readonly #abandoned = new AbandonedTransactions();
   /** Writes that wait for an abandoned transaction to end, oldest first. */
   readonly #heldCalls = new Set<Call>();
-  readonly #hotKeys = new HotKeyLimit((call) =>
-    (this.#abandoned.mayUndo(call) ? this.#heldCalls : this.#waitingCalls).add(call),
-  );
   readonly #abortWatch = new AbortWatch<Call>((call) =>
     this.#abandon(call, callAbortedError(call)),
   );
   readonly #attemptObserver: AttemptObserver = {
     onReply: (call, attempt, reply) => this.#onReply(call, attempt, reply),
     onDisconnect: (call, attempt, reason) => this.#onDisconnect(call, attempt, reason),
+    onDelayed: (call, attempt, now) => this.#onDelayed(call, attempt, now),
   };
-  #timer: NodeJS.Timeout | undefined;
-  #lastTickAt = 0;
-  #skippedLastTick = false;
+  #isDispatchScheduled = false;
   #isClosed = false;
 
   constructor(options: {
     connections: ConnectionSource;
-    callsMax: number;
     hedge: boolean;
     outageRetries?: OutageRetries | undefined;
   }) {
     this.#outageRetries = options.outageRetries;
     this.#connections = options.connections;
-    this.#callsMax = options.callsMax;
+    this.clock.onTick((now) => this.#onTick(now));
     this.#hedging = new Hedging(options.connections, options.hedge);
   }
 
@@ -95,44 +95,46 @@ export class CallDispatcher {
     return this.#calls.length;
   }
 
-  /** True if one more call fits in half of the pending-call limit. Scans prefetch only if true. */
-  get hasSpareCapacity(): boolean {
-    return 2 * (this.#calls.length + 1) <= this.#callsMax;
-  }
-
-  /** Maximum concurrent requests of one multi-key call. It leaves capacity for other calls. */
-  get batchConcurrency(): number {
-    return Math.min(256, Math.ceil(this.#callsMax / 2));
+  isSaturated(lane: number): boolean {
+    return this.#waitingCalls[lane]!.size >= waitingPerLaneMax;
   }
 
   run(request: CallRequest): Promise<NodeReply> {
     const { signal } = request;
     if (this.#isClosed) return Promise.reject(new ClusterError("CLOSED", "the client was closed"));
     if (signal?.aborted) return Promise.reject(abortedError(signal, "no"));
-    if (this.#calls.length >= this.#callsMax) {
-      const message = `${this.#callsMax} calls are pending; wait for some to finish, or raise requestsMax`;
-      return Promise.reject(new ClusterError("OVERLOADED", message));
-    }
     return new Promise((resolve, reject) => {
       const now = performance.now();
-      const call = new Call(request, now, resolve, reject);
+      const call = new Call(request, resolve, reject);
       call.index = this.#calls.length;
       this.#calls.push(call);
       if (signal !== undefined) this.#abortWatch.add(signal, call);
-      this.#startTimer(now);
+      this.clock.retain(now);
       this.#hedging.budget.recordRead();
-      if (!this.#hotKeys.admit(call)) return;
       if (this.#abandoned.mayUndo(call)) this.#heldCalls.add(call);
-      // A new call must not overtake waiting calls.
-      else if (this.#waitingCalls.size > 0) this.#waitingCalls.add(call);
       else this.#tryDispatch(call, now);
     });
   }
 
-  /** Sends waiting calls in order until no connection is usable. */
+  /** Sends the waiting calls whose connections have room. */
   dispatchWaiting(): void {
+    // This comes first, so that the calls that it starts share the frame of those sent here.
+    this.onRoom();
     const now = performance.now();
-    for (const call of this.#waitingCalls) if (!this.#tryDispatch(call, now)) break;
+    for (const calls of this.#waitingCalls) {
+      let passedCount = 0;
+      for (const call of calls) {
+        this.#restartTimeout(call);
+        if (!this.#tryDispatch(call, now) && ++passedCount === waitingPerLaneMax) break;
+      }
+    }
+  }
+
+  /** Explains the timeout of a call that has sent nothing. */
+  describeWait({ timeoutMs }: Deadline): { code: ClusterCode; message: string } {
+    const { code, message } = describeWait(timeoutMs, this.#connections.describeFailures());
+    const holder = this.#connections.describeHolder?.();
+    return { code, message: holder === undefined ? message : `${message}; ${holder}` };
   }
 
   close(): void {
@@ -143,28 +145,64 @@ export class CallDispatcher {
   /** Sends an attempt of the call. Returns false if the call must wait for a connection. */
   #tryDispatch(call: Call, now: number): boolean {
     const connection = this.#connections.choose(call.request, call.triedConnections, now);
-    if (connection === undefined) {
+    const { lane, deadline } = call.request;
+    const waiting = this.#waitingCalls[lane]!;
+    // A retry needs no room, or the calls of a failed node would wait behind a burst.
+    const isFull = call.attemptCount === 0 && connection?.windows[lane]?.isFull === true;
+    if (connection === undefined || isFull) {
       call.nextAttemptAt = 0;
-      if (this.#connections.describeFailures()?.isPermanent !== true) {
-        this.#waitingCalls.add(call);
+      deadline.hasWaited ||= isFull;
+      if (isFull || this.#connections.describeFailures()?.isPermanent !== true) {
+        waiting.add(call);
         return false;
       }
-      this.#fail(call, this.#timeoutError(call));
-      return true;
     }
-    if (this.#waitingCalls.size > 0) this.#waitingCalls.delete(call);
-    this.#send(call, connection, now);
+    if (waiting.size > 0) waiting.delete(call);
+    if (connection !== undefined && this.#hasTime(call, now)) this.#send(call, connection, now);
+    else this.#fail(call, this.#timeoutError(call));
     return true;
   }
 
-  #send(call: Call, connection: NodeConnection, now: number, isRepeat = false): void {
-    const remainingMs = call.deadline - now;
+  /** A write that cannot finish in time is not sent, unless its outcome is unknown already. */
+  #hasTime({ request, mayBeApplied }: Call, now: number): boolean {
+    if (mayBeApplied || !isWrite(request.command)) return true;
+    return this.progress[request.lane]!.hasTimeFor(request.deadline, now);
+  }
+
+  /** A call that waits behind others keeps its default timeout while they are being served. */
+  #restartTimeout({ request: { deadline, lane }, attemptCount }: Call): void {
+    if (attemptCount === 0) deadline.restart(this.progress[lane]!.servedAt);
+  }
+
+  #commandAt(call: Call, now: number): Command {
+    const remainingMs = call.request.deadline.remainingMs(now);
     const attemptMs = this.#outageRetries?.attemptTimeoutMs(call, remainingMs) ?? remainingMs;
-    const command = commandForAttempt(call, attemptMs, now);
+    return commandForAttempt(call, attemptMs, now);
+  }
+
+  #send(call: Call, connection: NodeConnection, now: number, isRepeat = false): void {
+    const command = this.#commandAt(call, now);
     const attempt = new CallAttempt(call, connection, now, this.#attemptObserver);
     attempt.isRepeat = isRepeat;
     attempt.requestId = connection.send(command, call.request.signedContext, attempt);
     call.addAttempt(attempt);
+  }
+
+  #onDelayed(call: Call, attempt: CallAttempt, now: number): Command | undefined {
+    const { attempts, triedConnections } = call;
+    // The command and the error are those of a call without this attempt.
+    call.attempts = attempts.filter((other) => other !== attempt);
+    call.triedConnections = triedConnections.slice(0, -1);
+    call.request.deadline.hasWaited = true;
+    const command = this.#commandAt(call, now);
+    const hasTime = call.attempts.length > 0 || this.#hasTime(call, now);
+    const error = hasTime ? undefined : this.#timeoutError(call);
+    call.attempts = attempts;
+    call.triedConnections = triedConnections;
+    attempt.sentAt = now;
+    if (error === undefined) return command;
+    this.#fail(call, error);
+    return undefined;
   }
 
   #onReply(call: Call, attempt: CallAttempt, reply: NodeReply): void {
@@ -173,18 +211,43 @@ export class CallDispatcher {
     attempt.connection.recordLatency(waitedMs);
     call.removeAttempt(attempt);
     const { result } = reply;
-    if (result.kind === "failed") this.#onFailure(call, attempt, result, now);
-    else {
-      const { command, timeoutMs } = call.request;
-      // A late transaction may have waited for its keys, which says nothing about its node.
-      if (command.kind !== "atomic" || !isLate(waitedMs, timeoutMs))
-        attempt.connection.adjustWindow(now, waitedMs, timeoutMs);
-      if (this.#finish(call)) call.resolve(reply);
+    const { lane, deadline } = call.request;
+    if (result.kind !== "failed" || showsProgress(result)) {
+      this.progress[lane]!.recordReply(this.clock.timeAt(now), waitedMs);
+      attempt.window.recordReply(now, attempt, deadline.timeoutMs);
     }
-    if (this.#waitingCalls.size > 0) this.dispatchWaiting();
+    this.#scheduleDispatch(lane);
+    if (result.kind === "failed") this.#onFailure(call, attempt, result, now);
+    else if (this.#finish(call)) call.resolve(reply);
+  }
+
+  /** Runs once for a frame's replies, and before their callers can take the room for new calls. */
+  #scheduleDispatch(lane: number): void {
+    if (this.#waitingCalls[lane]!.size === 0) this.onRoom();
+    else if (!this.#isDispatchScheduled) {
+      this.#isDispatchScheduled = true;
+      queueMicrotask(() => {
+        this.#isDispatchScheduled = false;
+        this.dispatchWaiting();
+      });
+    }
+  }
+
+  /** Returns true if the call is the excess of a burst. It then waits again as if it had not been sent. */
+  #onOverloaded(call: Call, attempt: CallAttempt, now: number): boolean {
+    const { deadline, lane } = call.request;
+    // A late refusal has waited for its key, which says nothing about its node.
+    if (isLate(now - attempt.sentAt, deadline.timeoutMs)) return false;
+    attempt.window.recordRefusal(now, attempt.cost);
+    deadline.hasWaited = true;
+    if (call.mayBeApplied || this.#waitingCalls[lane]!.size === 0) return false;
+    call.triedConnections = [];
+    this.#restartTimeout(call);
+    return true;
   }
 
   #onFailure(call: Call, attempt: CallAttempt, failed: Failed, now: number): void {
+    const { deadline } = call.request;
     call.lastFailure = failed;
     if (failed.applied !== "no") call.mayBeApplied = true;
     const maySendAgain = !call.mayBeApplied || isRepeatableCall(call);
@@ -204,7 +267,11 @@ export class CallDispatcher {
       this.#fail(call, callFailedError(call, failed));
       return;
     }
-    const policy = retryPolicyOf(failed, call.deadline - now);
+    if (failed.retry === "back-off" && this.#onOverloaded(call, attempt, now)) {
+      this.#retryAfter(call, failed, Math.max(failed.retryAfterMs, backoffMsMin), now);
+      return;
+    }
+    const policy = retryPolicyOf(failed, deadline.remainingMs(now));
     const connection =
       policy === "none"
         ? undefined
@@ -218,7 +285,7 @@ export class CallDispatcher {
       this.#connections.isSuspect?.(connection);
     if (policy === "elsewhere" && isUntried && !isFutile && call.failoverCount < failoversMax) {
       call.failoverCount += 1;
-      if (now - attempt.sentAt > call.request.timeoutMs / 2) call.slowFailure = failed;
+      if (now - attempt.sentAt > deadline.timeoutMs / 2) call.slowFailure = failed;
       this.#send(call, connection, now);
     } else if (
       (policy === "later" && call.attemptCount < attemptsMax) ||
@@ -226,13 +293,19 @@ export class CallDispatcher {
     ) {
       const backoffMs = isUntried ? 0 : backoffDelayMs(call.attemptCount);
       const delayMs = Math.max(failed.retryAfterMs, backoffMs);
-      if (now + delayMs >= call.deadline) this.#fail(call, callFailedError(call, failed));
-      else if (isUntried && delayMs === 0) this.#send(call, connection, now);
-      else {
-        call.nextAttemptAt = now + delayMs;
-        this.#callsInBackoff.add(call);
-      }
+      if (isUntried && delayMs === 0 && deadline.remainingMs(now) > 0)
+        this.#send(call, connection, now);
+      else this.#retryAfter(call, failed, delayMs, now);
     } else this.#fail(call, callFailedError(call, failed));
+  }
+
+  #retryAfter(call: Call, failed: Failed, delayMs: number, now: number): void {
+    if (delayMs >= call.request.deadline.remainingMs(now))
+      this.#fail(call, callFailedError(call, failed));
+    else {
+      call.nextAttemptAt = now + delayMs;
+      this.#callsInBackoff.add(call);
+    }
   }
 
   #onDisconnect(call: Call, attempt: CallAttempt, reason: string): void {
@@ -263,7 +336,7 @@ export class CallDispatcher {
     for (const call of this.#heldCalls) {
       if (this.#abandoned.mayUndo(call)) continue;
       this.#heldCalls.delete(call);
-      this.#waitingCalls.add(call);
+      this.#waitingCalls[call.request.lane]!.add(call);
     }
   }
 
@@ -275,42 +348,27 @@ export class CallDispatcher {
       this.#calls[call.index] = last;
       last.index = call.index;
     }
-    if (this.#waitingCalls.size > 0) this.#waitingCalls.delete(call);
+    const waiting = this.#waitingCalls[call.request.lane]!;
+    if (waiting.size > 0) waiting.delete(call);
     if (this.#callsInBackoff.size > 0) this.#callsInBackoff.delete(call);
     if (this.#heldCalls.size > 0) this.#heldCalls.delete(call);
     if (this.#abandoned.delete(call)) this.#releaseHeldCalls();
-    this.#hotKeys.delete(call);
-    for (const { connection, requestId } of call.attempts) connection.cancel(requestId);
+    for (const attempt of call.attempts) {
+      call.removeAttempt(attempt);
+      attempt.connection.cancel(attempt.requestId);
+    }
     const { signal } = call.request;
     if (signal !== undefined) this.#abortWatch.delete(signal, call);
-    if (this.#calls.length === 0) {
-      clearInterval(this.#timer);
-      this.#timer = undefined;
-    }
+    this.clock.release();
     return true;
   }
 
-  #startTimer(now: number): void {
-    if (this.#timer !== undefined) return;
-    this.#lastTickAt = now;
-    this.#timer = setInterval(() => this.#onTick(), tickIntervalMs);
-  }
-
-  #onTick(): void {
-    const now = performance.now();
-    // After an event-loop stall, skip one tick so that unread replies are not treated as timeouts.
-    // Never skip two ticks in a row, or calls in a constantly slow process would never time out.
-    this.#skippedLastTick = !this.#skippedLastTick && now - this.#lastTickAt > stallThresholdMs;
+  #onTick(now: number): void {
     this.#hedging.budget.recordRead();
-    this.#lastTickAt = now;
-    if (this.#skippedLastTick) return;
-    const allConnectionsBusy =
-      this.#waitingCalls.size > 0 && this.#connections.describeFailures() === undefined;
     for (const call of [...this.#calls]) {
       if (this.#calls[call.index] !== call) continue;
-      if (now >= call.deadline) this.#onTimeout(call, now);
-      else if ((allConnectionsBusy || this.#hotKeys.isWaiting(call)) && shouldShed(call, now))
-        this.#fail(call, this.#timeoutError(call));
+      if (call.attemptCount === 0 && !this.#heldCalls.has(call)) this.#restartTimeout(call);
+      if (call.request.deadline.remainingMs(now) <= 0) this.#onTimeout(call, now);
       else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
       else {
         const target = this.#hedging.chooseTarget(call, now);
@@ -338,17 +396,17 @@ export class CallDispatcher {
   }
 
   #onTimeout(call: Call, now: number): void {
+    const { deadline } = call.request;
     if (this.#abandoned.has(call)) {
       // A node gets at least `deadlineMsMin`, even for an attempt just before the deadline.
-      if (now >= call.deadline + deadlineMsMin) this.#finish(call);
+      if (deadline.remainingMs(now) <= -deadlineMsMin) this.#finish(call);
       return;
     }
-    const { timeoutMs } = call.request;
-    for (const { connection, sentAt } of call.attempts) {
-      // Report the timeout to the connection's adaptive in-flight limit only if the attempt itself
-      // was slow. An attempt sent just before the deadline does not show that its node is slow.
-      if (isLate(now - sentAt, timeoutMs)) connection.adjustWindow(now, now - sentAt, timeoutMs);
-    }
+    const { timeoutMs } = deadline;
+    // An attempt sent just before the deadline does not show that its node is slow.
+    for (const attempt of call.attempts)
+      if (isLate(now - attempt.sentAt, timeoutMs))
+        attempt.window.recordReply(now, attempt, timeoutMs);
     this.#abandon(call, this.#timeoutError(call));
   }
 
@@ -357,12 +415,7 @@ export class CallDispatcher {
       const problem = "an aborted transaction of this client may still write the same key";
       return new ClusterError("OVERLOADED", `${problem}; retry, or raise timeoutMs`);
     }
-    const connectFailure = this.#connections.describeFailures();
-    if (connectFailure === undefined && this.#hotKeys.isWaiting(call)) {
-      const problem = "too many transactions of this client use the same key or have large values";
-      return new ClusterError("OVERLOADED", `${problem}; retry later, or raise timeoutMs`);
-    }
-    const error = callTimeoutError(call, connectFailure);
+    const error = callTimeoutError(call, this.#connections.describeFailures());
     const holder = this.#connections.describeHolder?.();
     if (holder === undefined) return error;
     return new ClusterError(error.code, `${error.message}; ${holder}`, { applied: error.applied });
@@ -372,11 +425,6 @@ export class CallDispatcher {
 /** Exponential backoff with jitter, so that failed calls do not all retry at the same time. */
 function backoffDelayMs(tries: number): number {
   return Math.min(backoffMsMax, backoffMsMin * 2 ** (tries - 1)) * (0.5 + Math.random() / 2);
-}
-
-/** Load shedding: true if a call was never sent and has at most a quarter of its timeout left. */
-function shouldShed({ attemptCount, deadline, request }: Call, now: number): boolean {
-  return attemptCount === 0 && !isLate(deadline - now, request.timeoutMs);
 }
 
 function isSet({ request: { command } }: Call): boolean {

@@ -17,19 +17,27 @@ import {
 } from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { NodeReply, ReplyListener } from "./connection.ts";
+import type { Deadline } from "./deadline.ts";
 import { withKey } from "./key-errors.ts";
+import { payloadBytesOf } from "./request-batcher.ts";
+import { type RequestWindow, requestCostOf } from "./request-window.ts";
 
-export interface CallRequest {
+/** What all requests of one call share. */
+export interface CallScope {
+  readonly lane: number;
+  readonly deadline: Deadline;
+  readonly signal: AbortSignal | undefined;
+}
+
+export interface CallRequest extends CallScope {
   readonly command: Command;
   /** The high 32 bits of the key's hash, which select the partition. Undefined means any node. */
   readonly position: Pick<Key, "high"> | undefined;
   /** The key's bucket. `home` is set if it is consistent, and follows the client's ring. */
-  readonly bucket?: { readonly home: string | undefined };
+  readonly bucket?: { readonly home: string | undefined } | undefined;
   readonly signedContext: Uint8Array | undefined;
   /** The preferred coordinator, or 0 for none. */
   readonly preferred: NodeId;
-  readonly timeoutMs: number;
-  readonly signal: AbortSignal | undefined;
 }
 
 /** The subset of `Connection` that the call dispatcher needs. */
@@ -45,8 +53,8 @@ export interface NodeConnection {
   /** Call regularly while a reply is due. Returns how long the node has been silent, in ms. */
   checkSilence(now: number): number;
   recordLatency(ms: number): void;
-  /** Adapts the in-flight request limit. `ms` is how long a request took to succeed or time out. */
-  adjustWindow(now: number, ms: number, timeoutMs: number): void;
+  /** By lane. */
+  readonly windows: readonly RequestWindow[];
 }
 
 export interface ConnectionSource {
@@ -76,6 +84,7 @@ export interface ConnectFailure {
 export interface AttemptObserver {
   onReply(call: Call, attempt: CallAttempt, reply: NodeReply): void;
   onDisconnect(call: Call, attempt: CallAttempt, reason: string): void;
+  onDelayed(call: Call, attempt: CallAttempt, now: number): Command | undefined;
 }
 
 /** One transmission of a call to a node. */
@@ -83,7 +92,11 @@ export class CallAttempt implements ReplyListener {
   readonly #call: Call;
   readonly #observer: AttemptObserver;
   readonly connection: NodeConnection;
-  readonly sentAt: number;
+  readonly window: RequestWindow;
+  /** What the attempt takes of its window, and what all attempts took when it was sent. */
+  readonly cost: number;
+  readonly load: number;
+  sentAt: number;
   requestId = 0;
   /** True if the attempt repeats one that the same node refused as late. */
   isRepeat = false;
@@ -93,6 +106,9 @@ export class CallAttempt implements ReplyListener {
     this.#observer = observer;
     this.connection = connection;
     this.sentAt = sentAt;
+    this.window = connection.windows[call.request.lane]!;
+    this.cost = requestCostOf(payloadBytesOf(call.request.command));
+    this.load = this.window.add(this.cost);
   }
 
   onReply(reply: NodeReply): void {
@@ -101,6 +117,10 @@ export class CallAttempt implements ReplyListener {
 
   onDisconnect(reason: string): void {
     this.#observer.onDisconnect(this.#call, this, reason);
+  }
+
+  onDelayed(now: number): Command | undefined {
+    return this.#observer.onDelayed(this.#call, this, now);
   }
 }
 
@@ -114,8 +134,6 @@ const none: readonly never[] = [];
  */
 export class Call {
   readonly request: CallRequest;
-  /** When the call times out, on the `performance.now()` clock. */
-  readonly deadline: number;
   readonly resolve: (answer: NodeReply) => void;
   readonly reject: (error: unknown) => void;
   /** Attempts that await a reply, oldest first. */
@@ -134,9 +152,8 @@ export class Call {
   /** The failure of an attempt that took over half of the timeout, and was retried on another node. */
   slowFailure: Failed | undefined;
 
-  constructor(request: CallRequest, now: number, resolve: Call["resolve"], reject: Call["reject"]) {
+  constructor(request: CallRequest, resolve: Call["resolve"], reject: Call["reject"]) {
     this.request = request;
-    this.deadline = now + request.timeoutMs;
     this.resolve = resolve;
     this.reject = reject;
   }
@@ -151,6 +168,7 @@ export class Call {
   }
 
   removeAttempt(attempt: CallAttempt): void {
+    if (this.attempts.includes(attempt)) attempt.window.remove(attempt.cost);
     const isOnly = this.attempts.length === 1 && this.attempts[0] === attempt;
     this.attempts = isOnly ? none : this.attempts.filter((other) => other !== attempt);
   }
@@ -277,7 +295,8 @@ export function callTimeoutError(
   call: Call,
   connectFailure: ConnectFailure | undefined,
 ): ClusterError {
-  const { command, timeoutMs } = call.request;
+  const { command, deadline } = call.request;
+  const { timeoutMs } = deadline;
   const applied = appliedStatusOf(call);
   if (call.attempts.length > 0) {
     // The silent node was only the last resort.
@@ -289,17 +308,27 @@ export function callTimeoutError(
   }
   if (call.nextAttemptAt > 0 && call.lastFailure !== undefined)
     return callFailedError(call, call.lastFailure);
-  if (connectFailure === undefined) {
-    const message = `all connections are too busy to serve the call within ${timeoutMs} ms`;
-    return new ClusterError("OVERLOADED", message, { applied });
-  }
-  const { code, reason, isPermanent } = connectFailure;
-  const message = isPermanent
-    ? `connection rejected: ${reason}`
-    : `no node was reachable within ${timeoutMs} ms: ${reason}`;
-  if (applied === "no") return new ClusterError(code, message);
+  const { code, message } = describeWait(timeoutMs, connectFailure);
+  if (connectFailure === undefined || applied === "no")
+    return new ClusterError(code, message, { applied });
   const lost = call.lastFailure?.message ?? "the connection was lost";
   return new ClusterError("CONNECTION_LOST", `${lost}; then ${message}`, { applied });
+}
+
+/** Explains why a call could not be sent in time. */
+export function describeWait(
+  timeoutMs: number,
+  connectFailure: ConnectFailure | undefined,
+): { code: ClusterCode; message: string } {
+  if (connectFailure === undefined) {
+    const problem = `all connections are too busy to serve the call within ${timeoutMs} ms`;
+    return { code: "OVERLOADED", message: `${problem}; retry later, or raise timeoutMs` };
+  }
+  const { code, reason, isPermanent } = connectFailure;
+  const problem = isPermanent
+    ? "connection rejected"
+    : `no node was reachable within ${timeoutMs} ms`;
+  return { code, message: `${problem}: ${reason}` };
 }
 
 /** Returns an error's `applied` field: whether the failed call may have changed data. */

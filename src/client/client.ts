@@ -6,9 +6,7 @@
 import {
   clearTimeout,
   performance,
-  setImmediate,
   setTimeout,
-  sleep,
 } from "../../native-free-engine/base/real-timers.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
@@ -34,6 +32,8 @@ import type {
 } from "./api.ts";
 import { ClusterBucket, type Encodings } from "./bucket.ts";
 import { CallDispatcher } from "./call-dispatcher.ts";
+import { CallQueue } from "./call-queue.ts";
+import { runRequest } from "./client-deps.ts";
 import { requireConsistent } from "./consistent-check.ts";
 import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
 import { Incrementer } from "./increment.ts";
@@ -44,7 +44,6 @@ import {
   checkedFlag,
   checkedKeyEncoding,
   checkedNewBucketProperties,
-  checkedSignal,
   checkedTimeout,
   checkOptions,
   lenientOptions,
@@ -57,7 +56,6 @@ import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
 import type { LocalDatabase, Transport } from "./transport.ts";
 import type { UpdateDeps } from "./update.ts";
-import { UpdateQueue } from "./update-queue.ts";
 import { ClientWatches } from "./watch.ts";
 
 type EncodingOptions = Partial<EncodingOption & KeyEncodingOption>;
@@ -83,7 +81,7 @@ export function connectWithOutageRetries(
   return openClient(endpoints, options, new OutageRetries(attemptMs));
 }
 
-/** Resolves once the client has no request in flight, or after its timeout. */
+/** Resolves once all calls that the client has made so far have ended. */
 export function waitForCalls(client: Client): Promise<void> {
   return ClusterClient.waitForCalls(client as unknown as ClusterClient);
 }
@@ -137,7 +135,7 @@ class ClusterClient
     transport: Transport | undefined,
   ) {
     const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
-    const { callsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
+    const { requestsMax, hedge, ...poolOptions } = resolveConnectOptions(options);
     const local = transport?.local;
     const pool = new ConnectionPool({
       endpoints,
@@ -148,13 +146,14 @@ class ClusterClient
         for (const listener of this.#changeListeners) listener();
       },
     });
-    const calls = new CallDispatcher({ connections: pool, callsMax, hedge, outageRetries });
-    const deps = {
+    const calls = new CallDispatcher({ connections: pool, hedge, outageRetries });
+    const deps: UpdateDeps = {
+      queue: new CallQueue(calls, { timeoutMs: options.timeoutMs, requestsMax }),
+      clears: new Set(),
       calls,
       timeoutMs,
       ring: () => pool.ring,
       checkClock: () => pool.clock.check(),
-      updateQueue: new UpdateQueue(),
       incrementer: new Incrementer(),
       watches: new ClientWatches(pool),
       wallTime: local?.wallTime,
@@ -167,11 +166,8 @@ class ClusterClient
     this.#local = local;
   }
 
-  static async waitForCalls(client: ClusterClient): Promise<void> {
-    const deadline = performance.now() + client.#deps.timeoutMs;
-    // A call of several requests sends its next one in a microtask.
-    await new Promise((resolve) => setImmediate(resolve));
-    while (client.#calls.pendingCount > 0 && performance.now() < deadline) await sleep(1);
+  static waitForCalls(client: ClusterClient): Promise<void> {
+    return client.#deps.queue.waitForCalls();
   }
 
   /** Waits for the ring, and for up to `dcWaitMs` for a node in the requested data centre. */
@@ -267,14 +263,8 @@ class ClusterClient
         `arguments of "${name}" have ${text.length} characters; the limit is ${valueBytesMax / 4}`,
       );
     }
-    const { result } = await this.#deps.calls.run({
-      command: { kind: "admin", name, arguments: text, deadlineMs: 0 },
-      position: undefined,
-      signedContext: undefined,
-      preferred: 0,
-      timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
-      signal: checkedSignal(options.signal),
-    });
+    const command = { kind: "admin", name, arguments: text, deadlineMs: 0 } as const;
+    const { result } = await runRequest(this.#deps, { command }, options);
     if (result.kind !== "answer") throw unexpectedReplyError(result);
     try {
       return JSON.parse(result.json);
@@ -285,6 +275,7 @@ class ClusterClient
 
   async close(): Promise<void> {
     this.#deps.watches.close();
+    this.#deps.queue.close();
     this.#calls.close();
     this.#pool.close();
     await this.#local?.close();

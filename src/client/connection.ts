@@ -29,9 +29,11 @@ import {
   isNodeShutdown,
   type Socket,
 } from "../transport/sockets.ts";
+import { stallThresholdMs } from "./call-clock.ts";
+import { laneCount } from "./lane.ts";
 import { canJoinFrame, routingCostOf } from "./node-ranking.ts";
-import { RequestBatcher } from "./request-batcher.ts";
-import { RequestWindow } from "./request-window.ts";
+import { payloadBytesOf, RequestBatcher } from "./request-batcher.ts";
+import { inFlightMax, RequestWindow } from "./request-window.ts";
 
 export interface NodeReply {
   readonly result: Result;
@@ -39,11 +41,13 @@ export interface NodeReply {
   readonly signedContext: Uint8Array | undefined;
 }
 
-/** The callbacks of one request. At most one of them is called, and only once. */
+/** The callbacks of one request. It ends with at most one call of `onReply` or `onDisconnect`. */
 export interface ReplyListener {
   onReply(reply: NodeReply): void;
   /** Called if the connection closes before the reply. The node may have executed the request. */
   onDisconnect(reason: string): void;
+  /** Called if the request is sent late. Returns its command as of `now`, or undefined to drop it. */
+  onDelayed?(now: number): Command | undefined;
 }
 
 export interface ConnectionDeps {
@@ -65,6 +69,7 @@ const pingAfterMs = 300;
 
 export class Connection {
   readonly address: string;
+  readonly windows = Array.from({ length: laneCount }, () => new RequestWindow());
   readonly #deps: ConnectionDeps;
   readonly #pendingRequests = new NumberTable<ReplyListener>();
   /** The polls of watches. They wait for long, so they are neither load nor a reason to stay open. */
@@ -75,14 +80,18 @@ export class Connection {
   /** True once the connection and the cluster use protocol 3. */
   #supportsBatches = false;
   readonly #redialer: Redialer;
-  readonly #inFlightLimit = new RequestWindow();
   /** `watch-ring` serves as the ping. It omits the time, which a frozen node would read late. */
   readonly #loop = new EventLoopMonitor();
   readonly #silence = new SilenceTimer(() => this.requestRing(), pingAfterMs);
   #sendProgress = 0;
   #lastRequestId = 0;
   /** Messages that wait for the flush at the end of this event-loop turn. */
-  #unsentCount = 0;
+  #unsent: ClientMessage[] = [];
+  #unsentBytes = 0;
+  #firstUnsentAt = 0;
+  #stallCount = 0;
+  /** True while the unsent messages wait for the node to show that the connection is still open. */
+  #awaitsRing = false;
   #isOpen = false;
   #isClosed = false;
   #hasRing = false;
@@ -109,6 +118,7 @@ export class Connection {
         this.#isOpen = true;
         this.#frameWriter = new FrameWriter(this.#socket.version);
         this.#openedAt = performance.now();
+        this.#stallCount = keepAlive.stallCount(this.#openedAt);
         this.#enqueue({ kind: "watch-ring", wallTime: dateNow(), clock: this.#openedAt });
       },
       onMessage: (bytes) => this.#receive(bytes),
@@ -127,9 +137,8 @@ export class Connection {
 
   /** Whether the node is up and the connection has capacity for another request. */
   get isUsable(): boolean {
-    if (!this.isUp || this.#pendingRequests.size >= this.#inFlightLimit.size) return false;
-    const unsentBytes = this.#frameWriter.bufferedBytes + this.#batcher.bufferedBytes;
-    return this.#socket.bufferedBytes + unsentBytes <= bufferedBytesMax;
+    if (!this.isUp || this.#pendingRequests.size >= inFlightMax) return false;
+    return this.#socket.bufferedBytes + this.#unsentBytes <= bufferedBytesMax;
   }
 
   /** True if the node has not answered a ping. It stays true until the node sends anything. */
@@ -150,14 +159,14 @@ export class Connection {
 
   /** Whether a new request would share a frame with requests that are not sent yet. */
   get hasOpenFrame(): boolean {
-    return canJoinFrame(this.#unsentCount);
+    return canJoinFrame(this.#unsent.length);
   }
 
   /** Estimates how long a new request would take. Routing prefers the lowest estimate. */
   expectedLatencyMs(now: number): number {
     const age = Math.max(0, now - this.#lastSampleAt) / latencyHalfLifeMs;
     const latencyMs = age < 1 ? this.#latencyMs : this.#latencyMs * 2 ** -age;
-    return routingCostOf(latencyMs, this.#pendingRequests.size, this.#unsentCount);
+    return routingCostOf(latencyMs, this.#pendingRequests.size, this.#unsent.length);
   }
 
   /** Sends a command and returns its request ID. */
@@ -216,10 +225,6 @@ export class Connection {
     this.#silence.reset();
   }
 
-  adjustWindow(now: number, ms: number, timeoutMs: number): void {
-    this.#inFlightLimit.record(now, ms, timeoutMs);
-  }
-
   recordLatency(ms: number): void {
     this.#latencyMs += 0.1 * (Math.min(ms, deadlineMsMax) - this.#latencyMs);
     this.#minRoundTripMs = Math.min(this.#minRoundTripMs, ms);
@@ -249,15 +254,22 @@ export class Connection {
   }
 
   #enqueue(message: ClientMessage): void {
-    if (this.#supportsBatches && message.kind === "request" && isKeyCommand(message.command))
-      this.#batcher.add(message, message.command);
+    if (message.kind === "request") this.#unsentBytes += payloadBytesOf(message.command);
+    if (this.#unsent.push(message) > 1) return;
+    this.#firstUnsentAt = performance.now();
+    setImmediate(() => this.#flushIfOpen());
+  }
+
+  /** A node closes the connection of a stalled client. A write sent on it would have an unknown outcome. */
+  #flushIfOpen(): void {
+    const stallCount = this.#deps.keepAlive.stallCount(performance.now());
+    if (stallCount === this.#stallCount || !this.#hasRing) this.#flush();
     else {
-      // Messages keep their order.
-      this.#batcher.flush();
-      this.#encode(message);
+      this.#stallCount = stallCount;
+      this.#awaitsRing = true;
+      this.#encode({ kind: "watch-ring" });
+      this.#sendFrames();
     }
-    this.#unsentCount += 1;
-    if (this.#unsentCount === 1) setImmediate(() => this.#flush());
   }
 
   #encode(message: ClientMessage): void {
@@ -266,8 +278,39 @@ export class Connection {
   }
 
   #flush(): void {
-    this.#unsentCount = 0;
+    const now = performance.now();
+    const isDelayed = now - this.#firstUnsentAt > stallThresholdMs;
+    for (const queued of this.#takeUnsent()) {
+      const message = isDelayed ? this.#refreshed(queued, now) : queued;
+      if (this.#supportsBatches && message?.kind === "request" && isKeyCommand(message.command))
+        this.#batcher.add(message, message.command);
+      else if (message !== undefined) {
+        // Messages keep their order.
+        this.#batcher.flush();
+        this.#encode(message);
+      }
+    }
     this.#batcher.flush();
+    this.#sendFrames();
+  }
+
+  #takeUnsent(): readonly ClientMessage[] {
+    const messages = this.#unsent;
+    this.#unsent = [];
+    this.#unsentBytes = 0;
+    this.#awaitsRing = false;
+    return messages;
+  }
+
+  /** The caller's synchronous work has outdated the request's deadline and send time. */
+  #refreshed(message: ClientMessage, now: number): ClientMessage | undefined {
+    if (message.kind !== "request" || message.command.kind === "changes") return message;
+    const { kind, request, signedContext } = message;
+    const command = this.#pendingRequests.get(request)?.onDelayed?.(now);
+    return command && { kind, request, command, signedContext };
+  }
+
+  #sendFrames(): void {
     if (this.#isClosed || !this.#isOpen) return;
     for (const bytes of this.#frameWriter.take()) this.#socket.send(bytes);
   }
@@ -301,6 +344,7 @@ export class Connection {
           supports(message.state, "requestBatches");
         this.#minRoundTripMs = Math.min(this.#minRoundTripMs, performance.now() - this.#openedAt);
         this.#deps.onRingUpdate(message);
+        if (this.#awaitsRing) this.#flush();
         break;
       case "go-away":
         this.#isLeaving = true;
@@ -314,18 +358,23 @@ export class Connection {
   #onClose(reason: string, code?: string): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    const listeners = [this.#pendingRequests, this.#polls].flatMap((table) =>
+    const unsent = this.#takeUnsent().map((message) =>
+      message.kind === "request" ? this.#pendingRequests.take(message.request) : undefined,
+    );
+    const sent = [this.#pendingRequests, this.#polls].flatMap((table) =>
       table.keys().map((request) => table.take(request)),
     );
     this.#deps.onClose(reason, code);
-    if (!this.#hasGoAway || !isNodeShutdown(reason)) {
-      for (const listener of listeners) listener?.onDisconnect(reason);
-      return;
-    }
+    this.#refuse(unsent, failed("CONNECTION_LOST", reason, { retry: "later" }));
     // A stopping node answers every request that it accepted before it sends its close frame. The
     // others crossed its go-away message and were not applied, so any of them can be sent again.
+    if (this.#hasGoAway && isNodeShutdown(reason))
+      this.#refuse(sent, failed("CLOSED", `${this.address} has shut down`));
+    else for (const listener of sent) listener?.onDisconnect(reason);
+  }
+
+  #refuse(listeners: readonly (ReplyListener | undefined)[], result: Result): void {
     this.lastReceivedAt = performance.now();
-    const result = failed("CLOSED", `${this.address} has shut down`);
     for (const listener of listeners) listener?.onReply({ result, signedContext: undefined });
   }
 }

@@ -8,7 +8,7 @@ import type { BucketRecord } from "../core/ring/ring-state.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import { abortedError } from "./call.ts";
-import type { CallRunner, ClientDeps } from "./scan-pages.ts";
+import type { CallRunner, ClientDeps } from "./client-deps.ts";
 
 /** Returns a runner that sends a request only if the bucket is consistent. */
 export function requireConsistent(
@@ -43,14 +43,10 @@ export function requireConsistent(
     });
   return {
     run(request) {
-      const { signal, timeoutMs } = request;
+      const { signal, deadline } = request;
       if (isConsistentInRing() || signal?.aborted) return calls.run(request);
-      lookup ??= askNode(timeoutMs);
+      lookup ??= askNode(deadline.timeoutMs);
       return (signal ? untilAborted(lookup, signal) : lookup).then(() => calls.run(request));
     },
-    get hasSpareCapacity() {
-      return calls.hasSpareCapacity;
-    },
-    batchConcurrency: calls.batchConcurrency,
   };
 }

@@ -44,7 +44,8 @@ export class Hedging {
 
   /** Returns the connection on which to send another attempt now, if the call needs one. */
   chooseTarget(call: Call, now: number): NodeConnection | undefined {
-    const { command, timeoutMs } = call.request;
+    const { command } = call.request;
+    const { timeoutMs } = call.request.deadline;
     const last = call.attempts.at(-1);
     const { hedge } = commandTraits[command.kind];
     if (last === undefined || hedge === "never" || !isRepeatableCall(call)) return undefined;

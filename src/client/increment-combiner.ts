@@ -1,6 +1,7 @@
 /** Combines a client's waiting increments of one key into one write of their sum. */
 import type { Outcome } from "./degraded.ts";
-import type { Combiner } from "./update-batch.ts";
+import { KeyUpdate } from "./update.ts";
+import { batchByShare, type Combiner } from "./update-batch.ts";
 
 /** A larger increment is sent alone, so that its overflow fails no other call. */
 const combinedByMax = 2 ** 32;
@@ -9,11 +10,14 @@ const combinedMagnitudeMax = 2 ** 52;
 
 /** Derives the total of each call from the last one. */
 export const incrementCombiner: Combiner<number, Outcome<number>> = {
-  shareOf: (by) =>
+  startBatch: batchByShare((by) =>
     Math.abs(by) > combinedByMax ? Number.POSITIVE_INFINITY : Math.abs(by) / combinedMagnitudeMax,
-  async write(update, increments, entry) {
+  ),
+  async write(tasks, call) {
+    const update = new KeyUpdate(tasks[0]!.target, call, tasks[0]!.options);
+    const increments = tasks.map(({ change }) => change);
     let later = increments.reduce((sum, by) => sum + by, 0);
-    const { value: total, degraded } = await update.increment(entry, later);
+    const { value: total, degraded } = await update.increment(later);
     return increments.map((by) => {
       later -= by;
       return { status: "fulfilled", value: { value: total - later, degraded } };

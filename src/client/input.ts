@@ -43,9 +43,6 @@ import type {
 } from "./api.ts";
 import { credentialSource } from "./credentials.ts";
 
-/** Default limit on pending calls. It is high because applications often start calls in bulk. */
-const callsMaxDefault = 32_768;
-
 const versionCharactersMax = 64;
 
 type OptionNames<T> = Readonly<Record<keyof T, true>>;
@@ -316,7 +313,7 @@ export function resolveConnectOptions(options: ConnectOptions) {
   }
   return {
     isAware: routing !== "any",
-    callsMax: requestsMax ?? callsMaxDefault,
+    requestsMax,
     credentials: credentialSource(options),
     hedge: hedge !== false,
     dc,
@@ -369,6 +366,10 @@ export function checkedTimeout(input: number | undefined, fallback = deadlineMsD
     return Math.round(timeoutMs);
   const rule = `timeoutMs must be ${deadlineMsMin} to ${deadlineMsMax} milliseconds`;
   throw new ClusterError("DEADLINE_INVALID", `${rule}, got ${describeValue(timeoutMs)}`);
+}
+
+export function checkedOptionalTimeout(input: number | undefined): number | undefined {
+  return input === undefined || input === null ? undefined : checkedTimeout(input);
 }
 
 export function checkedQuorum(name: "r" | "w", input: number | undefined): number | undefined {

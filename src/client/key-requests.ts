@@ -1,6 +1,6 @@
 /** The single-request operations on a bucket: builds requests from bytes and converts replies. */
 
-import { checkedKey, toWireExpiry, toWireTtl } from "../calls/arguments.ts";
+import { toWireExpiry, toWireTtl } from "../calls/arguments.ts";
 import type { Context } from "../calls/context.ts";
 import { newOperation } from "../calls/operation-ids.ts";
 import { builtInResolver, isCustomResolver } from "../calls/resolvers.ts";
@@ -15,26 +15,17 @@ import { isDecimal } from "../core/updates/counter.ts";
 import type { Update } from "../core/updates/update.ts";
 import { ClusterError } from "../errors.ts";
 import type {
-  BytesInput,
   Found,
   GetOptions,
   PutOptions,
   PutSiblingsOptions,
   ReadWriteOptions,
-  SiblingInput,
   Stored,
 } from "./api.ts";
-import type { CallRequest } from "./call.ts";
-import {
-  checkExpiry,
-  checkedContext,
-  checkedQuorum,
-  checkedSiblings,
-  checkedSignal,
-  checkedTimeout,
-} from "./input.ts";
+import type { CallRequest, CallScope } from "./call.ts";
+import type { ClientDeps } from "./client-deps.ts";
+import { checkExpiry, checkedContext, checkedQuorum } from "./input.ts";
 import { applyCustomResolver, applyResolver, foundFromReply, storedFromReply } from "./results.ts";
-import type { ClientDeps } from "./scan-pages.ts";
 
 /** The options of a write, with the internal ones that `expire` and `set` use. */
 export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirst" | "role">;
@@ -57,18 +48,29 @@ export interface ReadWriter {
   readonly supportsReadFirst: boolean;
   /** Whether the bucket is consistent, according to the client's ring. The ring may be stale. */
   readonly isConsistent: boolean;
-  get(key: BytesInput, options: ReadOptions): Promise<Found>;
+  get(key: Key, options: ReadOptions, call: CallScope): Promise<Found>;
   /** Applies an update at the key's owner. Requires the feature `ownerUpdates`. */
-  update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult>;
+  update(
+    key: Key,
+    update: Update,
+    options: ReadWriteOptions,
+    call: CallScope,
+  ): Promise<UpdateResult>;
   /**
    * Takes a validated key and value, and does not copy them. An undefined value deletes the values
    * that `options.context` covers. May throw synchronously.
    */
-  put(key: Key, value: Uint8Array | undefined, options: WriteOptions): Promise<Stored>;
+  put(
+    key: Key,
+    value: Uint8Array | undefined,
+    options: WriteOptions,
+    call: CallScope,
+  ): Promise<Stored>;
   putSiblings(
-    key: BytesInput,
-    siblings: readonly SiblingInput[],
+    key: Key,
+    siblings: readonly ExpiringValue[],
     options: PutSiblingsOptions,
+    call: CallScope,
   ): Promise<Stored>;
 }
 
@@ -104,7 +106,12 @@ export class KeyRequests implements ReadWriter {
     return this.home !== undefined;
   }
 
-  async update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult> {
+  async update(
+    key: Key,
+    update: Update,
+    options: ReadWriteOptions,
+    call: CallScope,
+  ): Promise<UpdateResult> {
     const command: KeyCommand = {
       kind: "update",
       key,
@@ -116,7 +123,7 @@ export class KeyRequests implements ReadWriter {
       deadlineMs: 0,
       trace: options.trace === true,
     };
-    const reply = await this.#deps.calls.run(this.#request(command, options));
+    const reply = await this.#deps.calls.run(this.#request(command, call));
     const { result } = reply;
     return {
       stored: storedFromReply(reply),
@@ -124,13 +131,12 @@ export class KeyRequests implements ReadWriter {
     };
   }
 
-  get(key: BytesInput, options: ReadOptions): Promise<Found> {
+  get(key: Key, options: ReadOptions, call: CallScope): Promise<Found> {
     try {
       const { resolve } = options;
-      const checked = checkedKey(this.#name, key);
       return this.#deps.calls
-        .run(this.#readRequest(checked, options))
-        .then((reply) => this.#resolve(foundFromReply(reply, checked.bytes), resolve));
+        .run(this.#readRequest(key, options, call))
+        .then((reply) => this.#resolve(foundFromReply(reply, key.bytes), resolve));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -143,30 +149,35 @@ export class KeyRequests implements ReadWriter {
     return applyResolver(found, builtInResolver(resolve));
   }
 
-  put(key: Key, value: Uint8Array | undefined, options: WriteOptions): Promise<Stored> {
-    const request = this.#writeRequest(key, value, options);
+  put(
+    key: Key,
+    value: Uint8Array | undefined,
+    options: WriteOptions,
+    call: CallScope,
+  ): Promise<Stored> {
+    const request = this.#writeRequest(key, value, options, call);
     if (request.signedContext?.length !== 0 || !this.isConsistent)
       return this.#deps.calls.run(request).then(storedFromReply);
     // An empty context covers no value, but a node would take it for an unconditional write.
     const update = replacementOf(value, options, { kind: "absent" });
-    return this.update(key, update, options).then(({ stored }) => stored);
+    return this.update(key, update, options, call).then(({ stored }) => stored);
   }
 
   async putSiblings(
-    key: BytesInput,
-    siblings: readonly SiblingInput[],
+    key: Key,
+    siblings: readonly ExpiringValue[],
     options: PutSiblingsOptions,
+    call: CallScope,
   ): Promise<Stored> {
-    const older = checkedSiblings(siblings);
+    const older = [...siblings];
     const newest = older.pop()!;
     const expiring = { ...options, expiresAt: newest.expiresAt || Number.POSITIVE_INFINITY };
-    if (older.length === 0 && this.isConsistent)
-      return this.put(checkedKey(this.#name, key), newest.value, expiring);
-    const request = this.#writeRequest(checkedKey(this.#name, key), newest.value, expiring, older);
+    if (older.length === 0 && this.isConsistent) return this.put(key, newest.value, expiring, call);
+    const request = this.#writeRequest(key, newest.value, expiring, call, older);
     return storedFromReply(await this.#deps.calls.run(request));
   }
 
-  #readRequest(key: Key, options: ReadOptions): CallRequest {
+  #readRequest(key: Key, options: ReadOptions, call: CallScope): CallRequest {
     const command: KeyCommand = {
       kind: "get",
       key,
@@ -177,13 +188,14 @@ export class KeyRequests implements ReadWriter {
       watermark: options.withWatermark ? "wanted" : "unwanted",
       atOwner: options.atOwner,
     };
-    return this.#request(command, options);
+    return this.#request(command, call);
   }
 
   #writeRequest(
     key: Key,
     value: Uint8Array | undefined,
     options: WriteOptions,
+    call: CallScope,
     olderSiblings?: readonly ExpiringValue[],
   ): CallRequest {
     const context = checkedContext(options.context);
@@ -207,12 +219,12 @@ export class KeyRequests implements ReadWriter {
       deadlineMs: 0,
       trace: options.trace === true,
     };
-    return this.#request(command, options, context);
+    return this.#request(command, call, context);
   }
 
   #request(
     command: KeyCommand,
-    options: ReadOptions | WriteOptions,
+    { lane, deadline, signal }: CallScope,
     context?: Context,
   ): CallRequest {
     return {
@@ -221,8 +233,9 @@ export class KeyRequests implements ReadWriter {
       bucket: this,
       signedContext: context?.bytes,
       preferred: context?.fastest ?? 0,
-      timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
-      signal: checkedSignal(options.signal),
+      lane,
+      deadline,
+      signal,
     };
   }
 

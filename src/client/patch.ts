@@ -16,8 +16,8 @@ import type { BytesInput, Stored } from "./api.ts";
 import { checkedValue, isOptionsObject } from "./input.ts";
 import { withKey } from "./key-errors.ts";
 import { withoutVersion } from "./results.ts";
-import type { KeyUpdate } from "./update.ts";
-import type { Combiner } from "./update-batch.ts";
+import { KeyUpdate } from "./update.ts";
+import { batchByShare, type Combiner } from "./update-batch.ts";
 
 /** A field's value as valid JSON text. */
 class JsonText {
@@ -93,8 +93,12 @@ function objectText(fields: Patch["fields"]): string {
 
 /** Writes the last value that the patches give each field. */
 export const patchCombiner: Combiner<Patch, Stored> = {
-  shareOf: ({ fields, bytes }) => Math.max(fields.size / fieldsMax, bytes.length / valueBytesMax),
-  async write(update, patches) {
+  startBatch: batchByShare(({ fields, bytes }) =>
+    Math.max(fields.size / fieldsMax, bytes.length / valueBytesMax),
+  ),
+  async write(tasks, call) {
+    const update = new KeyUpdate(tasks[0]!.target, call, tasks[0]!.options);
+    const patches = tasks.map(({ change }) => change);
     // Removals at the end go alone. They must succeed where a write is over the limit, and must not
     // cancel the writes that create the key.
     const end = patches.findLastIndex(writesField) + 1;

@@ -4,7 +4,6 @@
  */
 
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
-import { deadlineAfter } from "../calls/arguments.ts";
 import type { Context } from "../calls/context.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "../calls/resolvers.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../calls/siblings.ts";
@@ -25,16 +24,17 @@ import {
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./api.ts";
+import type { ClientDeps } from "./client-deps.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import type { Outcome } from "./degraded.ts";
-import { checkedContext, checkedTimeout, checkedValue } from "./input.ts";
+import { checkedContext, checkedSiblings, checkedValue } from "./input.ts";
 import { conflictError } from "./key-errors.ts";
+import { hasLaterUpdate } from "./key-order.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
+import type { QueuedCall } from "./queued-call.ts";
 import { withDegraded } from "./results.ts";
 import { scanForKey } from "./scan.ts";
-import type { ClientDeps } from "./scan-pages.ts";
-import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 
 /** Maximum read-merge-write rounds of one update while other clients keep creating siblings. */
 const mergeRoundsMax = 16;
@@ -47,7 +47,6 @@ const usualRoundMsMax = 500;
 
 const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
 
-type Deps = ClientDeps & { readonly updateQueue: UpdateQueue };
 /** A key's new value. Undefined deletes the key. */
 type NewValue = BytesInput | undefined;
 export type ChangeFunction = (found: Found) => NewValue | Promise<NewValue>;
@@ -55,22 +54,32 @@ export type ChangeFunction = (found: Found) => NewValue | Promise<NewValue>;
 type SiblingMerger = (found: Found) => Uint8Array | undefined;
 /** Reads a key, applies a change, writes the result and merges any new siblings. */
 export class ReadThenWrite {
-  /** The rest of the call's timeout. */
-  remainingMs: () => number;
   /** Makes the key's first owner coordinate the reads. */
   readsAtOwner: true | undefined;
-  readonly #deps: Deps;
+  readonly #deps: ClientDeps;
   readonly #bucketOrSession: ReadWriter;
   readonly #key: Key;
   readonly #options: IncrementOptions;
+  readonly #call: QueuedCall;
   #backoffCount = 0;
 
-  constructor(deps: Deps, target: ReadWriter, key: Key, options: IncrementOptions) {
+  constructor(
+    deps: ClientDeps,
+    target: ReadWriter,
+    key: Key,
+    options: IncrementOptions,
+    call: QueuedCall,
+  ) {
     this.#deps = deps;
     this.#bucketOrSession = target;
     this.#key = key;
     this.#options = options;
-    this.remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, deps.timeoutMs));
+    this.#call = call;
+  }
+
+  /** The rest of the call's timeout, but at least `deadlineMsMin`. */
+  remainingMs(): number {
+    return Math.max(deadlineMsMin, Math.round(this.#call.deadline.remainingMs()));
   }
 
   /** Whether this update uses the last-write-wins resolver, which keeps only one sibling. */
@@ -78,7 +87,7 @@ export class ReadThenWrite {
     return this.#builtInResolver() === lww && !this.#bucketOrSession.isConsistent;
   }
 
-  async changeAndMerge(entry: QueuedUpdate, change: ChangeFunction): Promise<Stored> {
+  async changeAndMerge(change: ChangeFunction): Promise<Stored> {
     const { stored, value } = await this.run(
       async (found, value) => ({ stored: await this.write(value, found), value }),
       change,
@@ -95,11 +104,11 @@ export class ReadThenWrite {
       return this.#repeatUntilNoSiblings(stored, value, change).catch(throwAsApplied);
     // Ignore a failure to merge siblings. The change is already stored, and an error could make
     // the caller apply it twice.
-    return this.#mergeSiblings(entry, stored, value, merge).catch(() => stored);
+    return this.#mergeSiblings(stored, value, merge).catch(() => stored);
   }
 
   /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
-  async expire(entry: QueuedUpdate, ttlMs: number): Promise<Outcome<boolean>> {
+  async expire(ttlMs: number): Promise<Outcome<boolean>> {
     let degraded: boolean | undefined;
     const rewrite = async (found: Found) => {
       degraded = found.degraded;
@@ -114,8 +123,13 @@ export class ReadThenWrite {
       const siblings = values.map((value) => ({ value, expiresAt }));
       const stored =
         values.length === 1
-          ? await this.#bucketOrSession.put(this.#key, value, { ...options, ttlMs })
-          : await this.#bucketOrSession.putSiblings(this.#key.bytes, siblings, options);
+          ? await this.#bucketOrSession.put(this.#key, value, { ...options, ttlMs }, this.#call)
+          : await this.#bucketOrSession.putSiblings(
+              this.#key,
+              checkedSiblings(siblings),
+              options,
+              this.#call,
+            );
       return { value, stored };
     };
     const written = await this.run(rewrite);
@@ -123,7 +137,7 @@ export class ReadThenWrite {
     if (this.#isLww) return { value: true, degraded };
     // Clients that change the TTL concurrently each write a copy of the value, so merge the
     // copies. Ignore a failure to merge, because the new TTL is already stored.
-    await this.#mergeSiblings(entry, written.stored, written.value, mergeIdenticalValues).catch(
+    await this.#mergeSiblings(written.stored, written.value, mergeIdenticalValues).catch(
       () => undefined,
     );
     return { value: true, degraded };
@@ -150,10 +164,7 @@ export class ReadThenWrite {
   }
 
   async #applyChange(change: ChangeFunction, found: Found): Promise<Uint8Array | undefined> {
-    const remainingMs = this.remainingMs();
-    const value = await change(found);
-    // Time spent in the caller's function does not count towards the timeout.
-    this.remainingMs = deadlineAfter(remainingMs);
+    const value = await this.#deps.queue.runFunction(this.#call, () => change(found));
     return value === undefined ? undefined : checkedValue(value);
   }
 
@@ -220,25 +231,19 @@ export class ReadThenWrite {
    * Replaces the key's siblings with their merged value, so that readers need no resolver. Leaves
    * the merge to a later update if one is queued or has already overwritten the value `written`.
    *
-   * `entry` must be at the head of the key's queue. A later call would otherwise read before the
+   * The call holds its key meanwhile. A later call would otherwise read before the
    * merge writes, and the merged value would survive that call.
    */
-  async #mergeSiblings(
-    entry: QueuedUpdate,
-    first: Stored,
-    written: Uint8Array,
-    merge: SiblingMerger,
-  ): Promise<Stored> {
+  async #mergeSiblings(first: Stored, written: Uint8Array, merge: SiblingMerger): Promise<Stored> {
     let stored = first;
     let ownValue = written;
     const ownValueHasSiblings = ({ values }: Found): boolean =>
       values.length > 1 && values.some((value) => Buffer.compare(value, ownValue) === 0);
-    const { updateQueue } = this.#deps;
-    const isLast = (): boolean => updateQueue.lastQueued(entry.name) === entry;
+    const isLast = (): boolean => !hasLaterUpdate(this.#call);
     for (let round = 1; round < mergeRoundsMax && isLast(); round++) {
       const startedAt = performance.now();
       if (!ownValueHasSiblings(await this.read()) || !isLast()) break;
-      await this.backOff(startedAt, updateQueue.nextQueued(entry.name));
+      await this.backOff(startedAt, true);
       if (!isLast()) break;
       const found = await this.read();
       const merged = isLast() && ownValueHasSiblings(found) ? merge(found) : undefined;
@@ -257,10 +262,9 @@ export class ReadThenWrite {
   }
 
   read(): Promise<Found> {
-    const { signal, strict, r, resolve } = this.#options;
-    const atOwner = this.readsAtOwner;
-    const options = { signal, strict, r, resolve, atOwner, timeoutMs: this.remainingMs() };
-    return this.#bucketOrSession.get(this.#key.bytes, options);
+    const { strict, r, resolve } = this.#options;
+    const options = { strict, r, resolve, atOwner: this.readsAtOwner };
+    return this.#bucketOrSession.get(this.#key, options, this.#call);
   }
 
   /**
@@ -273,7 +277,10 @@ export class ReadThenWrite {
       value === undefined ? {} : (expiry ?? (await this.defaultExpiry(found)));
     const rank = expiry === undefined ? this.#rankOfChange(found) : ({ role: "set" } as const);
     const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt };
-    return withDegraded(await this.#bucketOrSession.put(this.#key, value, options), found);
+    return withDegraded(
+      await this.#bucketOrSession.put(this.#key, value, options, this.#call),
+      found,
+    );
   }
 
   /** A change must lose to a value that its read could not reach. */
@@ -285,15 +292,15 @@ export class ReadThenWrite {
   }
 
   #writeOptions({ context }: Found): PutOptions {
-    const { w, strict, trace, signal } = this.#options;
-    return { w, strict, trace, signal, context, timeoutMs: this.remainingMs() };
+    const { w, strict, trace } = this.#options;
+    return { w, strict, trace, context };
   }
 
   async expiresAt(found: Found): Promise<number | undefined> {
     // Under cluster protocol 1, `get` returns no expiry times. Read them with a scan instead.
     const source = found.expiries
       ? found
-      : await scanForKey(this.#deps, this.#key, this.remainingMs, this.#options.signal);
+      : await scanForKey(this.#deps, this.#key, () => this.remainingMs(), this.#call.signal);
     return source && expiryOf(source, this.#isLww);
   }
 
@@ -311,14 +318,14 @@ export class ReadThenWrite {
     return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - dateNow())) };
   }
 
-  backOff(roundStartedAt: number, wakeUp?: Promise<void>): Promise<void> {
+  backOff(roundStartedAt: number, yields = false): Promise<void> {
     const roundMs = performance.now() - roundStartedAt;
     this.#backoffCount += 1;
     const ms = roundMs * Math.min(backoffFactorMax, 2 ** this.#backoffCount);
-    return this.#deps.updateQueue.sleep(
+    return this.#deps.queue.sleep(
+      this.#call,
       Math.random() * Math.min(ms, backoffFractionMax * this.remainingMs()),
-      this.#options.signal,
-      wakeUp,
+      yields,
     );
   }
 }

@@ -4,7 +4,7 @@
  * hedging apply to each key.
  */
 import { requestBatchBytesMax, requestsPerBatchMax } from "../core/base/limits.ts";
-import type { KeyCommand } from "../core/commands.ts";
+import { type Command, isKeyCommand, type KeyCommand } from "../core/commands.ts";
 import type { ClientMessage, MessageOf } from "../core/messages.ts";
 import { valueBytesIn } from "../core/updates/atomic.ts";
 
@@ -17,11 +17,6 @@ export class RequestBatcher {
 
   constructor(emit: (message: ClientMessage) => void) {
     this.#emit = emit;
-  }
-
-  /** The size of the keys, values and contexts that wait for `flush`. */
-  get bufferedBytes(): number {
-    return this.#bytes;
   }
 
   /** `command` is the request's command. A request above the byte limit is sent alone. */
@@ -42,7 +37,9 @@ export class RequestBatcher {
   }
 }
 
-function payloadBytesOf(command: KeyCommand): number {
+/** The size of the keys and values that a command carries. */
+export function payloadBytesOf(command: Command): number {
+  if (!isKeyCommand(command)) return 0;
   let bytes = command.key.bytes.length;
   if (command.kind === "get") return bytes;
   if (command.kind === "atomic")
@@ -50,8 +47,11 @@ function payloadBytesOf(command: KeyCommand): number {
       (sum, { key }) => sum + key.bytes.length,
       valueBytesIn(command.operations),
     );
-  if (command.kind === "update")
-    return bytes + (command.update.kind === "set" ? command.update.value.length : 0);
+  if (command.kind === "update") {
+    const { update } = command;
+    if (update.kind === "patch") return bytes + update.fields.length;
+    return bytes + (update.kind === "set" ? update.value.length : 0);
+  }
   bytes += command.value?.length ?? 0;
   if (command.olderSiblings !== undefined)
     for (const { value } of command.olderSiblings) bytes += value.length;

@@ -1,50 +1,79 @@
 /**
- * An adaptive limit on the in-flight requests of one connection. Without it, an overloaded node's
- * queue grows until every request times out, even after the load drops. Excess calls wait in the
- * client instead.
+ * An adaptive limit on the in-flight requests of one connection and lane. Without it, an overloaded
+ * node's queue grows until every request times out. Excess calls wait in the client instead.
  *
- * As in CoDel (Nichols and Jacobson, Controlling Queue Delay, ACM Queue 10/5, 2012), the signal is
- * the minimum latency of an interval, because one slow reply does not indicate a queue.
+ * Like TCP's congestion window, it starts small and grows with replies. It shrinks when replies take
+ * twice as long as they do with a small window, because further requests then only queue in the node.
  */
 
 /** Maximum in-flight requests per connection. It is just below the server's limit of 1,024. */
 export const inFlightMax = 1_000;
-const inFlightMin = 64;
-const resizeIntervalMs = 100;
-/** A reply is late if it takes more than this fraction of the call's timeout. */
-const lateFraction = 0.25;
-/** The latency that the in-flight limit aims for, as a fraction of the call's timeout. */
-const targetFraction = lateFraction / 2;
-const growthFactor = 1.25;
+/** Leaves room for the other lanes, and for retries. */
+export const windowMax = 768;
+/** Latency alone never takes a window below this size: a slow disk is no faster with fewer writes. */
+export const initialWindow = 64;
+const windowMin = 4;
+/** A request counts once more for each of these. */
+const bytesPerRequest = 8 << 10;
+/** A faster reply always lets the window grow. */
+const targetMsMin = 60;
+/** After a refusal, the window grows at this fraction of its usual rate, for `recoveryMs`. */
+const recoveryRate = 1 / 8;
+const recoveryMs = 2_000;
 
 export function isLate(ms: number, timeoutMs: number): boolean {
-  return ms > lateFraction * timeoutMs;
+  return ms > timeoutMs / 4;
+}
+
+export function requestCostOf(payloadBytes: number): number {
+  return 1 + Math.floor(payloadBytes / bytesPerRequest);
 }
 
 export class RequestWindow {
-  #size = inFlightMax;
-  #intervalStart = 0;
-  /** The lowest ratio of latency to timeout among the requests of the current interval. */
-  #minTimeoutFraction = Number.POSITIVE_INFINITY;
+  #size = initialWindow;
+  #inFlight = 0;
+  /** The latency without a queue: the lowest since the window was last small. */
+  #baseMs = Number.POSITIVE_INFINITY;
+  #refusedAt = Number.NEGATIVE_INFINITY;
 
   get size(): number {
     return this.#size;
   }
 
-  /** Records a request that succeeded or timed out after `ms`. */
-  record(now: number, ms: number, timeoutMs: number): void {
-    // Ignore requests sent before the limit last changed: their latency reflects the old limit.
-    if (now - ms < this.#intervalStart) return;
-    this.#minTimeoutFraction = Math.min(this.#minTimeoutFraction, ms / timeoutMs);
-    if (now - this.#intervalStart < resizeIntervalMs) return;
-    const size = Math.ceil(this.#size * this.#resizeFactor);
-    this.#size = Math.max(inFlightMin, Math.min(inFlightMax, size));
-    this.#intervalStart = now;
-    this.#minTimeoutFraction = Number.POSITIVE_INFINITY;
+  get isFull(): boolean {
+    return this.#inFlight >= this.#size;
   }
 
-  get #resizeFactor(): number {
-    if (this.#minTimeoutFraction > lateFraction) return targetFraction / this.#minTimeoutFraction;
-    return this.#minTimeoutFraction < targetFraction ? growthFactor : 1;
+  /** Returns the cost in flight, including this request. */
+  add(cost: number): number {
+    this.#inFlight += cost;
+    return this.#inFlight;
+  }
+
+  remove(cost: number): void {
+    this.#inFlight -= cost;
+  }
+
+  /** Records a request that was served or timed out. `load` is the result of its `add`. */
+  recordReply(
+    now: number,
+    { sentAt, cost, load }: Readonly<Record<"sentAt" | "cost" | "load", number>>,
+    timeoutMs: number,
+  ): void {
+    const ms = now - sentAt;
+    const isSmall = this.#size <= initialWindow && load - cost < initialWindow;
+    this.#baseMs = isSmall ? ms : Math.min(this.#baseMs, ms);
+    const isSlow = isLate(ms, timeoutMs) || ms > Math.max(targetMsMin, 2 * this.#baseMs);
+    const growth = sentAt - this.#refusedAt < recoveryMs ? recoveryRate * cost : cost;
+    if (this.#size < initialWindow) this.#size = Math.min(initialWindow, this.#size + growth);
+    else if (isSlow) this.#size = Math.max(initialWindow, this.#size - cost / 2);
+    // A reply under a light load does not show that the node can take more.
+    else if (2 * load > this.#size) this.#size = Math.min(windowMax, this.#size + growth);
+  }
+
+  /** Shrinks the window towards what the node has accepted. */
+  recordRefusal(now: number, cost: number): void {
+    this.#size = Math.max(windowMin, this.#size - cost);
+    this.#refusedAt = now;
   }
 }

@@ -7,19 +7,10 @@ import type { KeyRange } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
 import type { SnapshotPlan } from "../core/base/snapshot.ts";
 import type { Command, PageEntry, ResultOf } from "../core/commands.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { CallRequest } from "./call.ts";
-import type { CallDispatcher } from "./call-dispatcher.ts";
+import { type ClientDeps, runRequest } from "./client-deps.ts";
 import { unexpectedReplyError } from "./results.ts";
-
-export type CallRunner = Pick<CallDispatcher, "run" | "hasSpareCapacity" | "batchConcurrency">;
-
-export interface ClientDeps {
-  readonly calls: CallRunner;
-  readonly timeoutMs: number;
-  ring(): RingState | undefined;
-}
 
 /** The validated options of a scan. */
 export interface ScanSpec {
@@ -52,7 +43,7 @@ export interface ScanSpec {
   /** True if the scan has bounds or is reversed, so that token order cannot serve it. */
   readonly needsKeyOrder: boolean;
   readonly limit: number;
-  readonly timeoutMs: number;
+  readonly timeoutMs: number | undefined;
   readonly signal: AbortSignal | undefined;
 }
 
@@ -63,12 +54,12 @@ type Page = ResultOf<"page">;
 const prefetchPartitions = 8;
 
 /** Yields a bucket's pages in key order. Fetches the next page while the caller reads one. */
-export async function* keyOrderPages({ calls }: ClientDeps, scan: ScanSpec, bucket: string): Pages {
+export async function* keyOrderPages(deps: ClientDeps, scan: ScanSpec, bucket: string): Pages {
   let remaining = scan.limit;
   const fetchPage = (after: Key | undefined): Promise<Page> => {
     const bounds = { limit: Math.min(remaining, pageKeysMax), deadlineMs: 0 };
     const command = keyOrderCommand({ ...scan, bucket }, after, bounds);
-    return prefetch(requestPage(calls, scan, command, undefined));
+    return prefetch(requestPage(deps, scan, command, undefined));
   };
   let pending = remaining > 0 ? fetchPage(scan.after) : undefined;
   while (pending !== undefined) {
@@ -83,8 +74,8 @@ export async function* keyOrderPages({ calls }: ClientDeps, scan: ScanSpec, buck
  * Yields the pages of all partitions. While the client has spare capacity, it prefetches the first
  * page of the next partitions. Prefetching makes a scan of 600 keys four times as fast.
  */
-export async function* tokenOrderPages({ calls, ring }: ClientDeps, scan: ScanSpec): Pages {
-  const partitions = ring()?.owners.length ?? partitionsDefault;
+export async function* tokenOrderPages(deps: ClientDeps, scan: ScanSpec): Pages {
+  const partitions = deps.ring()?.owners.length ?? partitionsDefault;
   // A scan with a limit may end early, so it does not prefetch.
   const prefetchMax = scan.limit === Number.POSITIVE_INFINITY ? prefetchPartitions : 1;
   const firstPages: Promise<Page>[] = [];
@@ -94,11 +85,11 @@ export async function* tokenOrderPages({ calls, ring }: ClientDeps, scan: ScanSp
   const fetchPage = (partition: number, after: Key | undefined): Promise<Page> => {
     const command = pageCommand(scan, partition, Math.min(remaining, pageKeysMax), after);
     const position = { high: partition * (0x100000000 / partitions) };
-    return prefetch(requestPage(calls, scan, command, position));
+    return prefetch(requestPage(deps, scan, command, position));
   };
   for (let partition = firstPartition; partition < partitions && remaining > 0; partition++) {
     const end = Math.min(partitions, partition + prefetchMax);
-    while (nextToFetch < end && (nextToFetch === partition || calls.hasSpareCapacity)) {
+    while (nextToFetch < end && (nextToFetch === partition || deps.queue.hasSpareCapacity)) {
       firstPages.push(
         fetchPage(nextToFetch, nextToFetch === firstPartition ? scan.after : undefined),
       );
@@ -141,14 +132,13 @@ function pageCommand(scan: ScanSpec, partition: number, limit: number, after?: K
 }
 
 export async function requestPage(
-  calls: CallRunner,
+  deps: ClientDeps,
   { timeoutMs, signal, retries = 0 }: Pick<ScanSpec, "timeoutMs" | "signal" | "retries">,
   command: Command,
   position: CallRequest["position"],
 ): Promise<Page> {
-  const request = { command, position, signedContext: undefined, preferred: 0, timeoutMs, signal };
   const { result } = await retry(
-    () => calls.run(request),
+    () => runRequest(deps, { command, position }, { timeoutMs, signal }),
     (error, attempts) =>
       attempts <= retries && isClusterError(error, "READ_TIMEOUT") ? 0 : undefined,
   ).catch((error: unknown) => Promise.reject(toPageError(error)));

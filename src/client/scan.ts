@@ -27,20 +27,21 @@ import type {
   ScanOptions,
   SnapshotOptions,
 } from "./api.ts";
+import type { ClientDeps } from "./client-deps.ts";
 import {
   checkBucket,
   checkedBound,
   checkedFlag,
   checkedLimit,
+  checkedOptionalTimeout,
   checkedQuorum,
   checkedSignal,
-  checkedTimeout,
   checkOptions,
 } from "./input.ts";
+import { NameRange } from "./key-names.ts";
 import { foundFromScan } from "./results.ts";
 import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
 import {
-  type ClientDeps,
   keyOrderPages,
   type Pages,
   requestPage,
@@ -67,6 +68,7 @@ export function scanBucket<T>(
   let isComplete = false;
   async function* run(): AsyncGenerator<T> {
     if (scan.limit === 0) return;
+    await waitForEarlierWrites(deps, scan, bucket);
     let count = 0;
     // One more key shows whether the scan ends at its limit, and so needs no cursor.
     const withNextKey = { ...scan, limit: scan.limit + 1 };
@@ -88,6 +90,17 @@ export function scanBucket<T>(
   const get = () => (isComplete ? undefined : formatCursor(scan, position));
   const members = { cursor: { get }, toArray: { value: () => toArray(items) } };
   return Object.defineProperties(items, members) as typeof items & ResumableScan<T>;
+}
+
+/** A listing shows the writes that its client called before it, even if they were not awaited. */
+function waitForEarlierWrites(
+  { queue, clears }: ClientDeps,
+  scan: ScanSpec,
+  bucket: string,
+): Promise<void> {
+  const range = new NameRange(bucket, scan.range);
+  const names = [...clears].flatMap((clear) => (clear.range.overlaps(range) ? [clear.name] : []));
+  return queue.waitForWrites((name) => range.has(name) || names.includes(name), scan);
 }
 
 export function exportEntries(
@@ -159,7 +172,7 @@ export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): P
  * Yields a bucket's pages in key order. During an upgrade the nodes have no key index yet. A scan
  * that has not started and does not need key order then changes `position.order` to token order.
  */
-async function* bucketPages(
+export async function* bucketPages(
   deps: ClientDeps,
   scan: ScanSpec,
   bucket: string,
@@ -183,7 +196,7 @@ async function* bucketPages(
   yield* tokenOrderPages(deps, resumed);
 }
 
-function toScanSpec(
+export function toScanSpec(
   deps: ClientDeps,
   bucket: string | undefined,
   options: OrderedScanOptions,
@@ -204,25 +217,25 @@ function toScanSpec(
     needsKeyOrder: requiresKeyOrder(bounds, reverse),
     limit: checkedLimit(options.limit),
     r: checkedListingQuorum(deps.ring(), checkedQuorum("r", options.r)),
-    timeoutMs: checkedTimeout(options.timeoutMs, deps.timeoutMs),
+    timeoutMs: checkedOptionalTimeout(options.timeoutMs),
     signal: checkedSignal(options.signal),
   };
 }
 
 /** Finds one key by scanning its partition, which is far slower than a `get`. */
 export async function scanForKey(
-  { calls, ring }: ClientDeps,
+  deps: ClientDeps,
   key: Key,
   remainingMs: () => number,
   signal: AbortSignal | undefined,
 ): Promise<Found | undefined> {
-  const partition = partitionOf(key, ring()?.owners.length ?? partitionsDefault);
+  const partition = partitionOf(key, deps.ring()?.owners.length ?? partitionsDefault);
   const { bucket, bytes: prefix } = key;
   const bounds = { limit: pageKeysMax, deadlineMs: 0 };
   let after: Key | undefined;
   do {
     const command = tokenOrderCommand({ bucket, prefix }, { partition, after }, bounds);
-    const page = await requestPage(calls, { timeoutMs: remainingMs(), signal }, command, key);
+    const page = await requestPage(deps, { timeoutMs: remainingMs(), signal }, command, key);
     const entry = page.entries.find((one) => one.key.bytes.length === prefix.length);
     if (entry !== undefined) return foundFromScan(entry);
     after = page.next;

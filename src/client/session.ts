@@ -7,28 +7,19 @@
  * repeated with the GC watermark in its context, which covers those writes.
  */
 
-import { copyInputBytes, deadlineAfter } from "../calls/arguments.ts";
 import { Context } from "../calls/context.ts";
 import { setBounded } from "../core/base/bounded-map.ts";
 import { parseBoundedJson } from "../core/base/json-limits.ts";
 import type { Key } from "../core/base/key.ts";
+import type { ExpiringValue } from "../core/commands.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import type { Update } from "../core/updates/update.ts";
 import { isConsistentContext } from "../core/versions/ballots.ts";
 import { type CausalContext, includesContext } from "../core/versions/versions.ts";
 import { hasWatermark } from "../core/versions/watermark-context.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
-import type {
-  BytesInput,
-  Found,
-  GetOptions,
-  PutOptions,
-  PutSiblingsOptions,
-  ReadWriteOptions,
-  SiblingInput,
-  Stored,
-} from "./api.ts";
-import { checkedTimeout } from "./input.ts";
+import type { Found, PutOptions, PutSiblingsOptions, ReadWriteOptions, Stored } from "./api.ts";
+import type { CallScope } from "./call.ts";
 import type { ReadOptions, ReadWriter, UpdateResult } from "./key-requests.ts";
 
 /** Maximum number of keys that a session tracks, with LRU eviction. */
@@ -36,7 +27,6 @@ const keysMax = 10_000;
 
 export interface ClusterSessionDeps {
   readonly bucket: ReadWriter;
-  readonly timeoutMs: number;
   /** The replication factor, which is the largest read quorum. */
   n(): number;
 }
@@ -62,10 +52,15 @@ export class ClusterSession implements ReadWriter {
     return this.#deps.bucket.isConsistent;
   }
 
-  async update(key: Key, update: Update, options: ReadWriteOptions): Promise<UpdateResult> {
+  async update(
+    key: Key,
+    update: Update,
+    options: ReadWriteOptions,
+    call: CallScope,
+  ): Promise<UpdateResult> {
     const changesRead = update.kind === "patch" || update.kind === "expire";
-    const sent = changesRead ? await this.#withSufficientQuorum(key, options) : options;
-    const result = await this.#deps.bucket.update(key, update, sent);
+    const sent = changesRead ? await this.#withSufficientQuorum(key, options, call) : options;
+    const result = await this.#deps.bucket.update(key, update, sent, call);
     this.#recordContext(toHex(key.bytes), result.stored);
     return result;
   }
@@ -74,27 +69,28 @@ export class ClusterSession implements ReadWriter {
    * A patch or an expire changes only what the owner's read finds. Returns options under which that
    * read has found the session's writes.
    */
-  async #withSufficientQuorum(key: Key, options: ReadWriteOptions): Promise<ReadWriteOptions> {
+  async #withSufficientQuorum(
+    key: Key,
+    options: ReadWriteOptions,
+    call: CallScope,
+  ): Promise<ReadWriteOptions> {
     if (!this.#contextsByKey.has(toHex(key.bytes))) return options;
-    const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
-    const { r } = await this.#read(key.bytes, { ...options, atOwner: true });
-    return { ...options, r, timeoutMs: remainingMs() };
+    const { r } = await this.#read(key, { ...options, atOwner: true }, call);
+    return { ...options, r };
   }
 
-  async get(key: BytesInput, options: GetOptions = {}): Promise<Found> {
-    return (await this.#read(key, options)).found;
+  async get(key: Key, options: ReadOptions, call: CallScope): Promise<Found> {
+    return (await this.#read(key, options, call)).found;
   }
 
   /** Also returns the quorum of the last read. */
-  async #read(key: BytesInput, options: ReadOptions) {
-    const bytes = copyInputBytes(key, "key");
-    const hexKey = toHex(bytes);
-    const remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, this.#deps.timeoutMs));
+  async #read(key: Key, options: ReadOptions, call: CallScope) {
+    const hexKey = toHex(key.bytes);
     const withWatermark = this.#seenContexts(hexKey).some(hasWatermark);
-    let found = await this.#deps.bucket.get(bytes, { ...options, withWatermark });
+    let found = await this.#deps.bucket.get(key, { ...options, withWatermark }, call);
     const readAgain = (r: number | undefined): Promise<Found> =>
       this.#deps.bucket
-        .get(bytes, { ...options, r, timeoutMs: remainingMs(), withWatermark: true })
+        .get(key, { ...options, r, withWatermark: true }, call)
         .catch((cause: unknown) => {
           throw isQuorumFailure(cause) ? staleReplicasError(cause) : cause;
         });
@@ -110,18 +106,26 @@ export class ClusterSession implements ReadWriter {
     return { found: this.#recordContext(hexKey, found), r: lastR };
   }
 
-  async put(key: Key, value: Uint8Array | undefined, options: PutOptions): Promise<Stored> {
-    return this.#recordContext(toHex(key.bytes), await this.#deps.bucket.put(key, value, options));
+  async put(
+    key: Key,
+    value: Uint8Array | undefined,
+    options: PutOptions,
+    call: CallScope,
+  ): Promise<Stored> {
+    return this.#recordContext(
+      toHex(key.bytes),
+      await this.#deps.bucket.put(key, value, options, call),
+    );
   }
 
   async putSiblings(
-    key: BytesInput,
-    siblings: readonly SiblingInput[],
+    key: Key,
+    siblings: readonly ExpiringValue[],
     options: PutSiblingsOptions,
+    call: CallScope,
   ): Promise<Stored> {
-    const bytes = copyInputBytes(key, "key");
-    const stored = await this.#deps.bucket.putSiblings(bytes, siblings, options);
-    return this.#recordContext(toHex(bytes), stored);
+    const stored = await this.#deps.bucket.putSiblings(key, siblings, options, call);
+    return this.#recordContext(toHex(key.bytes), stored);
   }
 
   #seenContexts(hexKey: string): CausalContext[] {

@@ -19,14 +19,9 @@ import { checkSupport } from "../core/ring/features.ts";
 import type { Entry } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { SnapshotOptions } from "./api.ts";
+import { type ClientDeps, runRequest } from "./client-deps.ts";
 import { unexpectedReplyError } from "./results.ts";
-import {
-  type ClientDeps,
-  keyOrderPages,
-  type Pages,
-  requestPage,
-  type ScanSpec,
-} from "./scan-pages.ts";
+import { keyOrderPages, type Pages, requestPage, type ScanSpec } from "./scan-pages.ts";
 import { SnapshotLocks } from "./snapshot-locks.ts";
 
 const renewIntervalMs = snapshotLimits.idleMs / 3;
@@ -94,7 +89,7 @@ function isOrdinary(deps: ClientDeps, { bucket }: ScanSpec): boolean {
 async function open(deps: ClientDeps, scan: ScanSpec): Promise<OpenedSnapshot> {
   const refusal = checkSupport(deps.ring(), "snapshots", "a snapshot");
   if (refusal !== undefined) throw new ClusterError(refusal.code, refusal.message);
-  const waitMs = Math.min(scan.timeoutMs, openMsMax);
+  const waitMs = Math.min(scan.timeoutMs ?? deps.timeoutMs, openMsMax);
   const deadline = performance.now() + waitMs;
   const json = await retry(
     () => runAdmin(deps, "snapshot-open", { bucket: scan.bucket }, scan),
@@ -137,7 +132,7 @@ async function* readBucket(
   const read = async (key: Uint8Array): Promise<Entry | undefined> => {
     const listing = { bucket, range: keyRangeOf({ gte: key, lte: key }), reverse: false, snapshot };
     const command = keyOrderCommand(listing, undefined, { limit: 1, deadlineMs: 0 });
-    return (await requestPage(deps.calls, scan, command, undefined)).entries[0];
+    return (await requestPage(deps, scan, command, undefined)).entries[0];
   };
   const locks = new SnapshotLocks({ ...scan, time: snapshot.time, createdIn, read });
   const unlimited = { ...scan, snapshot, limit: Number.POSITIVE_INFINITY };
@@ -146,14 +141,13 @@ async function* readBucket(
 }
 
 async function runAdmin(
-  { calls }: ClientDeps,
+  deps: ClientDeps,
   name: string,
   args: object,
   { timeoutMs, signal }: Pick<ScanSpec, "timeoutMs" | "signal">,
 ): Promise<string> {
   const command = { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs: 0 } as const;
-  const target = { position: undefined, signedContext: undefined, preferred: 0 };
-  const { result } = await calls.run({ command, ...target, timeoutMs, signal });
+  const { result } = await runRequest(deps, { command }, { timeoutMs, signal });
   if (result.kind !== "answer") throw unexpectedReplyError(result);
   return result.json;
 }

@@ -1,149 +1,126 @@
 /**
- * Combines a client's waiting updates of one key, all of one kind, into one write. Each call gets the
- * result that it would have had if the updates had run one at a time, in call order.
+ * Combines a client's waiting writes of one kind into one request. Each call gets the result that it
+ * would have had if the writes had run one at a time, in call order.
  */
-import { setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import type { IncrementOptions } from "./api.ts";
 import { abortedError } from "./call.ts";
-import type { KeyUpdate } from "./update.ts";
-import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
+import type { QueuedCall, Task } from "./queued-call.ts";
+import type { UpdateTarget } from "./update.ts";
 
-/** Describes how one kind of update is combined. */
+/** Describes how one kind of write is combined. */
 export interface Combiner<Change, Result> {
-  /** The fraction of a batch that the change fills. A change of over 1 is sent alone. */
-  shareOf(change: Change): number;
+  /** Returns a function that adds a later change to the batch of `first`, or returns false. */
+  startBatch(
+    first: CombinableTask<Change, Result>,
+  ): (next: CombinableTask<Change, Result>) => boolean;
   /** Applies the changes in order, and returns an outcome for each. A rejection fails all of them. */
   write(
-    update: KeyUpdate,
-    changes: readonly Change[],
-    entry: QueuedUpdate,
+    tasks: readonly CombinableTask<Change, Result>[],
+    call: QueuedCall,
   ): Promise<readonly PromiseSettledResult<Result>[]>;
 }
 
-export interface CombinableCall<Change, Result> {
-  readonly combiner: Combiner<Change, Result>;
+/** Calls are combined only if these options are equal. Each call keeps its own signal. */
+const sharedOptions = ["r", "w", "strict", "trace", "timeoutMs"] as const;
+const expiryOptions = ["ttlMs", "expiresAt", "initialTtlMs"] as const;
+/** Limits the time for which one batch blocks the event loop. */
+const batchSizeMax = 16_384;
+
+export class CombinableTask<Change, Result> implements Task<Result> {
+  readonly target: UpdateTarget;
   readonly change: Change;
   readonly options: IncrementOptions;
-  /** The session that must record the write, if any. */
-  readonly session: object | undefined;
-}
+  readonly #combiner: Combiner<Change, Result>;
 
-type NewUpdate = (signal: AbortSignal | undefined) => KeyUpdate;
-
-interface Waiter<Change, Result> {
-  readonly change: Change;
-  readonly signal: AbortSignal | undefined;
-  resolve(result: Result): void;
-  reject(error: unknown): void;
-}
-
-/** Calls are combined only if these options are equal. Each call keeps its own signal. */
-const sharedOptions = [
-  "r",
-  "w",
-  "strict",
-  "trace",
-  "timeoutMs",
-  "ttlMs",
-  "expiresAt",
-  "initialTtlMs",
-] as const;
-
-/** `newUpdate` must return an update with the given signal. It is called only to start a batch. */
-export function queueCombinable<Change, Result>(
-  queue: UpdateQueue,
-  name: string,
-  call: CombinableCall<Change, Result>,
-  newUpdate: NewUpdate,
-): Promise<Result> {
-  const { signal } = call.options;
-  if (signal?.aborted) return Promise.reject(abortedError(signal, "no"));
-  const last = queue.lastQueued(name);
-  if (last instanceof UpdateBatch && last.accepts(call)) return last.add(call);
-  const batch = new UpdateBatch(newUpdate, call);
-  const result = batch.add(call);
-  queue.run(batch, () => batch.write(last !== undefined)).catch((error) => batch.fail(error));
-  return result;
-}
-
-class UpdateBatch<Change, Result> implements QueuedUpdate {
-  readonly name: string;
-  readonly waitMs: number;
-  readonly signal = undefined;
-  readonly #update: KeyUpdate;
-  readonly #first: CombinableCall<Change, Result>;
-  readonly #waiters = new Set<Waiter<Change, Result>>();
-  /** Stops the write once every caller has aborted, so that it is not repeated after later writes. */
-  readonly #abortController: AbortController | undefined;
-  #abortWatch: AbortWatch<Waiter<Change, Result>> | undefined;
-  /** The sum of the shares of the changes. */
-  #filled = 0;
-  #isWaiting = true;
-
-  constructor(newUpdate: NewUpdate, first: CombinableCall<Change, Result>) {
-    this.#abortController = first.options.signal && new AbortController();
-    const update = newUpdate(this.#abortController?.signal);
-    const { name, waitMs } = update.queueEntry();
-    this.name = name;
-    this.waitMs = waitMs;
-    this.#update = update;
-    this.#first = { ...first, options: { ...first.options } };
+  constructor(
+    target: UpdateTarget,
+    combiner: Combiner<Change, Result>,
+    change: Change,
+    options: IncrementOptions,
+  ) {
+    this.target = target;
+    this.change = change;
+    this.options = options;
+    this.#combiner = combiner;
   }
 
-  accepts(next: CombinableCall<Change, Result>): boolean {
-    const { combiner, session, options } = this.#first;
+  run(first: QueuedCall): Promise<Result> {
+    // No call can be behind one that starts at once.
+    if (!first.deadline.hasWaited) return this.#combiner.write([this], first).then(firstResultOf);
+    const tasks: CombinableTask<Change, Result>[] = [this];
+    const add = this.#combiner.startBatch(this);
+    const calls = this.target.deps.queue.takeBatch(first, ({ task, deadline }) => {
+      if (tasks.length === batchSizeMax || deadline.isHard !== first.deadline.isHard) return false;
+      return this.#mayShareRequest(task) && add(task) && tasks.push(task) > 0;
+    });
+    if (calls.length === 1) return this.#combiner.write(tasks, first).then(firstResultOf);
+    return this.#writeBatch(tasks, calls);
+  }
+
+  #mayShareRequest(task: Task): task is CombinableTask<Change, Result> {
     return (
-      this.#isWaiting &&
-      combiner === next.combiner &&
-      session === next.session &&
-      !options.context &&
-      !next.options.context &&
-      this.#filled + combiner.shareOf(next.change) <= 1 &&
-      sharedOptions.every((name) => options[name] === next.options[name])
+      task instanceof CombinableTask &&
+      task.#combiner === this.#combiner &&
+      task.target.session === this.target.session &&
+      sharedOptions.every((name) => task.options[name] === this.options[name])
     );
   }
 
-  add({ combiner, change, options: { signal } }: CombinableCall<Change, Result>): Promise<Result> {
-    this.#filled += combiner.shareOf(change);
-    return new Promise((resolve, reject) => {
-      const waiter = { change, signal, resolve, reject };
-      this.#waiters.add(waiter);
-      if (signal === undefined) return;
-      this.#abortWatch ??= new AbortWatch((aborted) => this.#abort(aborted));
-      this.#abortWatch.add(signal, waiter);
-    });
-  }
-
-  async write(hasWaited: boolean): Promise<void> {
-    // The callers of the previous batch may call again at once. Waiting for them saves every second
-    // round trip on a hot key.
-    if (hasWaited) await new Promise((resolve) => setImmediate(resolve));
-    this.#isWaiting = false;
-    const waiters = [...this.#waiters];
-    if (waiters.length === 0) return;
-    const changes = waiters.map(({ change }) => change);
-    const outcomes = await this.#first.combiner.write(this.#update, changes, this);
+  async #writeBatch(
+    tasks: readonly CombinableTask<Change, Result>[],
+    calls: readonly QueuedCall[],
+  ): Promise<Result> {
+    const { queue } = this.target.deps;
+    const stopWatching = watchAborts(calls);
+    const outcomes = await this.#combiner
+      .write(tasks, calls[0]!)
+      .catch((reason: unknown) => calls.map(() => ({ status: "rejected", reason }) as const));
+    stopWatching();
     for (const [i, outcome] of outcomes.entries()) {
-      const waiter = this.#remove(waiters[i]!);
-      if (outcome.status === "fulfilled") waiter.resolve(outcome.value);
-      else waiter.reject(outcome.reason);
+      if (outcome.status === "fulfilled") queue.succeed(calls[i]!, outcome.value);
+      else queue.fail(calls[i]!, outcome.reason);
     }
+    return firstResultOf(outcomes);
   }
+}
 
-  fail(error: unknown): void {
-    this.#isWaiting = false;
-    for (const waiter of this.#waiters) this.#remove(waiter).reject(error);
-  }
+/** Builds a `startBatch` for changes that each fill a fraction of it. One of over 1 is sent alone. */
+export function batchByShare<Change, Result>(
+  shareOf: (change: Change) => number,
+): Combiner<Change, Result>["startBatch"] {
+  return (first) => {
+    let filled = shareOf(first.change);
+    return ({ change, options }) => {
+      filled += shareOf(change);
+      if (filled > 1 || first.options.context || options.context) return false;
+      return expiryOptions.every((name) => options[name] === first.options[name]);
+    };
+  };
+}
 
-  #abort(waiter: Waiter<Change, Result>): void {
-    this.#remove(waiter).reject(abortedError(waiter.signal, this.#isWaiting ? "no" : "maybe"));
-    if (!this.#isWaiting && this.#waiters.size === 0) this.#abortController?.abort();
-  }
+function firstResultOf<Result>(outcomes: readonly PromiseSettledResult<Result>[]): Result {
+  const first = outcomes[0]!;
+  if (first.status === "rejected") throw first.reason;
+  return first.value;
+}
 
-  #remove(waiter: Waiter<Change, Result>): Waiter<Change, Result> {
-    if (this.#waiters.delete(waiter) && waiter.signal !== undefined)
-      this.#abortWatch?.delete(waiter.signal, waiter);
-    return waiter;
-  }
+/**
+ * Rejects each call when its signal aborts. The request stops once all have, so that it is not repeated
+ * after later writes. Returns a function that removes the listeners.
+ */
+function watchAborts(calls: readonly QueuedCall[]): () => void {
+  const signals = calls.map(({ signal }) => signal);
+  if (signals.every((signal) => signal === signals[0])) return () => {};
+  const controller = new AbortController();
+  calls[0]!.signal = controller.signal;
+  let remaining = calls.length;
+  const aborts = new AbortWatch<number>((i) => {
+    calls[i]!.reject(abortedError(signals[i], "maybe"));
+    if (--remaining === 0) controller.abort();
+  });
+  for (const [i, signal] of signals.entries()) if (signal) aborts.add(signal, i);
+  return () => {
+    for (const [i, signal] of signals.entries()) if (signal) aborts.delete(signal, i);
+  };
 }

@@ -3,7 +3,7 @@
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import { toWireTtl } from "../calls/arguments.ts";
 import { chooseWrite, type Expiry, replacementOf, wireExpiryOf } from "../calls/writes.ts";
-import { type Key, toMapKey } from "../core/base/key.ts";
+import type { Key } from "../core/base/key.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { supports } from "../core/ring/features.ts";
@@ -12,23 +12,23 @@ import { readDigestOf } from "../core/updates/read-digest.ts";
 import type { Condition, Update } from "../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Found, IncrementOptions, Stored } from "./api.ts";
+import type { ClientDeps } from "./client-deps.ts";
 import type { Outcome } from "./degraded.ts";
 import type { Incrementer } from "./increment.ts";
-import { checkedContext, checkedQuorum, checkedSignal } from "./input.ts";
+import { checkedContext, checkedQuorum } from "./input.ts";
 import { conflictError, counterError } from "./key-errors.ts";
+import { keyOfName } from "./key-names.ts";
 import { type ReadWriter, requireFeature, type UpdateResult } from "./key-requests.ts";
+import type { QueuedCall } from "./queued-call.ts";
 import {
   type ChangeFunction,
   isContentionError,
   isFromConsistentKey,
   ReadThenWrite,
 } from "./read-then-write.ts";
-import type { ClientDeps } from "./scan-pages.ts";
-import type { QueuedUpdate, UpdateQueue } from "./update-queue.ts";
 import type { ClientWatches } from "./watch.ts";
 
 export interface UpdateDeps extends ClientDeps {
-  readonly updateQueue: UpdateQueue;
   readonly incrementer: Incrementer;
   readonly watches: ClientWatches;
   /** Returns false if the client's wall clock is too far from that of the nodes for `readFirst`. */
@@ -37,48 +37,49 @@ export interface UpdateDeps extends ClientDeps {
   readonly wallTime?: (() => number) | undefined;
 }
 
+/** What all calls through one bucket handle share. */
+export interface UpdateTarget {
+  readonly deps: UpdateDeps;
+  readonly bucket: string;
+  readonly requests: ReadWriter;
+  /** The session that must record the writes, if any. */
+  readonly session: object | undefined;
+}
+
 /** Only the result of a delete has `existed`. */
 export type Overwritten = Stored & { readonly existed?: boolean };
 
-/** One call that changes a key. Its attempts share the call's timeout. */
+/** One running call that changes a key. Its attempts share the call's timeout. */
 export class KeyUpdate {
-  /** The bucket name and key as one string, used to look up the client's per-key state. */
-  readonly name: string;
+  readonly #call: QueuedCall;
   readonly #deps: UpdateDeps;
   readonly #bucketOrSession: ReadWriter;
   readonly #key: Key;
   readonly #options: IncrementOptions;
   readonly #inClient: ReadThenWrite;
 
-  constructor(deps: UpdateDeps, target: ReadWriter, key: Key, options: IncrementOptions) {
-    this.name = toMapKey(key);
+  constructor(
+    { deps, bucket, requests }: UpdateTarget,
+    call: QueuedCall,
+    options: IncrementOptions,
+  ) {
+    this.#call = call;
     this.#deps = deps;
-    this.#bucketOrSession = target;
-    this.#key = key;
-    this.#options = { ...options };
-    this.#inClient = new ReadThenWrite(deps, target, key, this.#options);
-  }
-
-  /** This update's entry for the per-key queue. */
-  queueEntry(): QueuedUpdate {
-    const signal = checkedSignal(this.#options.signal);
-    return { name: this.name, waitMs: this.#inClient.remainingMs(), signal };
+    this.#bucketOrSession = requests;
+    this.#key = keyOfName(bucket, call.keyName);
+    this.#options = options;
+    this.#inClient = new ReadThenWrite(deps, requests, this.#key, options, call);
   }
 
   /**
    * Writes the result of `change` if the key is unchanged, and otherwise calls it again. Writes
    * nothing if `isSkipped` returns true after `change`.
    */
-  async modify(
-    change: ChangeFunction,
-    isSkipped: () => boolean,
-  ): Promise<Pick<Stored, "degraded">> {
-    return this.#deps.updateQueue.run(this.queueEntry(), () =>
-      this.#inClient.run(async (found, value) => {
-        const stored = isSkipped() ? undefined : await this.#writeIfUnchanged(value, found);
-        return { degraded: found.degraded || stored?.degraded };
-      }, change),
-    );
+  modify(change: ChangeFunction, isSkipped: () => boolean): Promise<Pick<Stored, "degraded">> {
+    return this.#inClient.run(async (found, value) => {
+      const stored = isSkipped() ? undefined : await this.#writeIfUnchanged(value, found);
+      return { degraded: found.degraded || stored?.degraded };
+    }, change);
   }
 
   /** In a consistent bucket, the context is the condition. Below protocol 4, there is no other. */
@@ -96,17 +97,16 @@ export class KeyUpdate {
   }
 
   /** Writes the result of `change`, and merges any new siblings. */
-  async run(change: ChangeFunction): Promise<Stored> {
-    const entry = this.queueEntry();
-    return this.#deps.updateQueue.run(entry, () => this.#inClient.changeAndMerge(entry, change));
+  run(change: ChangeFunction): Promise<Stored> {
+    return this.#inClient.changeAndMerge(change);
   }
 
-  /** Returns the new total. `entry` must be at the head of the key's queue. */
-  increment(entry: QueuedUpdate, by: number): Promise<Outcome<number>> {
-    return this.#increment(entry, by).catch(throwWrongTypeAsInvalidArgument);
+  /** Returns the new total. */
+  increment(by: number): Promise<Outcome<number>> {
+    return this.#increment(by).catch(throwWrongTypeAsInvalidArgument);
   }
 
-  async #increment(entry: QueuedUpdate, by: number): Promise<Outcome<number>> {
+  async #increment(by: number): Promise<Outcome<number>> {
     const ring = this.#deps.ring();
     const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
     if (initialTtlMs !== undefined) requireFeature(ring, "ownerUpdates", "initialTtlMs");
@@ -127,14 +127,14 @@ export class KeyUpdate {
       return { value: count, degraded: stored.degraded };
     }
     let counter = pnCounter.empty;
-    const { degraded } = await this.#inClient.changeAndMerge(entry, ({ values }) => {
-      counter = this.#deps.incrementer.add(this.name, values, by, this.#key.bytes);
+    const { degraded } = await this.#inClient.changeAndMerge(({ values }) => {
+      counter = this.#deps.incrementer.add(this.#call.keyName, values, by, this.#key.bytes);
       return pnCounter.encode(counter);
     });
     return { value: pnCounter.value(counter), degraded };
   }
 
-  /** `fields` is a JSON object. The caller must be at the head of the key's queue. */
+  /** `fields` is a JSON object. */
   async patch(fields: Uint8Array): Promise<Stored> {
     const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
     const update = { kind: "patch", fields, initialTtlMs, ...wireExpiryOf(this.#options) } as const;
@@ -159,7 +159,7 @@ export class KeyUpdate {
     });
   }
 
-  /** Replaces the key's values and expiry. The caller must be at the head of the key's queue. */
+  /** Replaces the key's values and expiry. */
   async overwrite(
     value: Uint8Array | undefined,
     expiry: Expiry,
@@ -199,24 +199,20 @@ export class KeyUpdate {
 
   /** Leaves the read to the node. Returns undefined if no attempt was applied because of contention. */
   #trySetAtNode(value: Uint8Array, { ttlMs, expiresAt }: Expiry): Promise<Stored | undefined> {
-    const { r, w, strict, trace, signal } = this.#options;
+    const { r, w, strict, trace } = this.#options;
     const readFirst = { r: checkedQuorum("r", r) };
-    const timeoutMs = this.#inClient.remainingMs();
-    const options = { readFirst, w, strict, trace, signal, timeoutMs, ttlMs, expiresAt };
+    const options = { readFirst, w, strict, trace, ttlMs, expiresAt };
     return this.#bucketOrSession
-      .put(this.#key, value, options)
+      .put(this.#key, value, options, this.#call)
       .catch((error: unknown) => (isContentionError(error) ? undefined : Promise.reject(error)));
   }
 
   /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
   async expire(ttlMs: number): Promise<Outcome<boolean>> {
-    const entry = this.queueEntry();
-    return this.#deps.updateQueue.run(entry, async () => {
-      if (!this.#mayExpireAtOwner) return this.#inClient.expire(entry, ttlMs);
-      const update = { kind: "expire", ttlMs: toWireTtl(ttlMs)! } as const;
-      const { count, stored } = await this.#applyAtOwner(update);
-      return { value: count > 0, degraded: stored.degraded };
-    });
+    if (!this.#mayExpireAtOwner) return this.#inClient.expire(ttlMs);
+    const update = { kind: "expire", ttlMs: toWireTtl(ttlMs)! } as const;
+    const { count, stored } = await this.#applyAtOwner(update);
+    return { value: count > 0, degraded: stored.degraded };
   }
 
   /** Before protocol 6, a session rewrites the values that it has read. */
@@ -228,12 +224,10 @@ export class KeyUpdate {
 
   /** Starts again after a contention error, as `ReadThenWrite.run` does. */
   async #applyAtOwner(update: Update): Promise<UpdateResult> {
-    const { r, w, strict, trace, signal } = this.#options;
     for (;;) {
       const startedAt = performance.now();
-      const options = { r, w, strict, trace, signal, timeoutMs: this.#inClient.remainingMs() };
       try {
-        return await this.#bucketOrSession.update(this.#key, update, options);
+        return await this.#bucketOrSession.update(this.#key, update, this.#options, this.#call);
       } catch (error) {
         // An increment's CONFLICT is about the stored values, and would only recur.
         const isFinal = update.kind === "increment" && isClusterError(error, "CONFLICT");

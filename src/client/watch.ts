@@ -27,6 +27,7 @@ import { ClusterError, invalidArgument } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import type { BytesInput, Found, Watch, WatchEvent, WatchOptions } from "./api.ts";
 import { abortedError } from "./call.ts";
+import { type ClientDeps, runRequest } from "./client-deps.ts";
 import { checkedBound, checkedSignal } from "./input.ts";
 import type { ConnectionPool } from "./pool.ts";
 import {
@@ -36,7 +37,6 @@ import {
   numberFound,
   unexpectedReplyError,
 } from "./results.ts";
-import type { ClientDeps } from "./scan-pages.ts";
 import { WatchIterator } from "./watch-iterator.ts";
 
 interface Encodings {
@@ -106,7 +106,7 @@ export class ClientWatches {
     };
   }
 
-  #hostFor({ calls, timeoutMs }: ClientDeps, name: string): WatchHost {
+  #hostFor(deps: ClientDeps, name: string): WatchHost {
     const ring = () => this.#pool.ring!;
     const bucket = {
       get home() {
@@ -114,18 +114,14 @@ export class ClientWatches {
       },
     };
     const run = (command: CommandOf<"get" | "range">) =>
-      calls.run({
-        command,
-        position: command.kind === "get" ? command.key : undefined,
-        bucket,
-        signedContext: undefined,
-        preferred: 0,
-        timeoutMs,
-        signal: undefined,
-      });
+      runRequest(
+        deps,
+        { command, position: command.kind === "get" ? command.key : undefined, bucket },
+        {},
+      );
     return {
       ring,
-      timeoutMs,
+      timeoutMs: deps.timeoutMs,
       localDc: () => this.#pool.localDc,
       poll: (command, answer) => this.#poll(command, answer),
       async get(command) {

@@ -9,32 +9,18 @@ type Method = (...args: unknown[]) => Promise<unknown>;
 
 export function databaseOf(client: Client, name: string): Database {
   const bucket = client.bucket(name, { consistent: true });
-  let pendingCount = 0;
-  let onIdle: (() => void) | undefined;
   let closing: Promise<void> | undefined;
-  const onSettled = (): void => {
-    if (--pendingCount === 0) onIdle?.();
-  };
   const forward = (call: Call, finish?: (results: WriteResult[]) => WriteResult[]): Method => {
     const method = (bucket[call] as Method).bind(bucket);
     return (...args) => {
       if (closing !== undefined)
         return Promise.reject(new ClusterError("CLOSED", "the database was closed"));
-      pendingCount += 1;
-      // `finally` returns a new promise, so a failure that the caller ignores is still reported.
-      const result = method(...args).finally(onSettled);
+      const result = method(...args);
       return finish ? (result as Promise<WriteResult[]>).then(finish) : result;
     };
   };
   const close = (): Promise<void> => {
-    closing ??= (async () => {
-      if (pendingCount > 0)
-        await new Promise<void>((resolve) => {
-          onIdle = resolve;
-        });
-      await waitForCalls(client);
-      await client.close();
-    })();
+    closing ??= waitForCalls(client).then(() => client.close());
     return closing;
   };
   const calls: Record<Call, Method> = {

@@ -24,6 +24,7 @@ export class KeepAlive {
   readonly #checks = new Set<() => void>();
   #checkTimer: NodeJS.Timeout | undefined;
   #lastProbeAt = performance.now();
+  #stallCount = 0;
 
   constructor(intervalMs = 5_000) {
     this.#intervalMs = intervalMs;
@@ -51,6 +52,15 @@ export class KeepAlive {
     this.#checks.delete(check);
   }
 
+  /** The number of this process's stalls, during which the other side may have closed a connection. */
+  stallCount(now: number): number {
+    return this.#stallCount + Number(this.#isOverdue(now));
+  }
+
+  #isOverdue(now: number): boolean {
+    return now - this.#lastProbeAt > 1.5 * this.#intervalMs;
+  }
+
   stop(): void {
     clearInterval(this.#checkTimer);
     clearInterval(this.#timer);
@@ -59,7 +69,8 @@ export class KeepAlive {
 
   #probeAll(): void {
     const now = performance.now();
-    const wasStalled = now - this.#lastProbeAt > 1.5 * this.#intervalMs;
+    const wasStalled = this.#isOverdue(now);
+    if (wasStalled) this.#stallCount += 1;
     this.#lastProbeAt = now;
     for (const [socket, misses] of this.#missedProbes) {
       const isAlive = socket.probe();

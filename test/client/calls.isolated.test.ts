@@ -300,17 +300,6 @@ describe("abort signal", () => {
 });
 
 describe("pending calls", () => {
-  test("fail with OVERLOADED above the limit", async () => {
-    const { calls, connections } = createDispatcher(1, { callsMax: 2 });
-    for (let i = 0; i < 2; i++) trackOutcome(calls.run(requestFor(getCommand)));
-    const third = trackOutcome(calls.run(requestFor(getCommand)));
-    await nextMicrotask();
-    expect(third.error).toMatchObject({ code: "OVERLOADED", applied: "no" });
-    connections[0].answer(found("value"));
-    trackOutcome(calls.run(requestFor(getCommand)));
-    expect(connections[0].sent.length).toBe(3);
-  });
-
   test("are sent in FIFO order when a connection becomes usable", async () => {
     const { calls, connections } = createDispatcher(1);
     connections[0].isUsable = false;
@@ -327,7 +316,6 @@ describe("pending calls", () => {
   test("fail with OVERLOADED if every connection stays full", async () => {
     const calls = new CallDispatcher({
       connections: { choose: () => undefined, describeFailures: () => undefined },
-      callsMax: 10,
       hedge: true,
     });
     const outcome = trackOutcome(calls.run(requestFor(putCommand, { timeoutMs: 100 })));

@@ -182,7 +182,7 @@ test("a call can be aborted while its handle looks the bucket up", async () => {
   const deps = { calls: { run: async () => "sent" }, ring: () => undefined };
   const { run } = requireConsistent(deps, "new", () => new Promise(() => {}));
   const controller = new AbortController();
-  const call = run({ signal: controller.signal });
+  const call = run({ deadline: {}, signal: controller.signal });
   controller.abort();
   await expect(call).rejects.toMatchObject({ code: "ABORTED", applied: "no" });
 });
@@ -194,7 +194,10 @@ test("a handle asks a node once about a bucket that its ring lacks", async () =>
     lookups += 1;
     return [{ name: "new", consistent: true }];
   });
-  expect(await Promise.all([run({}), run({})])).toEqual(["sent", "sent"]);
+  expect(await Promise.all([run({ deadline: {} }), run({ deadline: {} })])).toEqual([
+    "sent",
+    "sent",
+  ]);
   expect(lookups).toBe(1);
 });
 

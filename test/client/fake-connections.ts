@@ -1,10 +1,14 @@
 /** Fake connections, sample commands and timer helpers for tests of `CallDispatcher`. */
 import { vi } from "vitest";
 import type { CallRequest, NodeConnection } from "../../src/client/call.ts";
+import { CallClock } from "../../src/client/call-clock.ts";
 import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import type { NodeReply, ReplyListener } from "../../src/client/connection.ts";
+import { Deadline } from "../../src/client/deadline.ts";
+import { laneCount } from "../../src/client/lane.ts";
 import { pickCandidate } from "../../src/client/node-ranking.ts";
 import type { OutageRetries } from "../../src/client/outage-retries.ts";
+import { RequestWindow } from "../../src/client/request-window.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Command } from "../../src/core/commands.ts";
 import type { ClusterError } from "../../src/errors.ts";
@@ -17,6 +21,7 @@ export class FakeConnection implements NodeConnection {
   avoidUntil = 0;
   readonly sent: { readonly command: Command; readonly listener: ReplyListener }[] = [];
   readonly cancelled: number[] = [];
+  readonly windows = Array.from({ length: laneCount }, () => new RequestWindow());
   isUsable = true;
 
   send(command: Command, _token: Uint8Array | undefined, listener: ReplyListener): number {
@@ -32,8 +37,6 @@ export class FakeConnection implements NodeConnection {
   }
 
   recordLatency(): void {}
-
-  adjustWindow(_now: number, _ms: number, _timeoutMs: number): void {}
 
   /** Simulates receiving any message from the node. */
   markResponsive(): void {
@@ -53,7 +56,7 @@ export class FakeConnection implements NodeConnection {
 
 export function createDispatcher(
   count: number,
-  overrides: { callsMax?: number; hedge?: boolean; outageRetries?: OutageRetries } = {},
+  overrides: { hedge?: boolean; outageRetries?: OutageRetries } = {},
 ) {
   const connections = Array.from({ length: count }, () => new FakeConnection());
   const calls = new CallDispatcher({
@@ -67,7 +70,6 @@ export function createDispatcher(
         return { code: "NO_ENDPOINT", reason: "a:1 (refused), b:2 (refused)", isPermanent: false };
       },
     },
-    callsMax: overrides.callsMax ?? 100,
     hedge: overrides.hedge ?? true,
     outageRetries: overrides.outageRetries,
   });
@@ -110,13 +112,17 @@ export const adminCommand: Command = {
   deadlineMs: 0,
 };
 
-export function requestFor(command: Command, overrides: Partial<CallRequest> = {}): CallRequest {
+export function requestFor(
+  command: Command,
+  { timeoutMs = 5000, ...overrides }: Partial<CallRequest> & { timeoutMs?: number } = {},
+): CallRequest {
   return {
     command,
     position: key,
     signedContext: undefined,
     preferred: 0,
-    timeoutMs: 5000,
+    lane: 0,
+    deadline: new Deadline(new CallClock(), performance.now(), timeoutMs, true),
     signal: undefined,
     ...overrides,
   };

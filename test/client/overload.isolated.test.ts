@@ -1,148 +1,203 @@
-/**
- * Tests the client's adaptive limit on in-flight requests (`RequestWindow`) under overload, and its
- * recovery after the load drops.
- */
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
-import { pickCandidate } from "../../src/client/node-ranking.ts";
-import { inFlightMax, RequestWindow } from "../../src/client/request-window.ts";
+/** The client's queue, timeouts and windows, in fake time against a node of a fixed capacity. */
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { CallQueue } from "../../src/client/call-queue.ts";
+import { laneOf } from "../../src/client/lane.ts";
+import { overloaded } from "../../src/core/base/failure.ts";
 import { useFakeTimers } from "../support/fake-timers.ts";
-import { advanceTime, FakeConnection, putCommand, requestFor } from "./fake-connections.ts";
+import {
+  advanceTime,
+  createDispatcher,
+  getCommand,
+  putCommand,
+  requestFor,
+} from "./fake-connections.ts";
 import { stored } from "./fake-node.ts";
 
-describe("RequestWindow", () => {
-  const late = { waited: 900, timeoutMs: 1_000 };
+let close = () => {};
 
-  /** Records one reply with latency `waitedMs` every 10 ms, from time `from` until time `to`. */
-  function recordReplies(window: RequestWindow, from: number, to: number, waitedMs: number): void {
-    for (let now = from; now < to; now += 10) window.record(now, waitedMs, late.timeoutMs);
-  }
+beforeEach(() => useFakeTimers("setInterval", "clearInterval", "setImmediate", "performance"));
+afterEach(() => close());
 
-  test("stays at the maximum while replies are on time", () => {
-    const window = new RequestWindow();
-    recordReplies(window, 1_000, 5_000, 200);
-    expect(window.size).toBe(inFlightMax);
-  });
-
-  test("shrinks when the fastest reply is late, but not below 64", () => {
-    const window = new RequestWindow();
-    recordReplies(window, 1_000, 1_200, late.waited);
-    expect(window.size).toBe(139);
-    recordReplies(window, 1_200, 30_000, late.waited);
-    expect(window.size).toBe(64);
-  });
-
-  test("ignores requests sent before the last resize", () => {
-    const window = new RequestWindow();
-    recordReplies(window, 1_000, 1_900, late.waited);
-    expect(window.size).toBe(139);
-  });
-
-  test("grows again despite some slow replies", () => {
-    const window = new RequestWindow();
-    recordReplies(window, 1_000, 5_000, late.waited);
-    const narrow = window.size;
-    for (let now = 5_000; now < 7_000; now += 10) {
-      window.record(now, now % 100 === 0 ? 5 : 50 + (now % 3) * late.waited, late.timeoutMs);
+/** The node serves 100 requests a second in order, also those that the client has cancelled. */
+function start(options = {}) {
+  const { calls, connections } = createDispatcher(1);
+  const [connection] = connections;
+  const queue = new CallQueue(calls, options);
+  const node = { serves: (_command) => true, backlogMax: Infinity };
+  const backlog: number[] = [];
+  let receivedCount = 0;
+  const answer = (result, at) =>
+    connection.cancelled.includes(at + 1) || connection.answer(result, at);
+  setInterval(() => {
+    for (; receivedCount < connection.sent.length; receivedCount++) {
+      if (backlog.length >= node.backlogMax) answer(overloaded("busy", 20), receivedCount);
+      else if (node.serves(connection.sent[receivedCount].command)) backlog.push(receivedCount);
     }
-    expect(window.size).toBeGreaterThan(4 * narrow);
-  });
+    for (const at of backlog.splice(0, 5)) answer(stored, at);
+  }, 50);
+  close = () => {
+    queue.close();
+    calls.close();
+  };
+  let keyCount = 0;
+  const call = ({ key = `${keyCount++}`, command = putCommand, bytes = 0, ...limits } = {}) => {
+    const access = command.kind === "get" ? "read" : "update";
+    const run = ({ lane, deadline, signal }) =>
+      calls.run(requestFor(command, { lane, deadline, signal }));
+    const outcome = { is: "pending", message: "" };
+    queue
+      .run({ keys: key, access, lane: laneOf(access !== "read", false), bytes, limits }, { run })
+      .then(
+        () => Object.assign(outcome, { is: "ok" }),
+        ({ code, applied, message }) =>
+          Object.assign(outcome, { is: `${code} ${applied}`, message }),
+      );
+    return outcome;
+  };
+  const burst = (length: number, optionsOf = (_index: number) => ({})) =>
+    Array.from({ length }, (_, i) => call(optionsOf(i)));
+  return { node, connection, call, burst };
+}
+
+function tally(outcomes: { is: string }[]): Record<string, number> {
+  const counts = {};
+  for (const { is } of outcomes) counts[is] = (counts[is] ?? 0) + 1;
+  return counts;
+}
+
+test.each([
+  ["different keys", 1_200, (i) => `${i}`],
+  ["two calls of each key", 1_200, (i) => `${i >> 1}`],
+  ["one key", 240, () => "key"],
+])("a burst that takes over two default timeouts completes: %s", async (_name, count, keyOf) => {
+  const all = start().burst(count, (i) => ({ key: keyOf(i) }));
+  await advanceTime(10_000);
+  expect(tally(all).pending).toBeGreaterThan(0);
+  await advanceTime(3_000);
+  expect(tally(all)).toEqual({ ok: count });
 });
 
-describe("overloaded nodes", () => {
-  const timeoutMs = 2_000;
-  const serviceMs = 3;
-  let connections: SlowConnection[];
-  let calls: CallDispatcher;
-  let count: number;
+test("a burst completes although the node refuses most of the first window", async () => {
+  const { node, burst } = start();
+  node.backlogMax = 10;
+  const all = burst(1_000);
+  await advanceTime(13_000);
+  expect(tally(all)).toEqual({ ok: 1_000 });
+});
 
-  /**
-   * A fake connection to a slow node that serves requests one at a time, including requests that
-   * the client has cancelled.
-   */
-  class SlowConnection extends FakeConnection {
-    readonly #window = new RequestWindow();
-    readonly #open = new Set<number>();
-    #done = 0;
+test.each([
+  ["the call", {}, { timeoutMs: 5_000 }],
+  ["the client", { timeoutMs: 5_000 }, {}],
+])(
+  "a timeout given to %s is a deadline, and the excess is not sent",
+  async (_name, client, own) => {
+    const { burst, connection } = start(client);
+    const all = burst(2_000, () => own);
+    await advanceTime(5_010);
+    const ok = connection.sent.length;
+    expect(tally(all)).toEqual({ ok, "OVERLOADED no": 2_000 - ok });
+    expect(ok).toBeGreaterThan(300);
+  },
+);
 
-    get load(): number {
-      return this.#open.size;
-    }
+test("a signal ends waiting calls at once", async () => {
+  const { burst, connection } = start();
+  const controller = new AbortController();
+  const all = burst(500, () => ({ signal: controller.signal }));
+  controller.abort();
+  await advanceTime(10);
+  const sent = connection.sent.length;
+  expect(tally(all)).toEqual({ "ABORTED maybe": sent, "ABORTED no": 500 - sent });
+});
 
-    override send(...request: Parameters<FakeConnection["send"]>): number {
-      const number = super.send(...request);
-      this.#open.add(number);
-      this.#updateUsable();
-      return number;
-    }
-
-    override cancel(number: number): void {
-      this.#open.delete(number);
-      this.#updateUsable();
-    }
-
-    override adjustWindow(now: number, ms: number, ofMs: number): void {
-      this.#window.record(now, ms, ofMs);
-      this.#updateUsable();
-    }
-
-    serveNext(): void {
-      if (this.#done >= this.sent.length) return;
-      this.#done += 1;
-      if (this.#open.delete(this.#done)) this.answer(stored, this.#done - 1);
-    }
-
-    #updateUsable(): void {
-      this.isUsable = this.#open.size < this.#window.size;
-    }
+test("stuck writes all fail within one timeout, although reads succeed", async () => {
+  const { node, burst, call } = start();
+  node.serves = ({ kind }) => kind === "get";
+  const all = burst(1_000, (i) => ({ key: `key ${i % 300}` }));
+  for (let i = 0; i < 10; i++) {
+    const read = call({ command: getCommand });
+    await advanceTime(502);
+    expect(read.is).toBe("ok");
   }
+  expect(tally(all)).toEqual({ "WRITE_TIMEOUT maybe": 64, "OVERLOADED no": 936 });
+});
 
-  beforeEach(() => {
-    useFakeTimers("setInterval", "clearInterval", "performance");
-    vi.advanceTimersByTime(1_000);
-    count = 0;
-    connections = [new SlowConnection(), new SlowConnection(), new SlowConnection()];
-    calls = new CallDispatcher({
-      connections: {
-        choose(_request, tried) {
-          const usable = connections.filter(({ isUsable }) => isUsable);
-          usable.sort((a, b) => a.load - b.load);
-          return pickCandidate(usable, tried, performance.now());
-        },
-        describeFailures: () => undefined,
-      },
-      callsMax: 4_000,
-      hedge: true,
-    });
-    setInterval(() => {
-      for (const connection of connections) connection.serveNext();
-    }, serviceMs);
-  });
-  afterEach(() => {
-    calls.close();
-  });
+test("the calls of a stuck key fail within one timeout, although other writes succeed", async () => {
+  const { node, burst } = start();
+  const command = { ...putCommand, trace: true };
+  node.serves = ({ trace }) => !trace;
+  const all = burst(5, () => ({ key: "stuck", command }));
+  burst(1_000);
+  await advanceTime(5_020);
+  expect(tally(all)).toEqual({ "WRITE_TIMEOUT maybe": 1, "OVERLOADED no": 4 });
+});
 
-  /** Starts `writesPerMs` writes per millisecond for `forMs`, and returns how many succeeded. */
-  async function runLoad(writesPerMs: number, forMs: number): Promise<number> {
-    const before = count;
-    for (let ms = 1, sent = 0; ms <= forMs; ms++) {
-      for (; sent < Math.floor(ms * writesPerMs); sent++) {
-        calls.run(requestFor(putCommand, { timeoutMs })).then(
-          () => (count += 1),
-          () => {},
-        );
-      }
-      await advanceTime(1);
-    }
-    return count - before;
+test.each([1, 3])("a call of another key passes a burst of %i calls a key", async (perKey) => {
+  const { burst, call } = start();
+  burst(6_000, (i) => ({ key: `key ${Math.floor(i / perKey)}` }));
+  for (let i = 0; i < 2; i++) {
+    const light = call();
+    await advanceTime(2_500);
+    expect(light.is).toBe("ok");
   }
+});
 
-  test("keep serving requests, and recover fully when the load drops", async () => {
-    // Capacity is one write per millisecond: three nodes at 3 ms each.
-    expect(await runLoad(0.8, 1_000)).toBeGreaterThan(790);
-    await runLoad(3, 7_000);
-    expect(await runLoad(3, 1_000)).toBeGreaterThan(600);
-    await runLoad(0.8, 2_000);
-    expect(await runLoad(0.8, 1_000)).toBeGreaterThan(790);
+test("a call that stops waiting neither runs nor lets the next one overtake", async () => {
+  const { node, call, connection } = start();
+  node.serves = () => false;
+  const all = [5_000, 20, 5_000].map((timeoutMs) => call({ key: "key", timeoutMs }));
+  await advanceTime(100);
+  expect(all.map(({ is }) => is)).toEqual(["pending", "OVERLOADED no", "pending"]);
+  expect(connection.sent).toHaveLength(1);
+  connection.answer(stored);
+  await advanceTime(10);
+  expect(connection.sent).toHaveLength(2);
+});
+
+test("ten times capacity is served at capacity, and the overload ends with its cause", async () => {
+  const { burst } = start({ timeoutMs: 2_000 });
+  const offer = async (perSecond: number, seconds: number) => {
+    const all = [];
+    for (let i = 0; i < 10 * seconds; i++) {
+      all.push(...burst(perSecond / 10));
+      await advanceTime(100);
+    }
+    return all;
+  };
+  const heavy = await offer(1_000, 6);
+  await offer(80, 3);
+  const { ok, ...failures } = tally(heavy);
+  expect(ok).toBeGreaterThan(0.7 * 600);
+  expect(Object.keys(failures)).toEqual(["OVERLOADED no"]);
+  const light = await offer(80, 1);
+  await advanceTime(1_000);
+  expect(tally(light)).toEqual({ ok: 80 });
+});
+
+test.each([2, 300])(
+  "requestsMax %i counts calls, and refuses further ones at once",
+  async (requestsMax) => {
+    const { burst } = start({ requestsMax });
+    const all = burst(400);
+    await advanceTime(0);
+    expect(tally(all)).toEqual({ pending: requestsMax, "OVERLOADED no": 400 - requestsMax });
+    await advanceTime(3_500);
+    expect(tally(all).ok).toBe(requestsMax);
+  },
+);
+
+test("writes beyond the memory limit are refused at once, and reads are not", async () => {
+  const { burst, call } = start();
+  const all = burst(300, () => ({ bytes: 64 << 20 }));
+  const reads = burst(200, () => ({ command: getCommand }));
+  await advanceTime(0);
+  expect(all.at(-1)).toEqual({
+    is: "OVERLOADED no",
+    message: expect.stringContaining("--max-old-space-size"),
   });
+  await advanceTime(5_000);
+  expect(tally(reads)).toEqual({ ok: 200 });
+  const later = call({ bytes: 64 << 20 });
+  await advanceTime(100);
+  expect(later.is).toBe("ok");
 });

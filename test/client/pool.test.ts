@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { inFlightMax } from "../../src/client/request-window.ts";
+import { inFlightMax, initialWindow } from "../../src/client/request-window.ts";
 import { partitionOf } from "../../src/core/base/key.ts";
 import type { Command } from "../../src/core/commands.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
@@ -405,8 +405,8 @@ describe("a connection", () => {
     const [a] = (await startNodes(1)) as [FakeNode];
     a.answer = () => "silence";
     const client = await open([a]);
-    const gets = Array.from({ length: inFlightMax + 50 }, () => client.get("key"));
-    await until(() => a.requests.length === inFlightMax);
+    const gets = Array.from({ length: initialWindow + 50 }, () => client.get("key"));
+    await until(() => a.requests.length === initialWindow);
     a.answer = () => found("later");
     for (const { request } of [...a.requests]) {
       a.broadcast({ kind: "result", request, result: found("first"), signedContext: undefined });

@@ -1,6 +1,7 @@
 /** Tests how the client packs requests, against fake nodes on real sockets. */
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { connect } from "../../src/client/client.ts";
+import { RequestWindow } from "../../src/client/request-window.ts";
 import { requestBatchBytesMax, requestsPerBatchMax } from "../../src/core/base/limits.ts";
 import { ringOf, until } from "../server/network-fixture.ts";
 import { FakeNode, refusal, stored, text } from "./fake-node.ts";
@@ -27,16 +28,18 @@ const entriesOf = (count: number) => keysOf(count).map((key) => [key, "v"] as co
 
 test("each multi-key call sends one request", async () => {
   const { node, client } = await start(1);
-  await client.putMany(entriesOf(100));
-  await client.setMany(entriesOf(90));
-  await client.getMany(keysOf(80));
-  await client.deleteMany(keysOf(70));
-  expect(node.batchSizes.slice(0, 4)).toEqual([100, 90, 80, 70]);
-  expect(node.requests).toHaveLength(340);
+  await client.putMany(entriesOf(60));
+  await client.setMany(entriesOf(50));
+  await client.getMany(keysOf(40));
+  await client.deleteMany(keysOf(30));
+  expect(node.batchSizes.slice(0, 4)).toEqual([60, 50, 40, 30]);
+  expect(node.requests).toHaveLength(180);
 });
 
 test("a batch is split at the key limit and the byte limit", async () => {
   const { node, client } = await start(1);
+  const isFull = vi.spyOn(RequestWindow.prototype, "isFull", "get").mockReturnValue(false);
+  closers.push(() => isFull.mockRestore());
   await Promise.all(keysOf(requestsPerBatchMax + 2).map((key) => client.get(key)));
   const value = new Uint8Array(requestBatchBytesMax / 4);
   await client.putMany(keysOf(5).map((key) => [key, value]));

@@ -5,8 +5,8 @@ import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { Context } from "../../src/calls/context.ts";
 import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api.ts";
 import { SessionBucket } from "../../src/client/bucket.ts";
+import { CallQueue } from "../../src/client/call-queue.ts";
 import { ClusterSession } from "../../src/client/session.ts";
-import { UpdateQueue } from "../../src/client/update-queue.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/signed-context.ts";
 import {
@@ -17,6 +17,7 @@ import {
   type Versions,
 } from "../../src/core/versions/versions.ts";
 import { ClusterError } from "../../src/errors.ts";
+import { createDispatcher, putCommand, requestFor } from "./fake-connections.ts";
 import { text } from "./fake-node.ts";
 
 const clusterId = "0123456789abcdef0123456789abcdef";
@@ -36,8 +37,11 @@ class FakeReplicas {
   get bucket(): Bucket {
     const unused = (): never => expect.unreachable("not used by these tests");
     return {
-      get: async (_key, options) => this.#get(options),
-      put: async (_key, object, options) => this.put(2, object && text(object), options),
+      get: async (_key, options, { deadline }) =>
+        this.#get({ ...options, timeoutMs: deadline.remainingMs() }),
+      put: async (_key, object, options, { deadline }) =>
+        this.put(2, object && text(object), { ...options, timeoutMs: deadline.remainingMs() }),
+      isConsistent: false,
       update: unused,
       getMany: unused,
       scan: unused,
@@ -84,7 +88,8 @@ function signedContext(context: Parameters<typeof signContext>[0]["context"]): C
 }
 
 function openSession(replicas: FakeReplicas, token?: string): SessionBucket {
-  const deps = { timeoutMs: 5000, ring: () => undefined, updateQueue: new UpdateQueue() };
+  const queue = new CallQueue(createDispatcher(0).calls);
+  const deps = { timeoutMs: 5000, ring: () => undefined, queue, clears: new Set() };
   const session = new ClusterSession({ ...deps, bucket: replicas.bucket, n: () => 3 }, token);
   return new SessionBucket("", deps, { codec: viewCodec, keyEncoding: "view" }, session);
 }
@@ -106,13 +111,15 @@ describe("a session", () => {
     const replicas = new FakeReplicas();
     const update = vi.fn(async () => ({ stored: replicas.put(2, "patched"), count: 0 }));
     const bucket = { ...replicas.bucket, update };
-    const session = new ClusterSession({ bucket, timeoutMs: 5000, n: () => 3 });
+    const session = new ClusterSession({ bucket, n: () => 3 });
     const [key, patch] = [keyOf("", Buffer.from("key")), { kind: "patch" }];
-    await session.update(key, patch, { r: 1 });
+    await session.update(key, patch, { r: 1 }, requestFor(putCommand));
     expect(replicas.reads).toEqual([]);
-    await session.update(key, patch, { r: 1 });
+    await session.update(key, patch, { r: 1 }, requestFor(putCommand));
     replicas.downCount = 1;
-    await expect(session.update(key, patch, { r: 1 })).rejects.toMatchObject({
+    await expect(
+      session.update(key, patch, { r: 1 }, requestFor(putCommand)),
+    ).rejects.toMatchObject({
       code: "SESSION_NOT_SATISFIED",
     });
     expect(update.mock.calls.map(([, , { r }]) => r)).toEqual([1, 3]);

@@ -1,7 +1,6 @@
 /** Tests `update`, `increment` and `putSiblings` on a real three-node cluster. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Incrementer } from "../../src/client/increment.ts";
-import { UpdateQueue } from "../../src/client/update-queue.ts";
 import { type Client, fromSiblings, pnCounter, resolvers } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
@@ -76,28 +75,6 @@ test("an increment before protocol 3 loses nothing after a stale read", () => {
     written.push(pnCounter.encode(increments.add("key", written.slice(0, count), 1)));
   expect(totalOf(written)).toBe(3);
   expect(fromSiblings(pnCounter, written).up.size).toBe(2);
-});
-
-test("an update that stops waiting neither runs nor lets the next one overtake", async () => {
-  const queue = new UpdateQueue();
-  const order = [];
-  let finish = () => {};
-  const enqueue = (waitMs, action) => queue.run({ name: "key", waitMs }, action);
-  const first = enqueue(
-    1,
-    () =>
-      new Promise((done) => {
-        finish = done;
-      }),
-  );
-  const second = enqueue(1, async () => order.push("second"));
-  const third = enqueue(60_000, async () => order.push("third"));
-  await expect(second).rejects.toMatchObject({ code: "OVERLOADED", applied: "no" });
-  await new Promise(setImmediate);
-  order.push("first");
-  void finish();
-  await Promise.all([first, third]);
-  expect(order).toEqual(["first", "third"]);
 });
 
 test.each(["plain", "sessions"])(

@@ -16,7 +16,7 @@ let usedBytes = 0;
 
 /** Copies the first `length` bytes. The caller owns the copy. */
 export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array {
-  const copy = length > slabAllocationBytesMax ? new Uint8Array(length) : allocate(length);
+  const copy = length > slabAllocationBytesMax ? new Uint8Array(length) : allocateInSlab(length);
   copyRange(bytes, 0, length, copy, 0);
   return copy;
 }
@@ -39,7 +39,7 @@ export function copyRange(
 export function tryEncodeAscii(text: string): Uint8Array | undefined {
   const { length } = text;
   if (length > slabAllocationBytesMax) return undefined;
-  const copy = allocate(length);
+  const copy = allocateInSlab(length);
   for (let i = 0; i < length; i++) {
     const code = text.charCodeAt(i);
     if (code >= 0x80) return undefined;
@@ -48,7 +48,8 @@ export function tryEncodeAscii(text: string): Uint8Array | undefined {
   return copy;
 }
 
-function allocate(length: number): Uint8Array {
+/** `length` must not exceed `slabAllocationBytesMax`. */
+export function allocateInSlab(length: number): Uint8Array {
   const at = reserveInSlab(length);
   return new Uint8Array(slabBuffer, at, length);
 }

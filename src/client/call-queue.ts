@@ -1,0 +1,382 @@
+/**
+ * Decides when each call of a client starts. A call waits for the earlier calls of its keys, and then for
+ * room in a request window. Until then it has built no request, so it is small and certainly not applied.
+ */
+import {
+  clearTimeout,
+  performance,
+  queueMicrotask,
+  setImmediate,
+  setTimeout,
+} from "../../native-free-engine/base/real-timers.ts";
+import { deadlineMsDefault } from "../core/base/limits.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
+import { AbortWatch } from "./abort-watch.ts";
+import type { CallOptions } from "./api.ts";
+import { abortedError } from "./call.ts";
+import type { CallDispatcher } from "./call-dispatcher.ts";
+import { enclosingCall, runFunctionOf, warnAboutSlowFunction } from "./caller-functions.ts";
+import { Deadline } from "./deadline.ts";
+import { checkedOptionalTimeout, checkedSignal } from "./input.ts";
+import { batchOf, KeyOrder } from "./key-order.ts";
+import { keylessLane, laneCount, showsProgress } from "./lane.ts";
+import { callOverheadBytes, QueueMemory } from "./queue-memory.ts";
+import { type Access, QueuedCall, type Task } from "./queued-call.ts";
+import { ReadyCalls } from "./ready-calls.ts";
+
+export type CallLimits = Pick<CallOptions, "timeoutMs" | "signal">;
+
+export interface CallSpec {
+  /** The result of `toMapKey`, or several with whether the call writes each. */
+  readonly keys: string | ReadonlyMap<string, boolean> | undefined;
+  readonly access: Access;
+  readonly lane: number;
+  /** The size of the keys and values that the call holds. */
+  readonly bytes: number;
+  readonly limits: CallLimits;
+  /** Set for one key of a call that `checkRoom` has admitted. Each write has a timeout of its own. */
+  readonly isInBatch?: boolean | undefined;
+  /** Replaces `limits.timeoutMs`. */
+  readonly deadline?: Deadline;
+}
+
+/** A check of the timeouts visits every waiting call. This rate keeps it to a small share of the CPU. */
+const checkedCallsPerMs = 1_000;
+/** A call passes a running function when only this share of its timeout is left. */
+const passFraction = 0.25;
+
+export class CallQueue {
+  readonly #dispatcher: CallDispatcher;
+  readonly #timeoutMs: number | undefined;
+  readonly #callsMax: number;
+  readonly #order = new KeyOrder((call) => this.#onUnblocked(call));
+  readonly #lanes = Array.from({ length: laneCount }, () => ({
+    ready: new ReadyCalls(),
+    memory: new QueueMemory(),
+  }));
+  /** The blocked and the ready calls, oldest first. */
+  readonly #waiting = new Set<QueuedCall>();
+  readonly #aborts = new AbortWatch<QueuedCall>((call) =>
+    this.fail(call, abortedError(call.signal, "no")),
+  );
+  readonly #sleepAborts = new AbortWatch<() => void>((wake) => wake());
+  /** Ends the sleep of a call when another one queues behind it. */
+  readonly #wakeUps = new Map<QueuedCall | undefined, () => void>();
+  readonly #endListeners = new Set<(call: QueuedCall) => void>();
+  readonly #now = (): number => this.#dispatcher.clock.timeAt(performance.now());
+  #sequence = 0;
+  #pendingCount = 0;
+  /** The ready calls that count against `requestsMax`. */
+  #readyCount = 0;
+  #nextLane = 0;
+  #isStartScheduled = false;
+  #nextCheckAt = Number.POSITIVE_INFINITY;
+  #lastCheckAt = Number.NEGATIVE_INFINITY;
+  /** Calls that are refused together share an error, whose stack trace costs more than a call. */
+  #lastRefusal: ClusterError | undefined;
+  #isClosed = false;
+
+  /** The options are those that the caller gave to `connect`. */
+  constructor(
+    dispatcher: CallDispatcher,
+    options: { timeoutMs?: number | undefined; requestsMax?: number | undefined } = {},
+  ) {
+    this.#dispatcher = dispatcher;
+    this.#timeoutMs = options.timeoutMs;
+    this.#callsMax = options.requestsMax ?? Number.POSITIVE_INFINITY;
+    dispatcher.onRoom = () => this.#scheduleStart();
+    dispatcher.clock.onTick((now) => this.#onTick(now));
+  }
+
+  /** Batches and prefetches use only half of `requestsMax`, which leaves room for other calls. */
+  get hasSpareCapacity(): boolean {
+    return 2 * (this.#dispatcher.pendingCount + 1) <= this.#callsMax;
+  }
+
+  /** Runs the task in its turn. Throws synchronously if the call is refused. */
+  run<T>(spec: CallSpec, task: Task<T>): Promise<T> {
+    const { keys, access, lane, limits, isInBatch = false } = spec;
+    const now = performance.now();
+    const deadline =
+      spec.deadline ?? this.#newDeadline(limits, now, isInBatch && access !== "read");
+    const signal = checkedSignal(limits.signal);
+    if (this.#isClosed) throw closedError();
+    if (signal?.aborted) throw abortedError(signal, "no");
+    const call = new QueuedCall(task, access, lane, deadline, signal);
+    call.isInBatch = isInBatch;
+    call.sequence = this.#sequence++;
+    call.parent = enclosingCall();
+    if (typeof keys === "string") this.#order.add(call, keys, access !== "read");
+    else for (const [name, isWrite] of keys ?? []) this.#order.add(call, name, isWrite);
+    call.parent?.children?.add(call);
+    this.#pendingCount += 1;
+    this.#dispatcher.clock.retain(now);
+    const result = new Promise<T>((resolve, reject) => {
+      call.resolve = resolve as QueuedCall["resolve"];
+      call.reject = reject;
+    });
+    this.#admit(call, spec.bytes, now);
+    return result;
+  }
+
+  #newDeadline({ timeoutMs }: CallLimits, now = performance.now(), restarts = false): Deadline {
+    const given = checkedOptionalTimeout(timeoutMs ?? this.#timeoutMs);
+    const ms = given ?? deadlineMsDefault;
+    return new Deadline(this.#dispatcher.clock, now, ms, given !== undefined && !restarts);
+  }
+
+  /** Returns the error for a new call or batch, if the queue is full. */
+  checkRoom(lane: number, isBlocked = false): ClusterError | undefined {
+    const isFull = !isBlocked && this.#dispatcher.pendingCount + this.#readyCount >= this.#callsMax;
+    const message = isFull
+      ? `${this.#callsMax} calls are pending; wait for some to finish, or raise requestsMax`
+      : this.#lanes[lane]!.memory.check();
+    return message === undefined ? undefined : this.#refusal("OVERLOADED", message);
+  }
+
+  /** Starts the waiting calls that can share the request of `first`. The caller must end them. */
+  takeBatch(first: QueuedCall, accepts: (call: QueuedCall) => boolean): QueuedCall[] {
+    const calls = batchOf(first, accepts);
+    for (const call of calls) {
+      this.#stopWaiting(call);
+      call.state = "running";
+    }
+    return calls;
+  }
+
+  succeed(call: QueuedCall, result: unknown): void {
+    this.#end(call, this.#now);
+    call.resolve(result);
+  }
+
+  fail(call: QueuedCall, error: unknown): void {
+    const wasServed = call.state === "running" && (!isClusterError(error) || showsProgress(error));
+    this.#end(call, wasServed ? this.#now : () => call.deadline.startedAt);
+    call.reject(error);
+  }
+
+  /** Runs the function of a `modify` or `update`. Its time does not count towards the timeout. */
+  async runFunction<T>(call: QueuedCall, run: () => T | Promise<T>): Promise<T> {
+    const { clock } = this.#dispatcher;
+    const remainingMs = call.deadline.remainingMs();
+    // A function that never returns must not keep the process alive.
+    clock.release();
+    try {
+      return await runFunctionOf(call, run);
+    } finally {
+      const now = performance.now();
+      clock.retain(now);
+      call.deadline.setRemaining(now, remainingMs);
+    }
+  }
+
+  /** Resolves after `ms`, or when the call is aborted. With `yields`, also once another call waits for it. */
+  sleep(call: QueuedCall, ms: number, yields = false): Promise<void> {
+    const { signal } = call;
+    if (signal?.aborted) return Promise.resolve();
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        clearTimeout(timer);
+        this.#wakeUps.delete(call);
+        if (signal !== undefined) this.#sleepAborts.delete(signal, wake);
+        resolve();
+      };
+      const timer = setTimeout(wake, ms);
+      if (signal !== undefined) this.#sleepAborts.add(signal, wake);
+      if (yields) this.#wakeUps.set(call, wake);
+    });
+  }
+
+  /** Waits for the writes of the matching keys that were called before `call`, or else before now. */
+  async waitForWrites(
+    matches: (name: string) => boolean,
+    limits: CallLimits,
+    call?: QueuedCall,
+  ): Promise<void> {
+    const deadline = call?.deadline ?? this.#newDeadline(limits);
+    const spec = { access: "read", lane: keylessLane, bytes: 0, limits, deadline } as const;
+    for (const name of this.#order.writtenBefore(call?.sequence ?? this.#sequence, matches))
+      await this.run({ ...spec, keys: name, isInBatch: true }, noTask);
+  }
+
+  /** Resolves once all calls made so far have ended. */
+  waitForCalls(): Promise<void> {
+    const sequence = this.#sequence;
+    let count = this.#pendingCount;
+    return new Promise((resolve) => {
+      const onEnd = (call: QueuedCall): void => {
+        if (call.sequence >= sequence || --count > 0) return;
+        this.#endListeners.delete(onEnd);
+        resolve();
+      };
+      if (count === 0) resolve();
+      else this.#endListeners.add(onEnd);
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    const error = closedError();
+    for (const call of this.#waiting) this.fail(call, error);
+  }
+
+  #admit(call: QueuedCall, bytes: number, now: number): void {
+    const { lane, deadline, signal, isInBatch } = call;
+    const { ready, memory } = this.#lanes[lane]!;
+    const isBlocked = call.blockedCount > 0;
+    const refusal = isInBatch ? undefined : this.checkRoom(lane, isBlocked);
+    const hasRoom = isInBatch ? this.#hasRoom(lane) : !this.#dispatcher.isSaturated(lane);
+    if (refusal !== undefined) this.fail(call, refusal);
+    else if (!isBlocked && ready.size === 0 && hasRoom) this.#start(call);
+    else {
+      call.bytes = callOverheadBytes + bytes;
+      memory.add(call.bytes);
+      deadline.hasWaited = true;
+      this.#waiting.add(call);
+      if (signal !== undefined) this.#aborts.add(signal, call);
+      this.#scheduleCheck(call, now);
+      if (isBlocked) this.#wakeUps.get(call.entry?.queue.first?.call)?.();
+      else this.#makeReady(call, false);
+    }
+  }
+
+  #hasRoom(lane: number): boolean {
+    const dispatcher = this.#dispatcher;
+    return !dispatcher.isSaturated(lane) && 2 * dispatcher.pendingCount < this.#callsMax;
+  }
+
+  #onUnblocked(call: QueuedCall): void {
+    if (this.#hasTime(call, performance.now())) this.#makeReady(call, true);
+    // Its key is stuck. As a ready call, it would have its timeout restarted by other keys.
+    else queueMicrotask(() => this.fail(call, this.#timeoutError(call)));
+  }
+
+  #hasTime({ access, lane, deadline }: QueuedCall, now: number): boolean {
+    if (access === "read") return deadline.remainingMs(now) > 0;
+    return this.#dispatcher.progress[lane]!.hasTimeFor(deadline, now);
+  }
+
+  #makeReady(call: QueuedCall, wasBlocked: boolean): void {
+    call.state = "ready";
+    this.#lanes[call.lane]!.ready.add(call, wasBlocked);
+    if (!call.isInBatch) this.#readyCount += 1;
+    this.#scheduleStart();
+  }
+
+  /**
+   * Calls start at the end of the turn, so that those of many replies share a frame. The callers of a
+   * batch that has just ended can then join the next, which saves every second round trip on a hot key.
+   */
+  #scheduleStart(): void {
+    if (this.#isStartScheduled || this.#waiting.size === 0) return;
+    this.#isStartScheduled = true;
+    setImmediate(() => {
+      this.#startReady(performance.now());
+      this.#isStartScheduled = false;
+    });
+  }
+
+  #startReady(now: number): void {
+    for (let lane = this.#nextLane, idle = 0; idle < laneCount; lane = (lane + 1) % laneCount) {
+      const call = this.#hasRoom(lane) ? this.#lanes[lane]!.ready.next() : undefined;
+      idle = call === undefined ? idle + 1 : 0;
+      if (call === undefined) continue;
+      this.#nextLane = (lane + 1) % laneCount;
+      call.deadline.restart(this.#dispatcher.progress[lane]!.servedAt);
+      if (this.#hasTime(call, now)) {
+        this.#stopWaiting(call);
+        this.#start(call);
+      } else this.fail(call, this.#timeoutError(call));
+    }
+  }
+
+  #start(call: QueuedCall): void {
+    call.state = "running";
+    try {
+      call.task.run(call).then(
+        (result) => this.succeed(call, result),
+        (error) => this.fail(call, error),
+      );
+    } catch (error) {
+      this.fail(call, error);
+    }
+  }
+
+  #stopWaiting(call: QueuedCall): void {
+    if (call.state === "running" || !this.#waiting.delete(call)) return;
+    const { ready, memory } = this.#lanes[call.lane]!;
+    memory.add(-call.bytes);
+    if (call.signal !== undefined) this.#aborts.delete(call.signal, call);
+    if (call.state !== "ready") return;
+    ready.delete(call);
+    if (!call.isInBatch) this.#readyCount -= 1;
+  }
+
+  #end(call: QueuedCall, progressAt: () => number): void {
+    if (call.state === "ended") return;
+    this.#stopWaiting(call);
+    call.state = "ended";
+    call.parent?.children?.delete(call);
+    call.parent = undefined;
+    this.#order.delete(call, progressAt);
+    this.#pendingCount -= 1;
+    this.#dispatcher.clock.release();
+    if (this.#endListeners.size > 0) for (const listener of this.#endListeners) listener(call);
+  }
+
+  #scheduleCheck({ deadline }: QueuedCall, now: number): void {
+    const remainingMs = deadline.remainingMs(now);
+    const untilPassMs = remainingMs - passFraction * deadline.timeoutMs;
+    const at = now + (untilPassMs > 0 ? untilPassMs : remainingMs);
+    this.#nextCheckAt = Math.min(this.#nextCheckAt, at);
+  }
+
+  #onTick(now: number): void {
+    this.#lastRefusal = undefined;
+    if (now < this.#nextCheckAt) return;
+    if (now < this.#lastCheckAt + this.#waiting.size / checkedCallsPerMs) return;
+    this.#lastCheckAt = now;
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
+    for (const call of this.#waiting) {
+      if (call.state === "ready")
+        call.deadline.restart(this.#dispatcher.progress[call.lane]!.servedAt);
+      else this.#checkBlocked(call, now);
+      if (call.deadline.remainingMs(now) > 0) this.#scheduleCheck(call, now);
+      else this.fail(call, this.#timeoutError(call));
+    }
+  }
+
+  #checkBlocked(call: QueuedCall, now: number): void {
+    const { deadline } = call;
+    // The calls ahead were checked first, so progress passes along the whole queue.
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
+      if (!entry.isGranted) deadline.restart(entry.previous!.call.deadline.startedAt);
+    if (call.access === "update" || deadline.remainingMs(now) > passFraction * deadline.timeoutMs)
+      return;
+    // The function may be waiting for this call, without having made it.
+    if (this.#order.passFunctions(call, this.#now())) warnAboutSlowFunction();
+  }
+
+  #timeoutError({ state, deadline }: QueuedCall): ClusterError {
+    const { code, message } = this.#dispatcher.describeWait(deadline);
+    if (state === "ready" || code !== "OVERLOADED") return this.#refusal(code, message);
+    const problem = `earlier calls of this key took more than ${deadline.timeoutMs} ms`;
+    const remedy = "start fewer at once, or raise timeoutMs";
+    return this.#refusal(
+      code,
+      `${problem}; ${remedy}. An update function must not write its own key`,
+    );
+  }
+
+  #refusal(code: ClusterError["code"], message: string): ClusterError {
+    if (this.#lastRefusal?.message !== message)
+      this.#lastRefusal = new ClusterError(code, message, { applied: "no" });
+    return this.#lastRefusal;
+  }
+}
+
+const noTask: Task<void> = { run: () => Promise.resolve() };
+
+function closedError(): ClusterError {
+  return new ClusterError("CLOSED", "the client was closed");
+}

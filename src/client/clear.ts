@@ -1,0 +1,91 @@
+/**
+ * Implements `clear` in call order, without delaying later calls until it ends. A later call of a key that
+ * the clear has yet to reach is preceded by that key's delete, and the clear then skips the key.
+ */
+import { deleteScannedKeys } from "../calls/clear.ts";
+import { listingQuorumOfClear } from "../calls/pages.ts";
+import { type Key, toMapKey } from "../core/base/key.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
+import type { ClearOptions, Deleted } from "./api.ts";
+import type { ClientDeps, PendingClear } from "./client-deps.ts";
+import { NameRange } from "./key-names.ts";
+import { keylessLane } from "./lane.ts";
+import type { QueuedCall, Task } from "./queued-call.ts";
+import { bucketPages, toScanSpec } from "./scan.ts";
+import type { ScanPosition } from "./scan-cursor.ts";
+import type { ScanSpec } from "./scan-pages.ts";
+
+type DeleteKey = (name: string) => Promise<Deleted>;
+
+const deletesPerBatch = 256;
+let clearCount = 0;
+
+export class Clear implements PendingClear, Task<number> {
+  /** No key has this name, because it lacks the zero byte. */
+  readonly name = `clear ${clearCount++}`;
+  readonly range: NameRange;
+  readonly #deps: ClientDeps;
+  readonly #scan: ScanSpec & { readonly bucket: string };
+  readonly #deleteKey: DeleteKey;
+  readonly #position: ScanPosition = { order: "key", after: undefined };
+  /** The deletes that later calls have caused. */
+  readonly #earlyDeletes = new Map<string, Promise<Deleted>>();
+  #lastDeletedName = "";
+
+  constructor(deps: ClientDeps, bucket: string, options: ClearOptions, deleteKey: DeleteKey) {
+    const r = listingQuorumOfClear(deps.ring(), options.r);
+    this.#scan = { ...toScanSpec(deps, bucket, { ...options, r }), bucket, keysOnly: true };
+    this.range = new NameRange(bucket, this.#scan.range);
+    this.#deps = deps;
+    this.#deleteKey = deleteKey;
+  }
+
+  /** Resolves with the number of deleted keys. */
+  async start(): Promise<number> {
+    const { queue, clears } = this.#deps;
+    const spec = { keys: this.name, access: "write", lane: keylessLane, bytes: 0 } as const;
+    const refusal = queue.checkRoom(keylessLane);
+    if (refusal !== undefined) throw refusal;
+    clears.add(this);
+    try {
+      return await queue.run({ ...spec, limits: this.#scan, isInBatch: true }, this);
+    } catch (cause) {
+      if (this.#earlyDeletes.size === 0 || !isClusterError(cause)) throw cause;
+      throw new ClusterError(cause.code, cause.message, { applied: "maybe", cause });
+    } finally {
+      clears.delete(this);
+    }
+  }
+
+  beforeCall(name: string): void {
+    if (!this.range.has(name) || name <= this.#lastDeletedName) return;
+    if (this.#earlyDeletes.has(name)) return;
+    const deleted = this.#deleteKey(name);
+    // `run` reports the failure.
+    deleted.catch(() => undefined);
+    this.#earlyDeletes.set(name, deleted);
+  }
+
+  async run(call: QueuedCall): Promise<number> {
+    let skippedCount = 0;
+    const count = await deleteScannedKeys(this.#keys(call), deletesPerBatch, (key) => {
+      const name = toMapKey(key);
+      // Later listings wait for this call.
+      call.deadline.restart();
+      if (this.#position.order === "key") this.#lastDeletedName = name;
+      const early = this.#earlyDeletes.get(name);
+      if (early !== undefined) skippedCount += 1;
+      return early ?? this.#deleteKey(name);
+    });
+    this.#deps.clears.delete(this);
+    const early = await Promise.all(this.#earlyDeletes.values());
+    return count - skippedCount + early.filter(({ existed }) => existed).length;
+  }
+
+  async *#keys(call: QueuedCall): AsyncGenerator<Key> {
+    const scan = this.#scan;
+    await this.#deps.queue.waitForWrites((name) => this.range.has(name), scan, call);
+    for await (const entries of bucketPages(this.#deps, scan, scan.bucket, this.#position))
+      for (const { key } of entries) yield key;
+  }
+}

@@ -1,0 +1,49 @@
+/** The parts of a client that its calls use. */
+import type { RingState } from "../core/ring/ring-state.ts";
+import type { CallRequest, CallScope } from "./call.ts";
+import type { CallDispatcher } from "./call-dispatcher.ts";
+import type { CallLimits, CallQueue } from "./call-queue.ts";
+import type { NodeReply } from "./connection.ts";
+import type { NameRange } from "./key-names.ts";
+import { keylessLane, laneOf } from "./lane.ts";
+
+export type CallRunner = Pick<CallDispatcher, "run">;
+
+/** A `clear` that has not reached the end of its range. */
+export interface PendingClear {
+  /** The key under which it is queued. */
+  readonly name: string;
+  readonly range: NameRange;
+  /** Must precede the queueing of each other call of a key. */
+  beforeCall(name: string): void;
+}
+
+export interface ClientDeps {
+  readonly queue: CallQueue;
+  readonly calls: CallRunner;
+  readonly clears: Set<PendingClear>;
+  /** The client's timeout, whether it was given or is the default. */
+  readonly timeoutMs: number;
+  ring(): RingState | undefined;
+}
+
+/** Runs a call of one request, which is not ordered with the calls of any key. */
+export async function runRequest(
+  { queue, calls }: ClientDeps,
+  { command, position, bucket }: Pick<CallRequest, "command"> & Partial<CallRequest>,
+  limits: CallLimits,
+): Promise<NodeReply> {
+  const lane = command.kind === "get" ? laneOf(false, bucket?.home !== undefined) : keylessLane;
+  const run = ({ deadline, signal }: CallScope) =>
+    calls.run({
+      command,
+      position,
+      bucket,
+      signedContext: undefined,
+      preferred: 0,
+      lane,
+      deadline,
+      signal,
+    });
+  return queue.run({ keys: undefined, access: "read", lane, bytes: 0, limits }, { run });
+}

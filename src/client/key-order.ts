@@ -1,0 +1,171 @@
+/**
+ * Keeps a client's calls of each key in call order, as a FIFO reader-writer lock does. A call enters the
+ * queues of all its keys at once, so calls cannot deadlock, except through a caller's function.
+ * Keys are named by the result of `toMapKey`.
+ */
+import { KeyEntry, KeyQueue, type QueuedCall } from "./queued-call.ts";
+
+export class KeyOrder {
+  /** Oldest first. */
+  readonly #queues = new Map<string, KeyQueue>();
+  readonly #onUnblocked: (call: QueuedCall) => void;
+  #writeCount = 0;
+
+  constructor(onUnblocked: (call: QueuedCall) => void) {
+    this.#onUnblocked = onUnblocked;
+  }
+
+  /** Raises `call.blockedCount` if the call must wait for the key. */
+  add(call: QueuedCall, name: string, isWrite: boolean): void {
+    let queue = this.#queues.get(name);
+    if (queue === undefined) {
+      queue = new KeyQueue(name, call.sequence);
+      this.#queues.set(name, queue);
+    }
+    const entry = new KeyEntry(call, queue, isWrite);
+    call.entry = entry;
+    if (isWrite) this.#writeCount += 1;
+    link(entry, call.parent && placeOfNestedCall(call, queue));
+    entry.isGranted = mayGrant(entry);
+    if (!entry.isGranted) call.blockedCount += 1;
+  }
+
+  /** `progressAt` restarts the default timeouts of the calls that follow. */
+  delete(call: QueuedCall, progressAt: () => number): void {
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
+      const { queue, next } = entry;
+      unlink(entry);
+      if (entry.isWrite) this.#writeCount -= 1;
+      if (queue.first === undefined) this.#queues.delete(queue.name);
+      else if (next?.isGranted === false) this.#grantFrom(next, progressAt());
+    }
+    call.entry = undefined;
+  }
+
+  /** Moves a blocked call ahead of the running functions of its keys. Returns false if none runs. */
+  passFunctions(call: QueuedCall, time: number): boolean {
+    let hasPassed = false;
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
+      let holder = entry.queue.first!;
+      while (holder !== entry && holder.call.access !== "update") holder = holder.next!;
+      if (holder.call.children === undefined) continue;
+      unlink(entry);
+      link(entry, holder);
+      this.#grantFrom(entry, time);
+      hasPassed = true;
+    }
+    return hasPassed;
+  }
+
+  /** Yields the matching keys that a call before `sequence` has yet to write. The queues may change meanwhile. */
+  *writtenBefore(sequence: number, matches: (name: string) => boolean): Generator<string> {
+    for (const queue of this.#queues.values()) {
+      if (this.#writeCount === 0 || queue.sequence >= sequence) return;
+      if (!matches(queue.name)) continue;
+      let entry = queue.first;
+      while (entry !== undefined && !(entry.isWrite && entry.call.sequence < sequence))
+        entry = entry.next;
+      if (entry !== undefined) yield queue.name;
+    }
+  }
+
+  #grantFrom(first: KeyEntry, progressAt: number): void {
+    for (let entry: KeyEntry | undefined = first; entry?.isGranted === false; entry = entry.next) {
+      const { call } = entry;
+      if (call.state === "blocked") call.deadline.restart(progressAt);
+      if (!mayGrant(entry)) return;
+      entry.isGranted = true;
+      if (--call.blockedCount === 0 && call.state === "blocked") this.#onUnblocked(call);
+    }
+  }
+}
+
+/** Returns `first` and the blocked calls that wait only for each other, in an order that they allow. */
+export function batchOf(first: QueuedCall, accepts: (call: QueuedCall) => boolean): QueuedCall[] {
+  const members = new Set([first]);
+  // The entries ahead of which there are only members.
+  const leading = new Set<KeyEntry | undefined>([undefined]);
+  const mayJoin = (call: QueuedCall): boolean => {
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
+      if (!entry.isGranted && !leading.has(entry.previous)) return false;
+    return call.state === "ready" || (call.state === "blocked" && call.blockedCount > 0);
+  };
+  for (const member of members) {
+    for (let entry = member.entry; entry !== undefined; entry = entry.sibling)
+      if (leading.has(entry.previous)) leading.add(entry);
+    for (let entry = member.entry; entry !== undefined; entry = entry.sibling) {
+      const next = entry.next?.call;
+      if (next !== undefined && !members.has(next) && mayJoin(next) && accepts(next))
+        members.add(next);
+    }
+  }
+  return [...members];
+}
+
+/** Whether an update waits behind this call of one key. */
+export function hasLaterUpdate(call: QueuedCall): boolean {
+  for (let entry = call.entry?.next; entry !== undefined; entry = entry.next)
+    if (entry.call.access === "update" && entry.call.state === "blocked") return true;
+  return false;
+}
+
+function mayGrant({ previous, isWrite }: KeyEntry): boolean {
+  return previous === undefined || (!isWrite && !previous.isWrite && previous.isGranted);
+}
+
+/** Inserts the entry before `next`, or else at the end. */
+function link(entry: KeyEntry, next: KeyEntry | undefined): void {
+  const { queue } = entry;
+  entry.previous = next === undefined ? queue.last : next.previous;
+  entry.next = next;
+  if (entry.previous === undefined) queue.first = entry;
+  else entry.previous.next = entry;
+  if (next === undefined) queue.last = entry;
+  else next.previous = entry;
+  for (
+    let passed = next;
+    passed?.isGranted && (entry.isWrite || passed.isWrite);
+    passed = passed.next
+  ) {
+    passed.isGranted = false;
+    passed.call.blockedCount += 1;
+  }
+}
+
+function unlink({ queue, previous, next }: KeyEntry): void {
+  if (previous === undefined) queue.first = next;
+  else previous.next = next;
+  if (next === undefined) queue.last = previous;
+  else next.previous = previous;
+}
+
+/** A call that a function makes goes before the first entry that waits for that function. */
+function placeOfNestedCall(call: QueuedCall, queue: KeyQueue): KeyEntry | undefined {
+  const visited = new Set<QueuedCall>();
+  for (let entry = queue.first; entry !== undefined; entry = entry.next) {
+    if (!waitsFor(entry.call, call.parent!, visited)) continue;
+    return call.access === "update" && entry.call.state === "running" ? undefined : entry;
+  }
+  return undefined;
+}
+
+/** Whether `call` is `target`, or waits for it through other calls. Those in `visited` do not. */
+function waitsFor(call: QueuedCall, target: QueuedCall, visited: Set<QueuedCall>): boolean {
+  const stack = [call];
+  for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
+    if (next === target) return true;
+    if (visited.has(next)) continue;
+    visited.add(next);
+    for (const child of next.children ?? []) stack.push(child);
+    if (next.state !== "blocked") continue;
+    for (let entry = next.entry; entry !== undefined; entry = entry.sibling) {
+      if (entry.isGranted) continue;
+      // An entry that waits itself stands for all those ahead of it.
+      for (let ahead = entry.previous; ahead !== undefined; ahead = ahead.previous) {
+        stack.push(ahead.call);
+        if (!ahead.isGranted && ahead.call.state === "blocked") break;
+      }
+    }
+  }
+  return false;
+}

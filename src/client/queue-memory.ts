@@ -1,0 +1,30 @@
+/** Limits the memory of waiting calls. All clients of a process share the limit, as they share the heap. */
+
+/** The memory of a waiting call, besides its keys and values. */
+export const callOverheadBytes = 1 << 10;
+const heapFraction = 1 / 3;
+/** Each lane may always hold this much, so that a burst does not lock out the other callers. */
+const reservedBytes = 1 << 20;
+
+let totalBytes = 0;
+let totalBytesMax: number | undefined;
+
+/** The waiting calls of one lane. */
+export class QueueMemory {
+  #bytes = 0;
+
+  /** Returns the message of a refusal if no further call may wait. */
+  check(): string | undefined {
+    if (this.#bytes < reservedBytes) return undefined;
+    totalBytesMax ??=
+      heapFraction * process.getBuiltinModule("node:v8").getHeapStatistics().heap_size_limit;
+    if (totalBytes < totalBytesMax) return undefined;
+    const problem = `waiting calls fill their limit of ${Math.round(totalBytesMax / 2 ** 20)} MiB, a third of the heap limit`;
+    return `${problem}; await some calls before starting more, or raise --max-old-space-size`;
+  }
+
+  add(bytes: number): void {
+    this.#bytes += bytes;
+    totalBytes += bytes;
+  }
+}
