@@ -64,26 +64,22 @@ function runWorker(waiting: RunOptions[], campaign: CampaignOptions): Promise<vo
     child.on("exit", (code, signal) => {
       clearTimeout(timer);
       const why = signal === "SIGKILL" ? "did not finish" : `ended its process (${signal ?? code})`;
-      const empty = {
-        summary: "",
-        details: "",
-        cpuSeconds: 0,
-        meetings: {},
-        exemptions: {},
-        demand: emptyDemand(),
-      };
-      if (current)
-        campaign.onReport({ ...empty, options: current, violations: [`the run ${why}`] });
+      if (current) campaign.onReport(failureReport(current, `the run ${why}`));
       resolve();
     });
   });
+}
+
+function failureReport(options: RunOptions, violation: string): SeedReport {
+  const counts = { cpuSeconds: 0, meetings: {}, exemptions: {}, demand: emptyDemand() };
+  return { options, violations: [violation], summary: "", details: "", ...counts };
 }
 
 /** Runs the seeds that the parent process sends. */
 export function serveSeeds(): void {
   const rejections: string[] = [];
   process.on("unhandledRejection", (error) => rejections.push(formatError(error)));
-  process.on("message", async (options: RunOptions) => {
+  const serve = async (options: RunOptions): Promise<void> => {
     const before = process.cpuUsage();
     const { cluster, model, injections, report, ...result } = await runSeed(options);
     const { user, system } = process.cpuUsage(before);
@@ -106,5 +102,8 @@ export function serveSeeds(): void {
       exemptions: cluster.exemptions.counts,
       demand: model.demand,
     } satisfies SeedReport);
-  });
+  };
+  process.on("message", (options: RunOptions) =>
+    serve(options).catch((error) => process.send!(failureReport(options, formatError(error)))),
+  );
 }

@@ -26,7 +26,8 @@ import { restoreCluster } from "./harness/restored-cluster.ts";
 import { EventLimit } from "./harness/timeline.ts";
 import { SimClient } from "./harness/workload.ts";
 import { Conditions } from "./model/conditions.ts";
-import type { ModelBucket, ModelKey } from "./model/history.ts";
+import { type ModelBucket, type ModelKey, mayBeApplied } from "./model/history.ts";
+import { replicationMs } from "./model/key-rules.ts";
 import { diskLosses, KeyLosses, type Loss, unsyncedLosses } from "./model/lost-copies.ts";
 import { Model } from "./model/model.ts";
 import { graceMs } from "./model/progress-exemptions.ts";
@@ -133,7 +134,11 @@ class Run {
       ...this.#violations,
       ...cluster.monitor.violations,
       ...this.#contextClients.flatMap((client) => client.violations),
-      ...(this.#keepsWrites(false) ? new Set(this.#clients.violations) : []),
+      ...new Set(
+        this.#clients.violations
+          .filter(({ target }) => this.#keepsWritesOf(...target))
+          .map(({ violation }) => violation),
+      ),
       ...(this.#keepsWrites(true) ? new Set(this.#clients.consistentViolations) : []),
     ];
     const report = [describeSituation(this.#situation), ...this.#faultLog, describeRing(cluster)];
@@ -174,6 +179,18 @@ class Run {
     const { allowsDataLoss, cluster } = this.#situation;
     if (allowsDataLoss && this.#operator.lossBudget.hasLostDisk) return false;
     return isConsistent || cluster.durability === "sync" || !this.#hasLostPower;
+  }
+
+  #keepsWritesOf(bucket: ModelBucket, { name, calls }: ModelKey): boolean {
+    if (this.#keepsWrites(bucket.isConsistent)) return true;
+    const mayBeUnsynced = !bucket.isConsistent && this.#situation.cluster.durability !== "sync";
+    const losses = new KeyLosses(this.#conditions, this.#losses(mayBeUnsynced), bucket, name);
+    const areKept = calls
+      .filter(mayBeApplied)
+      .every(({ outcome, start, end }) =>
+        losses.keepsWrite(start, outcome === "ok" ? end + replicationMs : Infinity, Infinity),
+      );
+    return !this.#conditions.exemptions.applies("lost-copies", !areKept);
   }
 
   #losses(mayBeUnsynced: boolean): Loss[] {
@@ -369,7 +386,10 @@ class Run {
     for (const [i, name] of ["u", "v", "w"].entries()) {
       const random = seededRandom(this.#options.seed * 100 + i);
       const options = { cluster, random, keys: contextKeys, history, name, deadlineMs: 600 };
-      const client = new SimClient(options);
+      const client = new SimClient({
+        ...options,
+        onFinished: (...attempt) => this.#clients.workloadCalls.addAttempt(...attempt),
+      });
       const loop = async (): Promise<void> => {
         for (let start = cluster.timeline.now; start < until; start = cluster.timeline.now) {
           await client.mixedStep();

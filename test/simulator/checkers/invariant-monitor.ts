@@ -110,7 +110,7 @@ export class InvariantMonitor {
 
   /**
    * Called when a disk is lost, rolled back or damaged. Stops counting the copies on that disk, and
-   * disables the check for stale strict reads of its partitions.
+   * disables the check for stale strict reads of its partitions until the cluster has recovered.
    */
   onDiskLost(node: NodeId): void {
     this.lostDisks.push(node);
@@ -184,6 +184,7 @@ export class InvariantMonitor {
   onCrash(node: NodeId): void {
     this.#rebuilding.delete(node);
     this.replies.onCrash(node);
+    this.strictQuorums.onCrash(node);
   }
 
   /** Whether none of the nodes is rebuilding a replica. */

@@ -37,8 +37,8 @@ export class ReplyChecker {
   readonly #written = new WeakSet<TestWork>();
   /** The operations that a read has returned to a client. */
   readonly #visible = new Set<string>();
-  /** For each acknowledged strict write, the node that the client sent it to. */
-  readonly #strictWrites = new Map<string, NodeId>();
+  /** For each acknowledged strict write, the node that the client sent it to, and when. */
+  readonly #strictWrites = new Map<string, { node: NodeId; period: number }>();
   readonly #isCrossDc: (from: NodeId, to: NodeId) => boolean;
   /** Number of pending requests per node. */
   readonly #pendingRequests = new Map<NodeId, number>();
@@ -78,10 +78,11 @@ export class ReplyChecker {
       this.violations.push(`too many pending requests at node ${node}: ${open}`);
     if (command.kind === "put") this.#attemptsOf(command.operation).sent += 1;
     const before = this.#priorStrictWrites(node, command);
+    const { period } = this.#strictQuorums;
     return (result) => {
       this.#pendingRequests.set(node, (this.#pendingRequests.get(node) ?? 1) - 1);
       if (command.kind === "get") this.#checkRead(node, command.key, result, before);
-      if (command.kind === "put" && isOrdinary()) this.#checkWrite(node, command, result);
+      if (command.kind === "put" && isOrdinary()) this.#checkWrite(node, command, result, period);
     };
   }
 
@@ -128,19 +129,21 @@ export class ReplyChecker {
         );
       }
     }
-    if (before.length === 0 || !this.#strictQuorums.overlapAt(node, key)) return;
+    if (before.length === 0) return;
     // Skip writes that fell below the GC watermark during the read, because tombstone GC may have
     // removed their dots from the context.
     const stillTracked = new Set(this.#durability.acknowledgedWrites(key));
     for (const { value, key: name } of before.filter((one) => stillTracked.has(one))) {
       // A retried write may be stored under the dot of any attempt.
       if (this.#durability.dotsOf(key, value).some((dot) => includesDot(context, dot))) continue;
+      const { period } = this.#strictWrites.get(`${name}=${value}`)!;
+      if (!this.#strictQuorums.overlapAt(node, key, period)) continue;
       const when = `acknowledged before a strict read of ${name}`;
       this.violations.push(`${value} was ${when} began, but the read missed it`);
     }
   }
 
-  #checkWrite(node: NodeId, command: Put, result: Result): void {
+  #checkWrite(node: NodeId, command: Put, result: Result, period: number): void {
     const attempts = this.#attemptsOf(command.operation);
     if (result.kind === "failed" && result.applied === "no") attempts.refused += 1;
     if (result.kind !== "stored") return;
@@ -174,7 +177,7 @@ export class ReplyChecker {
     // that version, and not for the copies of another attempt.
     if (!hasDot) return;
     this.#durability.onAcknowledged(key, text, result.acks);
-    if (command.strict) this.#strictWrites.set(`${toMapKey(key)}=${text}`, node);
+    if (command.strict) this.#strictWrites.set(`${toMapKey(key)}=${text}`, { node, period });
   }
 
   /**
@@ -186,7 +189,7 @@ export class ReplyChecker {
     const all = this.#durability.acknowledgedWrites(command.key);
     return all.filter(({ key, value }) => {
       const writer = this.#strictWrites.get(`${key}=${value}`);
-      return writer !== undefined && !this.#isCrossDc(writer, node);
+      return writer !== undefined && !this.#isCrossDc(writer.node, node);
     });
   }
 

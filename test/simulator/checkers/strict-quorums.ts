@@ -4,17 +4,26 @@ import { type Key, partitionOf, toMapKey } from "../../../src/core/base/key.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { Exemptions } from "../model/exemptions.ts";
 
+/** What has weakened the quorums between two recoveries of the cluster. */
+class Period {
+  readonly lostDisks = new Set<NodeId>();
+  /** Each "partition dc" that has had fewer than n owners. */
+  readonly small = new Set<string>();
+}
+
 export class StrictQuorums {
-  /** Whether a power failure may lose acknowledged writes on any node. */
+  /** Whether a node that stops may lose acknowledged writes. */
   mayLoseUnsyncedWrites = false;
+  /** Whether a disk was lost, or the ring changed, since the last recovery. */
+  awaitsRecovery = false;
   readonly #partitions: number;
   readonly #exemptions: Exemptions;
   readonly #dcs = new Map<NodeId, string>();
   /** The nodes that have been an owner or a pending owner of each partition. */
   readonly #holders = new Map<Partition, Set<NodeId>>();
-  readonly #lostDisks = new Set<NodeId>();
-  /** Each "partition dc" that has had fewer than n owners. */
-  readonly #small = new Set<string>();
+  readonly #periods = [new Period()];
+  /** The period of each key's first request. */
+  readonly #firstPeriods = new Map<string, number>();
   /** The nodes that have received a client's request for each key. */
   readonly #entryNodes = new Map<string, Set<NodeId>>();
 
@@ -24,10 +33,22 @@ export class StrictQuorums {
   }
 
   get overlapEverywhere(): boolean {
-    return !this.mayLoseUnsyncedWrites && this.#lostDisks.size + this.#small.size === 0;
+    return this.#periods.every(({ lostDisks, small }) => lostDisks.size + small.size === 0);
+  }
+
+  get period(): number {
+    return this.#periods.length - 1;
+  }
+
+  /** Call once every node has `ring`, and no fault, move or rebuild remains. Later writes are safe again. */
+  onRecovered(ring: RingState): void {
+    this.#periods.push(new Period());
+    this.onRing(ring);
+    this.awaitsRecovery = false;
   }
 
   onRing({ members, owners, moves, n }: RingState): void {
+    this.awaitsRecovery = true;
     for (const { id, dc } of members) this.#dcs.set(id, dc);
     const dcs = new Set(this.#dcs.values());
     for (const [partition, row] of owners.entries()) {
@@ -38,29 +59,37 @@ export class StrictQuorums {
       );
       for (const dc of dcs)
         if (row.filter((id) => this.#dcs.get(id) === dc).length < n)
-          this.#small.add(`${partition} ${dc}`);
+          this.#periods.at(-1)!.small.add(`${partition} ${dc}`);
     }
   }
 
   onDiskLost(node: NodeId): void {
-    this.#lostDisks.add(node);
+    this.awaitsRecovery = true;
+    this.#periods.at(-1)!.lostDisks.add(node);
+  }
+
+  onCrash(node: NodeId): void {
+    if (this.mayLoseUnsyncedWrites) this.onDiskLost(node);
   }
 
   onRequest(node: NodeId, key: Key): void {
     const name = toMapKey(key);
+    if (!this.#firstPeriods.has(name)) this.#firstPeriods.set(name, this.period);
     this.#entryNodes.set(name, (this.#entryNodes.get(name) ?? new Set<NodeId>()).add(node));
   }
 
-  /** Whether the key's strict quorums overlap in the data centre of `node`. */
-  overlapAt(node: NodeId, key: Key): boolean {
+  /** Whether the key's strict quorums have overlapped in the data centre of `node` since the period. */
+  overlapAt(node: NodeId, key: Key, since: number): boolean {
+    const periods = this.#periods.slice(since);
     const partition = partitionOf(key, this.#partitions);
     const dc = this.#dcs.get(node);
     const heldCopy = (id: NodeId): boolean =>
       this.#dcs.get(id) === dc && (this.#holders.get(partition)?.has(id) ?? true);
-    const mayLackCopy = this.mayLoseUnsyncedWrites || [...this.#lostDisks].some(heldCopy);
+    const mayLackCopy = periods.some(({ lostDisks }) => [...lostDisks].some(heldCopy));
+    const wasSmall = periods.some(({ small }) => small.has(`${partition} ${dc}`));
     return (
       !this.#exemptions.applies("strict-lost-copy", mayLackCopy) &&
-      !this.#exemptions.applies("strict-small-dc", this.#small.has(`${partition} ${dc}`))
+      !this.#exemptions.applies("strict-small-dc", wasSmall)
     );
   }
 
@@ -70,7 +99,7 @@ export class StrictQuorums {
     const dcs = new Set(nodes.map((id) => this.#dcs.get(id)));
     return (
       !this.#exemptions.applies("strict-several-dcs", dcs.size > 1) &&
-      nodes.every((id) => this.overlapAt(id, key))
+      nodes.every((id) => this.overlapAt(id, key, this.#firstPeriods.get(toMapKey(key))!))
     );
   }
 }

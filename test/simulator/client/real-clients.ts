@@ -8,14 +8,15 @@ import { ModelKey } from "../model/history.ts";
 import type { Model, ModelWatcher } from "../model/model.ts";
 import type { Situation } from "../situation.ts";
 import { adminOperations, createBucket } from "./admin-operations.ts";
-import { Caller, type CallerDeps } from "./caller.ts";
+import { Caller, type CallerDeps, type Target } from "./caller.ts";
 import type { ClientNetwork } from "./client-network.ts";
 import { keyOperations, readKeys, writeMany } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
 import { operations, weightOf } from "./operations.ts";
 import { clear, scan } from "./range-operations.ts";
 import { checkSnapshotsEnded } from "./snapshots.ts";
-import type { Workload } from "./workload.ts";
+import type { Workload, WorkloadDeps } from "./workload.ts";
+import { WorkloadCalls } from "./workload-calls.ts";
 import { timeoutMs, workloads } from "./workloads.ts";
 
 const pauseMsMax = 200;
@@ -37,8 +38,9 @@ const adminIntervalMs = 1_500;
 
 export class RealClients {
   /** The violations of the workloads that check themselves. */
-  readonly violations: string[] = [];
+  readonly violations: { readonly target: Target; readonly violation: string }[] = [];
   readonly consistentViolations: string[] = [];
+  readonly workloadCalls: WorkloadCalls;
   readonly #network: ClientNetwork;
   readonly #model: Model;
   readonly #situation: Situation;
@@ -53,13 +55,14 @@ export class RealClients {
   constructor(network: ClientNetwork, model: Model, situation: Situation) {
     this.#network = network;
     this.#model = model;
+    this.workloadCalls = new WorkloadCalls(model);
     this.#situation = situation;
   }
 
   /** Connects the clients and creates the buckets. */
   async prepare(): Promise<void> {
     const network = this.#network;
-    const { clients, buckets, operations: enabled, cluster } = this.#situation;
+    const { clients, buckets, operations: enabled } = this.#situation;
     for (let i = 0; i < clients; i++)
       this.#callers.push(await network.settle(this.#connect(this.#depsOf(`caller ${i}`))));
     this.#model.clients.push(...this.#callers.map(({ client }) => client));
@@ -70,13 +73,7 @@ export class RealClients {
       await network.settle(createBucket(this.#callers[0]!, "create-bucket", kind));
     for (const [name, create] of Object.entries(workloads)) {
       if (!enabled.includes(name)) continue;
-      // Quorums intersect only within one data centre.
-      const options = { timeoutMs, dc: network.cluster.ring.members[0]?.dc };
-      const [client, rival] = [await network.connect(options), await network.connect(options)];
-      const { violations, consistentViolations } = this;
-      const { conditions } = this.#model;
-      const deps = { network, conditions, client, rival, violations, consistentViolations };
-      const workload = create({ ...deps, random: randomStream(cluster.seed, name) });
+      const workload = create(await network.settle(this.#workloadDepsOf(name)));
       await network.settle(Promise.resolve(workload.prepare?.()));
       this.#workloads.set(name, workload);
     }
@@ -294,6 +291,35 @@ export class RealClients {
     );
     this.#pending.push(tracked);
     return tracked;
+  }
+
+  async #workloadDepsOf(operation: string): Promise<WorkloadDeps> {
+    const [network, calls] = [this.#network, this.workloadCalls];
+    const { cluster } = network;
+    const open: WorkloadDeps["open"] = async (options, via) => {
+      // Quorums intersect only within one data centre.
+      const dc = via ? undefined : cluster.ring.members[0]?.dc;
+      const client = await network.open(
+        { ...options, dc, routing: via && "any" },
+        via ?? cluster.ids,
+      );
+      // The client connects to the other nodes meanwhile.
+      await cluster.pause(20);
+      return calls.observe(client, { operation, timeoutMs: options.timeoutMs, via, dc });
+    };
+    return {
+      network,
+      conditions: this.#model.conditions,
+      random: randomStream(this.#situation.cluster.seed, operation),
+      client: await open({ timeoutMs }),
+      rival: await open({ timeoutMs }),
+      open,
+      report: (bucket, key, ...violations) => {
+        for (const violation of violations)
+          this.violations.push({ target: calls.targetOf(bucket, key), violation });
+      },
+      consistentViolations: this.consistentViolations,
+    };
   }
 
   #depsOf(name: string): CallerDeps {

@@ -1,5 +1,6 @@
 /** The interface of a workload that checks its own keys. */
-import type { Client } from "../../../src/client/api.ts";
+import type { Client, ConnectOptions } from "../../../src/client/api.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { Conditions } from "../model/conditions.ts";
 import type { ClientNetwork } from "./client-network.ts";
@@ -11,8 +12,11 @@ export interface WorkloadDeps {
   readonly client: Client;
   /** A second client, for concurrent calls. */
   readonly rival: Client;
-  /** Output arrays, for ordinary and for consistent keys. */
-  readonly violations: string[];
+  /** Connects another client whose calls must make progress. With `via`, it uses only those nodes. */
+  open(options: ConnectOptions, via?: readonly NodeId[]): Promise<Client>;
+  /** Reports violations of one key. They count unless the run may have lost a write of that key. */
+  report(bucket: string, key: string, ...violations: string[]): void;
+  /** Output array, for violations that concern several consistent keys. */
   readonly consistentViolations: string[];
 }
 

@@ -69,7 +69,11 @@ class LastWriteWins implements Workload {
   async verify(client: Client): Promise<void> {
     for (const register of this.#finished) {
       const { value } = await client.bucket(lwwBucket, utf8).get(register.key);
-      this.#deps.violations.push(...register.check(value ? [value] : [], "an lww read"));
+      this.#deps.report(
+        lwwBucket,
+        register.key,
+        ...register.check(value ? [value] : [], "an lww read"),
+      );
     }
   }
 
@@ -139,7 +143,7 @@ class CallOrder implements Workload {
     for (const key of this.#finished) {
       const { values } = await client.bucket(plainBucket, utf8).get(key);
       if (values.some((value) => value.startsWith("earlier")))
-        this.#deps.violations.push(`${key}: an update overtook a later call: [${values}]`);
+        this.#deps.report(plainBucket, key, `${key}: an update overtook a later call: [${values}]`);
     }
   }
 }
@@ -193,18 +197,22 @@ class SessionReads implements Workload {
           readAt !== undefined &&
           conditions.held("down", readAt, readAt + timeoutMs);
         if (conditions.exemptions.applies("session-read-lost", mayBeLost)) continue;
-        this.#deps.violations.push(`${register.key}: a session failed: ${messageOf(error)}`);
+        this.#deps.report(
+          plainBucket,
+          register.key,
+          `${register.key}: a session failed: ${messageOf(error)}`,
+        );
       }
     }
   }
 
   async #read(register: Register): Promise<void> {
     const { key } = register;
-    const { violations } = this.#deps;
     const { values } = await this.#session.get(key, { r: 1 });
-    violations.push(...register.checkSiblings(values, "a session"));
+    const violations = register.checkSiblings(values, "a session");
     for (const value of values)
       if (this.#superseded.has(value)) violations.push(`${key}: a session read ${value} again`);
+    this.#deps.report(plainBucket, key, ...violations);
     for (const value of this.#lastRead.get(key) ?? [])
       if (!values.includes(value)) this.#superseded.add(value);
     this.#lastRead.set(key, values);
@@ -247,7 +255,11 @@ class EqualResults implements Workload {
           await client.bucket(plainBucket, utf8).modify(key, (old) => old ?? "0"),
         );
         if (total < min || total > max)
-          this.#deps.violations.push(`${key}: modify counted ${total}, not ${min} to ${max}`);
+          this.#deps.report(
+            plainBucket,
+            key,
+            `${key}: modify counted ${total}, not ${min} to ${max}`,
+          );
       } catch (error) {
         if (!isClusterError(error, "CONFLICT")) throw error;
       }

@@ -118,6 +118,8 @@ export class SimCluster {
           this.newestRing = effect.state;
           this.onNewRing();
         }
+        if (effect.kind === "store")
+          this.keyTraffic.recordStoreWork(this.timeline.now, node, effect.work);
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },

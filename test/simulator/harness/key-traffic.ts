@@ -3,6 +3,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, toMapKey } from "../../../src/core/base/key.ts";
 import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import type { Command } from "../../../src/core/commands.ts";
+import type { StoreWork } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 
 interface Arrival {
@@ -14,6 +15,7 @@ interface Arrival {
 const readKinds: readonly (Command | Message)["kind"][] = [
   "get",
   "read",
+  "read-batch",
   "list-reply",
   "range-reply",
 ];
@@ -21,6 +23,7 @@ const readKinds: readonly (Command | Message)["kind"][] = [
 export class KeyTraffic {
   readonly #arrivals = new Map<string, Arrival[]>();
   readonly #deliveries = new Map<string, number[]>();
+  readonly #stored: { at: number; node: NodeId; count: number }[] = [];
   /** The polls that a node received for another node's change log. */
   readonly forwardedPolls: { at: number; relay: NodeId; poll: Poll }[] = [];
 
@@ -34,6 +37,18 @@ export class KeyTraffic {
     if (readKinds.includes(request.kind)) return;
     const delivered = "entries" in request ? request.entries.map(({ key }) => key) : keys;
     for (const key of delivered) append(this.#deliveries, key, at);
+  }
+
+  recordStoreWork(at: number, node: NodeId, work: StoreWork): void {
+    if ("writes" in work) this.#stored.push({ at, node, count: work.writes.length });
+    if (work.kind === "merge") this.#stored.push({ at, node, count: work.entries.length });
+  }
+
+  storedKeysMax(from: number, to: number): number {
+    const totals = new Map<NodeId, number>();
+    for (const { at, node, count } of this.#stored)
+      if (at >= from && at <= to) totals.set(node, (totals.get(node) ?? 0) + count);
+    return Math.max(0, ...totals.values());
   }
 
   /** When any node received a write of the key, or a copy in a hint, a repair or a transfer. */
@@ -55,6 +70,7 @@ function append<T>(lists: Map<string, T[]>, key: Key, item: T): void {
 
 function keysIn(request: Command | Message): Key[] {
   if (request.kind === "write-batch") return request.writes.map(({ key }) => key);
+  if (request.kind === "read-batch") return request.reads.map(({ key }) => key);
   if (request.kind === "hints") return request.entries.map(({ key }) => key);
   return "key" in request && request.key !== undefined ? [request.key] : [];
 }

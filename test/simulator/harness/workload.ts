@@ -27,6 +27,14 @@ export interface SimClientOptions {
   readonly nodes?: readonly NodeId[];
   /** Chooses the TTL of a write. Default: 0 (no expiry). */
   readonly ttlMsOf?: (random: Random) => number;
+  /** Called when a call ends, with its last attempt. */
+  onFinished?(
+    node: NodeId,
+    command: KeyCommand,
+    result: Result | undefined,
+    start: number,
+    end: number,
+  ): void;
 }
 
 interface ReadResult {
@@ -317,9 +325,12 @@ export class SimClient {
         const operation = { ...set.operation, retried: refused < tried.length };
         tried.push(node);
         pending += 1;
+        const start = cluster.timeline.now;
         void this.#request(node, { ...set, operation }).then((result) => {
-          if (!isDone) this.#recordAttempt(node, result);
+          if (isDone) return;
+          this.#recordAttempt(node, result);
           onResult(result);
+          if (isDone) this.#options.onFinished?.(node, set, result, start, cluster.timeline.now);
         });
         return true;
       };
@@ -334,13 +345,18 @@ export class SimClient {
     via: NodeId | undefined,
     command: () => KeyCommand,
   ): Promise<Result | undefined> {
+    const { timeline } = this.#options.cluster;
     let last: Result | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const node = attempt === 0 && via !== undefined ? via : this.#chooseNode();
       if (node === undefined) return last;
-      last = await this.#request(node, command());
+      const [sent, start] = [command(), timeline.now];
+      last = await this.#request(node, sent);
       this.#recordAttempt(node, last);
-      if (last !== undefined && last.kind !== "failed") return last;
+      const isOk = last !== undefined && last.kind !== "failed";
+      if (isOk || attempt === attemptsMax - 1)
+        this.#options.onFinished?.(node, sent, last, start, timeline.now);
+      if (isOk) return last;
     }
     return last;
   }

@@ -8,7 +8,12 @@ export interface Attempt {
   readonly subject?: string;
   /** `admin` calls also need a majority of the voters. */
   readonly access: "read" | "write" | "delete" | "admin";
-  readonly timeoutMs: number;
+  /** Undefined for the default timeout, which excludes time in a client's queue that makes progress. */
+  readonly timeoutMs: number | undefined;
+  /** Whether only owners count towards the call's quorums. */
+  readonly isStrict?: boolean | undefined;
+  /** The calls of workloads must make progress, but the reported shares omit them. */
+  readonly isWorkload?: boolean;
   /** The nodes that the caller can use. Undefined if it follows the ring. */
   readonly via: readonly NodeId[] | undefined;
   /** The data centre that a caller without `via` uses while it is reachable. */
@@ -26,6 +31,7 @@ export interface Attempt {
 }
 
 export interface FinishedCall extends Attempt {
+  readonly timeoutMs: number;
   readonly start: number;
   readonly end: number;
   readonly error?: { readonly code: string; readonly message: string } | undefined;

@@ -15,6 +15,7 @@ import {
   type Span,
   settleMs,
 } from "./conditions.ts";
+import { linkedKeysOf } from "./rivals.ts";
 
 /** The call needs `size` of `nodes`. */
 interface Quorum {
@@ -53,6 +54,30 @@ export class Circumstances {
     return this.conditions.during(wanted, this.#from, this.call.end);
   }
 
+  /** Keeps the spans at the call's endpoints, at its keys' owners, and at nodes that served those keys. */
+  atOwnNodes(spans: readonly Span[]): readonly Span[] {
+    const { bucket, keys, via = [], access, scriptHolders, end } = this.call;
+    if (spans.length === 0 || !keys || access === "admin" || scriptHolders) return spans;
+    const nodes = linkedKeysOf(this.call).flatMap(({ name }) =>
+      this.conditions.nodesOf(keyOf(bucket!.name, Buffer.from(name)), this.#from, end),
+    );
+    const used = new Set([0, ...via, ...nodes]);
+    return spans.filter(({ node, peer = node }) => used.has(node) || used.has(peer));
+  }
+
+  /** Whether a partition of the call was moving, or one of its nodes was restarting or rebuilding. */
+  get meetsOwnerChange(): boolean {
+    if (this.atOwnNodes(this.spansOf("restarting", "rebuilding")).length > 0) return true;
+    const rings = this.conditions.ringsDuring(this.#from, this.call.end);
+    return rings.some((ring) =>
+      this.#partitionsIn(ring).some(
+        (one) =>
+          ring.moves.some(({ partition }) => partition === one) ||
+          `${ring.owners[one]}` !== `${rings[0]!.owners[one]}`,
+      ),
+    );
+  }
+
   /** A call that succeeded has no code, and is judged as if it had any. */
   mayHaveCode(pattern: RegExp): boolean {
     const { error } = this.call;
@@ -61,8 +86,9 @@ export class Circumstances {
 
   /** Whether the client may repeat the call on any node, and fallback nodes count for it. */
   get isSloppy(): boolean {
-    const { bucket, kind } = this.call;
+    const { bucket, kind, isStrict } = this.call;
     return (
+      !isStrict &&
       this.promise === "success" &&
       bucket?.isConsistent === false &&
       (kind === "get" || kind === "put" || kind === "set")

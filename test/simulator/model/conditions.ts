@@ -68,6 +68,8 @@ export interface Span {
   readonly from: number;
   /** Infinity while the condition holds. */
   to: number;
+  /** The largest error of a wrong clock. */
+  errorMs?: number;
 }
 
 /** The conditions that injected faults cause, other than a wrong clock. */
@@ -94,11 +96,9 @@ const catchUpBesideFaultMs = 10_000;
 const sampleMs = 50;
 const backlogMsMin = 100;
 
-type Report = (condition: Condition, node?: NodeId, fault?: Disturbance, peer?: NodeId) => void;
+type Report = (condition: Condition, node?: NodeId, fault?: Disturbance, peer?: NodeId) => Span;
 
 export class Conditions {
-  /** The largest error of any node's or client's clock so far. */
-  clockErrorMs = 0;
   /** A run stops sampling once the replicas have converged. */
   stoppedAt = Infinity;
   /** Nodes that an operator is restarting one at a time. That is not a fault. */
@@ -219,17 +219,52 @@ export class Conditions {
     return this.during(faultConditions, from - settleMs, to).length === 0;
   }
 
+  /** Like `isHealthy`, but outside a move, only for the nodes that own the key or receive its requests. */
+  isHealthyFor(key: Key, from: number, to: number): boolean {
+    if (this.isHealthy(from, to)) return true;
+    const since = from - settleMs;
+    // A request that waits for a faulty node arrives after the interval.
+    const nodes = this.nodesOf(key, since, Infinity);
+    return !this.heldAt(nodes, [...faultConditions, "data-loss", "moving"], since, to);
+  }
+
+  /** Whether every quorum of the key was a majority of the same owners, none of which lost its disk. */
+  haveQuorumsOverlapped(key: Key, from: number, to: number): boolean {
+    const since = from - settleMs;
+    const owners = this.ownersOf(key, since, to);
+    return (
+      !this.heldAt(owners, ["moving", "several-dcs", "rebuilding"], since, to) &&
+      !this.heldAt(owners, ["data-loss"], 0, to) &&
+      this.ringsDuring(since, to).every(({ n }) => new Set(owners).size === n) &&
+      this.nodesOf(key, since, to).every((node) => owners.includes(node))
+    );
+  }
+
+  /** The largest error of any node's or client's clock since the first of `calls`. */
+  clockErrorMsSince(calls: readonly { readonly start: number }[]): number {
+    const from = Math.min(...calls.map(({ start }) => start)) - settleMs;
+    return Math.max(
+      0,
+      ...this.during(["wrong-clock"], from, Infinity).map(({ errorMs = 0 }) => errorMs),
+    );
+  }
+
+  /** The most keys that one node stored during the interval. */
+  storedKeysMax(from: number, to: number): number {
+    return this.#cluster.keyTraffic.storedKeysMax(from, to);
+  }
+
   sample(): void {
     const { now } = this.#cluster.timeline;
     const current = new Set<string>();
     const report: Report = (condition, node = 0, fault, peer) => {
       const name = `${condition} ${node} ${fault} ${peer}`;
       current.add(name);
-      if (this.#open.has(name)) return;
-      this.#open.set(
-        name,
-        this.add(condition, this.#sampledAt, { node, fault, peer, to: Infinity }),
-      );
+      const span =
+        this.#open.get(name) ??
+        this.add(condition, this.#sampledAt, { node, fault, peer, to: Infinity });
+      this.#open.set(name, span);
+      return span;
     };
     this.#observeRing();
     this.#observeNodes(report);
@@ -243,6 +278,13 @@ export class Conditions {
       this.#open.delete(name);
     }
     this.#sampledAt = now;
+    const { strictQuorums } = this.#cluster.monitor;
+    if (!strictQuorums.awaitsRecovery) return;
+    if (
+      this.during([...replicationDelays, "rebuilding", "data-loss"], now - settleMs, now).length ===
+      0
+    )
+      strictQuorums.onRecovered(this.#cluster.newestRing);
   }
 
   get #hasDiskFailed(): boolean {
@@ -308,8 +350,9 @@ export class Conditions {
     const failed = new Set<NodeId>();
     const dcs = new Set<string>();
     const observeClock = (node: NodeId, errorMs: number): void => {
-      this.clockErrorMs = Math.max(this.clockErrorMs, Math.abs(errorMs));
-      if (errorMs !== 0) report("wrong-clock", node);
+      if (errorMs === 0) return;
+      const span = report("wrong-clock", node);
+      span.errorMs = Math.max(span.errorMs ?? 0, Math.abs(errorMs));
     };
     observeClock(0, Date.now() - Math.floor(cluster.timeline.now));
     for (const { id, state, dc } of ring.members) {

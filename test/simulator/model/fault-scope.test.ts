@@ -9,6 +9,7 @@ import { type BucketKind, type KeyCall, ModelBucket, ModelKey } from "./history.
 import { checkKey } from "./key-rules.ts";
 import { diskLosses, unsyncedLosses } from "./lost-copies.ts";
 import { Model } from "./model.ts";
+import { checkRebuildTimes } from "./rebuild-time.ts";
 import { type LastEvent, mayGoBack, mayMissExpiry } from "./watch-regressions.ts";
 
 /** Five nodes, of which three own the key. */
@@ -148,8 +149,7 @@ test("an earlier lww put may win only if one of the key's nodes had a wrong cloc
   call("put", 0, { amount: 1 });
   call("put", 1_000, { amount: 4 });
   call("get", 2_000, { values: [1] });
-  conditions.clockErrorMs = 5_000;
-  conditions.add("wrong-clock", 0, { node: other });
+  conditions.add("wrong-clock", 0, { node: other, errorMs: 5_000 });
   expect(check().join()).toContain("overwritten write is visible");
   read(0, other);
   expect(check()).toEqual([]);
@@ -163,4 +163,57 @@ test("a cut link affects both of its ends, and frame loss affects every node", a
   expect(affected()).toEqual([1, 2]);
   conditions.add("disturbed", 0, { fault: "lost-frames" });
   expect(affected()).toEqual([1, 2, 3]);
+});
+
+test("a read may be stale only if a fault let another node count for an owner", async () => {
+  const { conditions, owner, other, call, read, check } = await setUp("siblings");
+  call("set", 0, { amount: 1 });
+  call("get", 1_000, { values: [] });
+  for (const node of [other, owner]) {
+    conditions.add("paused", 0, { node });
+    expect(check().join()).toContain("is missing");
+  }
+  read(1_000, other);
+  expect(check()).toEqual([]);
+});
+
+test("a delete with an unknown outcome removes a much later write only if a fault held it", async () => {
+  const { conditions, owner, call, check } = await setUp("siblings");
+  call("delete", 0, { outcome: "unknown" });
+  call("increment", 10_000, { amount: 1 });
+  call("get", 60_000, { values: [], isFinal: true });
+  expect(check().join()).toContain("is missing");
+  conditions.add("paused", 0, { node: owner, to: 11_000 });
+  expect(check()).toEqual([]);
+});
+
+test("a clock that was corrected before a key's first call excuses no early expiry", async () => {
+  const { conditions, owner, call, check } = await setUp("siblings");
+  call("set", 10_000, { amount: 1, ttlMs: 3_000 });
+  call("get", 11_000, { values: [] });
+  const span = conditions.add("wrong-clock", 0, { node: owner, to: 5_000, errorMs: 60_000 });
+  expect(check().join()).toContain("is missing");
+  span.to = 10_500;
+  expect(check()).toEqual([]);
+});
+
+test("strict quorums overlap again for the writes after a rebuild", async () => {
+  const { cluster, owner } = await setUp("siblings");
+  const { strictQuorums } = cluster.monitor;
+  strictQuorums.onDiskLost(owner);
+  strictQuorums.onRecovered(cluster.ring);
+  const key = keyOf("b", Buffer.from("k"));
+  expect([0, 1].map((period) => strictQuorums.overlapAt(owner, key, period))).toEqual([
+    false,
+    true,
+  ]);
+});
+
+test("a stopped node may delay a rebuild, but another node's full disk may not", async () => {
+  const { conditions, owners } = await setUp("siblings");
+  conditions.add("rebuilding", 0, { node: owners[0], to: 20_000 });
+  conditions.add("full", 0, { node: owners[1] });
+  expect(checkRebuildTimes(conditions, 30_000).join()).toContain("rebuilding for 20000 ms");
+  conditions.add("down", 0, { node: owners[2], to: 15_000 });
+  expect(checkRebuildTimes(conditions, 30_000)).toEqual([]);
 });

@@ -2,7 +2,7 @@
  * The rules of docs/guarantees.md for the calls of one key. They say which writes a read must
  * contain, and which it must not. A consistent key must also be linearizable.
  */
-import { keyOf } from "../../../src/core/base/key.ts";
+import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import type { StoredValue } from "../checkers/overwrite-observer.ts";
 import { checkGroupLinearizable, checkLinearizable } from "../consistent/linearizability.ts";
 import type { Call } from "../consistent/model.ts";
@@ -42,7 +42,7 @@ const never = Number.POSITIVE_INFINITY;
 export function checkKey(bucket: ModelBucket, key: ModelKey, context: RuleContext): string[] {
   const violations = new KeyRules(bucket, key, context).check();
   if (violations.length === 0 && bucket.isConsistent && !hasLostOwner(bucket, key, context)) {
-    const violation = checkLinearizable(toRegisterCalls(key), 2 * context.conditions.clockErrorMs);
+    const violation = checkLinearizable(toRegisterCalls(key), skewMsOf([key], context));
     if (violation !== undefined) violations.push(violation);
   }
   return violations.slice(0, 1);
@@ -55,11 +55,13 @@ export function checkGroup(
   context: RuleContext,
 ): string | undefined {
   if (keys.some((key) => hasLostOwner(bucket, key, context))) return undefined;
-  return checkGroupLinearizable(
-    keys.map(toRegisterCalls),
-    2 * context.conditions.clockErrorMs,
-    true,
-  );
+  return checkGroupLinearizable(keys.map(toRegisterCalls), skewMsOf(keys, context), true);
+}
+
+/** A clock that was corrected before a key's first call, also in a dropped bucket, cannot affect it. */
+function skewMsOf(keys: readonly ModelKey[], { conditions }: RuleContext): number {
+  const calls = keys.flatMap((key) => (key.firstAmount > 1 ? [{ start: 0 }] : key.calls));
+  return 2 * conditions.clockErrorMsSince(calls);
 }
 
 function hasLostOwner(
@@ -74,6 +76,7 @@ function hasLostOwner(
 class KeyRules {
   readonly #bucket: ModelBucket;
   readonly #key: ModelKey;
+  readonly #storedKey: Key;
   readonly #context: RuleContext;
   readonly #conditions: Conditions;
   readonly #writes: readonly KeyCall[];
@@ -90,7 +93,8 @@ class KeyRules {
     this.#writes = key.calls.filter(mayBeApplied);
     this.#valueWrites = this.#writes.filter(({ amount }) => amount !== undefined);
     this.#losses = new KeyLosses(context.conditions, context.losses, bucket, key.name);
-    this.#skewMs = 2 * context.conditions.clockErrorMs;
+    this.#skewMs = skewMsOf([key], context);
+    this.#storedKey = keyOf(bucket.name, Buffer.from(key.name));
   }
 
   check(): string[] {
@@ -170,10 +174,7 @@ class KeyRules {
    */
   #mustSee(read: KeyCall, write: KeyCall, isAbsent: boolean): boolean {
     if (write.outcome !== "ok" || !this.#isBefore(write, read)) return false;
-    const isFresh =
-      this.#bucket.isConsistent ||
-      read.isFinal ||
-      this.#conditions.isHealthy(write.start, read.end);
+    const isFresh = this.#bucket.isConsistent || read.isFinal || this.#readsCopyOf(read, write);
     const begun = this.#writes.filter(({ start }) => start <= read.end);
     const mayRemove = (other: KeyCall): boolean =>
       this.#mayExpire(other, read) || (isDelete(other) && this.#mayEnd(other, write, read));
@@ -189,6 +190,29 @@ class KeyRules {
       this.#isExempt("later-set-wins", this.#mayLoseToSet(write, begun, read)) ||
       this.#isExempt("degraded-modify", this.#mayLoseToUnread(write, begun, read))
     );
+  }
+
+  /** Whether the quorum of `read` includes a node that has acknowledged `write`. */
+  #readsCopyOf(read: KeyCall, { start }: KeyCall): boolean {
+    const [conditions, key] = [this.#conditions, this.#storedKey];
+    // Any node may coordinate a listing.
+    if (isListing(read)) return conditions.isHealthy(start, read.end);
+    if (conditions.isHealthyFor(key, start, read.end)) return true;
+    if (read.isDegraded || this.#losses.overlap(start, read.end)) return false;
+    return conditions.haveQuorumsOverlapped(key, start, read.end);
+  }
+
+  /** Whether the overwrite `later` has read every attempt of the acknowledged `write`. */
+  #hasRead(later: KeyCall, write: KeyCall): boolean {
+    const [conditions, until] = [this.#conditions, later.end + replicationMs];
+    if (isListing(later)) return conditions.isHealthy(write.start, until);
+    if (conditions.isHealthyFor(this.#storedKey, write.start, until)) return true;
+    // A retried set that finds a newer write overwrites nothing.
+    const overlaps = (one: KeyCall): boolean =>
+      one !== later &&
+      one.start <= this.#latestEffectOf(later) &&
+      this.#latestEffectOf(one) >= later.start;
+    return later.kind !== "put" && !this.#writes.some(overlaps) && this.#readsCopyOf(later, write);
   }
 
   /** Whether a write that replaced `write`, or changed its TTL, may be lost. */
@@ -239,7 +263,8 @@ class KeyRules {
     if (other === write) return false;
     // A `modify` never replaces a value that it could not read.
     if (other.kind === "modify" && other.isDegraded) return false;
-    return mayFollow && (isLww || this.#replaces(other, write));
+    const mayHaveSeen = this.#latestReadOf(other) + (isLww ? this.#skewMs : 0) >= write.start;
+    return mayHaveSeen && (isLww || this.#replaces(other, write));
   }
 
   /** Whether `write` may be in a counter's start value that lost to a concurrent `set`. */
@@ -248,7 +273,7 @@ class KeyRules {
     const sets = writes.filter((one) => isSet(one) && !isReadThenWrite(one));
     const mayLose = (start: KeyCall, set: KeyCall): boolean =>
       (this.#mayBeConcurrent(start, set) || (start !== set && this.#mayBeMisordered(start, set))) &&
-      (isReadThenWrite(start) || this.#latestEffectOf(set) + this.#skewMs >= start.start);
+      (isReadThenWrite(start) || this.#latestReadOf(set) + this.#skewMs >= start.start);
     return this.#startsWith(write, writes).some((start) => sets.some((set) => mayLose(start, set)));
   }
 
@@ -270,7 +295,7 @@ class KeyRules {
     const mayContain = (one: KeyCall): boolean =>
       one.kind === "modify" &&
       (one.values?.some((value) => countIn(value, write.amount!) > 0) ??
-        this.#latestEffectOf(one) >= write.start);
+        this.#latestReadOf(one) >= write.start);
     return writes.filter((one) => (one === write ? one.kind !== "increment" : mayContain(one)));
   }
 
@@ -293,14 +318,11 @@ class KeyRules {
   }
 
   #replacesInOrdinaryBucket(later: KeyCall, write: KeyCall, read: KeyCall): boolean {
-    const conditions = this.#conditions;
     if (later.kind === "clear" && !this.#isListedReliably()) return false;
-    const isVisible = read.isFinal || conditions.isHealthy(later.start, read.end);
+    const isVisible = read.isFinal || this.#readsCopyOf(read, later);
     const wasSeen =
       later.replaced?.some((value) => countIn(value, write.amount!) > 0) ||
-      (write.outcome === "ok"
-        ? conditions.isHealthy(write.start, later.end + replicationMs)
-        : this.#isLateWrite(write, later));
+      (write.outcome === "ok" ? this.#hasRead(later, write) : this.#isLateWrite(write, later));
     const mayRestore = (one: KeyCall): boolean => one !== write && this.#mayUndo(one, later);
     const clockError = later.kind === "put" ? "lww-clock-error" : "set-with-clock-error";
     return !(
@@ -319,8 +341,7 @@ class KeyRules {
     if (later.kind === "put") {
       // A write can inherit a future timestamp from any earlier write of the key.
       const from = Math.min(...this.#writes.map(({ start }) => start)) - settleMs;
-      const key = keyOf(this.#bucket.name, Buffer.from(this.#key.name));
-      if (!this.#conditions.hadWrongClock(key, from, later.end)) return false;
+      if (!this.#conditions.hadWrongClock(this.#storedKey, from, later.end)) return false;
     }
     const maySeemNewer = (one: KeyCall): boolean =>
       one !== later &&
@@ -396,7 +417,7 @@ class KeyRules {
       first.outcome === "ok" &&
       second.kind !== "put" &&
       this.#isBefore(first, second) &&
-      this.#conditions.isHealthy(first.start, second.end);
+      this.#conditions.isHealthyFor(this.#storedKey, first.start, second.end);
     return a !== b && !isReadBy(a, b) && !isReadBy(b, a);
   }
 
@@ -432,6 +453,21 @@ class KeyRules {
     return (this.#conditions.isHealthy(start, end) ? end : end + timeoutMs) + this.#lagMs(write);
   }
 
+  /**
+   * A write with an unknown outcome can become visible at any time. But it reads the key and takes its
+   * timestamp before its deadline, unless a fault holds the request for longer.
+   */
+  #latestReadOf(write: KeyCall): number {
+    if (write.outcome === "ok") return this.#latestEffectOf(write);
+    const { start, end, timeoutMs } = write;
+    const holds = this.#conditions.during(
+      ["paused", "delayed", "disturbed"],
+      start,
+      end + timeoutMs,
+    );
+    return Math.max(end, ...holds.map(({ to }) => to)) + timeoutMs + this.#lagMs(write);
+  }
+
   /** Each data centre serves an ordinary bucket from its own copies. */
   #lagMs({ start, end }: KeyCall): number {
     const isLocal = this.#bucket.isConsistent || !this.#conditions.held("several-dcs", start, end);
@@ -445,6 +481,10 @@ class KeyRules {
 
 function isDelete({ kind }: KeyCall): boolean {
   return kind === "delete" || kind === "clear";
+}
+
+function isListing({ kind }: KeyCall): boolean {
+  return kind === "list" || kind === "clear";
 }
 
 function isSet({ kind }: KeyCall): boolean {

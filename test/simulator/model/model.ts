@@ -3,6 +3,7 @@
  * the guarantees for each key (key-rules.ts) and for progress (progress.ts).
  */
 import type { Client } from "../../../src/client/api.ts";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { isClusterError } from "../../../src/errors.ts";
 import type { Timeline } from "../harness/timeline.ts";
 import type { Attempt, FinishedCall } from "./attempt.ts";
@@ -23,6 +24,7 @@ import {
   replicationMs,
 } from "./key-rules.ts";
 import { checkProgress, countDemand, type Demand } from "./progress.ts";
+import { checkRebuildTimes } from "./rebuild-time.ts";
 
 export type Settled<T> = { readonly start: number; readonly end: number } & (
   | { readonly outcome: "ok"; readonly result: T }
@@ -77,7 +79,8 @@ export class Model {
   }
 
   get demand(): Demand {
-    return countDemand(this.#finished, this.conditions, this.roundMs);
+    const calls = this.#finished.filter(({ isWorkload }) => !isWorkload);
+    return countDemand(calls, this.conditions, this.roundMs);
   }
 
   /** Returns a number for a new name. */
@@ -92,6 +95,7 @@ export class Model {
     answers: readonly string[] = [],
   ): Promise<Settled<T>> {
     const start = this.#timeline.now;
+    const { timeoutMs = deadlineMsDefault } = attempt;
     const record = { operation: attempt.operation, start, end: start, isOk: false };
     this.attempts.push(record);
     try {
@@ -99,7 +103,7 @@ export class Model {
       Object.assign(record, { end: this.#timeline.now, isOk: true });
       const isDegraded = (result as Observation | undefined)?.isDegraded;
       const error = isDegraded ? { code: "degraded", message: "" } : undefined;
-      this.#finished.push({ ...attempt, start, end: record.end, error });
+      this.#finished.push({ ...attempt, timeoutMs, start, end: record.end, error });
       return { start, end: record.end, outcome: "ok", result };
     } catch (error) {
       if (!isClusterError(error) || error.code === "INTERNAL") throw error;
@@ -109,7 +113,7 @@ export class Model {
       const isAborted = code === "ABORTED" && attempt.operation === "aborted-atomic";
       Object.assign(record, { end, isOk: isRefused || isAborted || answers.includes(code) });
       const failure = record.isOk ? undefined : { code, message: `(${applied}) ${message}` };
-      this.#finished.push({ ...attempt, start, end, error: failure });
+      this.#finished.push({ ...attempt, timeoutMs, start, end, error: failure });
       if (this.isFinal && failure)
         this.violations.push(`after healing, ${attempt.subject} failed with ${code}: ${message}`);
       return {
@@ -118,6 +122,11 @@ export class Model {
         outcome: applied !== "no" ? "unknown" : isRefused ? "refused" : "failed",
       };
     }
+  }
+
+  /** Adds a call for the progress rules only. */
+  addFinished(call: FinishedCall): void {
+    this.#finished.push(call);
   }
 
   /** Runs a call for one key, and adds it to the key's history. */
@@ -139,7 +148,7 @@ export class Model {
 
   record(
     key: ModelKey,
-    { operation, timeoutMs }: Attempt,
+    { operation, timeoutMs = deadlineMsDefault }: Attempt,
     call: Omit<KeyCall, "operation" | "timeoutMs">,
   ): void {
     key.calls.push({ isFinal: this.isFinal, ...call, operation, timeoutMs });
@@ -180,7 +189,11 @@ export class Model {
     const problems = this.#finished.flatMap(
       (call) => checkProgress(call, conditions, this.roundMs) ?? [],
     );
-    const violations = [...this.violations, ...problems.slice(0, 3)];
+    const violations = [
+      ...this.violations,
+      ...problems.slice(0, 3),
+      ...checkRebuildTimes(conditions, this.#timeline.now),
+    ];
     for (const bucket of this.buckets) {
       const context = { conditions, ...contextOf(bucket) };
       for (const key of bucket.keys)

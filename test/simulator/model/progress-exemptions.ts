@@ -1,16 +1,16 @@
 /** The entries of the exemption table that let a call fail, be degraded or be slow. */
+import { keyOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Circumstances } from "./circumstances.ts";
 import { type Span, settleMs } from "./conditions.ts";
 import type { Exemption } from "./exemptions.ts";
 import { isReadThenWrite, isWrite, type KeyCall, mayBeApplied } from "./history.ts";
+import { blockersOf, hasFailed, rivalsOf, unlockMs } from "./rivals.ts";
 
 type Entries = Record<string, Exemption<[Circumstances]>>;
 
 /** Calls succeed, and meet the latency bound, from this long after a fault began. */
 export const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
-/** A transaction holds its keys for two more steps after its reply. */
-const unlockMs = 1_000;
 const holdDownMs = 10_000;
 const page = "guarantees.md";
 const majoritySentence = "While a healthy majority of a key's owners is connected";
@@ -20,23 +20,6 @@ function unhealthyIn(at: Circumstances): Span[] {
   const faults = at.faults.filter(({ condition }) => condition !== "full");
   const restarts = at.spansOf("restarting");
   return faults.length === 0 ? [] : [...faults, ...restarts, ...at.spansOf("rebuilding")];
-}
-
-/** The calls of the same keys that may have been in progress beside this one. */
-function rivalsOf({
-  call: { bucket, keys = bucket?.keys ?? [], start, end },
-}: Pick<Circumstances, "call">): KeyCall[] {
-  const endOf = (other: KeyCall): number =>
-    other.end + (other.outcome === "unknown" || other.outcome === "failed" ? deadlineMsDefault : 0);
-  return keys.flatMap(({ calls }) =>
-    calls.filter(
-      (other) =>
-        other.kind !== "list" &&
-        (other.start !== start || other.end !== end) &&
-        other.start <= end &&
-        endOf(other) >= start,
-    ),
-  );
 }
 
 /**
@@ -50,9 +33,7 @@ function rivalCommitCountOf({ call }: Circumstances): number {
   let count = 0;
   for (const key of group.toSorted((a, b) => (a.name < b.name ? -1 : 1))) {
     let groupedCount = 0;
-    for (const rival of rivalsOf({
-      call: { ...call, keys: [key], start: call.start - unlockMs },
-    })) {
+    for (const rival of rivalsOf({ ...call, keys: [key], start: call.start - unlockMs })) {
       if (seen.has(rival.transaction)) continue;
       seen.add(rival.transaction);
       if (rival.operation !== "atomic" || ++groupedCount <= 2) count += 1;
@@ -67,7 +48,7 @@ function isQueued({ kind, operation }: KeyCall): boolean {
 }
 
 function isBusy(at: Circumstances): boolean {
-  return rivalsOf(at).some((call) => isWrite(call) || call.transaction);
+  return rivalsOf(at.call).some((call) => isWrite(call) || call.transaction);
 }
 
 /** These apply to every promise. */
@@ -111,13 +92,14 @@ export const faultExemptions = {
     sentence:
       "succeed from 5 s after a fault began. From 10 s, they take at most 300 ms longer than without the fault.",
     applies: (at) => {
-      const { faults, call, promise } = at;
+      const { call, promise } = at;
+      const faults = at.atOwnNodes(at.faults);
       // The client repeats these calls on another node, and one failover fits into their timeout.
       const isRepeatable =
         call.access === "read" || (call.bucket?.isConsistent === false && call.kind === "delete");
       const outlastsFailover =
         at.isSloppy ||
-        (promise === "success" && isRepeatable && faults.length === 1 && !isBusy(at));
+        (promise === "success" && isRepeatable && at.faults.length === 1 && !isBusy(at));
       return faults.some(({ condition, node, from }) => {
         if (outlastsFailover && node !== 0) return false;
         // The peers of a node that stops, or refuses writes, know it at once.
@@ -304,17 +286,20 @@ export const latencyExemptions = {
   "busy-key": {
     page,
     sentence: latencySentence,
-    applies: (at) =>
-      isBusy(at) ||
-      (at.faults.some(({ fault }) => fault === "slow-node") &&
-        rivalsOf({ call: { ...at.call, start: at.call.start - unlockMs } }).some(
-          ({ transaction, end }) => transaction && end <= at.call.start,
-        )),
+    // Other rivals only raise the bound. These may have waited for the faulty node, or run on it.
+    applies: ({ call, faults }) =>
+      blockersOf(call).some((rival) =>
+        faults.some(
+          ({ from }) =>
+            rival.transaction || hasFailed(rival) || rival.start < from + graceMs.latency,
+        ),
+      ),
   },
   "owner-change": {
     page,
     sentence: latencySentence,
-    applies: (at) => at.spansOf("moving", "restarting", "rebuilding").length > 0,
+    // Without a fault, a change of owners only raises the bound.
+    applies: (at) => at.faults.length > 0 && at.meetsOwnerChange,
   },
 } satisfies Entries;
 
@@ -346,10 +331,11 @@ export const progressExemptions = {
       const writes = keys![0]!.calls.filter((call) => mayBeApplied(call) && call.start <= end);
       // Concurrent sets of a number are no conflict.
       if (kind !== "modify" && writes.filter(isReadThenWrite).length < 2) return false;
+      const key = keyOf(bucket.name, Buffer.from(keys![0]!.name));
       const mayMissAnother = (write: KeyCall): boolean =>
         write.kind === "put" ||
         write.outcome === "unknown" ||
-        !conditions.isHealthy(write.start, write.end) ||
+        !conditions.isHealthyFor(key, write.start, write.end) ||
         conditions.held("several-dcs", write.start, write.end) ||
         (!isQueued(write) &&
           (conditions.held("moving", write.start, write.end) ||

@@ -62,6 +62,8 @@ test.each<[string, Fault[], Call]>([
 
 test.each<[string, Fault[], Call]>([
   ["a failure during a move", [{ condition: "moving" }], timedOut()],
+  ["a slow call during a move of another partition", [{ condition: "moving" }], { end: 20_400 }],
+  ["a call of 3 s during a restart", [{ condition: "restarting", node: 1 }], { end: 23_000 }],
   ["a failure 5 s after a fault began", [slow(1)], timedOut({ start: 5_000 })],
   ["a failure at the end of a fault", [{ ...slow(1), to: 20_005 }], timedOut()],
   ["a failure at an end of one cut link", [cut(1, 2)], timedOut({ via: [1] })],
@@ -127,4 +129,25 @@ test.each([
   conditions.add("down", 11_000, { node: 1, to: 12_000 });
   conditions.add("paused", from, { node: 2, to: 12_000 });
   expect(checkProgress(callWith(timedOut()), conditions, 5) === undefined).toBe(hasMissed);
+});
+
+test("a failover excuses only the calls that may have used the node", () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 5 });
+  const excusing = cluster.ids.filter((node) => {
+    const conditions = new Conditions(cluster, () => false);
+    conditions.add("disturbed", 0, slow(node));
+    return checkProgress(callWith(timedOut({ start: 0 })), conditions, 5) === undefined;
+  });
+  const { owners } = cluster.ring;
+  expect(excusing).toEqual(
+    owners[partitionOf(keyOf("b", Buffer.from("k")), owners.length)].toSorted(),
+  );
+});
+
+test("each rival raises the latency bound by four rounds", () => {
+  const call = callWith({ end: 21_000 });
+  const rival = { ...callWith({}), outcome: "ok" } as const;
+  expect(checkProgress(call, conditionsWith([]), 20)).toMatch("limit of 385 ms");
+  call.keys[0].calls.push(rival, { ...rival });
+  expect(checkProgress(call, conditionsWith([]), 20)).toMatch("limit of 545 ms");
 });

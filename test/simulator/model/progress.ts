@@ -10,6 +10,7 @@ import {
   latencyExemptions,
   progressExemptions,
 } from "./progress-exemptions.ts";
+import { blockersOf } from "./rivals.ts";
 
 /** The number of calls, of those that had to succeed, and of those with a latency bound. */
 export type CallCounts = Record<"calls" | "required" | "bounded", number>;
@@ -22,6 +23,8 @@ export type Demand = Record<
 type Name = keyof typeof progressExemptions;
 
 const extraLatencyMsMax = 300;
+/** A handover and the retries around it. */
+const ownerChangeMsMax = 1_500;
 const namesOf = (group: object) => Object.keys({ ...faultExemptions, ...group }) as Name[];
 const exemptionsFrom = {
   success: namesOf(failureExemptions),
@@ -53,6 +56,7 @@ export function checkProgress(
     if (isDegraded || !isExempt("success", ["siblings", "short-timeout"]))
       return `a call failed with ${error.code}: ${describe(call)}: ${error.message}`;
   }
+  if (end - start <= extraLatencyMsMax) return undefined;
   const limitMs = latencyLimitOf(call, conditions, roundMs);
   if (end - start <= limitMs || isExempt("latency")) return undefined;
   return `a call took ${Math.round(end - start)} ms, over the limit of ${limitMs} ms: ${describe(call)}`;
@@ -94,19 +98,19 @@ export function countDemand(
 
 /**
  * A call of one key takes up to four rounds: forwarding, an election, a read and a write. A
- * transaction takes that for each key, and a listing for each partition.
+ * transaction takes that for each key, and a listing for each partition. Each rival adds its own
+ * four rounds. A change of owners can repeat all of them.
  */
-function latencyLimitOf(
-  { bucket, keys, kind, start, end }: FinishedCall,
-  conditions: Conditions,
-  roundMs: number,
-): number {
+function latencyLimitOf(call: FinishedCall, conditions: Conditions, roundMs: number): number {
+  const { bucket, keys, kind, start, end } = call;
   const parts =
     kind === undefined ? (keys ?? conditions.ringsDuring(start, end)[0]!.owners).length : 1;
   const scriptMs = bucket?.kind === "redis" ? conditions.scriptMsDuring(start, end) : 0;
   // Each key can be one more read from the disk. A new leader rewrites it, and large values need flushes.
   const diskRounds = (keys ?? bucket?.keys ?? []).length * (bucket?.hasLargeValues ? 1 : 1 / 4);
-  return (4 * parts + diskRounds) * roundMs + scriptMs + extraLatencyMsMax;
+  const workMs = (4 * (parts + blockersOf(call).length) + diskRounds) * roundMs;
+  const { meetsOwnerChange } = new Circumstances(call, "latency", conditions);
+  return workMs + (meetsOwnerChange ? workMs + ownerChangeMsMax : 0) + scriptMs + extraLatencyMsMax;
 }
 
 function describe({ via, operation, subject, start, end }: FinishedCall): string {

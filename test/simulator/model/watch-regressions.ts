@@ -75,11 +75,8 @@ function callsOf({ buckets }: Model, bucket: string, key: string): KeyCall[] {
     .flatMap(({ keys }) => keys.find(({ name }) => name === key)?.calls ?? []);
 }
 
-function mayHaveExpired(
-  { clockErrorMs }: Conditions,
-  calls: readonly KeyCall[],
-  at: number,
-): boolean {
+function mayHaveExpired(conditions: Conditions, calls: readonly KeyCall[], at: number): boolean {
+  const clockErrorMs = conditions.clockErrorMsSince(calls);
   return calls.some(({ start, ttlMs = 0 }) => ttlMs > 0 && start + ttlMs - 2 * clockErrorMs <= at);
 }
 

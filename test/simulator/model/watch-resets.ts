@@ -3,11 +3,10 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import { type Conditions, faultConditions, settleMs } from "./conditions.ts";
-import { mayBeApplied } from "./history.ts";
 import type { Model } from "./model.ts";
 
-/** A log entry takes about 64 bytes. Retries and repairs can log a write again. */
-const loggedBytesPerWrite = 4 * 64;
+/** A log entry takes at least 64 bytes. An expiry can log the key again. */
+const loggedBytesPerKey = 2 * 64;
 
 interface WatchedKeys {
   readonly bucket: string;
@@ -17,14 +16,18 @@ interface WatchedKeys {
 
 /** `from` is when the watch last took positions, and `to` the time of the reset. */
 export function mayReset(
-  { conditions, buckets }: Model,
+  { conditions }: Model,
   watched: WatchedKeys,
   logBytes: number,
   from: number,
   to: number,
 ): boolean {
-  const calls = buckets.flatMap(({ keys }) => keys.flatMap((key) => key.calls));
-  const writes = calls.filter((call) => mayBeApplied(call) && call.start <= to);
+  // A slow disk logs a write long after it began.
+  const slowDisks = conditions
+    .during(["disturbed"], from - settleMs, to)
+    .filter(({ fault }) => fault === "slow-disk");
+  const since = Math.min(from - settleMs, ...slowDisks.map((span) => span.from));
+  const loggedBytes = conditions.storedKeysMax(since, to) * loggedBytesPerKey;
   const { exemptions } = conditions;
   const relayed = conditions.pollsThroughFaultyRelays(from, to);
   const unreached = relayed.filter((poll) => isPollOf(watched, poll)).map(({ node }) => node);
@@ -34,7 +37,7 @@ export function mayReset(
     exemptions.applies("watch-lost-owners", mayHaveLost([])) ||
     exemptions.applies("watch-new-home", hasNewHome(conditions, watched, from - settleMs, to)) ||
     exemptions.applies("watch-faulty-relay", mayHaveLost(unreached)) ||
-    exemptions.applies("watch-log-overflow", writes.length * loggedBytesPerWrite >= logBytes)
+    exemptions.applies("watch-log-overflow", loggedBytes >= logBytes)
   );
 }
 

@@ -43,7 +43,7 @@ export class ModelWorkload<Change extends object, Result> implements Workload {
   /** The second client uses one node, which may be in another data centre or across a partition. */
   async prepare(): Promise<void> {
     const { network } = this.#deps;
-    this.#clients.push(await network.open({ routing: "any" }, network.cluster.serving.slice(-1)));
+    this.#clients.push(await this.#deps.open({}, network.cluster.serving.slice(-1)));
   }
 
   async step(): Promise<void> {
@@ -63,7 +63,9 @@ export class ModelWorkload<Change extends object, Result> implements Workload {
         return `\n  [${(start % 1e8).toFixed(1)}, ${(end % 1e8).toFixed(1)}] ${JSON.stringify(rest)}`;
       });
       const subject = `${key.name}${key.isStrict ? ", with strict quorums," : ""}`;
-      this.#deps.violations.push(
+      this.#deps.report(
+        bucketName,
+        key.name,
         `${subject} ended as ${final}, against the model${calls.join("")}`,
       );
     }
@@ -101,7 +103,7 @@ export class ModelWorkload<Change extends object, Result> implements Workload {
     // Under faults, another attempt of an acknowledged call can arrive until its timeout.
     const latestEffectOf = ({ isAcknowledged, start, end }: (typeof key.calls)[number]): number =>
       isAcknowledged ? end + (conditions.isHealthy(start, end) ? 0 : timeoutMs) : Infinity;
-    const errorMs = conditions.clockErrorMs + clockToleranceMs;
+    const errorMs = conditions.clockErrorMsSince(key.calls) + clockToleranceMs;
     const calls = key.calls.map((call) => ({
       ...call,
       from: call.start - errorMs,

@@ -1,0 +1,46 @@
+/** Finds the other calls that a call may have waited for. */
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import type { FinishedCall } from "./attempt.ts";
+import type { KeyCall, ModelKey } from "./history.ts";
+
+/** A transaction holds its keys for two more steps after its reply. */
+export const unlockMs = 1_000;
+
+/** Includes the whole group, because a rival can wait for a key that this call does not use. */
+export function linkedKeysOf({ bucket, keys = bucket?.keys ?? [] }: FinishedCall): ModelKey[] {
+  const groups = bucket?.groups.filter((group) => group.some((key) => keys.includes(key))) ?? [];
+  return [...new Set([...keys, ...groups.flat()])];
+}
+
+/** The calls of the same keys that may have been in progress beside this one. */
+export function rivalsOf({
+  bucket,
+  keys = bucket?.keys ?? [],
+  start,
+  end,
+}: FinishedCall): KeyCall[] {
+  const endOf = (other: KeyCall): number => other.end + (hasFailed(other) ? deadlineMsDefault : 0);
+  return keys.flatMap(({ calls }) =>
+    calls.filter(
+      (other) =>
+        other.kind !== "list" &&
+        other.operation !== "watch" &&
+        (other.start !== start || other.end !== end) &&
+        other.start <= end &&
+        endOf(other) >= start,
+    ),
+  );
+}
+
+/** The rivals on all linked keys, and the transactions that may still have held one. */
+export function blockersOf(call: FinishedCall): KeyCall[] {
+  const linked = { ...call, keys: linkedKeysOf(call) };
+  const unlocking = rivalsOf({ ...linked, start: call.start - unlockMs }).filter(
+    ({ transaction, end }) => transaction && end <= call.start,
+  );
+  return [...new Set([...rivalsOf(linked), ...unlocking])];
+}
+
+export function hasFailed({ outcome }: KeyCall): boolean {
+  return outcome === "unknown" || outcome === "failed";
+}
