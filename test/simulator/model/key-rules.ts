@@ -280,7 +280,9 @@ class KeyRules {
   /** Whether `write` may be in the result of a `modify` that lost to a value that it could not read. */
   #mayLoseToUnread(write: KeyCall, writes: readonly KeyCall[], read: KeyCall): boolean {
     const isLww = this.#bucket.kind === "lww";
-    if (!isLww && !this.#isReadAsNumber(read)) return false;
+    // Any read hides the integer of a degraded `modify` beside another integer.
+    const isInteger = !this.#bucket.isConsistent && this.#key.encoding === "decimal";
+    if (!isLww && !this.#isReadAsNumber(read) && !(isInteger && write.isDegraded)) return false;
     // Under last-write-wins, one unreachable owner is enough.
     const mayMissValue = ({ kind, isDegraded, outcome, start, end }: KeyCall): boolean =>
       kind === "modify" &&
