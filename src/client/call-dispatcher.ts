@@ -40,6 +40,7 @@ import { Hedging } from "./hedging.ts";
 import { LaneProgress, laneCount, showsProgress } from "./lane.ts";
 import type { OutageRetries } from "./outage-retries.ts";
 import { isLate } from "./request-window.ts";
+import { endsReservation } from "./reservation.ts";
 
 /**
  * A lane starts no further call while this many of its requests wait for a connection. More than one
@@ -148,7 +149,10 @@ export class CallDispatcher {
     const { lane, deadline } = call.request;
     const waiting = this.#waitingCalls[lane]!;
     // A retry needs no room, or the calls of a failed node would wait behind a burst.
-    const isFull = call.attemptCount === 0 && connection?.windows[lane]?.isFull === true;
+    const isFull =
+      call.attemptCount === 0 &&
+      connection?.windows[lane]?.isFull === true &&
+      !endsReservation(call.request.command);
     if (connection === undefined || isFull) {
       call.nextAttemptAt = 0;
       deadline.hasWaited ||= isFull;

@@ -205,8 +205,8 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
   const nodeMs = Math.floor(remainingMs - Math.min(replyMarginMsMax, remainingMs / 10));
   const deadlineMs = Math.min(deadlineMsMax, Math.max(deadlineMsMin, nodeMs));
   if (command.kind === "get") {
-    const { kind, key, r, strict, trace, watermark, atOwner, watchDc } = command;
-    return { kind, key, r, strict, deadlineMs, trace, watermark, atOwner, watchDc };
+    const { kind, key, r, strict, trace, watermark, atOwner, reservation, watchDc } = command;
+    return { kind, key, r, strict, deadlineMs, trace, watermark, atOwner, reservation, watchDc };
   }
   if (!isWrite(command)) return { ...command, deadlineMs };
   const { at, nonce, retried } = command.operation;

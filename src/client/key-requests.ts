@@ -7,7 +7,7 @@ import { builtInResolver, isCustomResolver } from "../calls/resolvers.ts";
 import { findBucketResolver } from "../calls/siblings.ts";
 import { replacementOf } from "../calls/writes.ts";
 import type { Key } from "../core/base/key.ts";
-import type { ExpiringValue, KeyCommand, PutCommand } from "../core/commands.ts";
+import type { ExpiringValue, KeyCommand, PutCommand, Reservation } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
 import { checkSupport, type Feature, supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
@@ -28,12 +28,16 @@ import { checkExpiry, checkedContext, checkedQuorum } from "./input.ts";
 import { applyCustomResolver, applyResolver, foundFromReply, storedFromReply } from "./results.ts";
 
 /** The options of a write, with the internal ones that `expire` and `set` use. */
-export type WriteOptions = PutOptions & Pick<PutCommand, "writtenAt" | "readFirst" | "role">;
+export type WriteOptions = PutOptions &
+  Pick<PutCommand, "writtenAt" | "readFirst" | "role" | "reservationId">;
+
+type UpdateOptions = ReadWriteOptions & Pick<PutCommand, "reservationId">;
 
 /** The options of a read, with the internal ones that sessions and `modify` use. */
 export type ReadOptions = GetOptions & {
   readonly withWatermark?: boolean;
   readonly atOwner?: true | undefined;
+  readonly reservation?: Reservation | undefined;
 };
 
 export interface UpdateResult {
@@ -50,12 +54,7 @@ export interface ReadWriter {
   readonly isConsistent: boolean;
   get(key: Key, options: ReadOptions, call: CallScope): Promise<Found>;
   /** Applies an update at the key's owner. Requires the feature `ownerUpdates`. */
-  update(
-    key: Key,
-    update: Update,
-    options: ReadWriteOptions,
-    call: CallScope,
-  ): Promise<UpdateResult>;
+  update(key: Key, update: Update, options: UpdateOptions, call: CallScope): Promise<UpdateResult>;
   /**
    * Takes a validated key and value, and does not copy them. An undefined value deletes the values
    * that `options.context` covers. May throw synchronously.
@@ -109,7 +108,7 @@ export class KeyRequests implements ReadWriter {
   async update(
     key: Key,
     update: Update,
-    options: ReadWriteOptions,
+    options: UpdateOptions,
     call: CallScope,
   ): Promise<UpdateResult> {
     const command: KeyCommand = {
@@ -117,6 +116,7 @@ export class KeyRequests implements ReadWriter {
       key,
       update,
       operation: newOperation(),
+      reservationId: options.reservationId,
       r: checkedQuorum("r", options.r),
       w: checkedQuorum("w", options.w),
       strict: options.strict === true,
@@ -187,6 +187,7 @@ export class KeyRequests implements ReadWriter {
       trace: options.trace === true,
       watermark: options.withWatermark ? "wanted" : "unwanted",
       atOwner: options.atOwner,
+      reservation: options.reservation,
     };
     return this.#request(command, call);
   }
@@ -209,6 +210,7 @@ export class KeyRequests implements ReadWriter {
       olderSiblings,
       writtenAt: options.writtenAt,
       readFirst: options.readFirst,
+      reservationId: options.reservationId,
       // A node cannot tell an empty context from none.
       role: isDecimal(value)
         ? (options.role ?? (context?.bytes.length === 0 ? "put" : undefined))

@@ -8,8 +8,10 @@ import type { Context } from "../calls/context.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "../calls/resolvers.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../calls/siblings.ts";
 import type { Expiry } from "../calls/writes.ts";
+import { lockTimeoutProblem } from "../core/base/failure.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
+import type { Reservation } from "../core/commands.ts";
 import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
@@ -23,7 +25,7 @@ import {
 } from "../core/versions/ballots.ts";
 import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
-import type { BytesInput, Found, IncrementOptions, PutOptions, Stored } from "./api.ts";
+import type { BytesInput, Found, IncrementOptions, Stored } from "./api.ts";
 import type { ClientDeps } from "./client-deps.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
@@ -33,6 +35,7 @@ import { conflictError } from "./key-errors.ts";
 import { hasLaterUpdate } from "./key-order.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
 import type { QueuedCall } from "./queued-call.ts";
+import { reservationAfter } from "./reservation.ts";
 import { withDegraded } from "./results.ts";
 import { scanForKey } from "./scan.ts";
 
@@ -61,6 +64,9 @@ export class ReadThenWrite {
   readonly #key: Key;
   readonly #options: IncrementOptions;
   readonly #call: QueuedCall;
+  #lostRounds = 0;
+  /** The reservation of the current round, until a write uses it. */
+  #reservation: Omit<Reservation, "ageMs"> | undefined;
   #backoffCount = 0;
 
   constructor(
@@ -173,9 +179,27 @@ export class ReadThenWrite {
     write: (found: Found, changed: Uint8Array | undefined) => Promise<T>,
     change?: ChangeFunction,
   ): Promise<T> {
+    try {
+      return await this.#runRounds(write, change);
+    } catch (error) {
+      throw this.#lostRounds > 0 && isQueueTimeout(error)
+        ? versionConflictError(this.#key, error)
+        : error;
+    } finally {
+      const id = this.takeReservationId();
+      // The reservation expires if its cancellation fails.
+      if (id !== undefined) this.read({ id, durationMs: 0, ageMs: 0 }).catch(() => undefined);
+    }
+  }
+
+  async #runRounds<T>(
+    write: (found: Found, changed: Uint8Array | undefined) => Promise<T>,
+    change: ChangeFunction | undefined,
+  ): Promise<T> {
+    const callBeganAt = performance.now();
     for (;;) {
       const startedAt = performance.now();
-      const found = await this.read();
+      const found = await (this.#reservation ? this.#readReserved(callBeganAt) : this.read());
       const readAt = performance.now();
       this.#checkContext(found);
       // An error from the caller's function is never retried, whatever its code.
@@ -189,10 +213,40 @@ export class ReadThenWrite {
           const roundMs = performance.now() - startedAt - changeMs;
           const marginMs = deadlineMsMin + 2 * Math.min(roundMs, usualRoundMsMax);
           if (this.remainingMs() <= marginMs) throw versionConflictError(this.#key, error);
+          this.#lostRounds += 1;
+          if (supports(this.#deps.ring(), "reservations"))
+            this.#reservation = reservationAfter(this.#lostRounds, changeMs);
+          // The first reservation of an ordinary key does not delay the sets that have already begun.
+          if (this.#reservation !== undefined && this.#lostRounds <= 2) continue;
         } else if (!isContentionError(error) || this.remainingMs() <= deadlineMsMin) throw error;
       }
       await this.backOff(startedAt);
     }
+  }
+
+  /** Waits for the reservation. The owner refuses a read that has waited for long with CONFLICT. */
+  async #readReserved(callBeganAt: number): Promise<Found> {
+    const { deadline } = this.#call;
+    const remainingMs = deadline.remainingMs();
+    this.readsAtOwner = true;
+    for (;;) {
+      const ageMs = Math.round(performance.now() - callBeganAt);
+      try {
+        return await this.read({ ...this.#reservation!, ageMs });
+      } catch (error) {
+        if (!isContentionError(error)) throw error;
+        // Older calls are being served. A full restart could keep two calls that always lose running for ever.
+        if (!deadline.isHard) deadline.setRemaining(performance.now(), remainingMs);
+        else if (this.remainingMs() <= Math.min(usualRoundMsMax, remainingMs / 4)) throw error;
+      }
+    }
+  }
+
+  /** Call for each write. The owner ends the reservation when that write arrives. */
+  takeReservationId(): number | undefined {
+    const id = this.#reservation?.id;
+    this.#reservation = undefined;
+    return id;
   }
 
   async #repeatUntilNoSiblings(
@@ -261,9 +315,9 @@ export class ReadThenWrite {
     return findBucketResolver(this.#deps.ring(), this.#key.bucket);
   }
 
-  read(): Promise<Found> {
+  read(reservation?: Reservation): Promise<Found> {
     const { strict, r, resolve } = this.#options;
-    const options = { strict, r, resolve, atOwner: this.readsAtOwner };
+    const options = { strict, r, resolve, atOwner: this.readsAtOwner, reservation };
     return this.#bucketOrSession.get(this.#key, options, this.#call);
   }
 
@@ -291,9 +345,9 @@ export class ReadThenWrite {
     return { role: found.values.some(isPnCounter) ? "modify" : "degraded" };
   }
 
-  #writeOptions({ context }: Found): PutOptions {
+  #writeOptions({ context }: Found): WriteOptions {
     const { w, strict, trace } = this.#options;
-    return { w, strict, trace, context };
+    return { w, strict, trace, context, reservationId: this.takeReservationId() };
   }
 
   async expiresAt(found: Found): Promise<number | undefined> {
@@ -337,6 +391,12 @@ export function isFromConsistentKey({ bytes }: Context): boolean {
 export function isContentionError(error: unknown): boolean {
   if (!isClusterError(error) || error.applied !== "no") return false;
   return error.code === "TOO_MANY_SIBLINGS" || error.code === "CONFLICT";
+}
+
+/** Whether the rest of the timeout was too short for a request's wait in a queue or for a lock. */
+function isQueueTimeout(error: unknown): error is ClusterError {
+  if (!isClusterError(error) || error.applied !== "no") return false;
+  return error.code === "OVERLOADED" || error.message.includes(lockTimeoutProblem);
 }
 
 function versionConflictError(key: Key, cause: ClusterError): ClusterError {

@@ -226,8 +226,11 @@ export class KeyUpdate {
   async #applyAtOwner(update: Update): Promise<UpdateResult> {
     for (;;) {
       const startedAt = performance.now();
+      const reservationId = this.#inClient.takeReservationId();
+      const options =
+        reservationId === undefined ? this.#options : { ...this.#options, reservationId };
       try {
-        return await this.#bucketOrSession.update(this.#key, update, this.#options, this.#call);
+        return await this.#bucketOrSession.update(this.#key, update, options, this.#call);
       } catch (error) {
         // An increment's CONFLICT is about the stored values, and would only recur.
         const isFinal = update.kind === "increment" && isClusterError(error, "CONFLICT");
