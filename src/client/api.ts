@@ -111,9 +111,15 @@ export interface ConnectOptions {
    * latency. Writes replicate to other data centres asynchronously.
    */
   readonly dc?: string | undefined;
-  /** Timeout of `connect` and default timeout of each call: 10 to 60,000 ms. Default: 5,000. */
+  /**
+   * Timeout of `connect`, and deadline of each call: 10 to 60,000 ms. Default: 5,000, not counting
+   * the time that a call waits in a queue that makes progress, or in a blocked process.
+   */
   readonly timeoutMs?: number | undefined;
-  /** Maximum number of pending calls. Further calls fail with OVERLOADED. Default: 32,768. */
+  /**
+   * Maximum number of pending calls, besides those that wait for an earlier call of their key. Further
+   * calls fail with OVERLOADED. Default: as many as fit in a third of the heap limit.
+   */
   readonly requestsMax?: number | undefined;
   /**
    * Access token, if the nodes require one. The token is sent unencrypted unless `tls` is set. A
@@ -143,7 +149,7 @@ export interface TlsOptions {
 }
 
 export interface CallOptions {
-  /** Timeout of the call, including retries: 10 to 60,000 ms. Default: the client's timeout. */
+  /** Deadline of the call, with its waits and retries: 10 to 60,000 ms. Default: the client's timeout. */
   readonly timeoutMs?: number | undefined;
   /**
    * Aborting the signal rejects the call with ABORTED. A write may still take effect, so check the

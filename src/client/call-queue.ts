@@ -229,7 +229,8 @@ export class CallQueue {
     if (refusal !== undefined) this.fail(call, refusal);
     else if (!isBlocked && ready.size === 0 && hasRoom) this.#start(call);
     else {
-      call.bytes = callOverheadBytes + bytes;
+      // A batch also keeps the input and the result of each key.
+      call.bytes = (isInBatch ? 2 : 1) * callOverheadBytes + bytes;
       memory.add(call.bytes);
       deadline.hasWaited = true;
       this.#waiting.add(call);

@@ -27,6 +27,9 @@ export interface ClientDeps {
   ring(): RingState | undefined;
 }
 
+/** The memory that a listing holds while its page waits. */
+const listingBytes = 6 << 10;
+
 /** Runs a call of one request, which is not ordered with the calls of any key. */
 export async function runRequest(
   { queue, calls }: ClientDeps,
@@ -45,5 +48,5 @@ export async function runRequest(
       deadline,
       signal,
     });
-  return queue.run({ keys: undefined, access: "read", lane, bytes: 0, limits }, { run });
+  return queue.run({ keys: undefined, access: "read", lane, bytes: listingBytes, limits }, { run });
 }
