@@ -407,10 +407,12 @@ export class CallDispatcher {
       return;
     }
     const { timeoutMs } = deadline;
-    // An attempt sent just before the deadline does not show that its node is slow.
-    for (const attempt of call.attempts)
-      if (isLate(now - attempt.sentAt, timeoutMs))
+    for (const attempt of call.attempts) {
+      if (attempt.connection.withdraw(attempt.requestId)) call.removeAttempt(attempt);
+      // An attempt sent just before the deadline does not show that its node is slow.
+      else if (isLate(now - attempt.sentAt, timeoutMs))
         attempt.window.recordReply(now, attempt, timeoutMs);
+    }
     this.#abandon(call, this.#timeoutError(call));
   }
 

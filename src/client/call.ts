@@ -50,6 +50,8 @@ export interface NodeConnection {
   avoidUntil: number;
   send(command: Command, signedContext: Uint8Array | undefined, listener: ReplyListener): number;
   cancel(request: number): void;
+  /** Cancels the request if it has not left this process yet, and returns true if so. */
+  withdraw(request: number): boolean;
   /** Call regularly while a reply is due. Returns how long the node has been silent, in ms. */
   checkSilence(now: number): number;
   recordLatency(ms: number): void;

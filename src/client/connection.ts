@@ -209,6 +209,14 @@ export class Connection {
     this.#closeWhenIdle();
   }
 
+  withdraw(request: number): boolean {
+    const at = this.#unsent.findIndex((one) => one.kind === "request" && one.request === request);
+    if (at < 0) return false;
+    this.#unsent.splice(at, 1);
+    this.cancel(request);
+    return true;
+  }
+
   checkSilence(now: number): number {
     const { bufferedBytes, sendProgress } = this.#socket;
     // A node that is still reading a large backlog has not received the ping yet.
@@ -262,6 +270,7 @@ export class Connection {
 
   /** A node closes the connection of a stalled client. A write sent on it would have an unknown outcome. */
   #flushIfOpen(): void {
+    if (this.#awaitsRing) return;
     const stallCount = this.#deps.keepAlive.stallCount(performance.now());
     if (stallCount === this.#stallCount || !this.#hasRing) this.#flush();
     else {

@@ -32,6 +32,10 @@ export class FakeConnection implements NodeConnection {
     this.cancelled.push(request);
   }
 
+  withdraw(): boolean {
+    return false;
+  }
+
   checkSilence(now: number): number {
     return now - this.lastReceivedAt;
   }
