@@ -3,10 +3,8 @@ import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import { describeType, describeValue } from "../../native-free-engine/base/text.ts";
 import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { checkedKey } from "../calls/arguments.ts";
-import { newOperation } from "../calls/operation-ids.ts";
 import { atIndex, throwIfFailed, toKeyOperation } from "../calls/transaction-operations.ts";
 import { toMapKey } from "../core/base/key.ts";
-import { atomicCommand } from "../core/commands.ts";
 import {
   checkOperationCount,
   checkTransactionSize,
@@ -16,13 +14,12 @@ import {
 } from "../core/updates/atomic.ts";
 import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
 import type { AtomicOperation, AtomicOptions, Conditions } from "./api.ts";
-import type { CallScope } from "./call.ts";
 import type { ClientDeps } from "./client-deps.ts";
 import { checkedCondition, checkedValue, checkIncrement, isOptionsObject } from "./input.ts";
-import { KeyRequests, requireFeature } from "./key-requests.ts";
+import { requireFeature } from "./key-requests.ts";
 import { laneOf } from "./lane.ts";
 import { callOverheadBytes } from "./queue-memory.ts";
-import { unexpectedReplyError } from "./results.ts";
+import { TransactionTask } from "./transaction-task.ts";
 
 type Input = AtomicOperation<unknown>;
 
@@ -59,24 +56,11 @@ export async function runAtomic(
     for (const clear of deps.clears) clear.beforeCall(name);
   }
   const hasWritten = operations.some(({ update }) => update !== undefined);
-  const run = ({ lane, deadline, signal }: CallScope) => {
-    const command = atomicCommand(operations, newOperation(), 0);
-    return deps.calls.run({
-      command,
-      position: command.key,
-      bucket: new KeyRequests(bucket, deps),
-      signedContext: undefined,
-      preferred: 0,
-      lane,
-      deadline,
-      signal,
-    });
-  };
   const access = hasWritten ? "write" : "read";
   const lane = laneOf(hasWritten, true);
-  const reply = await deps.queue.run({ keys, access, lane, bytes, limits: options }, { run });
-  if (reply.result.kind !== "atomic") throw unexpectedReplyError(reply.result);
-  return reply.result.results.map((result, index) => {
+  const spec = { keys, access, lane, bytes, limits: options, isDeferred: hasWritten } as const;
+  const results = await deps.queue.run(spec, new TransactionTask(deps, operations));
+  return results.map((result, index) => {
     try {
       return decodeResult(sent[index]!, result, codec);
     } catch (cause) {

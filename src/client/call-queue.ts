@@ -36,6 +36,8 @@ export interface CallSpec {
   readonly limits: CallLimits;
   /** Set for one key of a call that `checkRoom` has admitted. Each write has a timeout of its own. */
   readonly isInBatch?: boolean | undefined;
+  /** The call starts at the end of the turn or later, so that the turn's other calls can share its request. */
+  readonly isDeferred?: boolean;
   /** Replaces `limits.timeoutMs`. */
   readonly deadline?: Deadline;
 }
@@ -115,7 +117,7 @@ export class CallQueue {
       call.resolve = resolve as QueuedCall["resolve"];
       call.reject = reject;
     });
-    this.#admit(call, spec.bytes, now);
+    this.#admit(call, spec, now);
     return result;
   }
 
@@ -142,6 +144,16 @@ export class CallQueue {
       call.state = "running";
     }
     return calls;
+  }
+
+  /** Lets a running call that was not applied wait again, in its old place among the calls of its keys. */
+  requeue(call: QueuedCall): void {
+    if (this.#isClosed) this.fail(call, closedError());
+    else if (call.signal?.aborted) this.fail(call, abortedError(call.signal, "no"));
+    else {
+      this.#startWaiting(call, performance.now());
+      if (call.blockedCount === 0) this.#onUnblocked(call);
+    }
   }
 
   succeed(call: QueuedCall, result: unknown): void {
@@ -220,22 +232,19 @@ export class CallQueue {
     for (const call of this.#waiting) this.fail(call, error);
   }
 
-  #admit(call: QueuedCall, bytes: number, now: number): void {
-    const { lane, deadline, signal, isInBatch } = call;
-    const { ready, memory } = this.#lanes[lane]!;
+  #admit(call: QueuedCall, { bytes, isDeferred }: CallSpec, now: number): void {
+    const { lane, deadline, isInBatch } = call;
+    const { ready } = this.#lanes[lane]!;
     const isBlocked = call.blockedCount > 0;
     const refusal = isInBatch ? undefined : this.checkRoom(lane, isBlocked);
     const hasRoom = isInBatch ? this.#hasRoom(lane) : !this.#dispatcher.isSaturated(lane);
     if (refusal !== undefined) this.fail(call, refusal);
-    else if (!isBlocked && ready.size === 0 && hasRoom) this.#start(call);
+    else if (!isBlocked && !isDeferred && ready.size === 0 && hasRoom) this.#start(call);
     else {
       // A batch also keeps the input and the result of each key.
       call.bytes = (isInBatch ? 2 : 1) * callOverheadBytes + bytes;
-      memory.add(call.bytes);
       deadline.hasWaited = true;
-      this.#waiting.add(call);
-      if (signal !== undefined) this.#aborts.add(signal, call);
-      this.#scheduleCheck(call, now);
+      this.#startWaiting(call, now);
       if (isBlocked) this.#wakeUps.get(call.entry?.queue.first?.call)?.();
       else this.#makeReady(call, false);
     }
@@ -294,13 +303,21 @@ export class CallQueue {
   #start(call: QueuedCall): void {
     call.state = "running";
     try {
-      call.task.run(call).then(
+      call.task.run(call)?.then(
         (result) => this.succeed(call, result),
         (error) => this.fail(call, error),
       );
     } catch (error) {
       this.fail(call, error);
     }
+  }
+
+  #startWaiting(call: QueuedCall, now: number): void {
+    call.state = "blocked";
+    this.#lanes[call.lane]!.memory.add(call.bytes);
+    this.#waiting.add(call);
+    if (call.signal !== undefined) this.#aborts.add(call.signal, call);
+    this.#scheduleCheck(call, now);
   }
 
   #stopWaiting(call: QueuedCall): void {

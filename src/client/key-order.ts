@@ -80,24 +80,35 @@ export class KeyOrder {
   }
 }
 
-/** Returns `first` and the blocked calls that wait only for each other, in an order that they allow. */
+/** Returns `first` and the waiting calls that wait only for each other, in an order that they allow. */
 export function batchOf(first: QueuedCall, accepts: (call: QueuedCall) => boolean): QueuedCall[] {
   const members = new Set([first]);
-  // The entries ahead of which there are only members.
-  const leading = new Set<KeyEntry | undefined>([undefined]);
-  const mayJoin = (call: QueuedCall): boolean => {
-    for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
-      if (!entry.isGranted && !leading.has(entry.previous)) return false;
-    return call.state === "ready" || (call.state === "blocked" && call.blockedCount > 0);
+  // The head of a queue is its first entry that is no member's.
+  const heads = new Map<KeyQueue, KeyEntry | undefined>();
+  const unvisited: KeyEntry[] = [];
+  const headOf = (queue: KeyQueue): KeyEntry | undefined => {
+    const known = heads.get(queue);
+    let head = heads.has(queue) ? known : queue.first;
+    while (head !== undefined && members.has(head.call)) head = head.next;
+    heads.set(queue, head);
+    if (head !== undefined && head !== known) unvisited.push(head);
+    return head;
   };
-  for (const member of members) {
-    for (let entry = member.entry; entry !== undefined; entry = entry.sibling)
-      if (leading.has(entry.previous)) leading.add(entry);
-    for (let entry = member.entry; entry !== undefined; entry = entry.sibling) {
-      const next = entry.next?.call;
-      if (next !== undefined && !members.has(next) && mayJoin(next) && accepts(next))
-        members.add(next);
-    }
+  const advanceHeads = (member: QueuedCall): void => {
+    for (let entry = member.entry; entry !== undefined; entry = entry.sibling) headOf(entry.queue);
+  };
+  advanceHeads(first);
+  for (const { call } of unvisited) {
+    // Through another kind of call, a batch of one key would reach the calls of other keys.
+    if (members.has(call) || call.task.constructor !== first.task.constructor) continue;
+    let mayJoin = call.state === "ready" || (call.state === "blocked" && call.blockedCount > 0);
+    if (!mayJoin) continue;
+    // This also visits the calls ahead of it on its other keys. It can join once they have.
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
+      if (!entry.isGranted && headOf(entry.queue) !== entry) mayJoin = false;
+    if (!mayJoin || !accepts(call)) continue;
+    members.add(call);
+    advanceHeads(call);
   }
   return [...members];
 }

@@ -9,8 +9,11 @@ import type { Deadline } from "./deadline.ts";
 export type Access = "read" | "write" | "update";
 
 export interface Task<T = unknown> {
-  /** Must send its first request synchronously, so that the queue sees a full window. */
-  run(call: QueuedCall): Promise<T>;
+  /**
+   * Must send its first request synchronously, so that the queue sees a full window. A task that returns
+   * undefined ends or requeues the call itself.
+   */
+  run(call: QueuedCall): Promise<T> | undefined;
 }
 
 export class QueuedCall implements CallScope {

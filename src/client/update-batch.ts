@@ -72,11 +72,12 @@ export class CombinableTask<Change, Result> implements Task<Result> {
     calls: readonly QueuedCall[],
   ): Promise<Result> {
     const { queue } = this.target.deps;
-    const stopWatching = watchAborts(calls);
+    const { signal, stop } = watchAborts(calls);
+    calls[0]!.signal = signal;
     const outcomes = await this.#combiner
       .write(tasks, calls[0]!)
       .catch((reason: unknown) => calls.map(() => ({ status: "rejected", reason }) as const));
-    stopWatching();
+    stop();
     for (const [i, outcome] of outcomes.entries()) {
       if (outcome.status === "fulfilled") queue.succeed(calls[i]!, outcome.value);
       else queue.fail(calls[i]!, outcome.reason);
@@ -107,20 +108,24 @@ function firstResultOf<Result>(outcomes: readonly PromiseSettledResult<Result>[]
 
 /**
  * Rejects each call when its signal aborts. The request stops once all have, so that it is not repeated
- * after later writes. Returns a function that removes the listeners.
+ * after later writes. Returns the request's signal, and a function that removes the listeners.
  */
-function watchAborts(calls: readonly QueuedCall[]): () => void {
+export function watchAborts(calls: readonly QueuedCall[]): {
+  signal: AbortSignal | undefined;
+  stop(): void;
+} {
   const signals = calls.map(({ signal }) => signal);
-  if (signals.every((signal) => signal === signals[0])) return () => {};
+  if (signals.every((signal) => signal === signals[0]))
+    return { signal: signals[0], stop: () => {} };
   const controller = new AbortController();
-  calls[0]!.signal = controller.signal;
   let remaining = calls.length;
   const aborts = new AbortWatch<number>((i) => {
-    calls[i]!.reject(abortedError(signals[i], "maybe"));
+    calls[i]!.reject(abortedError(signals[i], calls[i]!.access === "read" ? "no" : "maybe"));
     if (--remaining === 0) controller.abort();
   });
   for (const [i, signal] of signals.entries()) if (signal) aborts.add(signal, i);
-  return () => {
+  const stop = (): void => {
     for (const [i, signal] of signals.entries()) if (signal) aborts.delete(signal, i);
   };
+  return { signal: controller.signal, stop };
 }

@@ -296,7 +296,11 @@ export class Group {
       // A step that times out after other transactions have used up most of the time is no outage.
       const isShort = !hasTime && timeoutMs < member.command.deadlineMs / 2;
       const isContended = failure.code === "CONFLICT" || (isShort && this.#hasWaited(member));
-      this.#exclude(member, isContended ? keysHeldFailure(member) : notApplied(failure));
+      const refusal = hasTime ? member.checkStalled([name]) : undefined;
+      this.#exclude(
+        member,
+        refusal ?? (isContended ? keysHeldFailure(member) : notApplied(failure)),
+      );
     }
     this.#abort(attempt, this.#splitAt([name]) ? 0 : stepRetryMs);
   }

@@ -99,3 +99,17 @@ test("set and increment take an expiry time, and an increment adds 1 by default"
   const found = { value: "1", expiries: [expiresAt] };
   expect(await client.bucket("c").getMany(["at/set", "at/count"])).toMatchObject([found, found]);
 });
+
+test("a forbidden key fails no other transaction of a client's batch", async () => {
+  await using client = await node.client({ token: scoped });
+  const calls = ["b/first", "outside", "b/second", "b/third"].map((other) =>
+    client
+      .bucket("c")
+      .atomic(["a/shared", other].map((key) => ({ type: "increment", key })))
+      .then(
+        ([{ value }]) => value,
+        ({ code }) => code,
+      ),
+  );
+  expect(await Promise.all(calls)).toEqual([1, "FORBIDDEN", 2, 3]);
+});

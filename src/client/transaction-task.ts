@@ -1,0 +1,189 @@
+/**
+ * Sends a transaction, in one batch with the client's waiting transactions of the same keys. If a node
+ * refuses the batch because of some of them, all return to the queue, and form smaller batches.
+ */
+import { newOperation } from "../calls/operation-ids.ts";
+import { toMapKey } from "../core/base/key.ts";
+import {
+  groupOperationsMax,
+  groupTransactionsMax,
+  transactionLimits,
+} from "../core/base/limits.ts";
+import { atomicCommand, type ResultOf } from "../core/commands.ts";
+import { supports } from "../core/ring/features.ts";
+import {
+  groupKeysMaxFor,
+  type KeyOperation,
+  type OperationResult,
+  valueBytesIn,
+} from "../core/updates/atomic.ts";
+import { type PartFailure, splitIntoParts } from "../core/updates/atomic-batch.ts";
+import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
+import type { CallScope } from "./call.ts";
+import type { ClientDeps } from "./client-deps.ts";
+import { KeyRequests } from "./key-requests.ts";
+import type { QueuedCall, Task } from "./queued-call.ts";
+import { unexpectedReplyError } from "./results.ts";
+import { watchAborts } from "./update-batch.ts";
+
+type Part = QueuedCall & { readonly task: TransactionTask };
+
+/** The errors of a batch that one part, or the total size, can cause. So can any error with an index. */
+const partErrorCodes = new Set(["CONFLICT", "FORBIDDEN", "VALUE_TOO_LARGE"]);
+/** With a smaller share of its timeout left, a part fails with the error of its batch. */
+const retryFractionMin = 0.25;
+
+export class TransactionTask implements Task<readonly OperationResult[]> {
+  readonly operations: readonly KeyOperation[];
+  /** Only tasks with the same tag share a batch. Splitting a batch assigns new tags. */
+  batchTag: symbol | undefined;
+  readonly #deps: ClientDeps;
+
+  constructor(deps: ClientDeps, operations: readonly KeyOperation[]) {
+    this.#deps = deps;
+    this.operations = operations;
+  }
+
+  run(first: QueuedCall): Promise<readonly OperationResult[]> | undefined {
+    // Alone, a read-only transaction needs no locks.
+    const mayBatch = first.access !== "read" && supports(this.#deps.ring(), "transactionBatches");
+    const parts = mayBatch ? this.#takeBatch(first) : [];
+    if (parts.length <= 1) return this.#send(first, this.operations).then(({ results }) => results);
+    void this.#runBatch(parts);
+    return undefined;
+  }
+
+  #takeBatch(first: QueuedCall): Part[] {
+    const names = new Set(namesOf(first));
+    const keysMax = groupKeysMaxFor(names.size);
+    const { timeoutMs, isHard } = first.deadline;
+    let [partCount, operationCount] = [1, this.operations.length];
+    let valueBytes = valueBytesIn(this.operations);
+    const add = (call: QueuedCall): boolean => {
+      const { task, deadline } = call;
+      if (!(task instanceof TransactionTask) || task.batchTag !== this.batchTag) return false;
+      if (deadline.timeoutMs !== timeoutMs || deadline.isHard !== isHard) return false;
+      const newNames = namesOf(call).filter((name) => !names.has(name));
+      const bytes = valueBytesIn(task.operations);
+      const fits =
+        partCount < groupTransactionsMax &&
+        operationCount + task.operations.length <= groupOperationsMax &&
+        names.size + newNames.length <= keysMax &&
+        valueBytes + bytes <= transactionLimits.valueBytes;
+      if (!fits) return false;
+      partCount += 1;
+      operationCount += task.operations.length;
+      valueBytes += bytes;
+      for (const name of newNames) names.add(name);
+      return true;
+    };
+    return this.#deps.queue.takeBatch(first, add) as Part[];
+  }
+
+  /** Ends or requeues every part. */
+  async #runBatch(parts: readonly Part[]): Promise<void> {
+    const { queue } = this.#deps;
+    const operations = parts.flatMap(({ task }) => task.operations);
+    const partSizes = parts.map(({ task }) => task.operations.length);
+    const { lane, deadline: firstDeadline } = parts[0]!;
+    for (const { deadline } of parts) deadline.restart(firstDeadline.startedAt);
+    // The timeouts are equal, so the oldest call has the earliest deadline.
+    const { deadline } = parts.reduce((a, b) => (b.sequence < a.sequence ? b : a));
+    const { signal, stop } = watchAborts(parts);
+    try {
+      const result = await this.#send({ lane, deadline, signal }, operations, partSizes);
+      if (result.failures?.length !== parts.length) throw unexpectedReplyError(result);
+      for (const [i, results] of splitIntoParts(result.results, partSizes).entries()) {
+        const failure = result.failures[i];
+        if (failure === undefined) queue.succeed(parts[i]!, results);
+        else queue.fail(parts[i]!, partError(failure));
+      }
+    } catch (error) {
+      for (const part of parts) part.deadline.restart(deadline.startedAt);
+      if (isClusterError(error)) this.#onBatchFailed(parts, operations, error);
+      else for (const part of parts) queue.fail(part, error);
+    } finally {
+      stop();
+    }
+  }
+
+  #onBatchFailed(
+    parts: readonly Part[],
+    operations: readonly KeyOperation[],
+    cause: ClusterError,
+  ): void {
+    const { queue } = this.#deps;
+    const { code, message, applied, index } = cause;
+    const isSplit = applied === "no" && (index !== undefined || partErrorCodes.has(code));
+    if (isSplit) split(parts, index === undefined ? undefined : operations[index]);
+    // An index of the batch means nothing to a caller.
+    const error = index === undefined ? cause : new ClusterError(code, message, { applied });
+    const readError = applied === "no" ? error : unconfirmedReadError(cause);
+    const overwritten = applied === "no" ? undefined : partsBeforeWrites(parts);
+    for (const part of parts) {
+      const { access, deadline } = part;
+      const mayRepeat = isSplit || (access === "read" && !overwritten?.has(part));
+      if (mayRepeat && deadline.remainingMs() > retryFractionMin * deadline.timeoutMs)
+        queue.requeue(part);
+      else queue.fail(part, access === "read" ? readError : error);
+    }
+  }
+
+  async #send(
+    { lane, deadline, signal }: CallScope,
+    operations: readonly KeyOperation[],
+    partSizes?: readonly number[],
+  ): Promise<ResultOf<"atomic">> {
+    const command = atomicCommand(operations, newOperation(), 0);
+    const { result } = await this.#deps.calls.run({
+      command: partSizes === undefined ? command : { ...command, partSizes },
+      position: command.key,
+      bucket: new KeyRequests(command.key.bucket, this.#deps),
+      signedContext: undefined,
+      preferred: 0,
+      lane,
+      deadline,
+      signal,
+    });
+    if (result.kind !== "atomic") throw unexpectedReplyError(result);
+    return result;
+  }
+}
+
+function namesOf(call: QueuedCall): string[] {
+  const names: string[] = [];
+  for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
+    names.push(entry.queue.name);
+  return names;
+}
+
+/** Separates the parts that use the key of the failed operation from the others, or else halves the batch. */
+function split(parts: readonly Part[], failed: KeyOperation | undefined): void {
+  const name = failed && toMapKey(failed.key);
+  const users = name === undefined ? [] : parts.filter((part) => namesOf(part).includes(name));
+  const isByKey = users.length > 0 && users.length < parts.length;
+  const separated = new Set(isByKey ? users : parts.slice(parts.length >> 1));
+  const tags = [Symbol(), Symbol()];
+  for (const part of parts) part.task.batchTag = tags[Number(separated.has(part))];
+}
+
+/** Returns the parts with a key that a later part writes. A repeat of their reads could see that write. */
+function partsBeforeWrites(parts: readonly Part[]): Set<Part> {
+  const [found, written] = [new Set<Part>(), new Set<string>()];
+  for (const part of parts.toReversed()) {
+    if (namesOf(part).some((name) => written.has(name))) found.add(part);
+    for (const { key, update } of part.task.operations) if (update) written.add(toMapKey(key));
+  }
+  return found;
+}
+
+function partError({ code, message, index }: PartFailure): ClusterError {
+  if (isClusterCode(code)) return new ClusterError(code, message, { applied: "no", index });
+  return new ClusterError("INTERNAL", `${code}: ${message}`, { applied: "no", index });
+}
+
+function unconfirmedReadError(cause: ClusterError): ClusterError {
+  const code = cause.code === "WRITE_TIMEOUT" ? "READ_TIMEOUT" : cause.code;
+  const problem = "the transaction was sent with writes of this client whose outcome is unknown";
+  return new ClusterError(code, `${problem}; read again`, { cause, applied: "no" });
+}
