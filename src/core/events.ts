@@ -6,7 +6,16 @@
 import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
 import type { Failure } from "./base/failure.ts";
 import type { HealthCause } from "./base/health.ts";
-import type { Actor, Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
+import type {
+  Actor,
+  CallerId,
+  Hash,
+  Millis,
+  NodeId,
+  Partition,
+  RequestId,
+  Ticket,
+} from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
@@ -47,6 +56,7 @@ type EventBody =
       readonly command: Command;
       /** Name of the authenticated principal. Undefined if authentication is disabled. */
       readonly by?: string | undefined;
+      readonly caller?: CallerId | undefined;
     }
   /** Single-key requests that arrived together. Each gets its own `reply`. */
   | { readonly kind: "request-batch"; readonly requests: readonly BatchedRequest[] }
@@ -77,6 +87,7 @@ interface NewlyTooLarge {
 export interface BatchedRequest {
   readonly id: RequestId;
   readonly command: KeyCommand;
+  readonly caller?: CallerId | undefined;
 }
 
 /** Shutdown drains the coordinator first, because its requests need the local replica. */

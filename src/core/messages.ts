@@ -1,7 +1,7 @@
 /** All peer and client messages. docs/formats/protocol.md specifies their encoding. */
 
 import type { HealthReport } from "./base/health.ts";
-import type { Actor, Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
+import type { Actor, CallerId, Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { UnmergedEntry } from "./base/unmerged-keys.ts";
@@ -76,6 +76,8 @@ type ReplicaBody =
       readonly clock?: Millis | undefined;
       /** Lets the receiver pass the request on to the first owner. Sent from protocol 5. */
       readonly path?: ForwardPath | undefined;
+      /** The caller at the sender. Releases before 0.6.0 neither send nor read it. */
+      readonly caller?: CallerId | undefined;
     }
   | { readonly kind: "forward-reply"; readonly result: Result }
   /** The caller of a forwarded transaction has closed its connection. Needs protocol 5. */

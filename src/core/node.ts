@@ -10,6 +10,7 @@ import type { ReportDeps } from "./admin/report.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./background-budget.ts";
+import { unknownCaller } from "./base/caller-counts.ts";
 import type { RefillState } from "./base/damage.ts";
 import { EventLoopMonitor } from "./base/event-loop.ts";
 import { type Failed, failed } from "./base/failure.ts";
@@ -295,8 +296,8 @@ export class Node implements EffectSink {
           : undefined,
       probes,
       peerClocks: this.#gossip.peerClocks,
-      onForwardedTransaction: (command, answer) => {
-        if (!this.#rebalancer.isRetiring) this.#transactions.onForward(command, answer);
+      onForwardedTransaction: (command, answer, caller) => {
+        if (!this.#rebalancer.isRetiring) this.#transactions.onForward(command, answer, caller);
         else answer(failed("NOT_READY", `node ${this.#self} is leaving; retry on another node`));
       },
       leader: this.#consistentKeys,
@@ -475,10 +476,11 @@ export class Node implements EffectSink {
         this.#evaluations.take(event.ticket)?.(event.outcome, now);
         break;
       case "request":
-        this.#onRequest(now, event.id, event.command, event.by);
+        this.#onRequest(now, event.id, event.command, event.caller, event.by);
         break;
       case "request-batch":
-        for (const { id, command } of event.requests) this.#onRequest(now, id, command);
+        for (const { id, command, caller } of event.requests)
+          this.#onRequest(now, id, command, caller);
         break;
       case "pubsub":
         this.#pubsub.call(now, event.call);
@@ -562,7 +564,7 @@ export class Node implements EffectSink {
     return effects;
   }
 
-  #onRequest(now: Millis, id: RequestId, command: Command, by = ""): void {
+  #onRequest(now: Millis, id: RequestId, command: Command, caller = unknownCaller, by = ""): void {
     const answer = (result: Result): void => {
       this.#effects.push({ kind: "reply", id, result });
     };
@@ -583,8 +585,8 @@ export class Node implements EffectSink {
       const problem = `node ${this.#self} has handed over its data and is leaving`;
       answer(failed("NOT_READY", `${problem}; retry on another node`));
     } else if (refusal !== undefined) answer(refusal);
-    else if (command.kind === "atomic") this.#transactions.request(now, command, answer);
-    else this.#coordinator.request(now, command, answer);
+    else if (command.kind === "atomic") this.#transactions.request(now, command, answer, caller);
+    else this.#coordinator.request(now, command, answer, caller);
   }
 
   #receive(now: Millis, from: NodeId, message: Message, epoch: number): void {

@@ -4,7 +4,7 @@
  * driver, because it may have left the core's state half-changed.
  */
 
-import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
+import type { CallerId, Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
 import type { Command, Result } from "../core/commands.ts";
 import type {
   BatchedRequest,
@@ -105,10 +105,10 @@ export class Driver {
     this.#dispatch({ kind: "message", now: this.#now(), from, epoch, message });
   }
 
-  onRequest(id: RequestId, command: Command, by: string): void {
+  onRequest(id: RequestId, command: Command, by: string, caller?: CallerId): void {
     this.#deps.counters.requests.increment(command.kind);
     if (command.kind !== "changes") this.#ticker.markActive();
-    this.#dispatchInBatch({ kind: "request", now: this.#now(), id, command, by });
+    this.#dispatchInBatch({ kind: "request", now: this.#now(), id, command, by, caller });
   }
 
   onRequestBatch(requests: readonly BatchedRequest[]): void {

@@ -228,7 +228,7 @@ export class NodeServer implements RunningNode {
       },
       isReady: () => deps.barrier.isOpen,
       ring: () => this.#ring,
-      submit: (id, command, by) => this.#driver.onRequest(id, command, by),
+      submit: (id, command, by, caller) => this.#driver.onRequest(id, command, by, caller),
       submitBatch: (batch) => this.#driver.onRequestBatch(batch),
       handleLocally: (command, by, answer) => runLocalCommand(localNode, command, by, answer),
     });

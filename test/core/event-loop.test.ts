@@ -30,3 +30,16 @@ test("a long turn of short events is no pause, and counts as one idle tick of a 
   loop.onTick(1_000, 10);
   expect([loop.isBusy, loop.resumedAt, loop.listeningMs(1_000)]).toEqual([true, 0, idleTickMs]);
 });
+
+test("a deadline that passes during a pause expires 1 s after it", () => {
+  const loop = loopAfter([0, 100, 6_100], 10);
+  expect([6_100, 7_099, 7_100].map((now) => loop.hasExpired(now, 5_000))).toEqual([
+    false,
+    false,
+    true,
+  ]);
+});
+
+test("a second pause does not extend a deadline again", () => {
+  expect(loopAfter([0, 6_000, 6_010, 9_000], 10).hasExpired(9_000, 5_000)).toBe(true);
+});

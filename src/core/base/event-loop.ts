@@ -3,7 +3,7 @@
  * process, or one long event. A late tick can also follow a long turn of many short events.
  */
 import type { Millis } from "./ids.ts";
-import { idleTickMs, pauseMsMin } from "./timeouts.ts";
+import { idleTickMs, pauseMsMin, peerTimeoutMs, unresponsiveMs } from "./timeouts.ts";
 
 /** A tick that is later than this indicates a busy event loop. */
 const busyLateMs = 20;
@@ -21,6 +21,8 @@ export class EventLoopMonitor {
   tickGapMs: Millis = 0;
   /** How long the last tick was overdue. */
   lateMs: Millis = 0;
+  /** The last pause that was long enough for a failover. Replies and syncs may be unread until `caughtUpAt`. */
+  #outage = { startedAt: 0, caughtUpAt: Number.NEGATIVE_INFINITY };
   #tickedAt: Millis | undefined;
   #tickDueAt: Millis = Number.POSITIVE_INFINITY;
   #totalLateMs: Millis = 0;
@@ -33,6 +35,8 @@ export class EventLoopMonitor {
   onEvent(now: Millis): void {
     this.pauseMs = now - this.now > pauseMsMin ? now - this.now : 0;
     if (this.pauseMs > 0) this.resumedAt = now;
+    if (this.pauseMs >= unresponsiveMs && Number.isFinite(this.now))
+      this.#outage = { startedAt: this.now, caughtUpAt: now + peerTimeoutMs };
     this.now = now;
   }
 
@@ -44,6 +48,18 @@ export class EventLoopMonitor {
     this.#totalLateMs += this.lateMs;
     this.#tickedAt = now;
     this.#tickDueAt = now + everyMs;
+  }
+
+  /** True just after a long pause that began at or after `since`. */
+  hasJustResumed(since: Millis): boolean {
+    return this.now < this.#outage.caughtUpAt && this.#outage.startedAt >= since;
+  }
+
+  /** Whether a request that has begun must time out. This node's own pause must not hide its result. */
+  hasExpired(now: Millis, deadlineAt: Millis): boolean {
+    return (
+      now >= deadlineAt && (now >= this.#outage.caughtUpAt || deadlineAt <= this.#outage.startedAt)
+    );
   }
 
   /** The total time for which ticks have been overdue. */

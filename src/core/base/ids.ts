@@ -36,3 +36,6 @@ export function hexOf(bytes: Uint8Array): string {
 export function wordToHex(word: number): string {
   return (word >>> 0).toString(16).padStart(8, "0");
 }
+
+/** Identifies a client connection, or an HTTP caller, for a fair share under overload. */
+export type CallerId = number;

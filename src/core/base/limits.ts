@@ -78,7 +78,7 @@ export const ttlMsMax = 10 * 365 * 86_400_000;
 export const expiresAtMax = 2 ** 48 - 1;
 /** The log and `kvctl status` warn about a certificate for this long before it expires: 14 days. */
 export const certificateWarningMs = 14 * 86_400_000;
-/** Maximum concurrent client requests per coordinator. Further requests fail with OVERLOADED. */
+/** With this many pending reads, or writes, a coordinator refuses its heaviest callers with OVERLOADED. */
 export const requestsMax = 4_096;
 /**
  * To detect duplicate writes, a key remembers the operation IDs of its overwritten writes.

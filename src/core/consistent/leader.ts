@@ -18,7 +18,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
-import { diskFullMs, recheckIntervalMs } from "../base/timeouts.ts";
+import { diskFullMs, recheckIntervalMs, silentMsMax } from "../base/timeouts.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
@@ -356,6 +356,7 @@ export class Leader {
     }
     // A batch with steps took the tasks of every evaluator. It must be split even if its steps timed out.
     const hadSteps = batch.tasks.some(isStep);
+    for (const task of batch.tasks) task.refuseIfOutOfTime?.(now);
     batch.tasks = batch.tasks.filter(({ isAnswered }) => !isAnswered);
     const bucket = findBucket(ring.state, batch.queue.key.bucket);
     const options: BatchOptions = {
@@ -513,7 +514,8 @@ export class Leader {
         round: gcRound,
       },
       home: batch.home,
-      deadlineAt: latestDeadlineOf(tasks),
+      // A write that times out ends the term, so one short timeout must not cause an election.
+      deadlineAt: Math.max(latestDeadlineOf(tasks), now + silentMsMax),
       isDone: (at, round) => {
         if (mayBeRefusedByAll(at, round, (node) => liveness.isLive(node))) return undefined;
         if (!isCommitted && hasMajority(round)) {

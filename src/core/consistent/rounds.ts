@@ -98,8 +98,8 @@ export class Rounds {
     const { spec } = round;
     const ring = this.#deps.ring();
     const isMet = spec.isDone === undefined ? round.hasMajority(ring) : spec.isDone(now, round);
-    if (!isMet && now < spec.deadlineAt && (isMet === undefined || this.#mayReachMajority(round)))
-      return;
+    const hasTime = !this.#deps.loop.hasExpired(now, spec.deadlineAt);
+    if (!isMet && hasTime && (isMet === undefined || this.#mayReachMajority(round))) return;
     this.#running.take(spec.request.id);
     spec.onEnd(now, round, isMet === true);
   }

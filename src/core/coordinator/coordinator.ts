@@ -5,10 +5,11 @@
  * requests for consistent keys, go to one owner.
  */
 
-import { failed, overloaded } from "../base/failure.ts";
+import { unknownCaller } from "../base/caller-counts.ts";
+import { failed } from "../base/failure.ts";
 import { isDiskCause, repliesLate } from "../base/health.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
 import {
@@ -20,16 +21,16 @@ import {
   type ResultCallback,
   shiftSendTime,
 } from "../commands.ts";
-import type { ForwardPath, ReplicaMessage } from "../messages.ts";
+import type { ReplicaMessage } from "../messages.ts";
 import { ContendedKeys } from "../owner/contended-keys.ts";
 import { OrdinaryUpdates } from "../owner/ordinary-updates.ts";
-import { PendingOwnerRequest } from "../owner/owner-request.ts";
+import { type OwnerRoute, PendingOwnerRequest } from "../owner/owner-request.ts";
 import { Reservations } from "../owner/reservations.ts";
 import { checkOrdinaryUpdate, toConsistentCommand } from "../owner/to-owner-command.ts";
 import { PendingRange } from "../pages/range.ts";
 import { PendingScan } from "../pages/scan.ts";
 import { PendingForward } from "../quorum/forward.ts";
-import { ForwardReceiver } from "../quorum/forward-receiver.ts";
+import { ForwardReceiver, type Origin } from "../quorum/forward-receiver.ts";
 import { PendingGet } from "../quorum/get.ts";
 import { coordinateLatePut } from "../quorum/late-put.ts";
 import type { Write } from "../quorum/pending-write.ts";
@@ -42,6 +43,7 @@ import { LateCheck, mayBeLate } from "../requests/late-writes.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
   type CoordinatorDeps,
+  forwardTimeoutOf,
   type PendingRequest,
   quorumDefaults,
   type RequestDeps,
@@ -61,15 +63,13 @@ import type { Consistency } from "../ring/ring-state.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 import { WatchRequests, type WatchRequestsDeps } from "../watch/watch-requests.ts";
+import { admissionOf, commandWaiter, taskWaiter } from "./admission.ts";
 import { type GetOrPut, groupCommands } from "./command-groups.ts";
-import { LoadShedder } from "./load-shedding.ts";
+import { type Admission, LoadShedder } from "./load-shedding.ts";
 import { TimerWheel } from "./timer-wheel.ts";
 
 /** Number of request start times to keep. They are used to measure the latency of late replies. */
 const startTimeHistorySize = 4_096;
-/** An OVERLOADED error suggests a retry delay of this minimum plus a random jitter. */
-const retryMsMin = 20;
-const retryJitterMs = 80;
 /** After a longer turn or a pause, a put starts before the next event, which may be a later write. */
 const queuedMsMax = 10;
 
@@ -96,7 +96,9 @@ export class Coordinator {
   readonly #consistentQueues = { submit: (task: KeyTask) => this.#submit(task, true) };
   readonly #forwardReceiver: ForwardReceiver;
   readonly #ordinaryUpdates: OrdinaryUpdates;
-  readonly #loadShedder = new LoadShedder();
+  /** Reads have their own limits, so that writes that wait for a disk do not delay them. */
+  readonly #readShedder: LoadShedder;
+  readonly #writeShedder: LoadShedder;
   /** Replies from replicas that have a newer ring, held until the coordinator has that ring. */
   #deferredReplies: ReplicaReply[] = [];
   /** The gets and puts that the next `flush` starts. */
@@ -113,9 +115,10 @@ export class Coordinator {
     wallTime: () => this.#deps.wallTime(this.#now),
     hasOwnerSets: () => supports(this.#deps.ring().state, "ownerSets"),
     hasSiblingRoles: () => supports(this.#deps.ring().state, "siblingRoles"),
-    run: (command, answer) => this.#routeRequest(this.#now, command, answer, true),
-    runAtOwner: (command, answer) =>
-      this.#routeToOwner(this.#now, command, undefined, answer, true),
+    run: (command, answer, caller) =>
+      this.#routeRequest(this.#now, command, answer, localOrigin(caller)),
+    runAtOwner: (command, answer, caller) =>
+      this.#routeToOwner(this.#now, command, undefined, answer, localOrigin(caller)),
   };
 
   constructor(deps: CoordinatorDeps & WatchRequestsDeps) {
@@ -151,6 +154,14 @@ export class Coordinator {
         request: (now, command, answer) => this.request(now, command, answer),
       },
     };
+    const shedderFor = (needs: "disk" | "memory"): LoadShedder =>
+      new LoadShedder({
+        requestsMax: tuning.requestsMax,
+        baseLatencyMs: () => deps.health.baseLatencyMs(needs),
+        ...deps,
+      });
+    this.#readShedder = shedderFor("memory");
+    this.#writeShedder = shedderFor("disk");
     this.watches = new WatchRequests(deps, () => this.nextRequestId());
     this.#contendedKeys = new ContendedKeys(deps);
     this.#ordinaryUpdates = new OrdinaryUpdates({
@@ -158,19 +169,25 @@ export class Coordinator {
       run: (command, answer) => this.#coordinate(this.#now, command, answer),
       ...deps,
     });
-    this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer, path) => {
+    this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer, origin) => {
       const refusal = this.#isDraining
         ? failed("NOT_READY", `node ${deps.self} is shutting down; retry`)
         : deps.checkForward?.(command);
       if (refusal !== undefined) answer(refusal);
-      else if (command.kind === "atomic") deps.onForwardedTransaction(command, answer);
-      else this.#admitRequest(now, command, answer, false, path);
+      else if (command.kind === "atomic")
+        deps.onForwardedTransaction(command, answer, origin.caller);
+      else this.#admitRequest(now, command, answer, origin);
     });
   }
 
   /** Runs a client command. Calls `answer` exactly once, possibly synchronously. */
-  request(now: Millis, command: CoordinatedCommand, answer: ResultCallback): void {
-    this.#admitRequest(now, shiftSendTime(command, now, now), answer, true);
+  request(
+    now: Millis,
+    command: CoordinatedCommand,
+    answer: ResultCallback,
+    caller?: CallerId,
+  ): void {
+    this.#admitRequest(now, shiftSendTime(command, now, now), answer, localOrigin(caller));
   }
 
   /** Returns an ID for a forwarded request that this class does not track. */
@@ -181,6 +198,8 @@ export class Coordinator {
   /** Starts the queued gets and puts. */
   flush(now: Millis): void {
     this.#advanceTimers(now);
+    this.#readShedder.startWaiting(now);
+    this.#writeShedder.startWaiting(now);
     while (this.#queued.length > 0) {
       const queued = this.#queued;
       this.#queued = [];
@@ -301,8 +320,9 @@ export class Coordinator {
 
   tick(now: Millis): void {
     this.deliverDeferred(now);
-    this.#loadShedder.tick(now);
     this.#advanceTimers(now);
+    this.#readShedder.tick(now);
+    this.#writeShedder.tick(now);
     this.#ordinaryUpdates.tick(now);
     this.#reservations.tick(now);
     this.#contendedKeys.tick(now);
@@ -320,7 +340,7 @@ export class Coordinator {
     const isRead = (id: RequestId): boolean => this.#pendingRequests.get(id) instanceof PendingGet;
     return (
       this.#deps.probes.isDrained &&
-      this.#unansweredCount === 0 &&
+      this.unansweredCount === 0 &&
       !this.#deps.backlogs.hasHeldResults &&
       this.#pendingRequests.keys().every(isRead)
     );
@@ -332,52 +352,135 @@ export class Coordinator {
       this.#pendingRequests.get(id)?.finishEarly?.(now);
   }
 
-  /** Number of client requests waiting for a result. */
+  /** Number of client requests without a result. One that waits for its turn at an owner counts twice. */
   get unansweredCount(): number {
-    return this.#unansweredCount;
+    return this.#unansweredCount + this.#waitingCount;
+  }
+
+  get #waitingCount(): number {
+    return this.#readShedder.waitingCount + this.#writeShedder.waitingCount;
   }
 
   /** Number of pending requests, including those that wait for replicas after the client reply. */
   get inFlight(): number {
-    return this.#pendingRequests.size + this.#queued.length;
+    return this.#pendingRequests.size + this.#queued.length + this.#waitingCount;
   }
 
   #admitRequest(
     now: Millis,
     command: CoordinatedCommand,
     answer: ResultCallback,
-    mayForward: boolean,
-    path?: ForwardPath,
+    origin: Origin,
   ): void {
     this.#advanceTimers(now);
     const { state, partitions } = this.#deps.ring();
     const error = validateCommand(command, { n: state.n, partitions });
-    const consistency = isKeyCommand(command)
-      ? consistentBucketsOf(state).get(command.key.bucket)
-      : undefined;
     if (error !== undefined) answer(error);
-    else if (command.kind === "changes") this.watches.poll(now, command, answer, mayForward);
+    else if (command.kind === "changes") this.watches.poll(now, command, answer, origin.mayForward);
     // Shedding a step would waste the transaction's earlier steps, or leave a key locked.
-    else if (command.kind === "update" && isStepOrRead(command.update))
-      this.#routeToOwner(now, command, consistency, answer, mayForward, path);
-    else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
-    else if (command.kind === "update" || (consistency !== undefined && isKeyCommand(command)))
-      this.#routeToOwner(now, command, consistency, answer, mayForward, path);
-    else if (command.kind === "get" && command.atOwner)
-      this.#routeToOwner(now, command, undefined, answer, mayForward, path);
-    else if (command.kind === "put" && command.readFirst !== undefined) {
+    else if (command.kind === "update" && isStepOrRead(command.update)) {
+      if (command.update.kind === "lock") this.#writeShedder.startWritesOf(now, command.key);
+      this.#route(now, command, answer, origin);
+    } else {
+      const isForwardedPut = command.kind === "put" && !origin.mayForward;
+      const timeoutMs = isForwardedPut
+        ? forwardTimeoutOf(this.#deps, command.deadlineMs)
+        : command.deadlineMs;
+      const admission = admissionOf(now, command, origin.caller, timeoutMs - origin.delayMs);
+      const shedder = this.#shedderOf(admission);
+      const refusal = shedder.admit(now, admission);
+      const release: ResultCallback = (result) => {
+        shedder.release(
+          Math.max(this.#now, this.#deps.loop.now),
+          admission,
+          result.kind !== "failed",
+        );
+        answer(result);
+      };
+      if (refusal !== undefined) answer(refusal);
+      else this.#route(now, command, release, origin, admission);
+    }
+  }
+
+  #shedderOf({ key }: Admission): LoadShedder {
+    return key === undefined ? this.#readShedder : this.#writeShedder;
+  }
+
+  #route(
+    now: Millis,
+    command: Exclude<CoordinatedCommand, { kind: "changes" }>,
+    answer: ResultCallback,
+    origin: Origin,
+    admission?: Admission,
+  ): void {
+    const consistency = isKeyCommand(command)
+      ? consistentBucketsOf(this.#deps.ring().state).get(command.key.bucket)
+      : undefined;
+    const forOwner = ownerCommandOf(command, consistency);
+    const waitsHere =
+      forOwner === undefined ||
+      (origin.mayForward && this.#hasOtherLocalOwner(forOwner, consistency));
+    if (
+      admission !== undefined &&
+      waitsHere &&
+      !this.#shedderOf(admission).tryStart(now, admission)
+    ) {
+      // The bucket's kind or the key's owner may change during the wait.
+      const waiter = commandWaiter(this.#deps, now, command, answer, (later, rest) =>
+        this.#route(later, rest, answer, origin, admission),
+      );
+      this.#shedderOf(admission).enqueue(now, admission, waiter);
+    } else if (forOwner !== undefined)
+      this.#routeToOwner(now, forOwner, consistency, answer, origin, admission);
+    else if (command.kind !== "update") this.#routeQuorumCommand(now, command, answer, origin);
+  }
+
+  /**
+   * Such a request waits before it is forwarded, because the queue of a link is neither fair nor short.
+   * One for another data centre does not: its round trip would pass for a queue.
+   */
+  #hasOtherLocalOwner(
+    { key }: OwnerCommand | PutCommand,
+    consistency: Consistency | undefined,
+  ): boolean {
+    const { self, probes } = this.#deps;
+    const ring = this.#deps.ring();
+    if (consistency !== undefined && consistency.home !== ring.dcOf(self)) return false;
+    return probes.firstOwnerOf(ring.partitionOf(key)) !== self;
+  }
+
+  #routeQuorumCommand(
+    now: Millis,
+    command: QuorumCommand,
+    answer: ResultCallback,
+    origin: Origin,
+  ): void {
+    if (command.kind === "put" && command.readFirst !== undefined) {
       if (this.#contendedKeys.has(command.key) && !command.olderSiblings?.length)
         coordinateContendedSet(this.#setDeps, command, answer);
-      else coordinateSet(this.#setDeps, command, answer);
-    } else if (command.kind === "put" && command.readDigest !== undefined) {
-      const condition = { kind: "unchanged", digest: command.readDigest } as const;
-      const update = toUpdate(command, command.deadlineMs, condition);
-      this.#routeToOwner(now, update, undefined, answer, mayForward);
-    } else if (command.kind === "put" && mayForward && this.#needsReplicaOfRead(command))
-      this.#forward(now, command, answer);
+      else coordinateSet(this.#setDeps, command, answer, origin.caller);
+    } else if (command.kind === "put" && origin.mayForward && this.#needsReplicaOfRead(command))
+      this.#forward(now, command, answer, origin.caller);
     else if (command.kind === "put" && this.#contendedKeys.has(command.key))
-      this.#routeContendedPut(now, command, answer, mayForward);
-    else this.#routeRequest(now, command, answer, mayForward);
+      this.#routeContendedPut(now, command, answer, origin);
+    else this.#routeRequest(now, command, answer, origin);
+  }
+
+  /** Makes a task wait for its turn before it enters its key's queue. */
+  #withAdmission(queues: OwnerRoute["queues"], admission: Admission): OwnerRoute["queues"] {
+    const shedder = this.#shedderOf(admission);
+    return {
+      checkBeforeWrite: (now) => shedder.checkBeforeWrite(now, admission),
+      submit: (task) => {
+        if (shedder.tryStart(this.#now, admission)) queues.submit(task);
+        else
+          shedder.enqueue(
+            this.#now,
+            admission,
+            taskWaiter(this.#deps, task, () => queues.submit(task)),
+          );
+      },
+    };
   }
 
   /** Lets the key's first owner coordinate the put, after any reservation. */
@@ -385,13 +488,13 @@ export class Coordinator {
     now: Millis,
     command: PutCommand,
     answer: ResultCallback,
-    mayForward: boolean,
+    origin: Origin,
   ): void {
     const { self, probes, ring } = this.#deps;
     const first = probes.firstOwnerOf(ring().partitionOf(command.key)) ?? self;
-    if (mayForward && first !== self) this.#forward(now, { ...command, fastest: first }, answer);
-    else if (!this.#reservations.affects(command))
-      this.#routeRequest(now, command, answer, mayForward);
+    if (origin.mayForward && first !== self)
+      this.#forward(now, { ...command, fastest: first }, answer, origin.caller);
+    else if (!this.#reservations.affects(command)) this.#routeRequest(now, command, answer, origin);
     else {
       const finish = (_: Millis, result: Result): void => {
         request.isAnswered = true;
@@ -402,7 +505,7 @@ export class Coordinator {
       this.#reservations.submit(now, request, () => {
         this.#unansweredCount -= 1;
         const put = this.#withRemainingTime(now, command);
-        this.#routeRequest(this.#now, put, (result) => finish(this.#now, result), mayForward);
+        this.#routeRequest(this.#now, put, (result) => finish(this.#now, result), origin);
       });
     }
   }
@@ -424,8 +527,8 @@ export class Coordinator {
     given: OwnerCommand | PutCommand,
     consistency: Consistency | undefined,
     answer: ResultCallback,
-    mayForward: boolean,
-    path?: ForwardPath,
+    { caller, mayForward, path }: Origin,
+    admission?: Admission,
   ): void {
     const { probes } = this.#deps;
     const { bucket } = given.key;
@@ -436,8 +539,9 @@ export class Coordinator {
     if (command.kind === "failed") answer(command);
     else if (consistency?.pending) answer(bucketPending(bucket));
     else {
-      const queues = consistency === undefined ? this.#ordinaryQueues : this.#consistentQueues;
-      const route = { probes, home: consistency?.home, isOrigin: mayForward, path, queues };
+      const own = consistency === undefined ? this.#ordinaryQueues : this.#consistentQueues;
+      const queues = admission === undefined ? own : this.#withAdmission(own, admission);
+      const route = { probes, home: consistency?.home, isOrigin: mayForward, caller, path, queues };
       this.#startRequest(
         now,
         new PendingOwnerRequest(this.#deps, ++this.#lastRequestId, command, route, answer),
@@ -449,13 +553,13 @@ export class Coordinator {
     now: Millis,
     command: QuorumCommand,
     answer: ResultCallback,
-    mayForward: boolean,
+    { caller, mayForward }: Origin,
   ): void {
     const isWatchRead =
       (command.kind === "get" || command.kind === "range") && command.watchDc !== undefined;
     if (isWatchRead && mayForward && this.watches.forwardRead(now, command, answer)) return;
     if (!mayForward || command.kind !== "put") this.#coordinate(now, command, answer);
-    else if (!this.#mayCoordinate(command)) this.#forward(now, command, answer);
+    else if (!this.#mayCoordinate(command)) this.#forward(now, command, answer, caller);
     else this.#coordinateUnlessFull(now, command, answer);
   }
 
@@ -463,7 +567,13 @@ export class Coordinator {
     this.#coordinate(now, command, (result) => {
       // Other nodes may have space.
       if (isRefusedByFullDisk(result))
-        this.#forward(this.#now, this.#withRemainingTime(now, command), answer, result);
+        this.#forward(
+          this.#now,
+          this.#withRemainingTime(now, command),
+          answer,
+          unknownCaller,
+          result,
+        );
       else answer(result);
     });
   }
@@ -473,8 +583,15 @@ export class Coordinator {
     return { ...command, deadlineMs: Math.max(deadlineMsMin, remainingMs) };
   }
 
-  #forward(now: Millis, command: PutCommand, answer: ResultCallback, ownRefusal?: Result): void {
+  #forward(
+    now: Millis,
+    command: PutCommand,
+    answer: ResultCallback,
+    caller: CallerId,
+    ownRefusal?: Result,
+  ): void {
     const request = new PendingForward(this.#deps, ++this.#lastRequestId, command, answer);
+    request.caller = caller;
     if (ownRefusal !== undefined) request.markSelfFull(ownRefusal);
     this.#startRequest(now, request);
   }
@@ -563,32 +680,19 @@ export class Coordinator {
     return isLocalOwner && !repliesLate(health, fastest, "disk");
   }
 
-  #isOverloaded(now: Millis, deadlineMs: Millis): boolean {
-    if (this.#unansweredCount >= this.#deps.tuning.requestsMax) return true;
-    return this.#loadShedder.shouldShed(now, this.#unansweredCount, deadlineMs);
-  }
-
   backPressureWaits(node: NodeId): number {
     return this.#deps.backlogs.holdCountOf(node);
-  }
-
-  #overloadedError() {
-    const retryAfterMs = retryMsMin + this.#deps.random.below(retryJitterMs);
-    const message = `node is overloaded with ${this.#unansweredCount} pending requests; retry later`;
-    return overloaded(message, retryAfterMs);
   }
 
   #onAnswered({ size }: PendingRequest): void {
     for (let i = 0; i < size; i++) {
       this.#unansweredCount -= 1;
-      if (this.#unansweredCount > 0) this.#loadShedder.recordCompletion(this.#now);
-      else this.#loadShedder.onIdle();
       this.#limitBackgroundRequests();
     }
   }
 
   #limitBackgroundRequests(): void {
-    const backgroundCount = this.inFlight - this.#unansweredCount;
+    const backgroundCount = this.inFlight - this.unansweredCount;
     if (backgroundCount > this.#deps.tuning.backgroundRequestsMax)
       this.#oldestAnswered()?.finishEarly?.(this.#now);
   }
@@ -632,6 +736,23 @@ export class Coordinator {
     if (!isRemembered || startedAt === undefined || from === this.#deps.self) return;
     this.#deps.liveness.recordReply(from, now, now - startedAt);
   }
+}
+
+/** Returns the command for the key's first owner, or undefined if any node may coordinate it. */
+function ownerCommandOf(
+  command: CoordinatedCommand,
+  consistency: Consistency | undefined,
+): OwnerCommand | PutCommand | undefined {
+  if (command.kind === "update" || (consistency !== undefined && isKeyCommand(command)))
+    return command;
+  if (command.kind === "get" && command.atOwner) return command;
+  if (command.kind !== "put" || command.readFirst || command.readDigest === undefined)
+    return undefined;
+  return toUpdate(command, command.deadlineMs, { kind: "unchanged", digest: command.readDigest });
+}
+
+function localOrigin(caller: CallerId = unknownCaller): Origin {
+  return { caller, mayForward: true, path: undefined, delayMs: 0 };
 }
 
 /** Whether the replies from index `at` on are for all keys of the batch, in order. */

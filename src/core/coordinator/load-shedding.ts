@@ -1,68 +1,242 @@
 /**
- * Estimates a new request's queueing delay from queue length and throughput (Little's law). Without
- * load shedding, an overloaded node misses every deadline, and client retries keep it overloaded
- * after the original load has gone.
+ * Admits a node's reads, or its writes. Requests beyond the concurrency limit wait in one queue for
+ * each caller, and the callers take turns. So the heaviest callers wait longest, and are refused first.
+ * A request is refused only before it starts, so that its outcome is known.
  */
-import type { Millis } from "../base/ids.ts";
+import { CallerCounts } from "../base/caller-counts.ts";
+import { type Failed, overloaded } from "../base/failure.ts";
+import type { CallerId, Millis } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
+import { KeyTable } from "../base/key-table.ts";
+import { deadlineMsMin } from "../base/limits.ts";
+import type { Random } from "../base/random.ts";
+import { commitMarginMsMax, peerTimeoutMs, replyMarginMs, retryMs } from "../base/timeouts.ts";
+import { ConcurrencyLimit, type ConcurrencyLimitDeps, type Running } from "./concurrency-limit.ts";
 
-/** Minimum window for measuring throughput, since requests complete in bursts. */
-const throughputWindowMs = 250;
-/** If timer ticks are further apart than this, the event loop counts as busy for `busyPeriodMs`. */
-const tickGapMsMax = 100;
-const busyPeriodMs = 1_000;
-/** Minimum queue length for load shedding. A few slow requests do not indicate overload. */
-const queueLengthMin = 64;
-/** Fraction of its deadline that a request may spend queued. */
+/** Fraction of its timeout that a request may spend queued. */
 const queueTimeFractionMax = 0.5;
+/** Under overload, a write starts only if it has this multiple of the recent latency left. */
+const latencyFactor = 2;
+/** That time is at most this fraction of the callers' longest timeout, so that some writes still start. */
+const neededFractionMax = 0.75;
+
+export interface LoadShedderDeps extends ConcurrencyLimitDeps {
+  readonly random: Random;
+  readonly requestsMax: number;
+  /** Requests a call of `startWaiting` at the end of this event-loop turn. */
+  scheduleFlush(): void;
+}
+
+/** A request from `admit` to `release`. It may be forwarded instead of running on this node. */
+export class Admission {
+  readonly caller: CallerId;
+  readonly timeoutMs: Millis;
+  readonly deadlineAt: Millis;
+  /** Set for a write. */
+  readonly key: Key | undefined;
+  readonly cost: number;
+  running: Running | undefined;
+  waiter: Waiter | undefined;
+  queuedAt: Millis = 0;
+
+  constructor(
+    caller: CallerId,
+    now: Millis,
+    timeoutMs: Millis,
+    key: Key | undefined,
+    cost: number,
+  ) {
+    this.caller = caller;
+    this.timeoutMs = Math.max(deadlineMsMin, timeoutMs);
+    this.deadlineAt = now + timeoutMs;
+    this.key = key;
+    this.cost = cost;
+  }
+}
+
+export interface Waiter {
+  start(now: Millis): void;
+  refuse(now: Millis, failure: Failed): void;
+  /** Returns the refusal of a write that its sender no longer allows to start. */
+  checkLate(now: Millis): Failed | undefined;
+  /** Returns true if the request has moved to a healthier node. */
+  handOver?(now: Millis): boolean;
+}
 
 export class LoadShedder {
-  #windowStart: Millis | undefined;
-  #completionsInWindow = 0;
-  /** The length of the last whole window, or 0 if the queue has been empty since. */
-  #previousMs: Millis = 0;
-  #msPerRequest = 0;
-  #lastTickAt: Millis | undefined;
-  #busyUntil: Millis = 0;
+  waitingCount = 0;
+  readonly #deps: LoadShedderDeps;
+  readonly #limit: ConcurrencyLimit;
+  readonly #counts = new CallerCounts();
+  /** The first caller has the next turn. */
+  readonly #queues = new Map<CallerId, Set<Admission>>();
+  /** The waiting writes of a key start together and in order, or an abandoned one could undo a later one. */
+  readonly #writes = new KeyTable<Set<Admission>>();
+  #isFlushScheduled = false;
+  #overloadedUntil: Millis = 0;
+  #longestTimeoutMs: Millis = 0;
+  #longestWaitMs: Millis = 0;
 
-  tick(now: Millis): void {
-    if (this.#lastTickAt !== undefined && now - this.#lastTickAt > tickGapMsMax)
-      this.#busyUntil = now + busyPeriodMs;
-    this.#lastTickAt = now;
+  constructor(deps: LoadShedderDeps) {
+    this.#deps = deps;
+    this.#limit = new ConcurrencyLimit(deps);
   }
 
-  /** Restarts the throughput measurement when the queue empties, to exclude idle time. */
-  onIdle(): void {
-    this.#windowStart = undefined;
-    this.#previousMs = 0;
+  /** Counts the request towards `requestsMax`, or returns its refusal. */
+  admit(now: Millis, request: Admission): Failed | undefined {
+    if (this.#counts.isFullFor(request.caller, this.#deps.requestsMax))
+      return this.#refusalOf(now, request);
+    this.#counts.add(request.caller);
+    return undefined;
   }
 
-  recordCompletion(now: Millis): void {
-    if (this.#windowStart === undefined) {
-      this.#windowStart = now;
-      this.#completionsInWindow = 0;
+  /** Call once, when an admitted request has its result. */
+  release(now: Millis, request: Admission, isSuccess: boolean): void {
+    const { caller, running, timeoutMs } = request;
+    this.#counts.remove(caller);
+    this.#dequeue(request);
+    if (running === undefined) return;
+    if (isSuccess) this.#limit.onSuccess(now, running, timeoutMs);
+    else this.#limit.onFailure(running);
+    if (this.waitingCount === 0 || this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
+    this.#deps.scheduleFlush();
+  }
+
+  /** Returns true if the request may run on this node now. Otherwise, call `enqueue`. */
+  tryStart(now: Millis, request: Admission): boolean {
+    if (request.running !== undefined) return true;
+    const limit = this.#limit;
+    const hasTurn =
+      (this.waitingCount === 0 && limit.hasRoom(now)) ||
+      (limit.hasReserve && this.#counts.of(request.caller) === 1);
+    if (!hasTurn || this.#cannotFinish(now, request)) return false;
+    if (request.key !== undefined) this.startWritesOf(now, request.key);
+    request.running = limit.start(now, request.cost);
+    return true;
+  }
+
+  enqueue(now: Millis, request: Admission, waiter: Waiter): void {
+    const { caller, key, timeoutMs } = request;
+    if (this.#cannotFinish(now, request)) {
+      waiter.refuse(now, this.#refusalOf(now, request));
       return;
     }
-    this.#completionsInWindow += 1;
-    const ms = now - this.#windowStart;
-    // After a slow sync, a window ends with the first request of a burst. The others must count too.
-    if (this.#previousMs > 0) {
-      const msPerRequest = (this.#previousMs + ms) / this.#completionsInWindow;
-      this.#msPerRequest = Math.min(this.#msPerRequest, msPerRequest);
-    }
-    if (ms < throughputWindowMs) return;
-    this.#msPerRequest = ms / this.#completionsInWindow;
-    this.#previousMs = ms;
-    this.#windowStart = now;
-    this.#completionsInWindow = 0;
+    const earlierMs = now < this.#overloadedUntil ? this.#longestTimeoutMs : 0;
+    this.#longestTimeoutMs = Math.max(earlierMs, timeoutMs);
+    this.#markOverloaded(now);
+    request.waiter = waiter;
+    request.queuedAt = now;
+    this.waitingCount += 1;
+    this.#queues.get(caller)?.add(request) ?? this.#queues.set(caller, new Set([request]));
+    if (key !== undefined)
+      this.#writes.get(key)?.add(request) ?? this.#writes.set(key, new Set([request]));
   }
 
-  /**
-   * Whether a new request would spend too much of its timeout in the queue. Always false if the
-   * event loop is not busy, because the queued requests are then only waiting for an unresponsive
-   * peer.
-   */
-  shouldShed(now: Millis, waiting: number, deadlineMs: Millis): boolean {
-    if (now >= this.#busyUntil || waiting < queueLengthMin) return false;
-    return waiting * this.#msPerRequest > queueTimeFractionMax * deadlineMs;
+  startWaiting(now: Millis): void {
+    this.#isFlushScheduled = false;
+    if (this.waitingCount === 0) return;
+    this.#markOverloaded(now);
+    for (const [caller, queue] of this.#queues) {
+      if (!this.#limit.hasRoom(now)) return;
+      this.#queues.delete(caller);
+      this.#queues.set(caller, queue);
+      const next = queue.values().next().value!;
+      if (next.key === undefined) this.#startOrRefuse(now, next);
+      else this.startWritesOf(now, next.key);
+    }
   }
+
+  /** Call before a write of the key that does not wait here. */
+  startWritesOf(now: Millis, key: Key): void {
+    if (this.waitingCount === 0) return;
+    for (const write of [...(this.#writes.get(key) ?? [])]) this.#startOrRefuse(now, write);
+  }
+
+  /** Returns the refusal of a running write that has lost the time for its syncs, as in an election. */
+  checkBeforeWrite(now: Millis, request: Admission): Failed | undefined {
+    if (request.key === undefined || now >= this.#overloadedUntil) return undefined;
+    // The read is done, and the owners sync in parallel.
+    const neededMs = this.#deps.baseLatencyMs() / 2 + commitMarginMsMax;
+    const hasTime =
+      request.deadlineAt - now >= Math.min(neededMs, neededFractionMax * request.timeoutMs);
+    return hasTime ? undefined : this.#refusalOf(now, request);
+  }
+
+  tick(now: Millis): void {
+    this.#limit.tick(now);
+    let longestWaitMs = 0;
+    for (const queue of this.#queues.values())
+      for (const request of queue) {
+        longestWaitMs = Math.max(longestWaitMs, now - request.queuedAt);
+        if (!this.#refuseIfOutOfTime(now, request) && request.waiter!.handOver?.(now))
+          this.#dequeue(request);
+      }
+    this.#longestWaitMs = longestWaitMs;
+    this.startWaiting(now);
+  }
+
+  #startOrRefuse(now: Millis, request: Admission): void {
+    const { waiter } = request;
+    if (waiter === undefined || this.#refuseIfOutOfTime(now, request)) return;
+    this.#dequeue(request);
+    request.running = this.#limit.start(now, request.cost);
+    waiter.start(now);
+  }
+
+  #dequeue(request: Admission): void {
+    const { caller, key, waiter } = request;
+    if (waiter === undefined) return;
+    request.waiter = undefined;
+    this.waitingCount -= 1;
+    if (removeFrom(this.#queues.get(caller)!, request)) this.#queues.delete(caller);
+    if (key !== undefined && removeFrom(this.#writes.get(key)!, request)) this.#writes.delete(key);
+  }
+
+  /** The refused callers retry after the queue has emptied, with little time left. */
+  #markOverloaded(now: Millis): void {
+    this.#overloadedUntil = now + peerTimeoutMs + latencyFactor * this.#limit.latencyMs;
+  }
+
+  #refuseIfOutOfTime(now: Millis, request: Admission): boolean {
+    const { queuedAt, deadlineAt } = request;
+    const hasWaitedTooLong = now - queuedAt > queueTimeFractionMax * (deadlineAt - queuedAt);
+    const waiter = request.waiter!;
+    const refusal =
+      hasWaitedTooLong || this.#cannotFinish(now, request)
+        ? this.#refusalOf(now, request)
+        : waiter.checkLate(now);
+    if (refusal === undefined) return false;
+    this.#dequeue(request);
+    waiter.refuse(now, refusal);
+    return true;
+  }
+
+  #cannotFinish(now: Millis, { key, deadlineAt }: Admission, delayMs: Millis = 0): boolean {
+    if (key === undefined || now >= this.#overloadedUntil) return false;
+    const neededMs = latencyFactor * (this.#limit.latencyMs + replyMarginMs);
+    return (
+      deadlineAt - now - delayMs < Math.min(neededMs, neededFractionMax * this.#longestTimeoutMs)
+    );
+  }
+
+  /** The retry delay grows with the queue, because refusals cost CPU time too. */
+  #refusalOf(now: Millis, request: Admission): Failed {
+    const { caller, timeoutMs, deadlineAt } = request;
+    const meanMs = Math.ceil(Math.max(retryMs, Math.min(this.#longestWaitMs, timeoutMs / 8)));
+    const { total } = this.#counts;
+    const problem = `node is overloaded with ${total} pending requests, ${this.#counts.of(caller)} of them from this caller`;
+    const message = `${problem}; retry later, or send fewer at a time`;
+    const delayMs = (meanMs >> 1) + this.#deps.random.below(meanMs);
+    // A retry just before the deadline could time out on its way, and its outcome would be unknown.
+    const isLastAttempt = this.#cannotFinish(now, request, delayMs + this.#limit.latencyMs);
+    const leftMs = Math.ceil(deadlineAt - now) + 2 * replyMarginMs;
+    return overloaded(message, isLastAttempt ? Math.max(delayMs, leftMs) : delayMs);
+  }
+}
+
+/** Removes the request, and returns true if none is left. */
+function removeFrom(requests: Set<Admission>, request: Admission): boolean {
+  requests.delete(request);
+  return requests.size === 0;
 }

@@ -64,6 +64,9 @@ export class Health implements HealthView {
   #now: Millis = 0;
   #resumedAt: Millis = Number.NEGATIVE_INFINITY;
   #sampledAt: Millis | undefined;
+  /** The lowest values among the neighbours, at the last sample. */
+  #roundTripMs: Millis = 0;
+  #peerDiskMs: Millis = 0;
   #sequence = 0;
   #cause: HealthCause | undefined;
   #rankChangedAt: Millis = Number.NEGATIVE_INFINITY;
@@ -82,6 +85,12 @@ export class Health implements HealthView {
 
   get overloadMs(): Millis {
     return this.delays.overloadMs;
+  }
+
+  baseLatencyMs(needs: "disk" | "memory"): Millis {
+    if (needs === "memory") return this.#roundTripMs;
+    // A write reads first. At two nodes in turn, it may then wait for a running sync and its own.
+    return 2 * this.#roundTripMs + 4 * Math.max(this.delays.lastWriteMs, this.#peerDiskMs);
   }
 
   causeOf(node: NodeId): HealthCause | undefined {
@@ -462,7 +471,9 @@ export class Health implements HealthView {
     const near = this.#neighbours.filter(({ hasContact }) => hasContact);
     const roundTrips = near.flatMap(({ roundTripMs }) => roundTripMs ?? []);
     const reports = near.filter(isWorking).flatMap(({ report }) => report ?? []);
-    this.delays.sample(elapsedMs, roundTrips.length === 0 ? 0 : Math.min(...roundTrips), reports);
+    this.#roundTripMs = roundTrips.length === 0 ? 0 : Math.min(...roundTrips);
+    this.#peerDiskMs = reports.length === 0 ? 0 : Math.min(...reports.map(({ diskMs }) => diskMs));
+    this.delays.sample(elapsedMs, this.#roundTripMs, reports);
     if (this.delays.needsDiskProbe) {
       const bytes = new Uint8Array(1);
       this.#deps.effects.store({ kind: "save-meta", name: "disk-probe", bytes }, () => {});

@@ -35,6 +35,7 @@ export class LocalDelays {
   readonly #overdue = new Samples();
   isBusy = false;
   overloadMs: Millis = 0;
+  lastWriteMs: Millis = 0;
   /** True if the last write was slow or failed, so that an idle node must write to learn whether that lasts. */
   needsDiskProbe = false;
   #isNodeSlow = false;
@@ -66,6 +67,7 @@ export class LocalDelays {
     if (this.#write?.ticket !== ticket) return;
     this.#failingSince = hasIoError(outcome) ? (this.#failingSince ?? now) : undefined;
     this.#timeWrite(now);
+    this.lastWriteMs = this.#write.ms;
     this.#write = undefined;
   }
 

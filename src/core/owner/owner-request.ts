@@ -15,7 +15,7 @@ import {
   overloaded,
 } from "../base/failure.ts";
 import { ranks } from "../base/health.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
 import {
@@ -45,10 +45,14 @@ export interface OwnerRoute {
   readonly home: string | undefined;
   /** False for a request that another node forwarded. */
   readonly isOrigin: boolean;
+  readonly caller: CallerId;
   /** Set if the forwarding node lets this one pass the request on, or return it. */
   readonly path: ForwardPath | undefined;
   /** This node's queues for the bucket's kind. */
-  readonly queues: { submit(task: KeyTask): void };
+  readonly queues: {
+    submit(task: KeyTask): void;
+    checkBeforeWrite?(now: Millis): Failed | undefined;
+  };
 }
 
 const noNodes: readonly NodeId[] = [];
@@ -117,6 +121,11 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     this.#retry(now, result.applied !== "no");
   }
 
+  refuseIfOutOfTime(now: Millis): void {
+    const refusal = this.mayBeApplied ? undefined : this.#route.queues.checkBeforeWrite?.(now);
+    if (refusal !== undefined) this.finish(now, refusal);
+  }
+
   handOver(now: Millis, isForced: boolean): boolean {
     const { self } = this.deps;
     // An older node would not tell the next owner about this refusal.
@@ -149,7 +158,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   onTimer(now: Millis): Millis {
-    if (now >= this.deadlineAt) this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
+    if (this.deps.loop.hasExpired(now, this.deadlineAt))
+      this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
     else if (this.#state === "waiting") {
       // An owner repeats its refusal of a known ID, and a late copy of that refusal would pass for
       // the result of the next attempt.
@@ -290,7 +300,15 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const path = supports(this.deps.ring().state, "nodeHealth")
       ? { isRelayed: !this.#route.isOrigin, refusedBy: this.#refusedBy }
       : undefined;
-    effects.send(target, { kind: "forward", request: this.id, started, receiver, path, ...fields });
+    effects.send(target, {
+      kind: "forward",
+      request: this.id,
+      started,
+      receiver,
+      path,
+      caller: this.#route.caller,
+      ...fields,
+    });
   }
 
   #recordAttempt(now: Millis, what: string): void {

@@ -134,7 +134,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     if (this.#restartIfMoved(now)) return now;
     for (const query of this.#queries) this.#checkTimeout(now, query);
     this.#checkQuorum(now);
-    if (!this.isDone && now - this.startedAt >= deadlineMs)
+    if (!this.isDone && this.deps.loop.hasExpired(now, this.startedAt + deadlineMs))
       this.#failQuorum("READ_TIMEOUT", `answered within ${deadlineMs} ms`, this.#missingReplies());
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }

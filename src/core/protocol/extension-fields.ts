@@ -233,6 +233,7 @@ export const extensionFields: readonly Field[] = [
   property(110, result("atomic"), "failures", partFailures),
   property(111, command("get"), "reservation", reservation),
   property(111, command("put", "update"), "reservationId", varint),
+  property(121, message("forward"), "caller", varint),
 ];
 
 function field<T>(

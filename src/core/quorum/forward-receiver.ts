@@ -1,19 +1,30 @@
 /** Receives the requests that other nodes forward, and filters out stale and repeated messages. */
 
 import { setBounded } from "../base/bounded-map.ts";
+import { forwardedCaller } from "../base/caller-counts.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { type Command, isReadOnly, isWrite, type ResultCallback } from "../commands.ts";
 import type { ForwardPath, MessageOf } from "../messages.ts";
 import type { CoordinatorDeps } from "../requests/pending-request.ts";
 import type { DataCommand } from "../requests/validate.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 
+/** Where a request came from. */
+export interface Origin {
+  readonly caller: CallerId;
+  /** False for a request that another node forwarded. */
+  readonly mayForward: boolean;
+  readonly path: ForwardPath | undefined;
+  /** How long the forwarded request was under way. */
+  readonly delayMs: Millis;
+}
+
 type CoordinateFunction = (
   now: Millis,
   command: DataCommand,
   answer: ResultCallback,
-  path: ForwardPath | undefined,
+  origin: Origin,
 ) => void;
 type ForwardMessage = MessageOf<"forward">;
 
@@ -53,6 +64,9 @@ export class ForwardReceiver {
         setBounded(this.#rejections, cacheKey, result, rejectionCacheSize);
       this.#context.effects.send(from, { kind: "forward-reply", request, result });
     };
+    const caller = forwardedCaller(from, message.caller);
+    const delayMs = this.#context.peerClocks.delayOf(now, from, message);
+    const origin = { caller, mayForward: false, path: message.path, delayMs };
     const rejection =
       this.#rejections.get(cacheKey) ??
       (receiver === this.#context.started
@@ -62,9 +76,9 @@ export class ForwardReceiver {
     else if (command.kind !== "admin" && !this.#isDuplicateUpdate(cacheKey, command)) {
       if (command.kind === "atomic") {
         const hasCallerClosed = (): boolean => this.#closedCallers.has(cacheKey);
-        this.#coordinate(now, { ...command, hasCallerClosed }, answer, message.path);
+        this.#coordinate(now, { ...command, hasCallerClosed }, answer, origin);
       } else if (!this.#isExpiredLock(now, from, message))
-        this.#coordinate(now, command, answer, message.path);
+        this.#coordinate(now, command, answer, origin);
       else answer(failed("NOT_READY", "the lock request arrived after its deadline; retry"));
     }
   }

@@ -4,13 +4,15 @@
  * only once.
  */
 
+import { unknownCaller } from "../base/caller-counts.ts";
 import { asUncertain, type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { CallerId, Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type { PutCommand, Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import {
+  forwardTimeoutOf,
   PendingCommand,
   requestDefaultsOf,
   timeoutCheckIntervalMs,
@@ -20,6 +22,7 @@ import { Trace } from "../requests/trace.ts";
 
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
 export class PendingForward extends PendingCommand<PutCommand> {
+  caller: CallerId = unknownCaller;
   /** Nodes tried so far. The last one is the current target. */
   readonly #triedNodes: NodeId[] = [];
   readonly #fullNodes: NodeId[] = [];
@@ -62,13 +65,16 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
   onTimer(now: Millis): Millis {
     const target = this.#triedNodes.at(-1);
-    const { health, liveness, tuning } = this.deps;
+    const { liveness } = this.deps;
     const { deadlineMs } = this.command;
     const isDead = target !== undefined && !liveness.isLive(target);
-    const waitMs = Math.max(tuning.forwardTimeoutMs, 2 * health.overloadMs);
-    const timeoutMs = Math.min(waitMs, deadlineMs * 0.4);
-    if (now - this.startedAt >= deadlineMs) this.#failWithTimeout(deadlineMs);
-    else if (target !== undefined && (isDead || now - this.#sentAt >= timeoutMs)) {
+    const timeoutMs = forwardTimeoutOf(this.deps, deadlineMs);
+    if (this.deps.loop.hasExpired(now, this.startedAt + deadlineMs))
+      this.#failWithTimeout(deadlineMs);
+    else if (
+      target !== undefined &&
+      (isDead || this.deps.loop.hasExpired(now, this.#sentAt + timeoutMs))
+    ) {
       if (!isDead) liveness.recordTimeout(target, now);
       this.#trace?.add(now, target, isDead ? "is down" : "timed out");
       this.#mayBeApplied = true;
@@ -91,7 +97,14 @@ export class PendingForward extends PendingCommand<PutCommand> {
       const { started, startedOf, effects, peerClocks } = this.deps;
       const receiver = startedOf(target) ?? 0;
       const fields = peerClocks.toForward(now, target, command);
-      effects.send(target, { kind: "forward", request: this.id, started, receiver, ...fields });
+      effects.send(target, {
+        kind: "forward",
+        request: this.id,
+        started,
+        receiver,
+        caller: this.caller,
+        ...fields,
+      });
     } else if (this.#lastFailure !== undefined && !this.#allowsFallback(this.#lastFailure))
       this.#finish(now, this.deps.self, this.#lastFailure);
     else if (this.#ownRefusal !== undefined) this.#finish(now, this.deps.self, this.#ownRefusal);

@@ -174,7 +174,7 @@ export class PendingGet extends PendingBatch {
     const bucket = this.#newConsistentBucket();
     if (bucket === undefined) this.#checkTimeouts(now);
     else this.#fail(bucketPending(bucket));
-    if (!this.isAnswered && now >= this.#deadlineAt) this.#onDeadline(now);
+    if (!this.isAnswered && this.deps.loop.hasExpired(now, this.#deadlineAt)) this.#onDeadline(now);
     if (!this.isAnswered) this.#resendLostReads(now);
     if (!this.isAnswered && this.hedgeAt !== 0 && now >= this.hedgeAt) this.#hedge(now);
     const next = Math.min(this.#deadlineAt, now + timeoutCheckIntervalMs);

@@ -97,7 +97,7 @@ export class PendingPut extends PendingWrite {
     const { deadlineMs } = this.group;
     this.checkTimeouts(now, replicaTimeoutOf(this.deps, deadlineMs));
     this.checkProgress(now);
-    if (!this.isAnswered && now >= this.#deadlineAt)
+    if (!this.isAnswered && this.deps.loop.hasExpired(now, this.#deadlineAt))
       this.#failWithTimeout(`within ${deadlineMs} ms`);
     if (this.isAnswered && this.areHintsDue(now, this.#hasBackPressure())) {
       this.convertPendingToHints(now);

@@ -13,7 +13,7 @@
  */
 
 import { asUncertain, failed } from "../base/failure.ts";
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { CallerId, Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import {
   copyPut,
@@ -44,14 +44,19 @@ export interface SetDeps {
   /** Returns a check as of the current time. */
   lateCheck(): LateCheck;
   /** Starts a get or a put, without validation or load shedding. */
-  run(command: QuorumCommand, answer: ResultCallback): void;
+  run(command: QuorumCommand, answer: ResultCallback, caller?: CallerId): void;
   /** Whether every member deduplicates a set in the owner's queue. */
   hasOwnerSets(): boolean;
   hasSiblingRoles(): boolean;
-  runAtOwner(command: UpdateCommand, answer: ResultCallback): void;
+  runAtOwner(command: UpdateCommand, answer: ResultCallback, caller?: CallerId): void;
 }
 
-export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCallback): void {
+export function coordinateSet(
+  deps: SetDeps,
+  set: PutCommand,
+  answer: ResultCallback,
+  caller?: CallerId,
+): void {
   const { key, strict, operation, sent } = set;
   const deadlineAt = deps.now() + set.deadlineMs;
   const remainingMs = (): Millis => Math.max(deadlineMsMin, Math.round(deadlineAt - deps.now()));
@@ -96,14 +101,18 @@ export function coordinateSet(deps: SetDeps, set: PutCommand, answer: ResultCall
       }
       if (!set.olderSiblings?.length && isDecimal(set.value)) put.role = "set";
       put.deadlineMs = remainingMs();
-      deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten);
+      deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten, caller);
     };
     if (replacesCounter(set, found) && isNew() && deps.hasOwnerSets()) {
       const deadlineMs = Math.max(deadlineMsMin, Math.min(ownerMsMax, remainingMs() >> 1));
-      return deps.runAtOwner(toUpdate(set, deadlineMs), (result) => {
-        if (result.kind !== "failed" || result.retry === "repeat") answer(result);
-        else write(context, fastest, result.applied !== "no");
-      });
+      return deps.runAtOwner(
+        toUpdate(set, deadlineMs),
+        (result) => {
+          if (result.kind !== "failed" || result.retry === "repeat") answer(result);
+          else write(context, fastest, result.applied !== "no");
+        },
+        caller,
+      );
     }
     if (set.readFirst?.isOnlyAttempt) return write(context, fastest);
     const isRecent = isReliableOperationAge(deps.wallTime() - operation.at);

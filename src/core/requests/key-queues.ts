@@ -15,6 +15,8 @@ export interface KeyTask {
   mayBeApplied: boolean;
   /** Set once the task has waited for a transaction. */
   hasMetLock: boolean;
+  /** Under overload, fails the task if too little time is left for its write. */
+  refuseIfOutOfTime?(now: Millis): void;
   finish(now: Millis, result: Result): void;
   /**
    * Sends the task to a better owner that has not refused it, or with `isForced` to any better owner.

@@ -2,7 +2,7 @@
 
 import type { Failed } from "../base/failure.ts";
 import type { HedgeBudget } from "../base/hedge-budget.ts";
-import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
+import type { CallerId, Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
 import { peerTimeoutMs } from "../base/timeouts.ts";
 import type { AtomicCommand, Command, CommandOf, Result, ResultCallback } from "../commands.ts";
@@ -29,7 +29,7 @@ export const quorumDefaults = {
   relayTimeoutMs: 4_000,
   /** Timeout for a forwarded write, after which the next owner is tried. */
   forwardTimeoutMs: 1_500,
-  /** Limit on unanswered client requests. */
+  /** Limit on unanswered reads, and on unanswered writes. */
   requestsMax,
   /** Maximum requests that may keep waiting for replicas after the client has its result. */
   backgroundRequestsMax: 8_192,
@@ -66,7 +66,7 @@ export interface CoordinatorDeps extends NodeContext {
   /** Requests a call of `Coordinator.flush` at the end of this event-loop turn. */
   scheduleFlush(): void;
   /** Runs a transaction that another node has forwarded. */
-  onForwardedTransaction(command: AtomicCommand, answer: ResultCallback): void;
+  onForwardedTransaction(command: AtomicCommand, answer: ResultCallback, caller: CallerId): void;
   /** Serves the keys of consistent buckets. */
   readonly leader: { submit(task: KeyTask): void };
 }
@@ -101,6 +101,11 @@ export const timeoutCheckIntervalMs = 50;
 /** After this time, a request also asks another node in place of a silent replica. */
 export function replicaTimeoutOf({ health }: RequestDeps, deadlineMs: Millis): Millis {
   return Math.min(Math.max(peerTimeoutMs, health.overloadMs), deadlineMs / 2);
+}
+
+/** After this time, the node that forwarded a put tries the next owner. */
+export function forwardTimeoutOf({ tuning, health }: RequestDeps, deadlineMs: Millis): Millis {
+  return Math.min(Math.max(tuning.forwardTimeoutMs, 2 * health.overloadMs), deadlineMs * 0.4);
 }
 
 /** The state machine of one request in flight (Dynamo, section 5). */

@@ -28,7 +28,7 @@ interface Backlog {
 /** A write counts once more for each of these in its value. */
 const bytesPerWeight = 4 << 10;
 
-export function backlogWeightOf(value: Uint8Array | undefined): number {
+export function backlogWeightOf(value: { readonly length: number } | undefined): number {
   return 1 + Math.floor((value?.length ?? 0) / bytesPerWeight);
 }
 

@@ -111,7 +111,14 @@ export class Forwarding {
       deadlineMs,
     });
     const fields = peerClocks.toForward(now, leader, command);
-    effects.send(leader, { kind: "forward", request, started, receiver, ...fields });
+    effects.send(leader, {
+      kind: "forward",
+      request,
+      started,
+      receiver,
+      caller: transaction.caller,
+      ...fields,
+    });
     return true;
   }
 
@@ -158,7 +165,7 @@ export class Forwarding {
       if (now >= endsAt) this.#contended.delete(name);
     for (const [request, { transaction, leader }] of this.#pending) {
       const isSilent = !liveness.isLive(leader) || probes.watch(now, leader) >= silentMsMax;
-      if (!isSilent && now < transaction.deadlineAt) continue;
+      if (!isSilent && !this.#deps.loop.hasExpired(now, transaction.deadlineAt)) continue;
       this.#pending.delete(request);
       const message = `no answer from node ${leader}; all of the transaction may be applied, or none`;
       this.#onFailed(now, transaction, failed("WRITE_TIMEOUT", message, { applied: "maybe" }));

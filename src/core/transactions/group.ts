@@ -129,7 +129,9 @@ export class Group {
     for (const member of this.#members) {
       if (
         member === attempt.latest ||
-        now < (isCommitting ? member.deadlineAt : member.lockDeadlineAt)
+        (isCommitting
+          ? !this.#deps.loop.hasExpired(now, member.deadlineAt)
+          : now < member.lockDeadlineAt)
       )
         continue;
       if (isCommitting && attempt.writers?.has(member))

@@ -1,18 +1,21 @@
 /** Admits the read-only transactions of this node, and passes those whose keys keep changing to the locks. */
 
+import { CallerCounts } from "../base/caller-counts.ts";
 import { overloaded } from "../base/failure.ts";
-import type { Millis } from "../base/ids.ts";
+import type { CallerId, Millis } from "../base/ids.ts";
 import { deadlineMsMin, requestsMax } from "../base/limits.ts";
+import { retryMs } from "../base/timeouts.ts";
 import { type AtomicCommand, isReadOnly, type ResultCallback } from "../commands.ts";
 import { supports } from "../ring/features.ts";
 import { ReadTransaction, type ReadTransactionDeps } from "./read-transaction.ts";
 import type { Transaction } from "./transaction.ts";
 
 /** What a transaction keeps from its reads. Leaders grant a lock to the oldest transaction first. */
-type Progress = Pick<Transaction, "arrivedAt" | "hasWaited">;
+type Progress = Pick<Transaction, "caller" | "arrivedAt" | "hasWaited">;
 type RunWithLocks = (command: AtomicCommand, progress: Progress, answer: ResultCallback) => void;
 
 interface Waiting {
+  readonly caller: CallerId;
   readonly answer: ResultCallback;
   readonly refuseAt: Millis;
   /** The key that last kept the transaction from starting. */
@@ -29,6 +32,9 @@ export class ReadTransactions {
   readonly #runWithLocks: RunWithLocks;
   /** Oldest first. */
   readonly #waiting = new Map<ReadTransaction, Waiting>();
+  readonly #callers = new CallerCounts();
+  /** The waiting transactions of light callers, which start first. */
+  readonly #light = new Map<ReadTransaction, Waiting>();
   readonly #running = new Set<ReadTransaction>();
   #runningKeyCount = 0;
   /** For each key, the total key count of the running transactions that name it. */
@@ -49,8 +55,8 @@ export class ReadTransactions {
   }
 
   /** Calls `answer` exactly once, possibly synchronously. */
-  request(command: AtomicCommand, answer: ResultCallback): void {
-    if (this.#waiting.size >= requestsMax) {
+  request(command: AtomicCommand, answer: ResultCallback, caller: CallerId): void {
+    if (this.#callers.isFullFor(caller, requestsMax)) {
       this.#refuse(answer);
       return;
     }
@@ -61,11 +67,19 @@ export class ReadTransactions {
       this.#count(read, -read.keys.length);
       this.#mayStartMore = true;
       if (result !== undefined) answer(result);
-      else this.#fallBack(command, { arrivedAt: now, hasWaited: read.isDelayedByLocks }, answer);
+      else
+        this.#fallBack(
+          command,
+          { caller, arrivedAt: now, hasWaited: read.isDelayedByLocks },
+          answer,
+        );
     });
     // A transaction that started later could time out after its work was done.
     const refuseAt = now + command.deadlineMs / 2;
-    this.#waiting.set(read, { answer, refuseAt, busyName: undefined });
+    const waiting = { caller, answer, refuseAt, busyName: undefined };
+    if (this.#callers.isLight(caller)) this.#light.set(read, waiting);
+    this.#waiting.set(read, waiting);
+    this.#callers.add(caller);
     this.#mayStartMore = true;
   }
 
@@ -73,14 +87,19 @@ export class ReadTransactions {
   startWaiting(): void {
     if (!this.#mayStartMore) return;
     this.#mayStartMore = false;
+    this.#startFrom(this.#light);
+    this.#startFrom(this.#waiting);
+  }
+
+  #startFrom(queue: ReadonlyMap<ReadTransaction, Waiting>): void {
     const isBusy = (name: string): boolean =>
       (this.#runningKeysByName.get(name) ?? 0) >= runningKeysPerKeyMax;
-    for (const [read, waiting] of this.#waiting) {
+    for (const [read, waiting] of queue) {
       if (this.#runningKeyCount >= runningKeysMax) return;
       if (waiting.busyName === undefined || !isBusy(waiting.busyName))
         waiting.busyName = read.names.find(isBusy);
       if (waiting.busyName !== undefined) continue;
-      this.#waiting.delete(read);
+      this.#dequeue(read);
       this.#running.add(read);
       this.#count(read, read.keys.length);
       read.startPass();
@@ -91,9 +110,15 @@ export class ReadTransactions {
     for (const read of this.#running) read.tick(now);
     for (const [read, { answer, refuseAt }] of this.#waiting) {
       if (now < refuseAt) continue;
-      this.#waiting.delete(read);
+      this.#dequeue(read);
       this.#refuse(answer);
     }
+  }
+
+  #dequeue(read: ReadTransaction): void {
+    this.#callers.remove(this.#waiting.get(read)!.caller);
+    this.#waiting.delete(read);
+    this.#light.delete(read);
   }
 
   /** A lock needs disk space, so on full disks the transaction continues without locks. */
@@ -102,7 +127,7 @@ export class ReadTransactions {
       const deadlineMs = Math.floor(progress.arrivedAt + command.deadlineMs - this.#deps.now());
       const isDiskFull = result.kind === "failed" && result.code === "DISK_FULL";
       if (isDiskFull && deadlineMs > deadlineMsMin)
-        this.request({ ...command, deadlineMs }, answer);
+        this.request({ ...command, deadlineMs }, answer, progress.caller);
       else answer(result);
     });
   }
@@ -118,6 +143,8 @@ export class ReadTransactions {
 
   #refuse(answer: ResultCallback): void {
     const count = this.#waiting.size + this.#running.size;
-    answer(overloaded(`the node has ${count} unfinished read-only transactions; retry later`, 50));
+    answer(
+      overloaded(`the node has ${count} unfinished read-only transactions; retry later`, retryMs),
+    );
   }
 }

@@ -4,9 +4,11 @@
  * These decisions affect only progress: the leaders' locks isolate the groups.
  */
 
+import { CallerCounts } from "../base/caller-counts.ts";
 import { type Failed, failed, overloaded } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { groupOperationsMax, groupTransactionsMax, requestsMax } from "../base/limits.ts";
+import { retryMs } from "../base/timeouts.ts";
 import { groupKeysMaxFor } from "../updates/atomic.ts";
 import { Backlog } from "./backlog.ts";
 import { Group, type GroupDeps, type GroupScheduler } from "./group.ts";
@@ -32,6 +34,9 @@ export class Scheduler implements GroupScheduler {
   readonly #deps: GroupDeps;
   readonly #running = new Map<Group, Running>();
   readonly #waiting = new Set<Transaction>();
+  readonly #callers = new CallerCounts();
+  /** The transactions of light callers that found their keys free. They pass those that wait for a limit. */
+  readonly #light = new Set<Transaction>();
   /** Keys are named by the result of `toMapKey`. */
   readonly #reserved = new Set<string>();
   readonly #backlogs = new Map<string, Backlog>();
@@ -62,10 +67,12 @@ export class Scheduler implements GroupScheduler {
       this.#start(transaction, [transaction], transaction.names.length);
       return;
     }
-    const refusal = this.#checkWait(transaction, isReady);
+    const isLight = isReady && this.#callers.isLight(transaction.caller);
+    const refusal = this.#checkWait(transaction, isReady, isLight);
     if (refusal !== undefined) transaction.answer(refusal);
     else {
       this.#enqueue(transaction);
+      if (isLight) this.#light.add(transaction);
       if (isReady) this.#limitOf(transaction).markReady(transaction);
     }
   }
@@ -80,13 +87,18 @@ export class Scheduler implements GroupScheduler {
 
   #startReady(ready: Backlog): void {
     while (ready.size > 0) {
-      const first = ready.first!;
+      const first = this.#firstLightIn(ready) ?? ready.first!;
       if (!this.#hasRoomFor(first)) return;
       if (!this.#mayTakeKeys(first, first)) {
         ready.delete(first);
         this.#markChanged(first.names);
       } else if (!this.#failIfOutOfTime(first)) this.#startGroupOf(first);
     }
+  }
+
+  #firstLightIn(ready: Backlog): Transaction | undefined {
+    for (const transaction of this.#light) if (ready.has(transaction)) return transaction;
+    return undefined;
   }
 
   tick(now: Millis): void {
@@ -132,10 +144,10 @@ export class Scheduler implements GroupScheduler {
     limit.onEnd(cost, this.#deps.now() - startedAt);
   }
 
-  #checkWait(transaction: Transaction, isReady: boolean): Failed | undefined {
+  #checkWait(transaction: Transaction, isReady: boolean, isLight: boolean): Failed | undefined {
     const now = this.#deps.now();
     const { ready } = this.#limitOf(transaction);
-    let longest = ready.size;
+    let longest = isLight ? 0 : ready.size;
     for (const name of isReady ? [] : transaction.names) {
       const backlog = this.#backlogs.get(name);
       if (backlog?.isTooLongFor(now, transaction)) return backlogFailure(backlog, transaction);
@@ -144,7 +156,8 @@ export class Scheduler implements GroupScheduler {
     const isFull =
       (this.#waitingBytes >= waitingBytesMax && transaction.valueBytes > smallValueBytesMax) ||
       this.#waiting.size >= (longest > shortBacklogMax ? 1 : 2) * requestsMax;
-    return isFull || ready.isTooLongFor(now, transaction) ? this.#overloadedError() : undefined;
+    const isTooLong = !isLight && ready.isTooLongFor(now, transaction);
+    return isFull || isTooLong ? this.#overloadedError() : undefined;
   }
 
   #enqueue(transaction: Transaction): void {
@@ -159,12 +172,15 @@ export class Scheduler implements GroupScheduler {
     for (const name of newNames) this.#backlogs.set(name, new Backlog());
     for (const name of names) this.#backlogs.get(name)!.add(transaction, share);
     this.#waiting.add(transaction);
+    this.#callers.add(transaction.caller);
     this.#waitingBytes += transaction.valueBytes;
     transaction.hasWaited = true;
   }
 
   #dequeue(transaction: Transaction): void {
     this.#waiting.delete(transaction);
+    this.#light.delete(transaction);
+    this.#callers.remove(transaction.caller);
     this.#waitingBytes -= transaction.valueBytes;
     this.#limitOf(transaction).ready.delete(transaction);
     for (const name of transaction.names) this.#backlogs.get(name)!.delete(transaction);
@@ -310,7 +326,7 @@ export class Scheduler implements GroupScheduler {
   #overloadedError(): Failed {
     return overloaded(
       `${this.#waiting.size} transactions are waiting on the node; retry later`,
-      50,
+      retryMs,
     );
   }
 }

@@ -1,8 +1,9 @@
 /** One caller's transaction or batch, from its arrival at the coordinator to its reply. */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
+import { unknownCaller } from "../base/caller-counts.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis } from "../base/ids.ts";
+import type { CallerId, Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { commitMarginMsMax } from "../base/timeouts.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
@@ -29,6 +30,7 @@ export class Transaction {
   readonly deadlineAt: Millis;
   /** No lock is requested or awaited for it after this time. */
   readonly lockDeadlineAt: Millis;
+  caller: CallerId = unknownCaller;
   /** The largest group that it may join. */
   groupSizeMax = 1;
   /** The number of groups that have left it out, because one of its keys refused. */

@@ -2,7 +2,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../base/limits.ts";
 import { resendMs } from "../base/timeouts.ts";
@@ -64,7 +64,12 @@ export class Transactions {
     this.#scheduler = new Scheduler(this.#transactionDeps);
     this.#forwarding = new Forwarding(deps, (transaction) => this.#scheduler.add(transaction));
     this.#reads = new ReadTransactions(this.#transactionDeps, (command, progress, answer) => {
-      const transaction = this.#newTransaction(command, answer, progress.arrivedAt);
+      const transaction = this.#newTransaction(
+        command,
+        answer,
+        progress.caller,
+        progress.arrivedAt,
+      );
       transaction.hasWaited = progress.hasWaited;
       this.#runWithLocks(transaction);
     });
@@ -80,20 +85,21 @@ export class Transactions {
   }
 
   /** Calls `answer` exactly once, possibly synchronously. */
-  request(now: Millis, given: AtomicCommand, answer: ResultCallback): void {
+  request(now: Millis, given: AtomicCommand, reply: ResultCallback, caller: CallerId): void {
+    const answer: ResultCallback = (result) => reply(this.#withPauseAsCause(now, result));
     const command = shiftSendTime(given, now, now);
     const refusal = this.#validate(command);
     if (refusal !== undefined) answer(refusal);
-    else if (this.#reads.accepts(command)) this.#reads.request(command, answer);
-    else this.#runWithLocks(this.#newTransaction(command, answer));
+    else if (this.#reads.accepts(command)) this.#reads.request(command, answer, caller);
+    else this.#runWithLocks(this.#newTransaction(command, answer, caller));
   }
 
   /** Runs a transaction that another node has forwarded. */
-  onForward(command: AtomicCommand, answer: ResultCallback): void {
+  onForward(command: AtomicCommand, answer: ResultCallback, caller: CallerId): void {
     const refusal = this.#validate(command);
     if (refusal !== undefined) answer(refusal);
     else {
-      const transaction = this.#newTransaction(command, answer);
+      const transaction = this.#newTransaction(command, answer, caller);
       transaction.isForwarded = true;
       if (!this.#scheduler.isSaturatedFor(transaction)) this.#scheduler.add(transaction);
       else transaction.answer(failed("OVERLOADED", "the node runs too many transactions"));
@@ -102,6 +108,17 @@ export class Transactions {
 
   onForwardReply(now: Millis, from: NodeId, request: RequestId, result: Result): boolean {
     return this.#forwarding.onReply(now, from, request, result);
+  }
+
+  /** A transaction that ran out of time in this node's pause has met neither contention nor an outage. */
+  #withPauseAsCause(arrivedAt: Millis, result: Result): Result {
+    const { loop, self } = this.#deps;
+    if (result.kind !== "failed" || result.applied !== "no" || !loop.hasJustResumed(arrivedAt))
+      return result;
+    const isTimeout = result.code === "CONFLICT" || result.code === "QUORUM_UNAVAILABLE";
+    return isTimeout
+      ? failed("NOT_READY", `node ${self} was paused during the transaction; retry`)
+      : result;
   }
 
   #validate(command: AtomicCommand): Failed | undefined {
@@ -118,9 +135,11 @@ export class Transactions {
   #newTransaction(
     command: AtomicCommand,
     answer: ResultCallback,
+    caller: CallerId,
     arrivedAt: Millis = this.#deps.now(),
   ): Transaction {
     const transaction = new Transaction(arrivedAt, ++this.#lastSequence, command, answer);
+    transaction.caller = caller;
     const update = command.redis?.update;
     const mayBeSlow =
       update?.transactions.length === 1 && needsThread({ updates: [update], keys: [] });

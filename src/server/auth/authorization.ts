@@ -6,7 +6,9 @@
 import { isBucketCreated } from "../../core/admin/buckets.ts";
 import { adminCommandEntry } from "../../core/admin/command-table.ts";
 import { isObject, tryParseJson } from "../../core/admin/handler.ts";
+import { callerIdCount } from "../../core/base/caller-counts.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
+import type { CallerId } from "../../core/base/ids.ts";
 import { hasPrefix, isWithinPrefix } from "../../core/base/key-range.ts";
 import type { Poll } from "../../core/base/watch-poll.ts";
 import { type Command, type CommandOf, isReadOnly, opOf } from "../../core/commands.ts";
@@ -41,10 +43,22 @@ export interface Caller {
   readonly principal: Principal;
   /** The caller's name in the audit log. */
   readonly by: string;
+  readonly id: CallerId;
 }
 
-export function callerOf(principal: Principal, remote: string): Caller {
-  return { principal, by: `${principal.name} at ${remote}` };
+/**
+ * Without a connection's `id`, the credential and the address identify the caller. An HTTP client opens
+ * a connection for each concurrent request, so each of its connections would seem to be a light caller.
+ */
+export function callerOf(principal: Principal, remote: string, id?: CallerId): Caller {
+  const by = `${principal.name} at ${remote}`;
+  return { principal, by, id: id ?? oddHashOf(by) };
+}
+
+function oddHashOf(text: string): CallerId {
+  let hash = 0;
+  for (let i = 0; i < text.length; i++) hash = (Math.imul(hash, 131) + text.charCodeAt(i)) | 0;
+  return (2 * hash + 1) & (callerIdCount - 1);
 }
 
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */

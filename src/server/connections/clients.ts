@@ -107,7 +107,7 @@ export class Clients {
         connection.close(1008, "AUTH_FAILED: the token or certificate is no longer valid");
       } else {
         client.grant = grant;
-        client.caller = callerOf(grant.principal, client.remote);
+        client.caller = callerOf(grant.principal, client.remote, client.caller.id);
         // The watch's next poll then gets the refusal.
         for (const poll of client.polls)
           if (this.#deps.requests.authorize(client.caller, poll)) this.#endPoll(client, poll);
@@ -121,7 +121,7 @@ export class Clients {
     headers: Headers,
   ): Admission & AdmittedConnection {
     const { flusher, keepAlive, limits, requests } = this.#deps;
-    const caller = callerOf(grant.principal, remote);
+    const caller = callerOf(grant.principal, remote, requests.newCallerId());
     const writeAges = requests.newWriteAgeEstimator();
     const client: ConnectedClient = { remote, grant, caller, writeAges, polls: new Set() };
     return {

@@ -64,7 +64,7 @@ export class Session {
     this.server = server;
     this.source = source;
     this.id = id;
-    this.caller = callerOf(nobody, source.remote);
+    this.caller = callerOf(nobody, source.remote, server.requests.newCallerId());
     this.pipeline = new KeyPipeline(server.requests, this);
     this.reset();
   }
@@ -87,7 +87,7 @@ export class Session {
 
   setGrant(grant: ClientGrant | undefined): void {
     this.grant = grant;
-    this.caller = callerOf(grant?.principal ?? nobody, this.source.remote);
+    this.caller = callerOf(grant?.principal ?? nobody, this.source.remote, this.caller.id);
     if (grant !== undefined) this.source.markAuthenticated();
     for (const kind of ["channel", "pattern"] as const)
       for (const name of this.subscriber.names[kind])

@@ -9,8 +9,9 @@ import {
   performance,
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
+import { callerIdCount } from "../../core/base/caller-counts.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
-import type { Millis, NodeId, RequestId } from "../../core/base/ids.ts";
+import type { CallerId, Millis, NodeId, RequestId } from "../../core/base/ids.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
@@ -77,7 +78,7 @@ export interface ServingNode {
   isReady(): boolean;
   ring(): RingState;
   /** Passes a command to the core, which calls `reply`. `by` names the caller in the audit log. */
-  submit(id: RequestId, command: Command, by: string): void;
+  submit(id: RequestId, command: Command, by: string, caller?: CallerId): void;
   /** Like `submit`, but the core runs the commands as one event. */
   submitBatch(requests: readonly BatchedRequest[]): void;
   /** Handles commands that the server intercepts, such as join. Returns false for others. */
@@ -134,6 +135,7 @@ export class RequestService {
   #lastRequestId: RequestId = 0;
   /** Collects the single-key commands during `inBatch`. */
   #batch: BatchedRequest[] | undefined;
+  #lastCallerId: CallerId = 0;
   #heldCount = 0;
   #publishingBytes = 0;
   #state: "serving" | "draining" | "closed" = "serving";
@@ -266,9 +268,10 @@ export class RequestService {
   submit(command: Command, by: string, target: ClientRequest | ResultCallback): void {
     this.#lastRequestId += 1;
     this.#submitted.add(this.#lastRequestId, target);
+    const caller = typeof target === "function" ? undefined : target.caller.id;
     if (this.#batch !== undefined && isKeyCommand(command))
-      this.#batch.push({ id: this.#lastRequestId, command });
-    else this.node.submit(this.#lastRequestId, command, by);
+      this.#batch.push({ id: this.#lastRequestId, command, caller });
+    else this.node.submit(this.#lastRequestId, command, by, caller);
   }
 
   /**
@@ -329,6 +332,12 @@ export class RequestService {
       this.#log.error("core.failed", { during: "reply", what });
       return false;
     }
+  }
+
+  /** Returns the caller ID of a new WebSocket or Redis connection. Those of HTTP callers are odd. */
+  newCallerId(): CallerId {
+    this.#lastCallerId = (this.#lastCallerId + 2) % callerIdCount;
+    return this.#lastCallerId;
   }
 
   /** Returns the estimator for a new connection whose client chooses its own operation IDs. */

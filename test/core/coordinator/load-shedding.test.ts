@@ -1,118 +1,186 @@
-/** Tests load shedding: a node rejects a request if it cannot answer before the deadline. */
+/** Tests the load shedder against models of a node, in steps of 10 ms. */
 import { describe, expect, test } from "vitest";
-import { LoadShedder } from "../../../src/core/coordinator/load-shedding.ts";
-import { keyNamed, QuorumCluster } from "../quorum/quorum-cluster.ts";
+import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
+import type { Failed } from "../../../src/core/base/failure.ts";
+import { keyOf } from "../../../src/core/base/key.ts";
+import { seededRandom } from "../../../src/core/base/random.ts";
+import { Admission, LoadShedder } from "../../../src/core/coordinator/load-shedding.ts";
 
-const deadlineMs = 2_000;
-const cart = keyNamed("cart");
-
-/**
- * Simulates a FIFO request queue behind `shedder`, with `arriving` new requests per ms and one
- * completion every `eachMs`. Returns the queueing times and the number of shed requests.
- */
-function serve(
-  shedder: LoadShedder,
-  load: {
-    readonly arriving: number;
-    readonly eachMs: number;
-    readonly forMs: number;
-    readonly tickMs: number;
-  },
-) {
-  const waiting: number[] = [];
-  const waits: number[] = [];
-  let refused = 0;
-  for (let now = 1; now <= load.forMs; now++) {
-    if (now % load.tickMs === 0) shedder.tick(now);
-    for (let i = 0; i < load.arriving; i++) {
-      if (shedder.shouldShed(now, waiting.length, deadlineMs)) refused += 1;
-      else waiting.push(now);
-    }
-    const since = now % load.eachMs === 0 ? waiting.shift() : undefined;
-    if (since === undefined) continue;
-    waits.push(now - since);
-    if (waiting.length > 0) shedder.recordCompletion(now);
-    else shedder.onIdle();
-  }
-  return { waits, refused };
+interface Write {
+  readonly admission: Admission;
+  readonly sentAt: number;
+  startedAt?: number;
+  storedAt?: number;
+  refusal?: Failed;
 }
 
-describe("load shedding", () => {
-  test("limits queueing to about half of the deadline without reducing throughput", () => {
-    const { waits, refused } = serve(new LoadShedder(), {
-      arriving: 2,
-      eachMs: 3,
-      forMs: 12_000,
-      tickMs: 200,
+class ModelNode {
+  now = 0;
+  readonly loop = new EventLoopMonitor();
+  readonly shedder: LoadShedder;
+  readonly writes: Write[] = [];
+  /** In the order of their start. */
+  readonly running: Write[] = [];
+
+  constructor({ requestsMax = 4_096, syncMs = 0 } = {}) {
+    this.shedder = new LoadShedder({
+      loop: this.loop,
+      random: seededRandom(1),
+      requestsMax,
+      baseLatencyMs: () => 4 * syncMs,
+      scheduleFlush: () => {},
     });
-    expect(waits).toHaveLength(4_000);
-    expect(Math.max(...waits.slice(1_000))).toBeLessThan(1_100);
-    expect(refused).toBeGreaterThan(15_000);
-  });
+  }
 
-  test("rejects nothing while the node keeps up or its event loop is idle", () => {
-    const busy = { arriving: 1, eachMs: 1, forMs: 5_000, tickMs: 200 };
-    expect(serve(new LoadShedder(), busy).refused).toBe(0);
-    const idle = { arriving: 2, eachMs: 3, forMs: 5_000, tickMs: 10 };
-    expect(serve(new LoadShedder(), idle).refused).toBe(0);
-  });
+  send(count: number, { caller = 1, timeoutMs = 5_000, key = "" } = {}): Write[] {
+    const { shedder, now } = this;
+    return Array.from({ length: count }, () => {
+      const name = keyOf("", Buffer.from(key || `${this.writes.length}`));
+      const admission = new Admission(caller, now, timeoutMs, name, 1);
+      const write: Write = { admission, sentAt: now, refusal: shedder.admit(now, admission) };
+      const start = (at: number): void => {
+        write.startedAt = at;
+        this.running.push(write);
+      };
+      const refuse = (at: number, refusal: Failed): void => {
+        write.refusal = refusal;
+        shedder.release(at, admission, false);
+      };
+      this.writes.push(write);
+      if (write.refusal !== undefined) return write;
+      if (shedder.tryStart(now, admission)) start(now);
+      else shedder.enqueue(now, admission, { start, refuse, checkLate: () => undefined });
+      return write;
+    });
+  }
 
-  test("counts every request that one slow sync completes", () => {
-    const shedder = new LoadShedder();
-    shedder.tick(0);
-    shedder.recordCompletion(0);
-    for (let i = 0; i < 64; i++) shedder.recordCompletion(300);
-    shedder.onIdle();
-    shedder.tick(300);
-    expect(shedder.shouldShed(310, 100, deadlineMs)).toBe(false);
-  });
-
-  test.each([260, 500, 1_000])("limits queueing if requests complete every %i ms", (everyMs) => {
-    const [shedder, queue, size] = [new LoadShedder(), [] as number[], 0.4 * everyMs];
-    let longestMs = 0;
-    for (let now = 0; now < 120_000; now += everyMs) {
-      shedder.tick(now);
-      for (const at of queue.splice(0, size)) {
-        if (now > 30_000) longestMs = Math.max(longestMs, now - at);
-        shedder.recordCompletion(now);
-      }
-      for (let i = 0; i < 3 * size; i++)
-        if (queue.length < 4_096 && !shedder.shouldShed(now, queue.length, 5_000)) queue.push(now);
+  /** Completes up to `count` writes that have run for `syncMs`. */
+  step(count: number, { syncMs = 0, turnMs = 10 } = {}): void {
+    this.now += turnMs;
+    this.loop.onTick(this.now, 10);
+    for (let i = 0; i < count && this.running[0]?.startedAt <= this.now - syncMs; i++) {
+      const write = this.running.shift();
+      write.storedAt = this.now;
+      this.shedder.release(this.now, write.admission, true);
     }
-    expect(longestMs).toBeLessThanOrEqual(2_500 + everyMs);
+    this.shedder.tick(this.now);
+  }
+}
+
+const isStored = ({ storedAt }: Write): boolean => storedAt !== undefined;
+
+describe("the concurrency limit", () => {
+  test("starts at 64, and grows with completions", () => {
+    const node = new ModelNode();
+    node.send(2_000);
+    const counts = [1, 2, 3].map(() => {
+      const { length } = node.running;
+      node.step(length);
+      return length;
+    });
+    expect(counts).toEqual([64, 256, 1_024]);
   });
 
-  test("always admits a short queue, and excludes idle time from the service rate", () => {
-    const shedder = new LoadShedder();
-    serve(shedder, { arriving: 2, eachMs: 4, forMs: 2_000, tickMs: 200 });
-    expect(shedder.shouldShed(2_000, 63, 10)).toBe(false);
-    expect(shedder.shouldShed(2_000, 300, deadlineMs)).toBe(true);
-    shedder.onIdle();
-    for (let now = 60_000; now < 61_000; now += 2) shedder.recordCompletion(now);
-    shedder.tick(61_000);
-    expect(shedder.shouldShed(61_000, 300, deadlineMs)).toBe(false);
+  test("does not grow while it is unused", () => {
+    const node = new ModelNode();
+    while (node.now < 1_000) node.step(node.send(10).length);
+    node.send(1_000);
+    expect(node.running).toHaveLength(64);
+  });
+
+  test("shrinks when throughput falls", () => {
+    const node = new ModelNode();
+    const counts = [100, 10].map((perStep) => {
+      for (let i = 0; i < 300; i++) {
+        node.send(2 * perStep);
+        node.step(perStep);
+      }
+      return node.running.length;
+    });
+    expect(counts[0]).toBeGreaterThan(500);
+    expect(counts[1]).toBeLessThan(200);
+  });
+
+  test("lets many writes share a slow sync", () => {
+    const node = new ModelNode({ syncMs: 500 });
+    node.send(1_000);
+    while (node.now < 1_600) node.step(Infinity, { syncMs: 500 });
+    expect(node.writes.every(isStored)).toBe(true);
+  });
+
+  test("stays low during long turns, although a slow sync explains the latency", () => {
+    const node = new ModelNode({ syncMs: 500 });
+    node.send(4_000);
+    while (node.now < 2_000) node.step(Infinity, { syncMs: 500, turnMs: 200 });
+    expect(node.running.length).toBeLessThan(70);
+  });
+
+  test("ignores requests that wait for a dead peer", () => {
+    const node = new ModelNode();
+    node.send(64);
+    node.running.length = 0;
+    const others = node.send(1_000);
+    while (node.now < 200) node.step(Infinity);
+    expect(others.every(isStored)).toBe(true);
   });
 });
 
-test("a slow coordinator sheds requests only if its ticks are late", () => {
-  for (const isLate of [true, false]) {
-    const cluster = new QuorumCluster();
-    cluster.link(1, 2, "lost");
-    cluster.link(1, 3, "lost");
-    for (let i = 0; i < 80; i++) cluster.request(1, cluster.get(cart));
-    for (let i = 1; i <= 4; i++) {
-      cluster.request(1, cluster.get(cart, { deadlineMs: 200 * i }));
-    }
-    for (let i = 1; i <= 4; i++) {
-      if (isLate) {
-        cluster.now += 200;
-        cluster.node(1).coordinator.tick(cluster.now);
-      } else cluster.run(200);
-    }
-    const before = cluster.results.length;
-    expect(before).toBe(4);
-    cluster.request(1, cluster.get(cart));
-    const replies = cluster.results.slice(before);
-    expect(replies).toMatchObject(isLate ? [{ code: "OVERLOADED", applied: "no" }] : []);
-  }
+describe("overload", () => {
+  test.each([1_000, 5_000])(
+    "every write that starts finishes within a timeout of %i ms",
+    (timeoutMs) => {
+      const node = new ModelNode();
+      while (node.now < 10_000) {
+        node.send(10, { timeoutMs });
+        node.step(1);
+      }
+      const stored = node.writes.filter(isStored);
+      expect(stored.length).toBeGreaterThan(950);
+      // The first writes start before any latency is known.
+      expect(stored.slice(128).filter((one) => one.storedAt > one.sentAt + timeoutMs)).toEqual([]);
+      const refusals = node.writes.flatMap(({ refusal }) => refusal ?? []);
+      expect(new Set(refusals.map(({ code, applied }) => `${code} ${applied}`))).toEqual(
+        new Set(["OVERLOADED no"]),
+      );
+    },
+  );
+
+  test("a light caller passes the queue of a heavy one", () => {
+    const node = new ModelNode();
+    node.send(5_000);
+    const light = node.send(10, { caller: 2 });
+    expect(light[0].startedAt).toBe(0);
+    while (node.now < 100) node.step(10);
+    expect(light.every(isStored)).toBe(true);
+  });
+
+  test("light callers may exceed requestsMax by at most as much again", () => {
+    const node = new ModelNode({ requestsMax: 10 });
+    for (let caller = 0; caller < 30; caller++) node.send(1, { caller });
+    expect(node.running).toHaveLength(20);
+  });
+
+  test("the writes of one key start in their order of arrival", () => {
+    const node = new ModelNode();
+    node.send(500);
+    const writes = [1, 2].flatMap((caller) => node.send(1, { caller, key: "k" }));
+    expect(node.running.slice(64)).toEqual(writes);
+  });
+
+  test("a write without the time to finish is refused, and not retried before its deadline", () => {
+    const node = new ModelNode();
+    node.send(100);
+    while (node.running.length > 0) node.step(Infinity, { syncMs: 500 });
+    const [write] = node.send(1, { timeoutMs: 400 });
+    expect(write.refusal?.retryAfterMs).toBeGreaterThan(400);
+    while (node.now < 5_000) node.step(0);
+    expect(node.send(1, { timeoutMs: 400 })[0].startedAt).toBe(node.now);
+  });
+
+  test("a running write is refused if an election has left no time for two syncs", () => {
+    const node = new ModelNode({ syncMs: 500 });
+    const [{ admission }] = node.send(100, { timeoutMs: 2_000 });
+    const codes = [500, 900].map((now) => node.shedder.checkBeforeWrite(now, admission)?.code);
+    expect(codes).toEqual([undefined, "OVERLOADED"]);
+  });
 });

@@ -41,6 +41,7 @@ export function stubHealth(
     congestedPeers: () => [],
     unreachablePeers: () => [],
     overloadMs: 0,
+    baseLatencyMs: () => 0,
     contactVersion: 0,
   };
 }

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { Group } from "../../../src/core/transactions/group.ts";
 import { Transaction } from "../../../src/core/transactions/transaction.ts";
@@ -15,7 +16,7 @@ test.each([
     ring: () => ring,
     now: () => now,
     wallTime: () => now,
-    loop: { resumedAt: 0 },
+    loop: new EventLoopMonitor(),
     random: { below: () => 1 },
     send: (_key, step, _timeoutMs, done) => sent.push({ step, done }),
     evaluate: (_command, _input, done) => done({ result: {}, written: new Map() }),

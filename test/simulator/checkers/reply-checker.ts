@@ -74,7 +74,8 @@ export class ReplyChecker {
   onRequest(node: NodeId, command: Command, isOrdinary = () => true): (result: Result) => void {
     const open = (this.#pendingRequests.get(node) ?? 0) + 1;
     this.#pendingRequests.set(node, open);
-    if (open > 2 * requestsMax)
+    // Reads and writes each have the limit, which light callers may double.
+    if (open > 4 * requestsMax)
       this.violations.push(`too many pending requests at node ${node}: ${open}`);
     if (command.kind === "put") this.#attemptsOf(command.operation).sent += 1;
     const before = this.#priorStrictWrites(node, command);

@@ -293,15 +293,19 @@ export class ClientNetwork {
       },
       isReady: () => true,
       ring: () => incarnation.node.ring.state,
-      submit: (id, command) => {
+      submit: (id, command, _by, caller) => {
         if (host.incarnation === incarnation)
-          this.cluster.submit(host.id, command, (result) => requests.reply(id, result));
+          this.cluster.submit(host.id, command, (result) => requests.reply(id, result), caller);
       },
       submitBatch: (batch) => {
         if (host.incarnation !== incarnation) return;
         this.cluster.submitBatch(
           host.id,
-          batch.map(({ id, command }) => [command, (result) => requests.reply(id, result)]),
+          batch.map(({ id, command, caller }) => [
+            command,
+            (result) => requests.reply(id, result),
+            caller,
+          ]),
         );
       },
       handleLocally: ({ name }, _by, answer) => {

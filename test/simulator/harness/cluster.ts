@@ -438,13 +438,13 @@ export class SimCluster {
   }
 
   /** Passes a command to the core of a running node. A node that crashes never calls `onReply`. */
-  submit(id: NodeId, command: Command, onReply: (result: Result) => void): void {
+  submit(id: NodeId, command: Command, onReply: (result: Result) => void, caller?: number): void {
     const host = this.#hosts.get(id);
     if (host?.incarnation === undefined) return;
     const request = ++this.#requests;
     this.keyTraffic.record(this.timeline.now, id, command);
     host.incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
-    this.#driver.step(host, host.incarnation, { kind: "request", id: request, command });
+    this.#driver.step(host, host.incarnation, { kind: "request", id: request, command, caller });
   }
 
   callPubSub(id: NodeId, call: PubSubCall): void {
@@ -463,16 +463,16 @@ export class SimCluster {
   /** Like `submit`, but passes the commands as one event. */
   submitBatch(
     id: NodeId,
-    batch: readonly (readonly [KeyCommand, (result: Result) => void])[],
+    batch: readonly (readonly [KeyCommand, (result: Result) => void, (number | undefined)?])[],
   ): void {
     const host = this.#hosts.get(id);
     const incarnation = host?.incarnation;
     if (host === undefined || incarnation === undefined) return;
-    const requests = batch.map(([command, onReply]) => {
+    const requests = batch.map(([command, onReply, caller]) => {
       const request = ++this.#requests;
       this.keyTraffic.record(this.timeline.now, id, command);
       incarnation.pendingReplies.set(request, this.monitor.onRequest(id, command, onReply));
-      return { id: request, command };
+      return { id: request, command, caller };
     });
     this.#driver.step(host, incarnation, { kind: "request-batch", requests });
   }

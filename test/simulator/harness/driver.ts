@@ -163,7 +163,8 @@ export class SimDriver {
 
 function deliver(driver: Driver, event: UntimedEvent): void {
   if (event.kind === "message") driver.onMessage(event.from, event.message, event.epoch);
-  else if (event.kind === "request") driver.onRequest(event.id, event.command, event.by ?? "");
+  else if (event.kind === "request")
+    driver.onRequest(event.id, event.command, event.by ?? "", event.caller);
   else if (event.kind === "request-batch") driver.onRequestBatch(event.requests);
   else if (event.kind === "pubsub") driver.onPubSubCall(event.call);
   else if (event.kind === "damage") driver.onDamage(event.partition);

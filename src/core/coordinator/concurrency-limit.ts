@@ -1,0 +1,114 @@
+/**
+ * An adaptive limit on running requests. It moves towards throughput times a target latency (Little's
+ * law), so queues in the event loop, the disk and the links stay short, whichever is the bottleneck.
+ *
+ * A request stops counting once a later one has succeeded. It then waits for something that other
+ * requests do not need, such as a dead peer or a lock.
+ */
+import type { EventLoopView } from "../base/event-loop.ts";
+import type { Millis } from "../base/ids.ts";
+
+/** The limit of a cold node, in requests with small values. */
+export const concurrencyMin = 64;
+/** The delay that running requests may add to each other. */
+const queueingMsTarget = 100;
+/** The target latency is at most this fraction of a request's timeout. */
+const timeoutFractionMax = 0.35;
+/** That applies only above this limit. Few writes do not slow a sync, and more of them can share it. */
+const sharedSyncCost = 4 * concurrencyMin;
+/** The range of the limit's change in one round trip. */
+const factor = { min: 0.5, max: 4 } as const;
+/** While no request succeeds, one more starts at this interval, to find out whether all are affected. */
+const probeIntervalMs = queueingMsTarget / 10;
+
+export interface ConcurrencyLimitDeps {
+  readonly loop: EventLoopView;
+  /** The latency that syncs and round trips explain. A lower limit would not reduce it. */
+  baseLatencyMs(): Millis;
+}
+
+export interface Running {
+  readonly cost: number;
+  /** The total cost of the requests that have started, including this one. */
+  readonly position: number;
+  readonly startedAt: Millis;
+  readonly limit: number;
+}
+
+export class ConcurrencyLimit {
+  /** A decaying maximum of the recent requests' running times. */
+  latencyMs: Millis = 0;
+  readonly #deps: ConcurrencyLimitDeps;
+  #limit = concurrencyMin;
+  #runningCost = 0;
+  #startedPosition = 0;
+  #succeededPosition = 0;
+  /** The last request that found half of the limit in use. An unused limit must not grow. */
+  #loadedPosition = 0;
+  #probeAt: Millis = 0;
+  /** The longest delay of a tick within about one round trip. */
+  #longestTurnMs: Millis = 0;
+  #longestTurnAt: Millis = 0;
+
+  constructor(deps: ConcurrencyLimitDeps) {
+    this.#deps = deps;
+  }
+
+  tick(now: Millis): void {
+    const { lateMs } = this.#deps.loop;
+    if (lateMs < this.#longestTurnMs && now - this.#longestTurnAt <= this.latencyMs) return;
+    this.#longestTurnMs = lateMs;
+    this.#longestTurnAt = now;
+  }
+
+  hasRoom(now: Millis): boolean {
+    return this.#usedCost < this.#limit || now >= this.#probeAt;
+  }
+
+  /** Callers without another request may use up to twice the limit. */
+  get hasReserve(): boolean {
+    return this.#usedCost < 2 * this.#limit;
+  }
+
+  start(now: Millis, cost: number): Running {
+    const limit = this.#limit;
+    if (this.#usedCost < limit) this.#delayProbe(now);
+    this.#probeAt = Math.max(this.#probeAt, now + cost * probeIntervalMs);
+    this.#runningCost += cost;
+    this.#startedPosition += cost;
+    const position = this.#startedPosition;
+    if (this.#usedCost > limit / 2) this.#loadedPosition = position;
+    return { cost, position, startedAt: now, limit };
+  }
+
+  onFailure({ cost }: Running): void {
+    this.#runningCost -= cost;
+  }
+
+  onSuccess(now: Millis, running: Running, timeoutMs: Millis): void {
+    const { cost, position, startedAt } = running;
+    this.#runningCost -= cost;
+    if (position < this.#succeededPosition - running.limit) return;
+    this.#succeededPosition = Math.max(this.#succeededPosition, position);
+    const ms = now - startedAt;
+    const weight = this.#runningCost === 0 ? 0.5 : cost / this.#limit / 2;
+    this.latencyMs = Math.max(ms, this.latencyMs + weight * (ms - this.latencyMs));
+    this.#delayProbe(now);
+    const { baseLatencyMs } = this.#deps;
+    const targetMsMax = this.#limit > sharedSyncCost ? timeoutFractionMax * timeoutMs : Infinity;
+    const targetMs = Math.min(queueingMsTarget + baseLatencyMs(), targetMsMax);
+    // A slow disk permits a long latency, but no long turns, which would delay reads and pings.
+    const ratio =
+      1 / Math.max(ms / targetMs, this.#longestTurnMs / queueingMsTarget, 1 / factor.max);
+    if (ratio > 1 && position > this.#loadedPosition) return;
+    this.#limit = Math.max(concurrencyMin, this.#limit + cost * (Math.max(factor.min, ratio) - 1));
+  }
+
+  get #usedCost(): number {
+    return Math.min(this.#runningCost, this.#startedPosition - this.#succeededPosition);
+  }
+
+  #delayProbe(now: Millis): void {
+    this.#probeAt = now + this.latencyMs + queueingMsTarget;
+  }
+}
