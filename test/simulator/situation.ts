@@ -5,6 +5,7 @@
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
+import type { BurstPlan } from "./client/call-bursts.ts";
 import type { CallMix } from "./client/caller.ts";
 import type { LoadPlan } from "./client/fixed-rate-load.ts";
 import { operationNames } from "./client/operations.ts";
@@ -50,6 +51,8 @@ export interface Situation extends CallMix {
   /** Whether the calls end with the lasting fault, so that none updates the node that returns. */
   readonly idlesAfterFault: boolean;
   readonly load: LoadPlan | undefined;
+  /** For the operation "call-burst". */
+  readonly burst: BurstPlan;
   readonly faults: readonly string[];
   readonly idleDays: number;
   readonly clients: number;
@@ -132,6 +135,8 @@ const lastingShapes: { nodes?: number; n?: number; dcs?: number }[] = [
 const smallBacklog = { replicaBacklogMax: 2 };
 /** The default wait of 250 ms is within the latency bound, so the model would accept a needless one. */
 const longBackPressure = { ...smallBacklog, backPressureMsMax: 1_000 };
+/** A high cost lets few calls, and so little real time, keep the nodes busy for seconds. */
+const overload = { calls: 1_500, cpuMsPerKey: 2 };
 const hourMs = 3_600_000;
 
 export function chooseSituation(options: RunOptions): Situation {
@@ -180,9 +185,11 @@ export function chooseSituation(options: RunOptions): Situation {
   const usesAllOperations = focus !== undefined || planned.length > faultNames.length / 3;
   // Transfers and snapshots create a consistent bucket, and some runs must have none.
   const hasConsistent = buckets.includes("consistent") || buckets.includes("redis");
+  const hasOverload = !hasLoad && stream("overload").below(10) === 0;
   const operations = override(operationNames, [
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
     ...subset(operationNames, usesAllOperations ? 100 : pick("operations", [10, 25, 50])),
+    ...(hasOverload ? ["call-burst"] : []),
     ...subset(["increment", "patch", "drop-bucket", "atomic"], 50),
   ])
     .filter((name) =>
@@ -190,8 +197,8 @@ export function chooseSituation(options: RunOptions): Situation {
         ? hasConsistent
         : !isConsistent || !ordinaryOnly.includes(name),
     )
-    // A backup would copy the large values several times a second.
-    .filter((name) => !hasLoad || name !== "backup");
+    // A backup would copy the large values, or the keys of the burst, several times a second.
+    .filter((name) => !(hasLoad || hasOverload) || name !== "backup");
   const changePercent = hasBurst ? 0 : pick("changes", lasting ? [0, 0, 15] : [0, 15, 30, 30, 60]);
   const changes = override(changeNames, subset(changeNames, changePercent));
 
@@ -215,6 +222,10 @@ export function chooseSituation(options: RunOptions): Situation {
   const durability = pick("durability", ["sync", "sync", "sync", "os"] as const);
   // With "os", slow syncs first show in a write stall, at any time. Results then rightly wait.
   const slowSyncTuning = durability === "sync" ? longBackPressure : smallBacklog;
+  const seconds =
+    options.seconds ??
+    (lasting ? 1 : pick("seconds", hasSteadyPhase && focus !== "remove" ? [4, 6] : [6, 8, 12]));
+  const steadySeconds = lasting ? 16 : hasSteadyPhase ? 12 : 0;
   return {
     cluster: {
       seed,
@@ -226,7 +237,7 @@ export function chooseSituation(options: RunOptions): Situation {
       partitions: pick("partitions", [2, 2, 4, 8]),
       groupsFirstOwners: pick("first owners", [true, false]),
       diskMsMax: pick("disk", [1, 5, 20]),
-      cpuMsPerKey: pick("cpu", [0.02, 0.1, 0.5]),
+      cpuMsPerKey: hasOverload ? overload.cpuMsPerKey : pick("cpu", [0.02, 0.1, 0.5]),
       memtableBytes: lasting ? 256 << 10 : pick("memtable", [8 << 10, 16 << 10, 64 << 10]),
       durability,
       selfHealing: pick("healing", [true, false, false]),
@@ -237,10 +248,8 @@ export function chooseSituation(options: RunOptions): Situation {
         lasting === "sync-delay" ? [{}, slowSyncTuning] : [{}, {}, {}, smallBacklog],
       ),
     },
-    seconds:
-      options.seconds ??
-      (lasting ? 1 : pick("seconds", hasSteadyPhase && focus !== "remove" ? [4, 6] : [6, 8, 12])),
-    steadySeconds: lasting ? 16 : hasSteadyPhase ? 12 : 0,
+    seconds,
+    steadySeconds,
     idlesAfterFault:
       lasting !== undefined && hasConsistent && stream("idle after fault").below(3) === 0,
     pauseFactor: lasting ? 3 : hasSteadyPhase ? 2 : 1,
@@ -252,6 +261,16 @@ export function chooseSituation(options: RunOptions): Situation {
           hasBurst,
         }
       : undefined,
+    burst: {
+      calls: hasOverload ? overload.calls : 150,
+      clients: pick("burst clients", [1, 1, 3]),
+      isConsistent: ["consistent", "redis"].includes(pick("burst bucket", buckets)),
+      timeoutMs: pick("burst timeout", [undefined, undefined, 2_000]),
+      afterMs: stream("burst start").below(
+        1 + 700 * (seconds + pick("burst phase", [0, steadySeconds])),
+      ),
+    },
+    usesDefaultTimeout: pick("default timeout", [true, false]),
     impatientPercent: faults.length === 0 || lasting ? 0 : pick("impatience", [5, 25]),
     idleDays: options.idleDays ?? (gc === "default" && stream("idle").below(100) === 0 ? 1 : 0),
     clients: options.clients ?? pick("clients", [2, 2, 3]),
@@ -283,6 +302,7 @@ export function describeSituation({ cluster, buckets, gc, ...rest }: Situation):
     `buckets: ${buckets.join(" ")}; clients' clock: ${rest.clientClockMs} ms`,
     `operations: ${rest.operations.join(" ")}`,
     ...(rest.load ? [`load: ${JSON.stringify(rest.load)}`] : []),
+    ...(rest.operations.includes("call-burst") ? [`burst: ${JSON.stringify(rest.burst)}`] : []),
     `changes: ${rest.changes.join(" ")}`,
     `faults: ${rest.faults.join(" ")}${rest.allowsDataLoss ? "; data loss allowed" : ""}`,
   ].join("\n");

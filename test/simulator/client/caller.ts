@@ -31,6 +31,8 @@ export interface CallMix {
   readonly allowsOrdinary: boolean;
   /** The percentage of calls with a timeout below a second. */
   readonly impatientPercent: number;
+  /** Whether the other calls give no timeout. Otherwise they give 5 s, which is a hard deadline. */
+  readonly usesDefaultTimeout: boolean;
   readonly isFixedRate?: boolean;
 }
 
@@ -51,6 +53,8 @@ export class Caller {
   readonly client: Client;
   /** The client's endpoints, if it does not follow the ring. */
   readonly via: readonly NodeId[] | undefined;
+  /** The callers of the run, each with its own client. */
+  peers: readonly Caller[] = [this];
   readonly #dc: string | undefined;
   /** A client queues its calls of one key, so they would not be concurrent. */
   #busyKeys = new Set<ModelKey>();
@@ -139,7 +143,8 @@ export class Caller {
 
   newAttempt(operation: string, access: Attempt["access"]): Attempt {
     const isImpatient = this.chance(this.situation.impatientPercent);
-    const timeoutMs = isImpatient ? 100 + this.random.below(900) : deadlineMsDefault;
+    const usualMs = this.situation.usesDefaultTimeout ? undefined : deadlineMsDefault;
+    const timeoutMs = isImpatient ? 100 + this.random.below(900) : usualMs;
     const { isFixedRate } = this.situation;
     return { operation, access, timeoutMs, isFixedRate, via: this.via, dc: this.#dc };
   }

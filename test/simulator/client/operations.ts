@@ -23,8 +23,8 @@ export const operations: Record<string, Operation> = {
   /** Concurrent transactions on the same keys, which nodes forward and commit in groups. */
   "atomic-burst": (caller, name) => {
     const kind = caller.pick(["atomic", "http-atomic", "redis-atomic"])!;
-    const calls = Array.from({ length: 3 + caller.random.below(3) }, () =>
-      operations[kind]!(caller, name),
+    const calls = Array.from({ length: 3 + caller.random.below(3) }, (_, i) =>
+      operations[kind]!(caller.peers[i % caller.peers.length]!, name),
     );
     return calls[0] && Promise.all(calls);
   },

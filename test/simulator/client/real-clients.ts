@@ -65,6 +65,7 @@ export class RealClients {
     const { clients, buckets, operations: enabled } = this.#situation;
     for (let i = 0; i < clients; i++)
       this.#callers.push(await network.settle(this.#connect(this.#depsOf(`caller ${i}`))));
+    for (const caller of this.#callers) caller.peers = this.#callers;
     this.#model.clients.push(...this.#callers.map(({ client }) => client));
     this.#model.mayLoseDisks = this.#situation.allowsDataLoss;
     const reader = await network.settle(network.open({}, network.cluster.serving));
@@ -94,18 +95,16 @@ export class RealClients {
         await cluster.pause(this.#pauseMsOf(caller));
       }
     };
-    const workloadLoop = async (operation: string, workload: Workload): Promise<void> => {
+    const workloadLoop = async (workload: Workload): Promise<void> => {
       while (cluster.timeline.now < until) {
-        const start = cluster.timeline.now;
         await workload.step();
-        this.#model.attempts.push({ operation, start, end: cluster.timeline.now, isOk: true });
         await cluster.pause(this.#situation.pauseFactor * pauseMsMax);
       }
     };
     for (const caller of this.#callers) void this.#track(callerLoop(caller));
     void this.#track(this.#readAfterMoves(until));
     this.#burstWhenOwnersChange(names);
-    for (const [name, workload] of this.#workloads) void this.#track(workloadLoop(name, workload));
+    for (const workload of this.#workloads.values()) void this.#track(workloadLoop(workload));
   }
 
   /** Adds single-key calls with the default timeout, which do not wait for earlier ones. */
@@ -128,6 +127,8 @@ export class RealClients {
   onEvent(event: string): void {
     const { operations: enabled, focus } = this.#situation;
     const caller = this.#callers[0]!;
+    if (focus === undefined || event === focus)
+      for (const workload of this.#workloads.values()) workload.onEvent?.();
     if (this.#rounds >= roundsMax || !(focus ? event === focus : caller.chance(15))) return;
     this.#rounds += 1;
     for (const name of enabled.filter((one) => one in operations))
@@ -201,7 +202,7 @@ export class RealClients {
     if (this.#workloads.size === 0) return;
     const client = await this.#network.connect({}, this.#network.cluster.serving);
     for (const workload of this.#workloads.values())
-      await this.#network.settle(workload.verify(client));
+      await this.#network.settle(Promise.resolve(workload.verify?.(client)));
     const { conditions, violations } = this.#model;
     violations.push(...(await checkSnapshotsEnded(this.#network.cluster, conditions)));
     const names = [...this.#workloads.values()].flatMap(({ lockedKeys = [] }) => lockedKeys);
@@ -309,6 +310,7 @@ export class RealClients {
     };
     return {
       network,
+      situation: this.#situation,
       conditions: this.#model.conditions,
       random: randomStream(this.#situation.cluster.seed, operation),
       client: await open({ timeoutMs }),

@@ -3,11 +3,13 @@ import type { Client, ConnectOptions } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { Conditions } from "../model/conditions.ts";
+import type { Situation } from "../situation.ts";
 import type { ClientNetwork } from "./client-network.ts";
 
 export interface WorkloadDeps {
   readonly network: ClientNetwork;
   readonly conditions: Conditions;
+  readonly situation: Situation;
   readonly random: Random;
   readonly client: Client;
   /** A second client, for concurrent calls. */
@@ -26,6 +28,8 @@ export interface Workload {
   prepare?(): Promise<void>;
   /** Makes a few calls. Failed calls are expected under faults. */
   step(): Promise<void>;
+  /** Called after each membership change and fault. */
+  onEvent?(): void;
   /** Checks the keys on a healthy, converged cluster, through a new client. */
-  verify(client: Client): Promise<void>;
+  verify?(client: Client): Promise<void>;
 }

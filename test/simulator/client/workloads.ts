@@ -11,8 +11,10 @@ import { isClusterError, messageOf } from "../../../src/errors.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import { counterType, mapType } from "../reference/calls.ts";
 import { ModelWorkload } from "../reference/workload.ts";
+import { CallBurst } from "./call-bursts.ts";
 import { Register, unlessFailed } from "./register.ts";
 import { Snapshots } from "./snapshots.ts";
+import { UnawaitedCalls } from "./unawaited-calls.ts";
 import type { Workload, WorkloadDeps } from "./workload.ts";
 
 const lwwBucket = "lww";
@@ -25,6 +27,8 @@ const utf8 = { valueEncoding: "utf8" } as const;
 export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   "last-write": (deps) => new LastWriteWins(deps),
   "call-order": (deps) => new CallOrder(deps),
+  "unawaited-calls": (deps) => new UnawaitedCalls(deps),
+  "call-burst": (deps) => new CallBurst(deps),
   session: (deps) => new SessionReads(deps),
   "equal-results": (deps) => new EqualResults(deps),
   "counter-model": (deps) => new ModelWorkload(deps, counterType),

@@ -35,23 +35,28 @@ export class Circumstances {
     this.promise = promise;
     this.conditions = conditions;
     this.faults = this.spansOf(...faultConditions).filter(
-      ({ fault }) => fault !== "repeated-frames" && fault !== "lost-disk",
+      ({ fault }) => fault !== "repeated-frames" && fault !== "lost-disk" && fault !== "burst",
     );
   }
 
-  /** Spans that begin together, such as the cut links of a partition, are one fault. */
+  /** Spans that begin together, such as the cut links of a partition, are one fault. A burst is none. */
   get faultCount(): number {
     const active = this.conditions.during(
       [...faultConditions, "impaired"],
       this.call.start,
       this.call.end,
     );
-    return new Set(active.map((span) => span.from)).size;
+    return new Set(active.filter(({ fault }) => fault !== "burst").map((span) => span.from)).size;
   }
 
   /** Includes the spans whose end the nodes may not have noticed yet. */
   spansOf(...wanted: Condition[]): Span[] {
     return this.conditions.during(wanted, this.#from, this.call.end);
+  }
+
+  get meetsBurst(): boolean {
+    const spans = this.conditions.during(["disturbed"], this.call.start - settleMs, this.call.end);
+    return spans.some(({ fault }) => fault === "burst");
   }
 
   /** Keeps the spans at the call's endpoints, at its keys' owners, and at nodes that served those keys. */

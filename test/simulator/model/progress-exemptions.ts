@@ -127,12 +127,6 @@ export const faultExemptions = {
       return at.coversServingOwners([flap, ...failed]);
     },
   },
-  burst: {
-    page,
-    sentence:
-      "Load above the capacity of the nodes or links delays or fails calls until the backlog has drained.",
-    applies: ({ faults }) => faults.some(({ fault }) => fault === "burst"),
-  },
   "new-backlog": {
     page,
     sentence: "A narrow link is a fault from the moment that requests queue on it.",
@@ -295,6 +289,18 @@ export const latencyExemptions = {
         ),
       ),
   },
+  "queued-in-burst": {
+    page,
+    sentence:
+      "Load above the capacity of the nodes or links delays calls until the backlog has drained.",
+    applies: (at) => {
+      const { call } = at;
+      if (!at.meetsBurst) return false;
+      const isLightRead =
+        call.kind === "get" && call.operation !== "call-burst" && blockersOf(call).length === 0;
+      return !isLightRead || at.faults.length > 0 || at.meetsOwnerChange;
+    },
+  },
   "owner-change": {
     page,
     sentence: latencySentence,
@@ -315,6 +321,8 @@ export const progressExemptions = {
     applies: (at) => {
       const { timeoutMs, start, end, error } = at.call;
       if (timeoutMs >= deadlineMsDefault) return false;
+      if (at.meetsBurst && error?.code === "OVERLOADED" && !/^\(maybe/.test(error.message))
+        return true;
       // A node answers shortly before the deadline, so that its reply arrives in time. A transaction
       // that has met a lock gives up once another step would not fit.
       const share = error?.code === "CONFLICT" && isBusy(at) ? 1 / 4 : 1 / 2;

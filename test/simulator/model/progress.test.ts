@@ -37,6 +37,7 @@ const failed = (code: string, rest: Call = {}): Call => ({ error: { code, messag
 const timedOut = (rest?: Call): Call => failed("WRITE_TIMEOUT", rest);
 const slow = (node: number): Fault => ({ fault: "slow-node", node });
 const cut = (node: number, peer: number): Fault => ({ fault: "cut-link", node, peer });
+const burst: Fault = { fault: "burst" };
 const full = [1, 2, 3].map((node): Fault => ({ condition: "full", node }));
 const starved = (rest?: Call): Call => ({
   error: { code: "OVERLOADED", message: "other transactions did not release the key" },
@@ -53,6 +54,7 @@ test.each<[string, Fault[], Call]>([
   ["unhealthy-endpoint", [cut(1, 2), cut(3, 1)], timedOut({ via: [1] })],
   ["full-disk", full, failed("DISK_FULL")],
   ["contended-modify", [], starved()],
+  ["queued-in-burst", [burst], { end: 30_000 }],
   ["short-timeout", [], timedOut({ timeoutMs: 10 })],
 ])("exemption %s applies, and is counted (%#)", (name, faults, call) => {
   const conditions = conditionsWith(faults);
@@ -64,6 +66,8 @@ test.each<[string, Fault[], Call]>([
   ["a failure during a move", [{ condition: "moving" }], timedOut()],
   ["a slow call during a move of another partition", [{ condition: "moving" }], { end: 20_400 }],
   ["a call of 3 s during a restart", [{ condition: "restarting", node: 1 }], { end: 23_000 }],
+  ["a failure during a burst", [burst], failed("OVERLOADED", { start: 0 })],
+  ["a slow read beside a burst", [burst], { kind: "get", access: "read", end: 20_400 }],
   ["a failure 5 s after a fault began", [slow(1)], timedOut({ start: 5_000 })],
   ["a failure at the end of a fault", [{ ...slow(1), to: 20_005 }], timedOut()],
   ["a failure at an end of one cut link", [cut(1, 2)], timedOut({ via: [1] })],
