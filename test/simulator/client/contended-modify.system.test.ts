@@ -102,7 +102,12 @@ test("modify with a resolver succeeds beside sets that leave siblings", () =>
   runInBucket("siblings", {}, async (s) => {
     const bucket = await s.via([2]);
     await besideRivals(s, 16, writes.set, async () => {
-      const add = (n = 0) => sleep(s, 20).then(() => n + 1);
+      let runs = 0;
+      const add = async (n = 0) => {
+        expect(++runs).toBeLessThanOrEqual(3);
+        await sleep(s, 20);
+        return n + 1;
+      };
       expect(await bucket.modify("k", add, { resolve: "lww" })).toBe(1);
     });
   }));
