@@ -32,7 +32,7 @@ function frameOf(...messages: readonly Message[]): Uint8Array {
 }
 
 /** Asserts that the frame is rejected at a valid offset or re-encodes to the same bytes. */
-function checkDecode(bytes: Uint8Array, versionMax = 5): Frame {
+function checkDecode(bytes: Uint8Array, versionMax = 6): Frame {
   const frame = decodeFrame(bytes, versionMax);
   if (frame.kind === "invalid") {
     expect(frame.at).toBeGreaterThanOrEqual(0);
