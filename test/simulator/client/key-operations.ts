@@ -184,13 +184,9 @@ export const keyOperations: Record<string, Operation> = {
   modify: onKey((caller, name, bucket) => {
     const [attempt, key] = [caller.newAttempt(name, "write"), caller.pickKey(bucket)];
     const [amount, { timeoutMs }] = [key.nextAmount(), attempt];
-    const valuesRead: (string | undefined)[] = [];
     const request: KeyRequest = { kind: "modify", amount };
-    return caller.call({ ...attempt, valuesRead }, [bucket, key], request, async () => {
-      const add = (old: string | undefined): string => {
-        valuesRead.push(old);
-        return key.add(old, amount);
-      };
+    return caller.call(attempt, [bucket, key], request, async () => {
+      const add = (old: string | undefined): string => key.add(old, amount);
       let isDegraded = false;
       const onDegraded = (): void => {
         isDegraded = true;

@@ -20,8 +20,6 @@ export interface Attempt {
   readonly dc?: string | undefined;
   /** For a call that runs a script, the node that loaded it and the members that have it. */
   readonly scriptHolders?: readonly NodeId[];
-  /** For `modify`, the value that each run of its function has read. */
-  readonly valuesRead?: readonly (string | undefined)[];
   /** Whether the call is one of those that the steady phase adds once a failover must have ended. */
   readonly isFixedRate?: boolean | undefined;
   readonly bucket?: ModelBucket;

@@ -232,15 +232,6 @@ export const failureExemptions = {
       at.spansOf("several-dcs").length > 0 &&
       rivalCommitCountOf(at) >= 4,
   },
-  "contended-modify": {
-    page: "client.md",
-    sentence: "If other clients keep changing the key until the timeout, the call fails",
-    // The function runs in the client and holds no lock, so other writes can win every round.
-    applies: (at) =>
-      new Set(at.call.valuesRead).size >= 4 &&
-      at.call.end - at.call.start >= at.call.timeoutMs / 2 &&
-      at.mayHaveCode(/changed the key after every read|did not release the key/),
-  },
 } satisfies Entries;
 
 export const degradationExemptions = {

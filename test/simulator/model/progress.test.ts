@@ -39,12 +39,6 @@ const slow = (node: number): Fault => ({ fault: "slow-node", node });
 const cut = (node: number, peer: number): Fault => ({ fault: "cut-link", node, peer });
 const burst: Fault = { fault: "burst" };
 const full = [1, 2, 3].map((node): Fault => ({ condition: "full", node }));
-const starved = (rest?: Call): Call => ({
-  error: { code: "OVERLOADED", message: "other transactions did not release the key" },
-  valuesRead: ["1", undefined, "4", "16"],
-  end: 24_900,
-  ...rest,
-});
 const ordinary = new ModelBucket("b", "siblings");
 
 test.each<[string, Fault[], Call]>([
@@ -53,7 +47,6 @@ test.each<[string, Fault[], Call]>([
   ["no-majority", [slow(1), cut(2, 3)], timedOut()],
   ["unhealthy-endpoint", [cut(1, 2), cut(3, 1)], timedOut({ via: [1] })],
   ["full-disk", full, failed("DISK_FULL")],
-  ["contended-modify", [], starved()],
   ["queued-in-burst", [burst], { end: 30_000 }],
   ["short-timeout", [], timedOut({ timeoutMs: 10 })],
 ])("exemption %s applies, and is counted (%#)", (name, faults, call) => {
@@ -80,9 +73,7 @@ test.each<[string, Fault[], Call]>([
   ["a degraded result beside one fault", [slow(1)], failed("degraded")],
   ["an early failure of a call with a short timeout", [], failed("NOT_READY", { timeoutMs: 500 })],
   ["a conflict without siblings", [], failed("CONFLICT", { kind: "modify", bucket: ordinary })],
-  ["a failed modify that kept reading one value", [], starved({ valuesRead: Array(4).fill("1") })],
-  ["an early failure of a contended modify", [], starved({ end: 20_100 })],
-  ["a timeout of a contended modify", [], starved(timedOut())],
+  ["a modify that loses every round", [], failed("CONFLICT", { kind: "modify", end: 24_900 })],
   ["a timeout on full disks", full, timedOut()],
   ["a failed delete on full disks", full, failed("DISK_FULL", { access: "delete" })],
 ])("%s is a violation", (_, faults, call) => {
