@@ -5,7 +5,7 @@
  */
 
 import { performance, queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
-import type { Failed } from "../core/base/failure.ts";
+import { type Failed, lockTimeoutProblem } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { silentMsMax } from "../core/base/timeouts.ts";
 import { type Command, isWrite } from "../core/commands.ts";
@@ -237,17 +237,17 @@ export class CallDispatcher {
     }
   }
 
-  /** Returns true if the call is the excess of a burst. It then waits again as if it had not been sent. */
-  #onOverloaded(call: Call, attempt: CallAttempt, now: number): boolean {
+  /** A refused call is waiting its turn again. Returns the least delay before its next attempt. */
+  #onOverloaded(call: Call, { window, cost }: CallAttempt, failed: Failed, now: number): number {
     const { deadline, lane } = call.request;
-    // A late refusal has waited for its key, which says nothing about its node.
-    if (isLate(now - attempt.sentAt, deadline.timeoutMs)) return false;
-    attempt.window.recordRefusal(now, attempt.cost);
+    window.recordRefusal(now, cost);
     deadline.hasWaited = true;
-    if (call.mayBeApplied || this.#waitingCalls[lane]!.size === 0) return false;
-    call.triedConnections = [];
-    this.#restartTimeout(call);
-    return true;
+    deadline.restart(this.progress[lane]!.servedAt);
+    // The excess of a burst needs room in a window again, and has used up no attempt.
+    if (!call.mayBeApplied && (window.isFull || this.#waitingCalls[lane]!.size > 0))
+      call.triedConnections = [];
+    // A node asks for a long delay if it expects the deadline to pass, but this one can still move.
+    return deadline.isHard ? failed.retryAfterMs : Math.min(failed.retryAfterMs, backoffMsMax);
   }
 
   #onFailure(call: Call, attempt: CallAttempt, failed: Failed, now: number): void {
@@ -271,10 +271,10 @@ export class CallDispatcher {
       this.#fail(call, callFailedError(call, failed));
       return;
     }
-    if (failed.retry === "back-off" && this.#onOverloaded(call, attempt, now)) {
-      this.#retryAfter(call, failed, Math.max(failed.retryAfterMs, backoffMsMin), now);
-      return;
-    }
+    const isOverload = failed.retry === "back-off" && !failed.message.includes(lockTimeoutProblem);
+    const retryAfterMs = isOverload
+      ? this.#onOverloaded(call, attempt, failed, now)
+      : failed.retryAfterMs;
     const policy = retryPolicyOf(failed, deadline.remainingMs(now));
     const connection =
       policy === "none"
@@ -296,20 +296,14 @@ export class CallDispatcher {
       this.#outageRetries?.shouldRetry(failed, now)
     ) {
       const backoffMs = isUntried ? 0 : backoffDelayMs(call.attemptCount);
-      const delayMs = Math.max(failed.retryAfterMs, backoffMs);
-      if (isUntried && delayMs === 0 && deadline.remainingMs(now) > 0)
-        this.#send(call, connection, now);
-      else this.#retryAfter(call, failed, delayMs, now);
+      const delayMs = Math.max(retryAfterMs, backoffMs);
+      if (delayMs >= deadline.remainingMs(now)) this.#fail(call, callFailedError(call, failed));
+      else if (isUntried && delayMs === 0) this.#send(call, connection, now);
+      else {
+        call.nextAttemptAt = now + delayMs;
+        this.#callsInBackoff.add(call);
+      }
     } else this.#fail(call, callFailedError(call, failed));
-  }
-
-  #retryAfter(call: Call, failed: Failed, delayMs: number, now: number): void {
-    if (delayMs >= call.request.deadline.remainingMs(now))
-      this.#fail(call, callFailedError(call, failed));
-    else {
-      call.nextAttemptAt = now + delayMs;
-      this.#callsInBackoff.add(call);
-    }
   }
 
   #onDisconnect(call: Call, attempt: CallAttempt, reason: string): void {
