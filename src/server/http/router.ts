@@ -15,7 +15,7 @@ import { callerOf } from "../auth/authorization.ts";
 import { bearerToken } from "../listener/http-connections.ts";
 import type { TrackedConnection } from "../listener/tracked-connection.ts";
 import type { ProtocolStats } from "../metrics/request-metrics.ts";
-import { Operations } from "../requests/operations.ts";
+import { halfCloseMsMax, Operations } from "../requests/operations.ts";
 import type { RequestService } from "../requests/request-service.ts";
 import { BodyReader } from "./body-reader.ts";
 import { checkHost, checkOrigin } from "./browser-guards.ts";
@@ -23,6 +23,7 @@ import { EventStreams } from "./event-streams.ts";
 import { applyPreconditions } from "./preconditions.ts";
 import { problemResponse, quote } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
+import { TurnQueue } from "./turn-queue.ts";
 
 interface RouterDeps {
   readonly auth: Pick<
@@ -55,6 +56,7 @@ export class Router {
   readonly #byPrefix = new Map<string, Route[]>();
   readonly #bodies = new BodyReader();
   readonly #streams = new EventStreams();
+  readonly #turns = new TurnQueue();
   #lastRequestId = 0;
 
   constructor(deps: RouterDeps) {
@@ -149,10 +151,11 @@ export class Router {
     if (route === undefined) return noRouteResponse(match);
     if (route.op !== undefined) requests.checkServing();
     const { principal } = grant;
-    const operations = new Operations(requests, callerOf(principal, connection.remote));
+    const caller = callerOf(principal, connection.remote);
+    const operations = new Operations(requests, caller);
     const currentPrincipal = () => auth.revalidateClient(grant)?.principal;
     const streams = this.#streams;
-    return route.handle({
+    const request = {
       message,
       rest,
       query,
@@ -161,7 +164,11 @@ export class Router {
       readBody,
       currentPrincipal,
       streams,
-    });
+    };
+    const isRead = route.op === "get" || route.op === "scan";
+    const turn = route.op && this.#turns.wait(2 * caller.id + Number(isRead));
+    if (turn === undefined) return route.handle(request);
+    return (isRead ? turn : refuseIfAbandoned(turn, message)).then(() => route.handle(request));
   }
 
   #send(response: ServerResponse, { status, headers, body = "", stream }: HttpResponse): void {
@@ -177,6 +184,15 @@ export class Router {
     if (status >= 400 && isUploading(response.req)) endAfterUpload(response, body);
     else response.end(body);
   }
+}
+
+/** A caller that closes its connection during the wait may have given up, and written the key again. */
+async function refuseIfAbandoned(turn: Promise<void>, { socket }: IncomingMessage): Promise<void> {
+  const queuedAt = performance.now();
+  await turn;
+  if (socket.readable || performance.now() - queuedAt <= halfCloseMsMax) return;
+  const problem = "the connection closed while the request waited for its turn";
+  throw new ClusterError("OVERLOADED", `${problem}; retry, and keep it open until the response`);
 }
 
 /** Node.js keeps only the first Host header, and a proxy may have acted on another. */
