@@ -16,7 +16,7 @@ import type { NodeContext } from "../node-context.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { backlogWeightOf } from "../requests/replica-backlogs.ts";
-import { concurrencyMin } from "./concurrency-limit.ts";
+import { initialLimit } from "./concurrency-limit.ts";
 import { Admission, type Waiter } from "./load-shedding.ts";
 
 /** `timeoutMs` is how long the sender waits for the result. */
@@ -34,7 +34,7 @@ export function admissionOf(
   const leftMs =
     isTimed && sent.deadlineAt > now ? Math.min(timeoutMs, sent.deadlineAt - now) : timeoutMs;
   // One large value must not block all other writes.
-  const cost = Math.min(concurrencyMin / 2, backlogWeightOf({ length: valueBytesOf(command) }));
+  const cost = Math.min(initialLimit / 2, backlogWeightOf({ length: valueBytesOf(command) }));
   return new Admission(caller, now, leftMs, key, cost);
 }
 

@@ -9,13 +9,16 @@ import type { EventLoopView } from "../base/event-loop.ts";
 import type { Millis } from "../base/ids.ts";
 
 /** The limit of a cold node, in requests with small values. */
-export const concurrencyMin = 64;
+export const initialLimit = 64;
+/** Small batches cost throughput, so the limit falls below its initial value only at this multiple of the target. */
+const lowLimitTolerance = 1.5;
+const limitMin = initialLimit / 4;
 /** The delay that running requests may add to each other. */
 const queueingMsTarget = 100;
 /** The target latency is at most this fraction of a request's timeout. */
 const timeoutFractionMax = 0.35;
 /** That applies only above this limit. Few writes do not slow a sync, and more of them can share it. */
-const sharedSyncCost = 4 * concurrencyMin;
+const sharedSyncCost = 4 * initialLimit;
 /** The range of the limit's change in one round trip. */
 const factor = { min: 0.5, max: 4 } as const;
 /** While no request succeeds, one more starts at this interval, to find out whether all are affected. */
@@ -39,7 +42,7 @@ export class ConcurrencyLimit {
   /** A decaying maximum of the recent requests' running times. */
   latencyMs: Millis = 0;
   readonly #deps: ConcurrencyLimitDeps;
-  #limit = concurrencyMin;
+  #limit = initialLimit;
   #runningCost = 0;
   #startedPosition = 0;
   #succeededPosition = 0;
@@ -71,6 +74,8 @@ export class ConcurrencyLimit {
   }
 
   start(now: Millis, cost: number): Running {
+    if (this.#runningCost === 0 && now >= this.#probeAt)
+      this.#limit = Math.max(initialLimit, this.#limit);
     const limit = this.#limit;
     if (this.#usedCost < limit) this.#delayProbe(now);
     this.#probeAt = Math.max(this.#probeAt, now + cost * probeIntervalMs);
@@ -98,10 +103,13 @@ export class ConcurrencyLimit {
     const targetMsMax = this.#limit > sharedSyncCost ? timeoutFractionMax * timeoutMs : Infinity;
     const targetMs = Math.min(queueingMsTarget + baseLatencyMs(), targetMsMax);
     // A slow disk permits a long latency, but no long turns, which would delay reads and pings.
-    const ratio =
-      1 / Math.max(ms / targetMs, this.#longestTurnMs / queueingMsTarget, 1 / factor.max);
-    if (ratio > 1 && position > this.#loadedPosition) return;
-    this.#limit = Math.max(concurrencyMin, this.#limit + cost * (Math.max(factor.min, ratio) - 1));
+    const load =
+      this.#limit > initialLimit
+        ? Math.max(ms / targetMs, this.#longestTurnMs / queueingMsTarget)
+        : ms / targetMs / lowLimitTolerance;
+    const ratio = Math.min(factor.max, 1 / load);
+    if (position > this.#loadedPosition && (ratio > 1 || this.#limit <= initialLimit)) return;
+    this.#limit = Math.max(limitMin, this.#limit + cost * (Math.max(factor.min, ratio) - 1));
   }
 
   get #usedCost(): number {

@@ -432,7 +432,8 @@ export class Coordinator {
       this.#shedderOf(admission).enqueue(now, admission, waiter);
     } else if (forOwner !== undefined)
       this.#routeToOwner(now, forOwner, consistency, answer, origin, admission);
-    else if (command.kind !== "update") this.#routeQuorumCommand(now, command, answer, origin);
+    else if (command.kind !== "update")
+      this.#routeQuorumCommand(now, command, answer, origin, admission);
   }
 
   /**
@@ -454,11 +455,19 @@ export class Coordinator {
     command: QuorumCommand,
     answer: ResultCallback,
     origin: Origin,
+    admission: Admission | undefined,
   ): void {
     if (command.kind === "put" && command.readFirst !== undefined) {
       if (this.#contendedKeys.has(command.key) && !command.olderSiblings?.length)
         coordinateContendedSet(this.#setDeps, command, answer);
-      else coordinateSet(this.#setDeps, command, answer, origin.caller);
+      else
+        coordinateSet(
+          this.#setDeps,
+          command,
+          answer,
+          origin.caller,
+          () => admission && this.#writeShedder.checkBeforeWrite(this.#now, admission),
+        );
     } else if (command.kind === "put" && origin.mayForward && this.#needsReplicaOfRead(command))
       this.#forward(now, command, answer, origin.caller);
     else if (command.kind === "put" && this.#contendedKeys.has(command.key))

@@ -214,7 +214,8 @@ export class LoadShedder {
 
   #cannotFinish(now: Millis, { key, deadlineAt }: Admission, delayMs: Millis = 0): boolean {
     if (key === undefined || now >= this.#overloadedUntil) return false;
-    const neededMs = latencyFactor * (this.#limit.latencyMs + replyMarginMs);
+    const runningMs = Math.max(latencyFactor * this.#limit.latencyMs, this.#deps.baseLatencyMs());
+    const neededMs = runningMs + commitMarginMsMax;
     return (
       deadlineAt - now - delayMs < Math.min(neededMs, neededFractionMax * this.#longestTimeoutMs)
     );

@@ -12,7 +12,7 @@
  * is written directly, and records the counts that it replaces (updates/counter-base.ts).
  */
 
-import { asUncertain, failed } from "../base/failure.ts";
+import { asUncertain, type Failed, failed } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import {
@@ -56,6 +56,8 @@ export function coordinateSet(
   set: PutCommand,
   answer: ResultCallback,
   caller?: CallerId,
+  /** Returns a refusal if the read has left too little time for the put. */
+  checkBeforeWrite?: () => Failed | undefined,
 ): void {
   const { key, strict, operation, sent } = set;
   const deadlineAt = deps.now() + set.deadlineMs;
@@ -84,6 +86,8 @@ export function coordinateSet(
     const isNew = (): boolean => !containsOperation(context.operations, operation);
     if (sent && check.verdict(sent, { kind: "set", operation, found }) === "refuse" && isNew())
       return answer(check.refusal(sent));
+    const refusal = isNew() ? checkBeforeWrite?.() : undefined;
+    if (refusal !== undefined) return answer(refusal);
     const onWritten: ResultCallback = (result) =>
       answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);
     const write = (seen: CausalContext, coordinator: NodeId, mayBeApplied = false): void => {
