@@ -11,7 +11,7 @@ import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 /** Both are far slower than a real machine, so that few calls exceed capacity. */
 const limits = {
-  CPU: { cpuMsPerKey: 1, syncMs: 0, timeoutMs: 2_000 },
+  CPU: { cpuMsPerKey: 0.7, syncMs: 0, timeoutMs: 2_000 },
   disk: { cpuMsPerKey: 0.5, syncMs: 500, timeoutMs: 5_000 },
 } as const;
 

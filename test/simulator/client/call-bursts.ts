@@ -22,6 +22,7 @@ export interface BurstPlan {
 const bucketName = "burst";
 const utf8 = { valueEncoding: "utf8" } as const;
 const eventWaitMs = 1_000;
+const overloadMsMin = 1_000;
 /** Without a fault, at least this many writes fit in any plan's timeout. */
 const successesMin = 32;
 const verifiedKeysMax = 100;
@@ -62,6 +63,8 @@ export class CallBurst implements Workload {
     network.eventLoop.charge(this.#plan.calls * cpuCosts.call);
     await Promise.all(Array.from({ length: this.#plan.calls }, (_, i) => this.#call(i)));
     span.to = timeline.now;
+    if (this.#plan.calls * conditions.cpuMsPerKey > overloadMsMin)
+      conditions.add("overloaded", span.from);
     conditions.sample();
     const causes = [...faultConditions, "impaired", "moving", "restarting"] as const;
     if (conditions.during(causes, span.from - settleMs, span.to).length === 1)

@@ -9,6 +9,8 @@ export const cpuCosts = {
   handledKey: 0.04,
   readKey: 0.2,
   storedKey: 1,
+  /** Hints, repairs and transfers come in batches that are sized for a real machine. */
+  mergedKey: 0.1,
   /** The synchronous part of a client's call. */
   call: 0.05,
 } as const;
@@ -18,6 +20,7 @@ export function costOfEvent(event: Event): number {
 }
 
 export function costOfStoreWork(work: StoreWork): number {
+  if (work.kind === "merge") return work.entries.length * cpuCosts.mergedKey;
   return keyCountOf(work) * (work.kind === "read-batch" ? cpuCosts.readKey : cpuCosts.storedKey);
 }
 

@@ -39,6 +39,8 @@ export type Condition =
   | "catching-up"
   /** More is sent to the node than its narrow link carries. */
   | "backlogged"
+  /** A burst needs over a second of each owner's CPU time. */
+  | "overloaded"
   | "several-dcs"
   /** The moment at which the node's disk is destroyed, rolled back or damaged. */
   | "data-loss"
@@ -123,6 +125,10 @@ export class Conditions {
 
   get exemptions(): Exemptions {
     return this.#cluster.exemptions;
+  }
+
+  get cpuMsPerKey(): number {
+    return this.#cluster.cpuMsPerKey;
   }
 
   start(): void {

@@ -18,7 +18,9 @@ const majoritySentence = "While a healthy majority of a key's owners is connecte
 /** The nodes and links that do not count towards a majority. A disk below its reserve still counts. */
 function unhealthyIn(at: Circumstances): Span[] {
   const faults = at.faults.filter(({ condition }) => condition !== "full");
-  const restarts = at.spansOf("restarting");
+  // A strict read counts a restarted owner that lacks its hints only after all owners have replied.
+  const isStrict = at.call.isStrict && !at.call.bucket?.isConsistent;
+  const restarts = isStrict ? at.spansOf("restarting", "catching-up") : at.spansOf("restarting");
   return faults.length === 0 ? [] : [...faults, ...restarts, ...at.spansOf("rebuilding")];
 }
 
@@ -127,6 +129,12 @@ export const faultExemptions = {
       return at.coversServingOwners([flap, ...failed]);
     },
   },
+  "overload-beside-fault": {
+    page,
+    sentence: "Beside a fault or a change of owners, such load can also fail calls.",
+    applies: (at) =>
+      at.spansOf("overloaded").length > 0 && (at.faults.length > 0 || at.meetsOwnerChange),
+  },
   "new-backlog": {
     page,
     sentence: "A narrow link is a fault from the moment that requests queue on it.",
@@ -226,10 +234,11 @@ export const failureExemptions = {
     // During a move between data centres, each step needs a majority in both. An earlier
     // group then holds its primary for up to eight round trips, which is 1.7 s. The other commands
     // of a Redis pipeline wait in the same queue, or behind a command that does.
+    // On overloaded nodes, each step takes as long, because it waits for their turns.
     applies: (at) =>
       at.mayHaveCode(/^CONFLICT|did not release the key|earlier commands of its connection/) &&
-      at.spansOf("moving").length > 0 &&
-      at.spansOf("several-dcs").length > 0 &&
+      (at.spansOf("overloaded").length > 0 ||
+        (at.spansOf("moving").length > 0 && at.spansOf("several-dcs").length > 0)) &&
       rivalCommitCountOf(at) >= 4,
   },
 } satisfies Entries;
@@ -289,7 +298,9 @@ export const latencyExemptions = {
       if (!at.meetsBurst) return false;
       const isLightRead =
         call.kind === "get" && call.operation !== "call-burst" && blockersOf(call).length === 0;
-      return !isLightRead || at.faults.length > 0 || at.meetsOwnerChange;
+      // A narrow link carries a read only after the large values that are already queued on it.
+      const hasFault = at.faults.length + at.spansOf("impaired").length > 0;
+      return !isLightRead || hasFault || at.meetsOwnerChange;
     },
   },
   "owner-change": {

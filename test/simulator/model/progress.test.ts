@@ -48,6 +48,7 @@ test.each<[string, Fault[], Call]>([
   ["unhealthy-endpoint", [cut(1, 2), cut(3, 1)], timedOut({ via: [1] })],
   ["full-disk", full, failed("DISK_FULL")],
   ["queued-in-burst", [burst], { end: 30_000 }],
+  ["overload-beside-fault", [{ condition: "overloaded" }, slow(1)], timedOut()],
   ["short-timeout", [], timedOut({ timeoutMs: 10 })],
 ])("exemption %s applies, and is counted (%#)", (name, faults, call) => {
   const conditions = conditionsWith(faults);
@@ -59,7 +60,11 @@ test.each<[string, Fault[], Call]>([
   ["a failure during a move", [{ condition: "moving" }], timedOut()],
   ["a slow call during a move of another partition", [{ condition: "moving" }], { end: 20_400 }],
   ["a call of 3 s during a restart", [{ condition: "restarting", node: 1 }], { end: 23_000 }],
-  ["a failure during a burst", [burst], failed("OVERLOADED", { start: 0 })],
+  [
+    "a failure during a burst",
+    [burst, { condition: "overloaded" }],
+    failed("OVERLOADED", { start: 0 }),
+  ],
   ["a slow read beside a burst", [burst], { kind: "get", access: "read", end: 20_400 }],
   ["a failure 5 s after a fault began", [slow(1)], timedOut({ start: 5_000 })],
   ["a failure at the end of a fault", [{ ...slow(1), to: 20_005 }], timedOut()],

@@ -25,6 +25,9 @@ type Name = keyof typeof progressExemptions;
 const extraLatencyMsMax = 300;
 /** A handover and the retries around it. */
 const ownerChangeMsMax = 1_500;
+/** A call may wait twice for the 64 writes that each of three cold coordinators admits. */
+const queuedKeysMax = 2 * 3 * 64;
+const cpuQueueWindowMs = 1_000;
 const namesOf = (group: object) => Object.keys({ ...faultExemptions, ...group }) as Name[];
 const exemptionsFrom = {
   success: namesOf(failureExemptions),
@@ -109,8 +112,13 @@ function latencyLimitOf(call: FinishedCall, conditions: Conditions, roundMs: num
   // Each key can be one more read from the disk. A new leader rewrites it, and large values need flushes.
   const diskRounds = (keys ?? bucket?.keys ?? []).length * (bucket?.hasLargeValues ? 1 : 1 / 4);
   const workMs = (4 * (parts + blockersOf(call).length) + diskRounds) * roundMs;
+  const queuedKeys = Math.min(
+    queuedKeysMax,
+    conditions.storedKeysMax(start - cpuQueueWindowMs, end),
+  );
+  const waitMs = scriptMs + queuedKeys * conditions.cpuMsPerKey;
   const { meetsOwnerChange } = new Circumstances(call, "latency", conditions);
-  return workMs + (meetsOwnerChange ? workMs + ownerChangeMsMax : 0) + scriptMs + extraLatencyMsMax;
+  return workMs + (meetsOwnerChange ? workMs + ownerChangeMsMax : 0) + waitMs + extraLatencyMsMax;
 }
 
 function describe({ via, operation, subject, start, end }: FinishedCall): string {
