@@ -78,7 +78,7 @@ export const maintenanceIntervalMs = 50;
 /** The retry delay of a message or a save that a start, a ring change or a subscriber waits for. */
 export const controlRetryMs = peerTimeoutMs / 4;
 /** The retry delay of other background messages and saves. */
-export const backgroundRetryMs = peerTimeoutMs;
+export const backgroundRetryMs = 4 * controlRetryMs;
 /** The interval between questions to a peer that has yet to rebuild or upgrade. */
 export const peerPollIntervalMs = 2 * peerTimeoutMs;
 /** The timeout of one step of a transfer, an exchange or a rebuild. */

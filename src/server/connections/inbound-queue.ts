@@ -11,7 +11,7 @@ import type { Socket } from "../../transport/sockets.ts";
 type Source = Pick<Socket, "pause" | "resume" | "ping">;
 export type Deliver = (message: Message, epoch: number) => void;
 
-export const turnMsMax = 25;
+const turnMsMax = 25;
 
 export class InboundQueue {
   readonly #flusher: OutboxFlusher;

@@ -56,7 +56,8 @@ export class Router {
   readonly #byPrefix = new Map<string, Route[]>();
   readonly #bodies = new BodyReader();
   readonly #streams = new EventStreams();
-  readonly #turns = new TurnQueue();
+  readonly #readTurns = new TurnQueue(16);
+  readonly #writeTurns = new TurnQueue(4);
   #lastRequestId = 0;
 
   constructor(deps: RouterDeps) {
@@ -166,7 +167,7 @@ export class Router {
       streams,
     };
     const isRead = route.op === "get" || route.op === "scan";
-    const turn = route.op && this.#turns.wait(2 * caller.id + Number(isRead));
+    const turn = route.op && (isRead ? this.#readTurns : this.#writeTurns).wait(caller.id);
     if (turn === undefined) return route.handle(request);
     return (isRead ? turn : refuseIfAbandoned(turn, message)).then(() => route.handle(request));
   }

@@ -4,28 +4,32 @@
  * A request waits here as it would in its socket: its timeout starts with its turn.
  */
 import { performance, setImmediate } from "../../../native-free-engine/base/real-timers.ts";
-import type { Millis } from "../../core/base/ids.ts";
-import { turnMsMax } from "../connections/inbound-queue.ts";
+import type { CallerId, Millis } from "../../core/base/ids.ts";
 
-const perTurn = { min: 8, initial: 64, max: 256 } as const;
+/** Node.js 20 accepts one connection a turn, so longer turns would also keep new callers out. */
+const turnMsTarget = 10;
+const perTurn = { initial: 64, max: 256 } as const;
 
 export class TurnQueue {
+  readonly #countMin: number;
   readonly #now: () => Millis;
-  /** The groups take turns, and the first one is next. */
-  readonly #groups = new Map<number, (() => void)[]>();
+  /** The callers take turns, and the first one is next. */
+  readonly #callers = new Map<CallerId, (() => void)[]>();
   #countMax: number = perTurn.initial;
   #startedCount = 0;
   #turnStartedAt: Millis = 0;
 
-  constructor(now = (): Millis => performance.now()) {
+  /** `countMin` requests start in a turn of any length. */
+  constructor(countMin: number, now = (): Millis => performance.now()) {
+    this.#countMin = countMin;
     this.#now = now;
   }
 
   /** Returns undefined if the request may start at once. */
-  wait(group: number): Promise<void> | undefined {
+  wait(caller: CallerId): Promise<void> | undefined {
     if (this.#tryStart()) return undefined;
     return new Promise((start) => {
-      this.#groups.get(group)?.push(start) ?? this.#groups.set(group, [start]);
+      this.#callers.get(caller)?.push(start) ?? this.#callers.set(caller, [start]);
     });
   }
 
@@ -39,16 +43,16 @@ export class TurnQueue {
   }
 
   readonly #nextTurn = (): void => {
-    if (this.#startedCount >= this.#countMax) {
-      const factor = Math.min(2, turnMsMax / (this.#now() - this.#turnStartedAt));
-      this.#countMax = Math.max(perTurn.min, Math.min(perTurn.max, factor * this.#countMax));
+    const factor = Math.min(2, turnMsTarget / (this.#now() - this.#turnStartedAt));
+    if (factor < 1 || this.#startedCount >= this.#countMax) {
+      this.#countMax = Math.max(this.#countMin, Math.min(perTurn.max, factor * this.#countMax));
     }
     this.#startedCount = 0;
-    for (const [group, waiting] of this.#groups) {
+    for (const [caller, waiting] of this.#callers) {
       if (!this.#tryStart()) return;
       waiting.shift()!();
-      this.#groups.delete(group);
-      if (waiting.length > 0) this.#groups.set(group, waiting);
+      this.#callers.delete(caller);
+      if (waiting.length > 0) this.#callers.set(caller, waiting);
     }
   };
 }

@@ -141,18 +141,20 @@ test("a put backs off while the only owner with space is overloaded", () =>
   runInBucket("siblings", { ...options, quorumTuning: { requestsMax: 1 } }, async (s) => {
     const { cluster } = s;
     const [busy, ...full] = s.ownersOf("k");
-    const key = keyOf(s.kind, Buffer.from("k"));
+    const others = [await s.via([busy]), await s.via([busy])];
     for (const node of full) await fill(s, node);
     const bucket = await s.via(cluster.ids);
     cluster.intercept = (_from, to, { kind }, send) => {
-      if (to !== busy || kind !== "read-reply") return false;
+      if (to !== busy || kind !== "write-reply") return false;
       cluster.timeline.after(100, send);
       return true;
     };
     for (let i = 0; i < 20; i++) {
-      const read = cluster.request(busy, { kind: "get", key, r: 3, deadlineMs: 2_000 });
+      // Two callers fill the limit and the reserve for light callers.
+      const writes = Promise.all(others.map((other) => other.put("k", i)));
+      await cluster.run(20);
       await expect(s.settle(bucket.put("k", i))).resolves.toBeDefined();
-      await s.settle(read);
+      await s.settle(writes);
       await cluster.run(300);
     }
   }));

@@ -1,0 +1,30 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { expect, test } from "vitest";
+import { TurnQueue } from "../../../src/server/http/turn-queue.ts";
+
+/** Returns the callers whose requests start in each turn. */
+async function turnsOf(callers: readonly number[], msPerRequest: number): Promise<number[][]> {
+  const started: number[] = [];
+  const queue = new TurnQueue(4, () => started.length * msPerRequest);
+  for (const caller of callers)
+    queue.wait(caller)?.then(() => started.push(caller)) ?? started.push(caller);
+  const turns: number[][] = [];
+  while (turns.flat().length < callers.length) {
+    turns.push(started.slice(turns.flat().length));
+    await nextTurn();
+  }
+  return turns;
+}
+
+test.each([
+  [0.01, [64, 128, 256, 256]],
+  [1, [64, 10, 10, 10]],
+  [100, [64, 4, 4, 4]],
+])("requests of %f ms start in turns of %j", async (ms, counts) => {
+  const turns = await turnsOf(Array(800).fill(1), ms);
+  expect(turns.slice(0, 4).map(({ length }) => length)).toEqual(counts);
+});
+
+test("a light caller starts in the next turn", async () => {
+  expect((await turnsOf([...Array(200).fill(1), 2], 1))[1]).toContain(2);
+});
