@@ -20,7 +20,7 @@ export function costOfEvent(event: Event): number {
 }
 
 export function costOfStoreWork(work: StoreWork): number {
-  if (work.kind === "merge") return work.entries.length * cpuCosts.mergedKey;
+  if ("entries" in work) return work.entries.length * cpuCosts.mergedKey;
   return keyCountOf(work) * (work.kind === "read-batch" ? cpuCosts.readKey : cpuCosts.storedKey);
 }
 
