@@ -11,6 +11,8 @@ type Entries = Record<string, Exemption<[Circumstances]>>;
 
 /** Calls succeed, and meet the latency bound, from this long after a fault began. */
 export const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
+/** Twice the latency bound of an idle cluster. */
+const admittedTimeoutMsMin = 600;
 const holdDownMs = 10_000;
 const page = "guarantees.md";
 const majoritySentence = "While a healthy majority of a key's owners is connected";
@@ -323,8 +325,9 @@ export const progressExemptions = {
     applies: (at) => {
       const { timeoutMs, start, end, error } = at.call;
       if (timeoutMs >= deadlineMsDefault) return false;
-      if (at.meetsBurst && error?.code === "OVERLOADED" && !/^\(maybe/.test(error.message))
-        return true;
+      // A node that has just queued writes refuses one that may not finish in time.
+      const mayNotFit = at.meetsBurst || at.faults.length > 0 || timeoutMs < admittedTimeoutMsMin;
+      if (mayNotFit && error?.code === "OVERLOADED" && !/^\(maybe/.test(error.message)) return true;
       // A node answers shortly before the deadline, so that its reply arrives in time. A transaction
       // that has met a lock gives up once another step would not fit.
       const share = error?.code === "CONFLICT" && isBusy(at) ? 1 / 4 : 1 / 2;
