@@ -30,6 +30,11 @@ assert(silentNodeMs < silentMsMax, "a write is late before its client gives up")
 assert(idleTickMs < pauseMsMin, "an idle node does not seem paused");
 assert(pauseMsMin < silentOwnerMs, "a node notices a pause that makes a write late");
 
+/** The delay that running requests may add to each other, and to a tick. */
+export const queueingMsTarget = unresponsiveMs / 8;
+
+assert(2 * queueingMsTarget < pauseMsMin, "a loaded node does not seem paused");
+
 // Retry delays of requests.
 
 /** The delay after a refusal by a busy node, or after a lost election or proposal. */

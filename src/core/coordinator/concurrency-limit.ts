@@ -7,14 +7,13 @@
  */
 import type { EventLoopView } from "../base/event-loop.ts";
 import type { Millis } from "../base/ids.ts";
+import { queueingMsTarget } from "../base/timeouts.ts";
 
 /** The limit of a cold node, in requests with small values. */
 export const initialLimit = 64;
 /** Small batches cost throughput, so the limit falls below its initial value only at this multiple of the target. */
 const lowLimitTolerance = 1.5;
 const limitMin = initialLimit / 4;
-/** The delay that running requests may add to each other. */
-const queueingMsTarget = 100;
 /** The target latency is at most this fraction of a request's timeout. */
 const timeoutFractionMax = 0.35;
 /** That applies only above this limit. Few writes do not slow a sync, and more of them can share it. */

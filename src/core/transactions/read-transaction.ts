@@ -16,7 +16,7 @@ import type { LockedKey } from "../updates/transaction-step.ts";
 import type { StepSender } from "./steps.ts";
 import { expirySkewMsMax, keysHeldFailure } from "./transaction.ts";
 
-export interface ReadTransactionDeps extends Pick<NodeContext, "ring">, StepSender {
+export interface ReadTransactionDeps extends Pick<NodeContext, "ring" | "loop">, StepSender {
   /** The time of the current event. */
   now(): Millis;
   /** Calls `done` once, possibly synchronously. */

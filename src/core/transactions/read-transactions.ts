@@ -7,6 +7,7 @@ import { deadlineMsMin, requestsMax } from "../base/limits.ts";
 import { retryMs } from "../base/timeouts.ts";
 import { type AtomicCommand, isReadOnly, type ResultCallback } from "../commands.ts";
 import { supports } from "../ring/features.ts";
+import { LimitShare } from "./limit-share.ts";
 import { ReadTransaction, type ReadTransactionDeps } from "./read-transaction.ts";
 import type { Transaction } from "./transaction.ts";
 
@@ -36,6 +37,7 @@ export class ReadTransactions {
   /** The waiting transactions of light callers, which start first. */
   readonly #light = new Map<ReadTransaction, Waiting>();
   readonly #running = new Set<ReadTransaction>();
+  readonly #share = new LimitShare();
   #runningKeyCount = 0;
   /** For each key, the total key count of the running transactions that name it. */
   readonly #runningKeysByName = new Map<string, number>();
@@ -95,7 +97,7 @@ export class ReadTransactions {
     const isBusy = (name: string): boolean =>
       (this.#runningKeysByName.get(name) ?? 0) >= runningKeysPerKeyMax;
     for (const [read, waiting] of queue) {
-      if (this.#runningKeyCount >= runningKeysMax) return;
+      if (this.#runningKeyCount >= this.#share.value * runningKeysMax) return;
       if (waiting.busyName === undefined || !isBusy(waiting.busyName))
         waiting.busyName = read.names.find(isBusy);
       if (waiting.busyName !== undefined) continue;
@@ -107,6 +109,9 @@ export class ReadTransactions {
   }
 
   tick(now: Millis): void {
+    const { value } = this.#share;
+    this.#share.tick(this.#deps.loop, this.#waiting.size > 0);
+    this.#mayStartMore ||= this.#share.value > value;
     for (const read of this.#running) read.tick(now);
     for (const [read, { answer, refuseAt }] of this.#waiting) {
       if (now < refuseAt) continue;

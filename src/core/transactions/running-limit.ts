@@ -23,17 +23,31 @@ export function costOf({ names, valueBytes }: Transaction): number {
 export class RunningLimit {
   /** The transactions that wait only for this limit. */
   ready = new Backlog();
+  readonly #share: { readonly value: number };
+  #lastDurationMs: Millis = 0;
   #runningCost = 0;
   /** The cost of the groups that have ended in the current turn of `ready`. */
   #endedCost = 0;
 
+  constructor(share: { readonly value: number } = { value: 1 }) {
+    this.#share = share;
+  }
+
   get freeCost(): number {
-    return costMax - this.#runningCost;
+    // One group may exceed the share.
+    return this.#runningCost === 0 ? costMax : this.#share.value * costMax - this.#runningCost;
   }
 
   /** True if the transaction waits because the node is busy, and not because its keys are. */
   delays(transaction: Transaction): boolean {
-    return this.#runningCost > costMax / 2 && this.ready.has(transaction);
+    const isFull = this.#runningCost + this.ready.size > (this.#share.value * costMax) / 2;
+    return isFull && this.ready.has(transaction);
+  }
+
+  /** True if the wait for this limit has left too little time, so that the commit could time out. */
+  isTooLateFor(now: Millis, transaction: Transaction): boolean {
+    const neededMs = Math.min(2 * this.#lastDurationMs, transaction.command.deadlineMs / 2);
+    return now + neededMs > transaction.lockDeadlineAt && this.delays(transaction);
   }
 
   markReady(transaction: Transaction): void {
@@ -46,6 +60,7 @@ export class RunningLimit {
 
   onEnd(cost: number, durationMs: Millis): void {
     this.#runningCost -= cost;
+    this.#lastDurationMs = durationMs;
     if (this.ready.size > 0) this.#endedCost += cost;
     if (this.#endedCost <= costMax) return;
     this.#endedCost -= costMax;

@@ -12,6 +12,7 @@ import { retryMs } from "../base/timeouts.ts";
 import { groupKeysMaxFor } from "../updates/atomic.ts";
 import { Backlog } from "./backlog.ts";
 import { Group, type GroupDeps, type GroupScheduler } from "./group.ts";
+import { LimitShare } from "./limit-share.ts";
 import { costOf, hasLargeValues, RunningLimit } from "./running-limit.ts";
 import { byArrival, keysHeldFailure, type Transaction } from "./transaction.ts";
 
@@ -44,8 +45,9 @@ export class Scheduler implements GroupScheduler {
   readonly #stalled = new Set<string>();
   /** The keys for which a transaction may have become able to start. */
   readonly #changed = new Set<string>();
+  readonly #share = new LimitShare();
   /** Transactions with large values have their own limit, so that the others never queue behind them. */
-  readonly #limits = [new RunningLimit(), new RunningLimit()] as const;
+  readonly #limits = [new RunningLimit(this.#share), new RunningLimit()] as const;
   #waitingBytes = 0;
 
   constructor(deps: GroupDeps) {
@@ -102,6 +104,7 @@ export class Scheduler implements GroupScheduler {
   }
 
   tick(now: Millis): void {
+    this.#share.tick(this.#deps.loop, this.#limits[0].ready.size > 0);
     for (const group of this.#running.keys()) group.tick(now);
     for (const one of this.#waiting) {
       if (now >= one.lockDeadlineAt) this.#failIfOutOfTime(one);
@@ -259,6 +262,7 @@ export class Scheduler implements GroupScheduler {
     const limit = this.#limitOf(transaction);
     const isOutOfTime =
       now >= transaction.lockDeadlineAt ||
+      limit.isTooLateFor(now, transaction) ||
       limit.ready.shouldSkip(now, transaction) ||
       transaction.names.some((name) => this.#backlogs.get(name)!.shouldSkip(now, transaction));
     if (!isOutOfTime) return false;

@@ -1,0 +1,99 @@
+/** A light caller and a heavy one, which has no window, enter at a node that does not lead their keys. */
+import { expect, test } from "vitest";
+import type { Command } from "../../../src/core/commands.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+import { commandFor } from "./recorder.ts";
+import { Scenario, set } from "./scenario.ts";
+import {
+  atomic,
+  distinctOutcomes,
+  increments,
+  type Outcome,
+  operation,
+} from "./transaction-load.ts";
+
+const [heavy, light] = [2, 4];
+let nonce = 0;
+const commandOf = (key: string, request: object) =>
+  commandFor({ timeline: { now: 0 } }, `locks/${key}`, request, ++nonce, 5_000);
+const write = (key: string, bytes = 1) => commandOf(key, set("v".repeat(bytes)));
+const read = (key: string) => commandOf(key, { kind: "get" });
+const transfer = (key: string) => increments([`${key}a`, `${key}b`]);
+const readPair = (key: string) =>
+  atomic(["a", "b"].map((end) => operation(key + end, { type: "get" })));
+
+function send(
+  cluster: SimCluster,
+  node: number,
+  caller: number,
+  command: Command,
+): Promise<Outcome> {
+  const { timeline } = cluster;
+  const start = timeline.now;
+  return new Promise((resolve) =>
+    cluster.submit(
+      node,
+      command,
+      (result) => {
+        const outcome =
+          result.kind === "failed" ? `${result.code} applied=${result.applied}` : "ok";
+        timeline.markAsyncWork();
+        resolve({ outcome, start, end: timeline.now });
+      },
+      caller,
+    ),
+  );
+}
+
+test.each([
+  { name: "writes that fill the CPU", of: write, cpuMsPerKey: 0.5, perSecond: 3_000 },
+  {
+    name: "writes that fill the links",
+    of: write,
+    bytes: 16_000,
+    bytesPerMs: 2_500,
+    perSecond: 1_000,
+  },
+  { name: "transactions", of: transfer, cpuMsPerKey: 0.3, perSecond: 1_500 },
+  { name: "read-only transactions", of: readPair, cpuMsPerKey: 0.3, perSecond: 4_000 },
+])(
+  "a light caller is served beside $name",
+  async ({ of, bytes, bytesPerMs, cpuMsPerKey = 0, perSecond }) => {
+    const options = {
+      cpuMsPerKey,
+      diskMsMax: 2,
+      partitions: 2,
+      groupsFirstOwners: true,
+      memtableBytes: 16 << 20,
+    };
+    const { cluster } = await Scenario.start(options);
+    const node = cluster.ring.owners[0][1];
+    for (const key of ["first", ..."abcdefgh"])
+      await cluster.settle(send(cluster, node, light, write(key)));
+    if (bytesPerMs !== undefined)
+      for (const from of cluster.ids)
+        for (const to of cluster.ids) cluster.network.limitBandwidth(from, to, bytesPerMs);
+    const noticeCount = cluster.notices.length;
+    const sent: Promise<Outcome>[][] = [[], [], []];
+    for (let ms = 10; ms <= 4_000; ms += 10) {
+      while (sent[0].length < (perSecond * ms) / 1_000)
+        sent[0].push(send(cluster, node, heavy, of(`heavy ${sent[0].length}`, bytes)));
+      if (ms % 200 === 0) {
+        sent[1].push(send(cluster, node, light, of(`light ${ms}`)));
+        sent[2].push(send(cluster, node, light, read("first")));
+      }
+      await cluster.run(10);
+    }
+    const [load, calls, reads] = await cluster.settle(
+      Promise.all(sent.map((all) => Promise.all(all))),
+    );
+    const longestMs = (all: Outcome[]) => Math.max(...all.map(({ start, end }) => end - start));
+    expect(distinctOutcomes(load)).toEqual(["OVERLOADED applied=no", "ok"]);
+    expect(distinctOutcomes([...calls, ...reads])).toEqual(["ok"]);
+    expect(longestMs(calls)).toBeLessThan(of === write ? 500 : 2_000);
+    // The limit on transactions follows only their coordinator's event loop, not their leader's.
+    expect(longestMs(reads)).toBeLessThan(of === write ? 300 : 600);
+    const notices = cluster.notices.slice(noticeCount).map(({ notice }) => notice);
+    expect(notices.filter(({ kind }) => kind === "elected" || kind === "health")).toEqual([]);
+  },
+);
