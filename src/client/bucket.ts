@@ -82,6 +82,7 @@ import { valueToModify } from "./modify.ts";
 import { overwriteCombiner } from "./overwrite.ts";
 import { checkedPatch, patchCombiner } from "./patch.ts";
 import type { Access, QueuedCall, Task } from "./queued-call.ts";
+import { type ConvertRead, ReadTask } from "./read-task.ts";
 import { isFromConsistentKey } from "./read-then-write.ts";
 import {
   applyResolver,
@@ -441,22 +442,18 @@ export class ClusterBucket
     if (readsNumbers(options))
       return this.#read(key, options as ReadOptions, numberFound, origin, name);
     const codec = this.#codecOf(options);
-    const decode = (found: Found) => (codec === viewCodec ? found : decodeFound(found, codec, key));
-    return this.#read(key, withByteResolver(options, codec, key), decode, origin, name);
+    return this.#read(key, withByteResolver(options, codec, key), decoded, origin, name);
   }
 
   #read<T>(
     key: BytesInput,
-    options: GetOptions,
-    convert: (found: Found, key: BytesInput) => T,
+    options: WithEncoding<GetOptions>,
+    convert: ConvertRead<T>,
     origin?: Origin,
     name = this.#nameOf(key),
   ): Promise<T> {
-    const run = (call: QueuedCall) => {
-      const read = this.#requests.get(this.#keyOf(call), options, call);
-      return reportIfDegraded(read, key, options).then((found) => convert(found, key));
-    };
-    return this.#queue(name, "read", 0, options, { run }, origin);
+    const task = new ReadTask(this.#target, key, options, this.#codecOf(options), convert);
+    return this.#queue(name, "read", 0, options, task, origin);
   }
 
   async #writeMany(
@@ -626,6 +623,10 @@ function rejecting<T>(call: () => Promise<T>): Promise<T> {
 /** The caller may change its options while the call waits. */
 function copyOf<Options extends object>(options: Options): Options {
   return options === noOptions ? options : { ...options };
+}
+
+function decoded(found: Found, key: BytesInput, codec: ValueCodec): Found<unknown> {
+  return codec === viewCodec ? found : decodeFound(found, codec, key);
 }
 
 function hasValue({ values }: Found): boolean {

@@ -197,7 +197,8 @@ export class CallDispatcher {
     // The command and the error are those of a call without this attempt.
     call.attempts = attempts.filter((other) => other !== attempt);
     call.triedConnections = triedConnections.slice(0, -1);
-    call.request.deadline.hasWaited = true;
+    const { deadline } = call.request;
+    deadline.hasWaited ||= isLate(now - attempt.sentAt, deadline.timeoutMs);
     const command = this.#commandAt(call, now);
     const hasTime = call.attempts.length > 0 || this.#hasTime(call, now);
     const error = hasTime ? undefined : this.#timeoutError(call);
@@ -217,7 +218,11 @@ export class CallDispatcher {
     const { result } = reply;
     const { lane, deadline } = call.request;
     if (result.kind !== "failed" || showsProgress(result)) {
-      this.progress[lane]!.recordReply(this.clock.timeAt(now), waitedMs);
+      const time = this.clock.timeAt(now);
+      // A pause of this process is no latency of the node.
+      this.progress[lane]!.recordReply(time, Math.min(waitedMs, time - deadline.startedAt));
+      // The request has waited in the node behind this client's burst. The call's next one will too.
+      if (this.#waitingCalls[lane]!.size > 0) deadline.restart(time);
       attempt.window.recordReply(now, attempt, deadline.timeoutMs);
     }
     this.#scheduleDispatch(lane);

@@ -2,6 +2,7 @@
  * Decides when each call of a client starts. A call waits for the earlier calls of its keys, and then for
  * room in a request window. Until then it has built no request, so it is small and certainly not applied.
  */
+import { AsyncResource } from "node:async_hooks";
 import {
   clearTimeout,
   performance,
@@ -15,10 +16,15 @@ import { AbortWatch } from "./abort-watch.ts";
 import type { CallOptions } from "./api.ts";
 import { abortedError } from "./call.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
-import { enclosingCall, runFunctionOf, warnAboutSlowFunction } from "./caller-functions.ts";
+import {
+  enclosingCall,
+  reportProgressToFunctions,
+  runFunctionOf,
+  warnAboutSlowFunction,
+} from "./caller-functions.ts";
 import { Deadline } from "./deadline.ts";
 import { checkedOptionalTimeout, checkedSignal } from "./input.ts";
-import { batchOf, KeyOrder } from "./key-order.ts";
+import { batchOf, functionAhead, KeyOrder, namesWrittenBy } from "./key-order.ts";
 import { keylessLane, laneCount, showsProgress } from "./lane.ts";
 import { callOverheadBytes, QueueMemory } from "./queue-memory.ts";
 import { type Access, QueuedCall, type Task } from "./queued-call.ts";
@@ -44,8 +50,8 @@ export interface CallSpec {
 
 /** A check of the timeouts visits every waiting call. This rate keeps it to a small share of the CPU. */
 const checkedCallsPerMs = 1_000;
-/** A call passes a running function when only this share of its timeout is left. */
-const passFraction = 0.25;
+/** A call with a hard deadline passes a function that has taken this share of its timeout. */
+const passFraction = 0.75;
 
 export class CallQueue {
   readonly #dispatcher: CallDispatcher;
@@ -95,6 +101,10 @@ export class CallQueue {
     return 2 * (this.#dispatcher.pendingCount + 1) <= this.#callsMax;
   }
 
+  get isIdle(): boolean {
+    return this.#pendingCount === 0;
+  }
+
   /** Runs the task in its turn. Throws synchronously if the call is refused. */
   run<T>(spec: CallSpec, task: Task<T>): Promise<T> {
     const { keys, access, lane, limits, isInBatch = false } = spec;
@@ -110,7 +120,7 @@ export class CallQueue {
     call.parent = enclosingCall();
     if (typeof keys === "string") this.#order.add(call, keys, access !== "read");
     else for (const [name, isWrite] of keys ?? []) this.#order.add(call, name, isWrite);
-    call.parent?.children?.add(call);
+    call.parent?.runningFunction?.calls.add(call);
     this.#pendingCount += 1;
     this.#dispatcher.clock.retain(now);
     const result = new Promise<T>((resolve, reject) => {
@@ -171,10 +181,11 @@ export class CallQueue {
   async runFunction<T>(call: QueuedCall, run: () => T | Promise<T>): Promise<T> {
     const { clock } = this.#dispatcher;
     const remainingMs = call.deadline.remainingMs();
+    const time = this.#now();
     // A function that never returns must not keep the process alive.
     clock.release();
     try {
-      return await runFunctionOf(call, run);
+      return await runFunctionOf(call, time, run);
     } finally {
       const now = performance.now();
       clock.retain(now);
@@ -199,7 +210,10 @@ export class CallQueue {
     });
   }
 
-  /** Waits for the writes of the matching keys that were called before `call`, or else before now. */
+  /**
+   * Waits for the writes of the matching keys that were called before `call`, or else before now.
+   * Inside a function, waits only for the writes of that function.
+   */
   async waitForWrites(
     matches: (name: string) => boolean,
     limits: CallLimits,
@@ -207,8 +221,16 @@ export class CallQueue {
   ): Promise<void> {
     const deadline = call?.deadline ?? this.#newDeadline(limits);
     const spec = { access: "read", lane: keylessLane, bytes: 0, limits, deadline } as const;
-    for (const name of this.#order.writtenBefore(call?.sequence ?? this.#sequence, matches))
-      await this.run({ ...spec, keys: name, isInBatch: true }, noTask);
+    const sequence = call?.sequence ?? this.#sequence;
+    const nested = enclosingCall()?.runningFunction?.calls;
+    // Functions that list each other's keys would otherwise run one at a time, or deadlock.
+    const names = nested
+      ? [...nested]
+          .filter((one) => one.sequence < sequence)
+          .flatMap(namesWrittenBy)
+          .filter(matches)
+      : this.#order.writtenBefore(sequence, matches);
+    for (const name of names) await this.run({ ...spec, keys: name, isInBatch: true }, noTask);
   }
 
   /** Resolves once all calls made so far have ended. */
@@ -243,10 +265,13 @@ export class CallQueue {
     else {
       // A batch also keeps the input and the result of each key.
       call.bytes = (isInBatch ? 2 : 1) * callOverheadBytes + bytes;
+      if (!call.task.isInternal) call.context = new AsyncResource("EverwriteCall");
       deadline.hasWaited = true;
       this.#startWaiting(call, now);
-      if (isBlocked) this.#wakeUps.get(call.entry?.queue.first?.call)?.();
-      else this.#makeReady(call, false);
+      if (isBlocked) {
+        this.#wakeUps.get(call.entry?.queue.first?.call)?.();
+        this.#passFunctions(call, now);
+      } else this.#makeReady(call, call.parent !== undefined);
     }
   }
 
@@ -266,9 +291,9 @@ export class CallQueue {
     return this.#dispatcher.progress[lane]!.hasTimeFor(deadline, now);
   }
 
-  #makeReady(call: QueuedCall, wasBlocked: boolean): void {
+  #makeReady(call: QueuedCall, isFollowUp: boolean): void {
     call.state = "ready";
-    this.#lanes[call.lane]!.ready.add(call, wasBlocked);
+    this.#lanes[call.lane]!.ready.add(call, isFollowUp);
     if (!call.isInBatch) this.#readyCount += 1;
     this.#scheduleStart();
   }
@@ -303,7 +328,9 @@ export class CallQueue {
   #start(call: QueuedCall): void {
     call.state = "running";
     try {
-      call.task.run(call)?.then(
+      const { task, context } = call;
+      const running = context ? context.runInAsyncScope(task.run, task, call) : task.run(call);
+      running?.then(
         (result) => this.succeed(call, result),
         (error) => this.fail(call, error),
       );
@@ -334,7 +361,8 @@ export class CallQueue {
     if (call.state === "ended") return;
     this.#stopWaiting(call);
     call.state = "ended";
-    call.parent?.children?.delete(call);
+    if (call.parent !== undefined && call.deadline.hasWaited) reportProgressToFunctions(call);
+    call.parent?.runningFunction?.calls.delete(call);
     call.parent = undefined;
     this.#order.delete(call, progressAt);
     this.#pendingCount -= 1;
@@ -344,7 +372,7 @@ export class CallQueue {
 
   #scheduleCheck({ deadline }: QueuedCall, now: number): void {
     const remainingMs = deadline.remainingMs(now);
-    const untilPassMs = remainingMs - passFraction * deadline.timeoutMs;
+    const untilPassMs = remainingMs - (1 - passFraction) * deadline.timeoutMs;
     const at = now + (untilPassMs > 0 ? untilPassMs : remainingMs);
     this.#nextCheckAt = Math.min(this.#nextCheckAt, at);
   }
@@ -359,20 +387,38 @@ export class CallQueue {
       if (call.state === "ready")
         call.deadline.restart(this.#dispatcher.progress[call.lane]!.servedAt);
       else this.#checkBlocked(call, now);
+      reportProgressToFunctions(call);
       if (call.deadline.remainingMs(now) > 0) this.#scheduleCheck(call, now);
       else this.fail(call, this.#timeoutError(call));
     }
   }
 
   #checkBlocked(call: QueuedCall, now: number): void {
-    const { deadline } = call;
     // The calls ahead were checked first, so progress passes along the whole queue.
-    for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
-      if (!entry.isGranted) deadline.restart(entry.previous!.call.deadline.startedAt);
-    if (call.access === "update" || deadline.remainingMs(now) > passFraction * deadline.timeoutMs)
-      return;
-    // The function may be waiting for this call, without having made it.
-    if (this.#order.passFunctions(call, this.#now())) warnAboutSlowFunction();
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
+      if (entry.isGranted) continue;
+      const { runningFunction, deadline } = entry.previous!.call;
+      call.deadline.restart(runningFunction?.progressAt ?? deadline.startedAt);
+    }
+    this.#passFunctions(call, now);
+  }
+
+  /** A function may be waiting for a call that it has not made. That call must not fail for it. */
+  #passFunctions(call: QueuedCall, now: number): void {
+    if (call.access === "update") return;
+    const { isHard, timeoutMs } = call.deadline;
+    const time = this.#dispatcher.clock.timeAt(now);
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
+      const holder = entry.isGranted ? undefined : functionAhead(entry);
+      if (holder === undefined) continue;
+      const dueAt =
+        holder.call.runningFunction!.progressAt + (isHard ? passFraction : 1) * timeoutMs;
+      if (time < dueAt) this.#nextCheckAt = Math.min(this.#nextCheckAt, now + dueAt - time);
+      else {
+        this.#order.pass(entry, holder, time);
+        warnAboutSlowFunction();
+      }
+    }
   }
 
   #timeoutError({ state, deadline }: QueuedCall): ClusterError {

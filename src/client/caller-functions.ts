@@ -10,18 +10,31 @@ let hasWarned = false;
 /** Returns the call whose function runs the current code, if any. */
 export function enclosingCall(): QueuedCall | undefined {
   const call = runningCount === 0 ? undefined : storage.getStore();
-  return call?.children === undefined ? undefined : call;
+  return call?.runningFunction === undefined ? undefined : call;
 }
 
-export async function runFunctionOf<T>(call: QueuedCall, run: () => T | Promise<T>): Promise<T> {
-  call.children = new Set();
+export async function runFunctionOf<T>(
+  call: QueuedCall,
+  time: number,
+  run: () => T | Promise<T>,
+): Promise<T> {
+  call.runningFunction = { calls: new Set(), progressAt: time };
   runningCount += 1;
   try {
     return await storage.run(call, run);
   } finally {
-    call.children = undefined;
+    call.runningFunction = undefined;
     // Before Node 24, an enabled AsyncLocalStorage slows every promise in the process.
     if (--runningCount === 0) storage.disable();
+  }
+}
+
+/** A function that waits for a moving queue is not stuck, so the calls behind it keep waiting. */
+export function reportProgressToFunctions({ parent, deadline }: QueuedCall): void {
+  for (let outer = parent; outer?.runningFunction !== undefined; outer = outer.parent) {
+    if (!outer.deadline.hasClockOf(deadline)) continue;
+    const { runningFunction } = outer;
+    runningFunction.progressAt = Math.max(runningFunction.progressAt, deadline.startedAt);
   }
 }
 
@@ -29,6 +42,6 @@ export function warnAboutSlowFunction(): void {
   if (hasWarned) return;
   hasWarned = true;
   const problem =
-    "a call waited for most of its timeout for a modify or update function of its key, and then ran first";
+    "a modify or update function took as long as the timeout of a later call of its key, which ran first";
   process.emitWarning(`${problem}; keep such functions short`, { code: "EVERWRITE_SLOW_FUNCTION" });
 }

@@ -2,6 +2,7 @@
  * Implements `clear` in call order, without delaying later calls until it ends. A later call of a key that
  * the clear has yet to reach is preceded by that key's delete, and the clear then skips the key.
  */
+import { AsyncResource } from "node:async_hooks";
 import { deleteScannedKeys } from "../calls/clear.ts";
 import { listingQuorumOfClear } from "../calls/pages.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
@@ -11,7 +12,7 @@ import type { ClientDeps, PendingClear } from "./client-deps.ts";
 import { NameRange } from "./key-names.ts";
 import { keylessLane } from "./lane.ts";
 import type { QueuedCall, Task } from "./queued-call.ts";
-import { bucketPages, toScanSpec } from "./scan.ts";
+import { bucketPages, toScanSpec, waitForEarlierWrites } from "./scan.ts";
 import type { ScanPosition } from "./scan-cursor.ts";
 import type { ScanSpec } from "./scan-pages.ts";
 
@@ -37,7 +38,8 @@ export class Clear implements PendingClear, Task<number> {
     this.#scan = { ...toScanSpec(deps, bucket, { ...options, r }), bucket, keysOnly: true };
     this.range = new NameRange(bucket, this.#scan.range);
     this.#deps = deps;
-    this.#deleteKey = deleteKey;
+    // A delete must not count as a call of the function whose call has caused it.
+    this.#deleteKey = AsyncResource.bind(deleteKey);
   }
 
   /** Resolves with the number of deleted keys. */
@@ -84,7 +86,7 @@ export class Clear implements PendingClear, Task<number> {
 
   async *#keys(call: QueuedCall): AsyncGenerator<Key> {
     const scan = this.#scan;
-    await this.#deps.queue.waitForWrites((name) => this.range.has(name), scan, call);
+    await waitForEarlierWrites(this.#deps, scan, scan.bucket, call);
     for await (const entries of bucketPages(this.#deps, scan, scan.bucket, this.#position))
       for (const { key } of entries) yield key;
   }

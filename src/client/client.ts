@@ -6,7 +6,9 @@
 import {
   clearTimeout,
   performance,
+  setImmediate,
   setTimeout,
+  sleep,
 } from "../../native-free-engine/base/real-timers.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
@@ -81,7 +83,7 @@ export function connectWithOutageRetries(
   return openClient(endpoints, options, new OutageRetries(attemptMs));
 }
 
-/** Resolves once all calls that the client has made so far have ended. */
+/** Waits for the client's pending calls, and then for up to its timeout for further ones. */
 export function waitForCalls(client: Client): Promise<void> {
   return ClusterClient.waitForCalls(client as unknown as ClusterClient);
 }
@@ -166,8 +168,13 @@ class ClusterClient
     this.#local = local;
   }
 
-  static waitForCalls(client: ClusterClient): Promise<void> {
-    return client.#deps.queue.waitForCalls();
+  static async waitForCalls(client: ClusterClient): Promise<void> {
+    const { queue, timeoutMs } = client.#deps;
+    await queue.waitForCalls();
+    const deadline = performance.now() + timeoutMs;
+    // A listing requests its next page in a microtask.
+    await new Promise((resolve) => setImmediate(resolve));
+    while (!queue.isIdle && performance.now() < deadline) await sleep(1);
   }
 
   /** Waits for the ring, and for up to `dcWaitMs` for a node in the requested data centre. */

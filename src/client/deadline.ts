@@ -27,6 +27,10 @@ export class Deadline {
     return this.#hardAt !== undefined;
   }
 
+  hasClockOf(other: Deadline): boolean {
+    return this.#clock === other.#clock;
+  }
+
   /** Negative after the deadline. */
   remainingMs(now = performance.now()): number {
     if (this.#hardAt !== undefined) return this.#hardAt - now;

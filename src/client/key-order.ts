@@ -5,6 +5,9 @@
  */
 import { KeyEntry, KeyQueue, type QueuedCall } from "./queued-call.ts";
 
+/** Keeps a check of all waiting reads of a key linear in their number. */
+const skippedReadsMax = 64;
+
 export class KeyOrder {
   /** Oldest first. */
   readonly #queues = new Map<string, KeyQueue>();
@@ -42,19 +45,11 @@ export class KeyOrder {
     call.entry = undefined;
   }
 
-  /** Moves a blocked call ahead of the running functions of its keys. Returns false if none runs. */
-  passFunctions(call: QueuedCall, time: number): boolean {
-    let hasPassed = false;
-    for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
-      let holder = entry.queue.first!;
-      while (holder !== entry && holder.call.access !== "update") holder = holder.next!;
-      if (holder.call.children === undefined) continue;
-      unlink(entry);
-      link(entry, holder);
-      this.#grantFrom(entry, time);
-      hasPassed = true;
-    }
-    return hasPassed;
+  /** Moves the entry ahead of the result of `functionAhead`. */
+  pass(entry: KeyEntry, holder: KeyEntry, time: number): void {
+    unlink(entry);
+    link(entry, holder);
+    this.#grantFrom(entry, time);
   }
 
   /** Yields the matching keys that a call before `sequence` has yet to write. The queues may change meanwhile. */
@@ -113,6 +108,21 @@ export function batchOf(first: QueuedCall, accepts: (call: QueuedCall) => boolea
   return [...members];
 }
 
+/** Returns the entry of a running function, if that is the last call for which `entry` must wait. */
+export function functionAhead(entry: KeyEntry): KeyEntry | undefined {
+  let ahead = entry.previous;
+  for (let i = 0; i < skippedReadsMax && !entry.isWrite && ahead?.isWrite === false; i++)
+    ahead = ahead.previous;
+  return ahead?.call.runningFunction === undefined ? undefined : ahead;
+}
+
+export function namesWrittenBy(call: QueuedCall): string[] {
+  const names: string[] = [];
+  for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
+    if (entry.isWrite) names.push(entry.queue.name);
+  return names;
+}
+
 /** Whether an update waits behind this call of one key. */
 export function hasLaterUpdate(call: QueuedCall): boolean {
   for (let entry = call.entry?.next; entry !== undefined; entry = entry.next)
@@ -167,7 +177,7 @@ function waitsFor(call: QueuedCall, target: QueuedCall, visited: Set<QueuedCall>
     if (next === target) return true;
     if (visited.has(next)) continue;
     visited.add(next);
-    for (const child of next.children ?? []) stack.push(child);
+    for (const child of next.runningFunction?.calls ?? []) stack.push(child);
     if (next.state !== "blocked") continue;
     for (let entry = next.entry; entry !== undefined; entry = entry.sibling) {
       if (entry.isGranted) continue;

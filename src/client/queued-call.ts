@@ -1,4 +1,5 @@
 /** One call in a client's queue. A burst holds one for each call, so it must stay small. */
+import type { AsyncResource } from "node:async_hooks";
 import type { CallScope } from "./call.ts";
 import type { Deadline } from "./deadline.ts";
 
@@ -9,11 +10,21 @@ import type { Deadline } from "./deadline.ts";
 export type Access = "read" | "write" | "update";
 
 export interface Task<T = unknown> {
+  /** Set if the task runs no code of the caller. It then needs no async context. */
+  readonly isInternal?: true;
   /**
    * Must send its first request synchronously, so that the queue sees a full window. A task that returns
    * undefined ends or requeues the call itself.
    */
   run(call: QueuedCall): Promise<T> | undefined;
+}
+
+/** The caller's function of a `modify` or `update`, while it runs. */
+export interface RunningFunction {
+  /** The pending calls that it has made. */
+  readonly calls: Set<QueuedCall>;
+  /** Its start, or the last progress of a queue in which one of those waited. On the call clock. */
+  progressAt: number;
 }
 
 export class QueuedCall implements CallScope {
@@ -34,8 +45,9 @@ export class QueuedCall implements CallScope {
   blockedCount = 0;
   /** The call whose function made this one. */
   parent: QueuedCall | undefined;
-  /** Defined while the caller's function runs: the pending calls that it has made. */
-  children: Set<QueuedCall> | undefined;
+  runningFunction: RunningFunction | undefined;
+  /** The async context of a waiting call, in which the caller's functions and codecs must run. */
+  context: AsyncResource | undefined;
   /** The neighbours in a `ReadyCalls` list. */
   older: QueuedCall | undefined;
   newer: QueuedCall | undefined;

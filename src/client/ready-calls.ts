@@ -11,12 +11,12 @@ interface List {
 
 export class ReadyCalls {
   size = 0;
-  /** A burst with repeated keys keeps adding calls that were blocked. They must not hide a new one. */
-  readonly #lists: readonly [fresh: List, unblocked: List] = [{}, {}];
+  /** A burst keeps adding calls that were blocked, or that its functions make. They must not hide a new one. */
+  readonly #lists: readonly [fresh: List, followUps: List] = [{}, {}];
   #turn = 0;
 
-  add(call: QueuedCall, wasBlocked: boolean): void {
-    const list = this.#lists[wasBlocked ? 1 : 0];
+  add(call: QueuedCall, isFollowUp: boolean): void {
+    const list = this.#lists[isFollowUp ? 1 : 0];
     call.older = list.newest;
     if (list.newest === undefined) list.oldest = call;
     else list.newest.newer = call;

@@ -39,6 +39,7 @@ import {
   checkOptions,
 } from "./input.ts";
 import { NameRange } from "./key-names.ts";
+import type { QueuedCall } from "./queued-call.ts";
 import { foundFromScan } from "./results.ts";
 import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
 import {
@@ -93,14 +94,16 @@ export function scanBucket<T>(
 }
 
 /** A listing shows the writes that its client called before it, even if they were not awaited. */
-function waitForEarlierWrites(
+export function waitForEarlierWrites(
   { queue, clears }: ClientDeps,
   scan: ScanSpec,
   bucket: string,
+  call?: QueuedCall,
 ): Promise<void> {
   const range = new NameRange(bucket, scan.range);
-  const names = [...clears].flatMap((clear) => (clear.range.overlaps(range) ? [clear.name] : []));
-  return queue.waitForWrites((name) => range.has(name) || names.includes(name), scan);
+  const names = new Set<string>();
+  for (const clear of clears) if (clear.range.overlaps(range)) names.add(clear.name);
+  return queue.waitForWrites((name) => range.has(name) || names.has(name), scan, call);
 }
 
 export function exportEntries(

@@ -28,6 +28,7 @@ const expiryOptions = ["ttlMs", "expiresAt", "initialTtlMs"] as const;
 const batchSizeMax = 16_384;
 
 export class CombinableTask<Change, Result> implements Task<Result> {
+  readonly isInternal = true;
   readonly target: UpdateTarget;
   readonly change: Change;
   readonly options: IncrementOptions;

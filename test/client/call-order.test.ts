@@ -1,4 +1,5 @@
 /** Calls of one key take effect in call order, on a real three-node cluster. */
+import { AsyncLocalStorage } from "node:async_hooks";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { type Client, connect } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
@@ -112,11 +113,60 @@ test("a function's call passes a transaction that waits for that function", asyn
   expect([await modified, ...results.map(valueIn)]).toEqual([1, 11, 11]);
 });
 
+async function startModify(key: string) {
+  let modified: Promise<unknown>;
+  const finish = await new Promise((onStart) => {
+    modified = client.modify(key, () => new Promise(onStart));
+  });
+  return { modified, finish };
+}
+
+test("a read does not pass a write that waits for a slow function", async () => {
+  const { modified, finish } = await startModify("slow");
+  const set = client.set("slow", 2);
+  await expect(client.get("slow", { timeoutMs: 100 })).rejects.toMatchObject({
+    code: "OVERLOADED",
+  });
+  finish(1);
+  await Promise.all([modified, set]);
+});
+
+test("a function can list keys while a later clear waits for it", async () => {
+  const db = client.bucket("cleared");
+  const modified = db.modify("a", () => db.keys().toArray());
+  expect(await Promise.all([modified, db.clear()])).toEqual([[], 1]);
+});
+
+test("a function's read does not move a clear before an earlier transaction", async () => {
+  const db = client.bucket("consistent");
+  const results = await Promise.all([
+    db.modify("pair1", () => db.has("pair2")),
+    db.atomic(["pair1", "pair2"].map((key) => ({ type: "set", key, value: 1 }))),
+    db.clear({ prefix: "pair" }),
+    db.clear({ prefix: "pair" }),
+    db.keys({ prefix: "pair" }).toArray(),
+  ]);
+  expect(results.slice(2)).toEqual([2, 0, []]);
+});
+
+test("a waiting call runs its function and codec in its caller's async context", async () => {
+  const user = new AsyncLocalStorage();
+  onTestFinished(() => user.disable());
+  const valueEncoding = { encode: Buffer.from, decode: () => user.getStore() };
+  const calls = ["ann", "bob", "cy"].flatMap((name) =>
+    user.run(name, () => [
+      client.modify("context", () => user.getStore()),
+      client.get("context", { valueEncoding }).then(valueIn),
+    ]),
+  );
+  expect(await Promise.all(calls)).toEqual(["ann", "ann", "bob", "bob", "cy", "cy"]);
+});
+
 test("a read that a function awaits without having made it succeeds with a warning", async () => {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());
-  const modified = client.modify("shared", () => read);
-  const read = client.has("shared", { timeoutMs: 4_000 });
+  const { modified, finish } = await startModify("shared");
+  finish(await client.has("shared", { timeoutMs: 8_000 }));
   expect(await modified).toBe(false);
   expect(warn).toHaveBeenCalledWith(expect.any(String), { code: "EVERWRITE_SLOW_FUNCTION" });
 });

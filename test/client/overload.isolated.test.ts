@@ -56,7 +56,7 @@ function start(options = {}) {
   };
   const burst = (length: number, optionsOf = (_index: number) => ({})) =>
     Array.from({ length }, (_, i) => call(optionsOf(i)));
-  return { node, connection, call, burst };
+  return { node, queue, connection, call, burst };
 }
 
 function tally(outcomes: { is: string }[]): Record<string, number> {
@@ -99,6 +99,21 @@ test.each([
     expect(ok).toBeGreaterThan(300);
   },
 );
+
+test("a call behind a function keeps its timeout while the function's call waits its turn", async () => {
+  const { queue, burst, call } = start();
+  burst(240, () => ({ key: "busy" }));
+  const spec = { access: "update", lane: laneOf(true, false), bytes: 0, limits: {} };
+  const nested = () => queue.run({ ...spec, keys: "busy" }, { run: async () => {} });
+  const outer = queue.run(
+    { ...spec, keys: "outer" },
+    { run: (one) => queue.runFunction(one, nested) },
+  );
+  const later = call({ key: "outer" });
+  await advanceTime(13_000);
+  await outer;
+  expect(later.is).toBe("ok");
+});
 
 test("a signal ends waiting calls at once", async () => {
   const { burst, connection } = start();

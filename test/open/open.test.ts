@@ -40,6 +40,13 @@ test.each(Object.entries(contract))("in memory: %s", async (_, check) => {
   await check(await opened(":memory:"));
 });
 
+test("close waits for a listing that has begun", async () => {
+  const db = await opened(":memory:");
+  const calls = Promise.all([db.set("k", 1), db.keys().toArray()]);
+  await db.close();
+  expect((await calls)[1]).toEqual(["k"]);
+});
+
 describe("locations", () => {
   test.each([
     undefined,
