@@ -8,7 +8,7 @@ import { performance, queueMicrotask } from "../../native-free-engine/base/real-
 import { type Failed, lockTimeoutProblem } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { silentMsMax } from "../core/base/timeouts.ts";
-import { type Command, isWrite } from "../core/commands.ts";
+import { type Command, isWrite, resultBytesOf } from "../core/commands.ts";
 import { type ClusterCode, ClusterError } from "../errors.ts";
 import { AbandonedTransactions } from "./abandoned-transactions.ts";
 import { AbortWatch } from "./abort-watch.ts";
@@ -174,8 +174,13 @@ export class CallDispatcher {
   }
 
   /** A call that waits behind others keeps its default timeout while they are being served. */
-  #restartTimeout({ request: { deadline, lane }, attemptCount }: Call): void {
-    if (attemptCount === 0) deadline.restart(this.progress[lane]!.servedAt);
+  #restartTimeout(call: Call): void {
+    const { deadline, lane } = call.request;
+    if (call.attemptCount === 0) deadline.restart(this.progress[lane]!.servedAt);
+    // The size of a reply is unknown in advance, so reads of large values also queue in the node.
+    for (const { window, sentAt } of call.attempts)
+      if (window.lastServed.sentAt <= sentAt && !hasSideEffects(call))
+        deadline.restart(window.lastServed.time);
   }
 
   #commandAt(call: Call, now: number): Command {
@@ -223,6 +228,7 @@ export class CallDispatcher {
       this.progress[lane]!.recordReply(time, Math.min(waitedMs, time - deadline.startedAt));
       // The request has waited in the node behind this client's burst. The call's next one will too.
       if (this.#waitingCalls[lane]!.size > 0) deadline.restart(time);
+      attempt.window.recordServed(attempt.sentAt, time, resultBytesOf(result));
       attempt.window.recordReply(now, attempt, deadline.timeoutMs);
     }
     this.#scheduleDispatch(lane);
@@ -274,6 +280,16 @@ export class CallDispatcher {
     }
     if (!maySendAgain) {
       this.#fail(call, callFailedError(call, failed));
+      return;
+    }
+    // The node's deadline has passed, but the call's has moved since.
+    if (
+      failed.code === "READ_TIMEOUT" &&
+      !hasSideEffects(call) &&
+      hasMoved(deadline, attempt, now)
+    ) {
+      call.triedConnections = [];
+      this.#tryDispatch(call, now);
       return;
     }
     const isOverload = failed.retry === "back-off" && !failed.message.includes(lockTimeoutProblem);
@@ -370,7 +386,7 @@ export class CallDispatcher {
     this.#hedging.budget.recordRead();
     for (const call of [...this.#calls]) {
       if (this.#calls[call.index] !== call) continue;
-      if (call.attemptCount === 0 && !this.#heldCalls.has(call)) this.#restartTimeout(call);
+      if (!this.#heldCalls.has(call)) this.#restartTimeout(call);
       if (call.request.deadline.remainingMs(now) <= 0) this.#onTimeout(call, now);
       else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
       else {
@@ -430,6 +446,12 @@ export class CallDispatcher {
 /** Exponential backoff with jitter, so that failed calls do not all retry at the same time. */
 function backoffDelayMs(tries: number): number {
   return Math.min(backoffMsMax, backoffMsMin * 2 ** (tries - 1)) * (0.5 + Math.random() / 2);
+}
+
+/** Whether the deadline is now much later than the one that the attempt carried. */
+function hasMoved(deadline: Deadline, { sentAt }: CallAttempt, now: number): boolean {
+  const { timeoutMs } = deadline;
+  return isLate(now - sentAt + deadline.remainingMs(now) - timeoutMs, timeoutMs);
 }
 
 function isSet({ request: { command } }: Call): boolean {

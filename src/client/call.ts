@@ -109,7 +109,7 @@ export class CallAttempt implements ReplyListener {
     this.connection = connection;
     this.sentAt = sentAt;
     this.window = connection.windows[call.request.lane]!;
-    this.cost = requestCostOf(payloadBytesOf(call.request.command));
+    this.cost = requestCostOf(payloadBytesOf(call.request.command) + this.window.replyBytes);
     this.load = this.window.add(this.cost);
   }
 

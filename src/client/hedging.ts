@@ -78,7 +78,8 @@ export class Hedging {
     const isFailover =
       (isSilent && now - target.lastReceivedAt <= responsiveWithinMs) ||
       (isStuck && target.latencyMs < failoverMs);
-    if (!isFailover && !this.budget.tryAcquire(cost)) return undefined;
+    const tokens = Math.max(cost, Math.min(hedgeCostMax, last.cost));
+    if (!isFailover && !this.budget.tryAcquire(tokens)) return undefined;
     const avoidMs = Math.max(avoidSlowNodeMsMin, 2 * delayMs);
     connection.avoidUntil = Math.max(connection.avoidUntil, now + avoidMs);
     return target;

@@ -30,6 +30,10 @@ export function requestCostOf(payloadBytes: number): number {
 }
 
 export class RequestWindow {
+  /** A moving average of the size of the values in replies. It predicts the cost of a read. */
+  replyBytes = 0;
+  /** When the last served request was sent, and when it was served on the call clock. */
+  readonly lastServed = { sentAt: Number.POSITIVE_INFINITY, time: 0 };
   #size = initialWindow;
   #inFlight = 0;
   /** The latency without a queue: the lowest since the window was last small. */
@@ -69,6 +73,12 @@ export class RequestWindow {
     else if (isSlow) this.#size = Math.max(initialWindow, this.#size - cost / 2);
     // A reply under a light load does not show that the node can take more.
     else if (2 * load > this.#size) this.#size = Math.min(windowMax, this.#size + growth);
+  }
+
+  recordServed(sentAt: number, time: number, replyBytes: number): void {
+    this.lastServed.sentAt = sentAt;
+    this.lastServed.time = time;
+    this.replyBytes += (replyBytes - this.replyBytes) / 8;
   }
 
   /** Shrinks the window towards what the node has accepted. */

@@ -527,3 +527,16 @@ export function shiftSendTime<C extends Command>(command: C, byMs: Millis, now: 
   copy.sent = { at: at + byMs, deadlineAt: deadlineAt + byMs, arrivedAt: now, caller, isAwaited };
   return copy as C;
 }
+
+/** The size of the values that a result carries. */
+export function resultBytesOf(result: Result): number {
+  let bytes = 0;
+  if (result.kind === "found") for (const value of result.values) bytes += value.length;
+  else if (result.kind === "page") {
+    for (const { versions } of result.entries)
+      for (const { value } of versions.siblings) bytes += value.length;
+  } else if (result.kind === "atomic")
+    for (const { value } of result.results) bytes += value?.length ?? 0;
+  else result.kind satisfies "stored" | "step" | "changes" | "answer" | "failed";
+  return bytes;
+}

@@ -11,7 +11,7 @@ import {
   putCommand,
   requestFor,
 } from "./fake-connections.ts";
-import { stored } from "./fake-node.ts";
+import { found, refusal, stored } from "./fake-node.ts";
 
 let close = () => {};
 
@@ -113,6 +113,21 @@ test("a call behind a function keeps its timeout while the function's call waits
   await advanceTime(13_000);
   await outer;
   expect(later.is).toBe("ok");
+});
+
+test("a burst of large reads completes, although the first window outlasts the node's deadline", async () => {
+  const { node, burst, connection } = start();
+  node.serves = () => false;
+  const all = burst(100, () => ({ command: getCommand }));
+  const large = found("x".repeat(1 << 20));
+  for (let at = 0; at < connection.sent.length; at++) {
+    const isExpired = at >= 24 && at < 64;
+    if (!isExpired) await advanceTime(200);
+    connection.answer(isExpired ? refusal("READ_TIMEOUT") : large, at);
+    await advanceTime(1);
+    if (at > 64) expect(connection.sent.length - at).toBeLessThan(10);
+  }
+  expect(tally(all)).toEqual({ ok: 100 });
 });
 
 test("a signal ends waiting calls at once", async () => {

@@ -3,7 +3,7 @@
  * a reply is known only after the read, so the window uses the sizes of recent replies. A large
  * reply that finds the buffer overfull is discarded, and its read runs again later.
  */
-import type { Result } from "../../core/commands.ts";
+import { type Result, resultBytesOf } from "../../core/commands.ts";
 
 /** Starts a get or a scan. `hasWaited` is true if the read was queued. */
 export type StartRead = (hasWaited: boolean) => void;
@@ -45,7 +45,7 @@ export class ReadWindow {
 
   /** Records a read's result. Returns false if it must be discarded; the read is then queued. */
   finish(start: StartRead, result: Result, unsentBytes: number): boolean {
-    const bytes = valueBytesOf(result);
+    const bytes = resultBytesOf(result);
     this.#runningCount -= 1;
     this.#expectedReplyBytes = Math.max(
       bytes,
@@ -76,16 +76,4 @@ export class ReadWindow {
     const expectedBytes = this.#runningCount * this.#expectedReplyBytes;
     return this.#runningCount < runningReadsMax && unsentBytes + expectedBytes < pauseBytes;
   }
-}
-
-function valueBytesOf(result: Result): number {
-  let bytes = 0;
-  if (result.kind === "found") for (const value of result.values) bytes += value.length;
-  else if (result.kind === "page") {
-    for (const { versions } of result.entries)
-      for (const { value } of versions.siblings) bytes += value.length;
-  } else if (result.kind === "atomic")
-    for (const { value } of result.results) bytes += value?.length ?? 0;
-  else result.kind satisfies "stored" | "step" | "changes" | "answer" | "failed";
-  return bytes;
 }
