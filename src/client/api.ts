@@ -117,7 +117,7 @@ export interface ConnectOptions {
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Maximum number of pending calls, besides those that wait for an earlier call of their key. Further
+   * Maximum number of pending calls, besides sets and other updates that wait for their key. Further
    * calls fail with OVERLOADED. Default: as many as fit in a third of the heap limit.
    */
   readonly requestsMax?: number | undefined;

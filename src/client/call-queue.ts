@@ -74,8 +74,8 @@ export class CallQueue {
   readonly #now = (): number => this.#dispatcher.clock.timeAt(performance.now());
   #sequence = 0;
   #pendingCount = 0;
-  /** The ready calls that count against `requestsMax`. */
-  #readyCount = 0;
+  /** The waiting calls that count against `requestsMax`. */
+  #countedCalls = 0;
   #nextLane = 0;
   #isStartScheduled = false;
   #nextCheckAt = Number.POSITIVE_INFINITY;
@@ -138,8 +138,8 @@ export class CallQueue {
   }
 
   /** Returns the error for a new call or batch, if the queue is full. */
-  checkRoom(lane: number, isBlocked = false): ClusterError | undefined {
-    const isFull = !isBlocked && this.#dispatcher.pendingCount + this.#readyCount >= this.#callsMax;
+  checkRoom(lane: number, counts = true): ClusterError | undefined {
+    const isFull = counts && this.#dispatcher.pendingCount + this.#countedCalls >= this.#callsMax;
     const message = isFull
       ? `${this.#callsMax} calls are pending; wait for some to finish, or raise requestsMax`
       : this.#lanes[lane]!.memory.check();
@@ -258,7 +258,9 @@ export class CallQueue {
     const { lane, deadline, isInBatch } = call;
     const { ready } = this.#lanes[lane]!;
     const isBlocked = call.blockedCount > 0;
-    const refusal = isInBatch ? undefined : this.checkRoom(lane, isBlocked);
+    // Released clients accept any number of updates of one key, which share requests.
+    call.isCounted = !isInBatch && !(isBlocked && call.access === "update");
+    const refusal = isInBatch ? undefined : this.checkRoom(lane, call.isCounted);
     const hasRoom = isInBatch ? this.#hasRoom(lane) : !this.#dispatcher.isSaturated(lane);
     if (refusal !== undefined) this.fail(call, refusal);
     else if (!isBlocked && !isDeferred && ready.size === 0 && hasRoom) this.#start(call);
@@ -294,7 +296,6 @@ export class CallQueue {
   #makeReady(call: QueuedCall, isFollowUp: boolean): void {
     call.state = "ready";
     this.#lanes[call.lane]!.ready.add(call, isFollowUp);
-    if (!call.isInBatch) this.#readyCount += 1;
     this.#scheduleStart();
   }
 
@@ -343,6 +344,7 @@ export class CallQueue {
     call.state = "blocked";
     this.#lanes[call.lane]!.memory.add(call.bytes);
     this.#waiting.add(call);
+    if (call.isCounted) this.#countedCalls += 1;
     if (call.signal !== undefined) this.#aborts.add(call.signal, call);
     this.#scheduleCheck(call, now);
   }
@@ -352,9 +354,8 @@ export class CallQueue {
     const { ready, memory } = this.#lanes[call.lane]!;
     memory.add(-call.bytes);
     if (call.signal !== undefined) this.#aborts.delete(call.signal, call);
-    if (call.state !== "ready") return;
-    ready.delete(call);
-    if (!call.isInBatch) this.#readyCount -= 1;
+    if (call.state === "ready") ready.delete(call);
+    if (call.isCounted) this.#countedCalls -= 1;
   }
 
   #end(call: QueuedCall, progressAt: () => number): void {
@@ -425,7 +426,7 @@ export class CallQueue {
     const { code, message } = this.#dispatcher.describeWait(deadline);
     if (state === "ready" || code !== "OVERLOADED") return this.#refusal(code, message);
     const problem = `earlier calls of this key took more than ${deadline.timeoutMs} ms`;
-    const remedy = "start fewer at once, or raise timeoutMs";
+    const remedy = "see their errors, or raise timeoutMs";
     return this.#refusal(
       code,
       `${problem}; ${remedy}. An update function must not write its own key`,

@@ -52,10 +52,13 @@ export class Clear implements PendingClear, Task<number> {
     try {
       return await queue.run({ ...spec, limits: this.#scan, isInBatch: true }, this);
     } catch (cause) {
-      if (this.#earlyDeletes.size === 0 || !isClusterError(cause)) throw cause;
-      throw new ClusterError(cause.code, cause.message, { applied: "maybe", cause });
-    } finally {
       clears.delete(this);
+      const early = await Promise.allSettled(this.#earlyDeletes.values());
+      const isUnchanged = early.every(
+        (one) => one.status === "rejected" && one.reason?.applied === "no",
+      );
+      if (isUnchanged || !isClusterError(cause)) throw cause;
+      throw new ClusterError(cause.code, cause.message, { applied: "maybe", cause });
     }
   }
 

@@ -39,6 +39,8 @@ export class QueuedCall implements CallScope {
   /** The memory that the call is charged for while it waits. */
   bytes = 0;
   isInBatch = false;
+  /** Whether the call counts against `requestsMax` while it waits. */
+  isCounted = false;
   /** The first of the call's entries, one for each key. */
   entry: KeyEntry | undefined;
   /** The entries that are not granted yet. */

@@ -216,6 +216,14 @@ test.each([2, 300])(
   },
 );
 
+test("requestsMax counts the reads that wait for a key, but not its updates", async () => {
+  const { burst } = start({ requestsMax: 10 });
+  const updates = burst(20, () => ({ key: "key" }));
+  const reads = burst(20, () => ({ key: "key", command: getCommand }));
+  await advanceTime(2_000);
+  expect([tally(updates), tally(reads)]).toEqual([{ ok: 20 }, { ok: 9, "OVERLOADED no": 11 }]);
+});
+
 test("writes beyond the memory limit are refused at once, and reads are not", async () => {
   const { burst, call } = start();
   const all = burst(300, () => ({ bytes: 64 << 20 }));
