@@ -5,10 +5,10 @@
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
-import type { BurstPlan } from "./client/call-bursts.ts";
 import type { CallMix } from "./client/caller.ts";
 import type { LoadPlan } from "./client/fixed-rate-load.ts";
 import { operationNames } from "./client/operations.ts";
+import type { BurstPlan } from "./client/workload.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
 import { lastingFaultNames } from "./faults/lasting.ts";
 import { dataCentres } from "./faults/membership.ts";

@@ -7,17 +7,7 @@ import { isClusterError } from "../../../src/errors.ts";
 import { cpuCosts } from "../harness/cpu-costs.ts";
 import { faultConditions, settleMs } from "../model/conditions.ts";
 import { unlessFailed } from "./register.ts";
-import type { Workload, WorkloadDeps } from "./workload.ts";
-
-export interface BurstPlan {
-  readonly calls: number;
-  readonly clients: number;
-  readonly isConsistent: boolean;
-  /** Undefined for the default timeout. */
-  readonly timeoutMs: number | undefined;
-  /** The burst starts with the first fault or change after this time, or a second later without one. */
-  readonly afterMs: number;
-}
+import type { BurstPlan, Workload, WorkloadDeps } from "./workload.ts";
 
 const bucketName = "burst";
 const utf8 = { valueEncoding: "utf8" } as const;

@@ -3,13 +3,23 @@ import type { Client, ConnectOptions } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { Conditions } from "../model/conditions.ts";
-import type { Situation } from "../situation.ts";
+import type { BucketKind } from "../model/history.ts";
 import type { ClientNetwork } from "./client-network.ts";
+
+export interface BurstPlan {
+  readonly calls: number;
+  readonly clients: number;
+  readonly isConsistent: boolean;
+  /** Undefined for the default timeout. */
+  readonly timeoutMs: number | undefined;
+  /** The burst starts with the first fault or change after this time, or a second later without one. */
+  readonly afterMs: number;
+}
 
 export interface WorkloadDeps {
   readonly network: ClientNetwork;
   readonly conditions: Conditions;
-  readonly situation: Situation;
+  readonly situation: { readonly buckets: readonly BucketKind[]; readonly burst: BurstPlan };
   readonly random: Random;
   readonly client: Client;
   /** A second client, for concurrent calls. */
