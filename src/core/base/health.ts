@@ -113,7 +113,7 @@ export interface HealthView {
    * wait at least this long, or that work would keep the cluster overloaded.
    */
   readonly overloadMs: Millis;
-  /** The latency of a request that round trips explain, and syncs if it needs a disk. */
+  /** The latency of a request that round trips and waits for a core explain, and syncs if it needs a disk. */
   baseLatencyMs(needs: "disk" | "memory"): Millis;
   /** Rises whenever another owner may have taken over from this node unnoticed. */
   readonly contactVersion: number;

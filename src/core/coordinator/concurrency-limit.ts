@@ -12,7 +12,7 @@ import { queueingMsTarget } from "../base/timeouts.ts";
 /** The limit of a cold node, in requests with small values. */
 export const initialLimit = 64;
 /** Small batches cost throughput, so the limit falls below its initial value only at this multiple of the target. */
-const lowLimitTolerance = 1.5;
+const lowLimitTolerance = 1.25;
 const limitMin = initialLimit / 4;
 /** The target latency is at most this fraction of a request's timeout. */
 const timeoutFractionMax = 0.35;
@@ -57,6 +57,11 @@ export class ConcurrencyLimit {
   }
 
   tick(now: Millis): void {
+    // The latency of a past overload or outage does not predict the next burst.
+    if (this.#runningCost === 0 && now >= this.#probeAt) {
+      this.#limit = Math.max(initialLimit, this.#limit);
+      this.latencyMs = 0;
+    }
     const { lateMs } = this.#deps.loop;
     if (lateMs < this.#longestTurnMs && now - this.#longestTurnAt <= this.latencyMs) return;
     this.#longestTurnMs = lateMs;
@@ -73,8 +78,6 @@ export class ConcurrencyLimit {
   }
 
   start(now: Millis, cost: number): Running {
-    if (this.#runningCost === 0 && now >= this.#probeAt)
-      this.#limit = Math.max(initialLimit, this.#limit);
     const limit = this.#limit;
     if (this.#usedCost < limit) this.#delayProbe(now);
     this.#probeAt = Math.max(this.#probeAt, now + cost * probeIntervalMs);
@@ -95,7 +98,7 @@ export class ConcurrencyLimit {
     if (position < this.#succeededPosition - running.limit) return;
     this.#succeededPosition = Math.max(this.#succeededPosition, position);
     const ms = now - startedAt;
-    const weight = this.#runningCost === 0 ? 0.5 : cost / this.#limit / 2;
+    const weight = this.#runningCost === 0 ? 0.5 : Math.min(1, cost / this.#limit);
     this.latencyMs = Math.max(ms, this.latencyMs + weight * (ms - this.latencyMs));
     this.#delayProbe(now);
     const { baseLatencyMs } = this.#deps;

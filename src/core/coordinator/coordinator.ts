@@ -114,6 +114,10 @@ export class Coordinator {
     now: () => this.#now,
     wallTime: () => this.#deps.wallTime(this.#now),
     hasOwnerSets: () => supports(this.#deps.ring().state, "ownerSets"),
+    readCoversDelay: ({ key, readFirst }) => {
+      const { r, resolver } = requestDefaultsOf(this.#deps, key.bucket);
+      return resolver !== "lww" && (readFirst?.r ?? r) >= Math.max(r, 2);
+    },
     hasSiblingRoles: () => supports(this.#deps.ring().state, "siblingRoles"),
     run: (command, answer, caller) =>
       this.#routeRequest(this.#now, command, answer, localOrigin(caller)),

@@ -14,7 +14,7 @@ import { commitMarginMsMax, peerTimeoutMs, replyMarginMs, retryMs } from "../bas
 import { ConcurrencyLimit, type ConcurrencyLimitDeps, type Running } from "./concurrency-limit.ts";
 
 /** Fraction of its timeout that a request may spend queued. */
-const queueTimeFractionMax = 0.5;
+const queueTimeFractionMax = 0.7;
 /** Under overload, a write starts only if it has this multiple of the recent latency left. */
 const latencyFactor = 2;
 /** That time is at most this fraction of the callers' longest timeout, so that some writes still start. */
@@ -214,7 +214,9 @@ export class LoadShedder {
 
   #cannotFinish(now: Millis, { key, deadlineAt }: Admission, delayMs: Millis = 0): boolean {
     if (key === undefined || now >= this.#overloadedUntil) return false;
-    const runningMs = Math.max(latencyFactor * this.#limit.latencyMs, this.#deps.baseLatencyMs());
+    // An election or a stall can raise the latency for one round trip, so it claims at most half.
+    const recentMs = Math.min(latencyFactor * this.#limit.latencyMs, this.#longestTimeoutMs / 2);
+    const runningMs = Math.max(recentMs, this.#deps.baseLatencyMs());
     const neededMs = runningMs + commitMarginMsMax;
     return (
       deadlineAt - now - delayMs < Math.min(neededMs, neededFractionMax * this.#longestTimeoutMs)

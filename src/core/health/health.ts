@@ -90,9 +90,13 @@ export class Health implements HealthView {
   baseLatencyMs(needs: "disk" | "memory"): Millis {
     // A busy node's pings wait for its own work.
     const roundTripMs = this.delays.isBusy ? 0 : this.#roundTripMs;
-    if (needs === "memory") return roundTripMs;
+    if (needs === "memory") return roundTripMs + this.delays.foreignDelayMs / 2;
     // A write reads first. At two nodes in turn, it may then wait for a running sync and its own.
-    return 2 * roundTripMs + 4 * Math.max(this.delays.lastWriteMs, this.#peerDiskMs);
+    return (
+      2 * roundTripMs +
+      this.delays.foreignDelayMs +
+      4 * Math.max(this.delays.lastWriteMs, this.#peerDiskMs)
+    );
   }
 
   causeOf(node: NodeId): HealthCause | undefined {

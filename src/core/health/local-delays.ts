@@ -38,6 +38,7 @@ export class LocalDelays {
   lastWriteMs: Millis = 0;
   /** True if the last write was slow or failed, so that an idle node must write to learn whether that lasts. */
   needsDiskProbe = false;
+  #pauseWaitMs: Millis = 0;
   #isNodeSlow = false;
   #isDiskSlow = false;
   /** One write at a time is timed. Its time leaves out pauses and long turns of the event loop. */
@@ -57,6 +58,11 @@ export class LocalDelays {
     if (this.#keepsFailing) return "stalled-disk";
     if (this.#isDiskSlow) return "slow-disk";
     return this.#isNodeSlow ? "slow-node" : undefined;
+  }
+
+  /** The part of a request's latency that this node's own work does not explain, as on shared cores. */
+  get foreignDelayMs(): Millis {
+    return tuning.writeLatencyFactor * this.#pauseWaitMs;
   }
 
   onWriteStarted(now: Millis, ticket: Ticket): void {
@@ -90,6 +96,7 @@ export class LocalDelays {
     // A request meets a pause in proportion to its length, and then waits for half of it.
     const meanWaitMs = (squares: number): Millis => squares / 2 / elapsedMs;
     this.totalLatency.add(Math.max(roundTripMs, meanWaitMs(lateSquares)));
+    this.#pauseWaitMs = Math.min(tuning.latencyMarginMs, meanWaitMs(pauseSquares));
     this.#latency.add(Math.max(roundTripMs - 2 * lateMsMax, meanWaitMs(pauseSquares)));
     if (writeMsMax !== undefined) this.disk.add(writeMsMax);
     const limitOf = (name: "latencyMs" | "diskMs"): Millis =>

@@ -15,6 +15,7 @@
 import { asUncertain, type Failed, failed } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
+import { silentOwnerMs } from "../base/timeouts.ts";
 import {
   copyPut,
   type PutCommand,
@@ -48,6 +49,8 @@ export interface SetDeps {
   /** Whether every member deduplicates a set in the owner's queue. */
   hasOwnerSets(): boolean;
   hasSiblingRoles(): boolean;
+  /** Whether the set's read sees all that the check of a late put would (late-put.ts). */
+  readCoversDelay(set: PutCommand): boolean;
   runAtOwner(command: UpdateCommand, answer: ResultCallback, caller?: CallerId): void;
 }
 
@@ -96,6 +99,10 @@ export function coordinateSet(
       put.context = seen;
       put.fastest = coordinator;
       put.readFirst = undefined;
+      // The wait before the read is checked. Under overload, a second check would cost most sets two reads.
+      const hasWaited = sent !== undefined && sent.arrivedAt - sent.at > silentOwnerMs;
+      if (hasWaited && !degraded && isNew() && !put.operation.retried && deps.readCoversDelay(set))
+        put.sent = { ...sent, at: sent.arrivedAt };
       // After an earlier attempt, the counts that were read may follow this set.
       if (!set.olderSiblings?.length && isNew() && seen === context) {
         const { counted, versions } = found.stored!;

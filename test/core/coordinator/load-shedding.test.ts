@@ -177,6 +177,14 @@ describe("overload", () => {
     expect(node.send(1, { timeoutMs: 400 })[0].startedAt).toBe(node.now);
   });
 
+  test("the latency of an earlier burst refuses no write of the next", () => {
+    const node = new ModelNode();
+    node.send(64);
+    while (node.now < 5_000) node.step(Infinity, { syncMs: 2_000 });
+    node.send(100);
+    expect(node.send(1, { timeoutMs: 500 })[0].refusal).toBeUndefined();
+  });
+
   test("a running write is refused if an election has left no time for two syncs", () => {
     const node = new ModelNode({ syncMs: 500 });
     const [{ admission }] = node.send(100, { timeoutMs: 2_000 });
