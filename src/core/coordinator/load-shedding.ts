@@ -10,11 +10,17 @@ import type { Key } from "../base/key.ts";
 import { KeyTable } from "../base/key-table.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type { Random } from "../base/random.ts";
-import { commitMarginMsMax, peerTimeoutMs, replyMarginMs, retryMs } from "../base/timeouts.ts";
+import {
+  commitMarginMsMax,
+  peerTimeoutMs,
+  replyMarginMs,
+  retryMs,
+  silentMsMax,
+} from "../base/timeouts.ts";
 import { ConcurrencyLimit, type ConcurrencyLimitDeps, type Running } from "./concurrency-limit.ts";
 
-/** Fraction of its timeout that a request may spend queued. */
-const queueTimeFractionMax = 0.7;
+/** A waiting request keeps this fraction of its time for running. With a short timeout, it keeps half. */
+const runningFractionMin = 0.3;
 /** Under overload, a write starts only if it has this multiple of the recent latency left. */
 const latencyFactor = 2;
 /** That time is at most this fraction of the callers' longest timeout, so that some writes still start. */
@@ -157,7 +163,8 @@ export class LoadShedder {
   checkBeforeWrite(now: Millis, request: Admission): Failed | undefined {
     if (request.key === undefined || now >= this.#overloadedUntil) return undefined;
     // The read is done, and the owners sync in parallel.
-    const neededMs = this.#deps.baseLatencyMs() / 2 + commitMarginMsMax;
+    const recentMs = Math.min(this.#limit.latencyMs, this.#longestTimeoutMs / 4);
+    const neededMs = Math.max(recentMs, this.#deps.baseLatencyMs() / 2) + commitMarginMsMax;
     const hasTime =
       request.deadlineAt - now >= Math.min(neededMs, neededFractionMax * request.timeoutMs);
     return hasTime ? undefined : this.#refusalOf(now, request);
@@ -200,7 +207,9 @@ export class LoadShedder {
 
   #refuseIfOutOfTime(now: Millis, request: Admission): boolean {
     const { queuedAt, deadlineAt } = request;
-    const hasWaitedTooLong = now - queuedAt > queueTimeFractionMax * (deadlineAt - queuedAt);
+    const totalMs = deadlineAt - queuedAt;
+    const keptMs = Math.max(runningFractionMin * totalMs, Math.min(totalMs / 2, silentMsMax));
+    const hasWaitedTooLong = deadlineAt - now < keptMs;
     const waiter = request.waiter!;
     const refusal =
       hasWaitedTooLong || this.#cannotFinish(now, request)
