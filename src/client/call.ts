@@ -31,6 +31,8 @@ export interface CallScope {
 
 export interface CallRequest extends CallScope {
   readonly command: Command;
+  /** The distinct keys of a transaction. */
+  readonly keyCount?: number;
   /** The high 32 bits of the key's hash, which select the partition. Undefined means any node. */
   readonly position: Pick<Key, "high"> | undefined;
   /** The key's bucket. `home` is set if it is consistent, and follows the client's ring. */
@@ -109,7 +111,8 @@ export class CallAttempt implements ReplyListener {
     this.connection = connection;
     this.sentAt = sentAt;
     this.window = connection.windows[call.request.lane]!;
-    this.cost = requestCostOf(payloadBytesOf(call.request.command) + this.window.replyBytes);
+    const { command, keyCount } = call.request;
+    this.cost = requestCostOf(payloadBytesOf(command) + this.window.replyBytes, keyCount);
     this.load = this.window.add(this.cost);
   }
 

@@ -15,6 +15,8 @@ export const initialWindow = 64;
 const windowMin = 4;
 /** A request counts once more for each of these. */
 const bytesPerRequest = 8 << 10;
+/** A transaction counts once per key, but one that waits for a lock must not fill a window alone. */
+const keyCostMax = initialWindow - windowMin;
 /** A faster reply always lets the window grow. */
 const targetMsMin = 60;
 /** After a refusal, the window grows at this fraction of its usual rate, for `recoveryMs`. */
@@ -25,8 +27,8 @@ export function isLate(ms: number, timeoutMs: number): boolean {
   return ms > timeoutMs / 4;
 }
 
-export function requestCostOf(payloadBytes: number): number {
-  return 1 + Math.floor(payloadBytes / bytesPerRequest);
+export function requestCostOf(payloadBytes: number, keyCount = 1): number {
+  return Math.min(keyCount, keyCostMax) + Math.floor(payloadBytes / bytesPerRequest);
 }
 
 export class RequestWindow {

@@ -137,6 +137,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     const command = atomicCommand(operations, newOperation(), 0);
     const { result } = await this.#deps.calls.run({
       command: partSizes === undefined ? command : { ...command, partSizes },
+      keyCount: new Set(operations.map(({ key }) => toMapKey(key))).size,
       position: command.key,
       bucket: new KeyRequests(command.key.bucket, this.#deps),
       signedContext: undefined,
