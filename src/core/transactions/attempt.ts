@@ -46,6 +46,11 @@ export class Attempt {
     this.latest = members.reduce((a, b) => (b.deadlineAt > a.deadlineAt ? b : a));
   }
 
+  /** The time to allow for the commit. On a busy node, it can take longer than the last lock. */
+  commitMsFor({ command }: Transaction): Millis {
+    return this.stepMs + Math.min(this.stepMs, command.deadlineMs / 10);
+  }
+
   /** The total size of those of the keys' values that are known. */
   valueBytesOf(names: readonly string[]): number {
     let bytes = 0;

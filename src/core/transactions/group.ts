@@ -348,7 +348,7 @@ export class Group {
       lockingMs: now() - attempt.startedAt,
       // A commit that outlasts the timeout would leave the caller with `applied: "maybe"`.
       checkTimeToCommit: (member) =>
-        this.#hasWaited(member) && now() + attempt.stepMs > member.deadlineAt
+        this.#hasWaited(member) && now() + attempt.commitMsFor(member) > member.deadlineAt
           ? keysHeldFailure(member)
           : undefined,
       exclude: (member, failure) => this.#exclude(member, failure),

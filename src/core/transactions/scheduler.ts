@@ -4,9 +4,10 @@
  * These decisions affect only progress: the leaders' locks isolate the groups.
  */
 
+import { setBounded } from "../base/bounded-map.ts";
 import { CallerCounts } from "../base/caller-counts.ts";
 import { type Failed, failed, overloaded } from "../base/failure.ts";
-import type { Millis } from "../base/ids.ts";
+import type { CallerId, Millis } from "../base/ids.ts";
 import { groupOperationsMax, groupTransactionsMax, requestsMax } from "../base/limits.ts";
 import { retryMs } from "../base/timeouts.ts";
 import { groupKeysMaxFor } from "../updates/atomic.ts";
@@ -36,6 +37,8 @@ export class Scheduler implements GroupScheduler {
   readonly #running = new Map<Group, Running>();
   readonly #waiting = new Set<Transaction>();
   readonly #callers = new CallerCounts();
+  /** When each caller's last group started. */
+  readonly #servedAt = new Map<CallerId, Millis>();
   /** The transactions of light callers that found their keys free. They pass those that wait for a limit. */
   readonly #light = new Set<Transaction>();
   /** Keys are named by the result of `toMapKey`. */
@@ -89,7 +92,7 @@ export class Scheduler implements GroupScheduler {
 
   #startReady(ready: Backlog): void {
     while (ready.size > 0) {
-      const first = this.#firstLightIn(ready) ?? ready.first!;
+      const first = this.#firstLightIn(ready) ?? this.#nextInTurn(ready);
       if (!this.#hasRoomFor(first)) return;
       if (!this.#mayTakeKeys(first, first)) {
         ready.delete(first);
@@ -101,6 +104,17 @@ export class Scheduler implements GroupScheduler {
   #firstLightIn(ready: Backlog): Transaction | undefined {
     for (const transaction of this.#light) if (ready.has(transaction)) return transaction;
     return undefined;
+  }
+
+  /** Callers take turns. In arrival order, a client could get no reply for a whole timeout. */
+  #nextInTurn(ready: Backlog): Transaction {
+    let [next, earliest, passedCount] = [ready.first!, Infinity, 0];
+    for (const one of ready.oldestFirst()) {
+      if (one.arrivedAt >= earliest || passedCount++ === passedMax) break;
+      const since = Math.max(one.arrivedAt, this.#servedAt.get(one.caller) ?? 0);
+      if (since < earliest) [next, earliest] = [one, since];
+    }
+    return next;
   }
 
   tick(now: Millis): void {
@@ -290,6 +304,7 @@ export class Scheduler implements GroupScheduler {
       stalled.every((name) => other.keys.has(name)) &&
       this.#mayTakeKeys(other, first);
     this.#dequeue(first);
+    setBounded(this.#servedAt, first.caller, this.#deps.now(), requestsMax);
     for (const name of names) {
       let passedCount = 0;
       for (const other of this.#backlogs.get(name)!.oldestFirst()) {
