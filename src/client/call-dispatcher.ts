@@ -227,7 +227,8 @@ export class CallDispatcher {
       // A pause of this process is no latency of the node.
       this.progress[lane]!.recordReply(time, Math.min(waitedMs, time - deadline.startedAt));
       // The request has waited in the node behind this client's burst. The call's next one will too.
-      if (this.#waitingCalls[lane]!.size > 0) deadline.restart(time);
+      if (this.#waitingCalls[lane]!.size > 0 && call.request.command.kind !== "atomic")
+        deadline.restart(time);
       attempt.window.recordServed(attempt.sentAt, time, resultBytesOf(result));
       attempt.window.recordReply(now, attempt, deadline.timeoutMs);
     }
@@ -421,6 +422,7 @@ export class CallDispatcher {
       if (deadline.remainingMs(now) <= -deadlineMsMin) this.#finish(call);
       return;
     }
+    if (this.#extendTimeout(call, now)) return;
     const { timeoutMs } = deadline;
     for (const attempt of call.attempts) {
       if (attempt.connection.withdraw(attempt.requestId)) call.removeAttempt(attempt);
@@ -429,6 +431,18 @@ export class CallDispatcher {
         attempt.window.recordReply(now, attempt, timeoutMs);
     }
     this.#abandon(call, this.#timeoutError(call));
+  }
+
+  /** In a burst, a busy node answers a transaction after its deadline. Only that reply has the outcome. */
+  #extendTimeout(call: Call, now: number): boolean {
+    const { command, deadline, lane } = call.request;
+    const last = call.attempts.at(-1);
+    if (command.kind !== "atomic" || deadline.isHard || call.isExtended || !last) return false;
+    if (this.progress[lane]!.lateCommitAt < deadline.startedAt) return false;
+    if (last.connection.checkSilence(now) >= silentMsMax) return false;
+    call.isExtended = true;
+    deadline.setRemaining(now, deadline.timeoutMs / 4);
+    return true;
   }
 
   #timeoutError(call: Call): ClusterError {

@@ -171,9 +171,10 @@ export class CallQueue {
     call.resolve(result);
   }
 
-  fail(call: QueuedCall, error: unknown): void {
+  /** With `isKeyLocked`, the failure does not restart the timeouts of the calls behind this one. */
+  fail(call: QueuedCall, error: unknown, isKeyLocked = false): void {
     const wasServed = call.state === "running" && (!isClusterError(error) || showsProgress(error));
-    this.#end(call, wasServed ? this.#now : () => call.deadline.startedAt);
+    this.#end(call, wasServed && !isKeyLocked ? this.#now : () => call.deadline.startedAt);
     call.reject(error);
   }
 
@@ -398,8 +399,8 @@ export class CallQueue {
     // The calls ahead were checked first, so progress passes along the whole queue.
     for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
       if (entry.isGranted) continue;
-      const { runningFunction, deadline } = entry.previous!.call;
-      call.deadline.restart(runningFunction?.progressAt ?? deadline.startedAt);
+      const { runningFunction, batchDeadline, deadline } = entry.previous!.call;
+      call.deadline.restart(runningFunction?.progressAt ?? (batchDeadline ?? deadline).startedAt);
     }
     this.#passFunctions(call, now);
   }

@@ -153,6 +153,8 @@ export class Call {
   nextAttemptAt = 0;
   /** True if an earlier attempt failed but may still have taken effect. */
   mayBeApplied = false;
+  /** True once the default timeout has been extended for a late reply. */
+  isExtended = false;
   lastFailure: Failed | undefined;
   /** The failure of an attempt that took over half of the timeout, and was retried on another node. */
   slowFailure: Failed | undefined;

@@ -37,6 +37,8 @@ const marginFraction = 0.1;
 export class LaneProgress {
   /** When a node last served a request, on the call clock. */
   servedAt = Number.NEGATIVE_INFINITY;
+  /** When a transaction last committed over half a timeout after its call, as those of a burst do. */
+  lateCommitAt = Number.NEGATIVE_INFINITY;
   /** The highest latency of the current round trip and of the one before. */
   #latencyMs = 0;
   #previousLatencyMs = Number.POSITIVE_INFINITY;

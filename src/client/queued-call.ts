@@ -32,6 +32,8 @@ export class QueuedCall implements CallScope {
   readonly access: Access;
   readonly lane: number;
   readonly deadline: Deadline;
+  /** The deadline of the request that the call shares. Only that one restarts while the request waits. */
+  batchDeadline: Deadline | undefined;
   signal: AbortSignal | undefined;
   /** `blocked` waits for earlier calls of its keys, and `ready` for room in a request window. */
   state: "blocked" | "ready" | "running" | "ended" = "blocked";

@@ -2,6 +2,7 @@
  * Sends a transaction, in one batch with the client's waiting transactions of the same keys. If a node
  * refuses the batch because of some of them, all return to the queue, and form smaller batches.
  */
+import { performance } from "../../native-free-engine/base/real-timers.ts";
 import { newOperation } from "../calls/operation-ids.ts";
 import { toMapKey } from "../core/base/key.ts";
 import {
@@ -32,25 +33,58 @@ type Part = QueuedCall & { readonly task: TransactionTask };
 const partErrorCodes = new Set(["CONFLICT", "FORBIDDEN", "VALUE_TOO_LARGE"]);
 /** With a smaller share of its timeout left, a part fails with the error of its batch. */
 const retryFractionMin = 0.25;
+/** The errors of a transaction whose time ends while it waits for a lock, a node or a step. */
+const waitCodes = new Set(["CONFLICT", "OVERLOADED", "QUORUM_UNAVAILABLE"]);
+/** A client cannot tell a long lock queue from a key that stays locked, so it limits the restarts. */
+const restartsMax = 2;
 
 export class TransactionTask implements Task<readonly OperationResult[]> {
   readonly operations: readonly KeyOperation[];
   /** Only tasks with the same tag share a batch. Splitting a batch assigns new tags. */
   batchTag: symbol | undefined;
   readonly #deps: ClientDeps;
+  /** On the call clock. */
+  readonly #calledAt: number;
+  #restartCount = 0;
 
   constructor(deps: ClientDeps, operations: readonly KeyOperation[]) {
     this.#deps = deps;
     this.operations = operations;
+    this.#calledAt = this.#now();
   }
 
-  run(first: QueuedCall): Promise<readonly OperationResult[]> | undefined {
+  run(first: QueuedCall): undefined {
     // Alone, a read-only transaction needs no locks.
     const mayBatch = first.access !== "read" && supports(this.#deps.ring(), "transactionBatches");
     const parts = mayBatch ? this.#takeBatch(first) : [];
-    if (parts.length <= 1) return this.#send(first, this.operations).then(({ results }) => results);
-    void this.#runBatch(parts);
-    return undefined;
+    void (parts.length > 1 ? this.#runBatch(parts) : this.#runAlone(first));
+  }
+
+  async #runAlone(call: QueuedCall): Promise<void> {
+    const { queue } = this.#deps;
+    try {
+      queue.succeed(call, (await this.#send(call, this.operations)).results);
+    } catch (error) {
+      if (this.#restartTimeout(call, error)) queue.requeue(call);
+      else queue.fail(call, error, isLockTimeout(error));
+    }
+  }
+
+  /** Returns true if a wait in a node has used up the default timeout while the client's burst made progress. */
+  #restartTimeout({ deadline, lane }: QueuedCall, error: unknown): boolean {
+    if (!isClusterError(error) || error.applied !== "no" || !waitCodes.has(error.code))
+      return false;
+    if (deadline.isHard || this.#restartCount === restartsMax) return false;
+    const halfMs = deadline.timeoutMs / 2;
+    const { lateCommitAt } = this.#deps.calls.progress[lane]!;
+    if (deadline.remainingMs() > halfMs || this.#now() - lateCommitAt > halfMs) return false;
+    this.#restartCount += 1;
+    deadline.restart(lateCommitAt);
+    return true;
+  }
+
+  #now(): number {
+    return this.#deps.calls.clock.timeAt(performance.now());
   }
 
   #takeBatch(first: QueuedCall): Part[] {
@@ -89,6 +123,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     for (const { deadline } of parts) deadline.restart(firstDeadline.startedAt);
     // The timeouts are equal, so the oldest call has the earliest deadline.
     const { deadline } = parts.reduce((a, b) => (b.sequence < a.sequence ? b : a));
+    for (const part of parts) part.batchDeadline = deadline;
     const { signal, stop } = watchAborts(parts);
     try {
       const result = await this.#send({ lane, deadline, signal }, operations, partSizes);
@@ -103,6 +138,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
       if (isClusterError(error)) this.#onBatchFailed(parts, operations, error);
       else for (const part of parts) queue.fail(part, error);
     } finally {
+      for (const part of parts) part.batchDeadline = undefined;
       stop();
     }
   }
@@ -122,10 +158,11 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     const overwritten = applied === "no" ? undefined : partsBeforeWrites(parts);
     for (const part of parts) {
       const { access, deadline } = part;
-      const mayRepeat = isSplit || (access === "read" && !overwritten?.has(part));
+      const isRestarted = part.task.#restartTimeout(part, cause);
+      const mayRepeat = isRestarted || isSplit || (access === "read" && !overwritten?.has(part));
       if (mayRepeat && deadline.remainingMs() > retryFractionMin * deadline.timeoutMs)
         queue.requeue(part);
-      else queue.fail(part, access === "read" ? readError : error);
+      else queue.fail(part, access === "read" ? readError : error, isLockTimeout(cause));
     }
   }
 
@@ -147,8 +184,15 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
       signal,
     });
     if (result.kind !== "atomic") throw unexpectedReplyError(result);
+    const now = this.#now();
+    if (now - this.#calledAt > deadline.timeoutMs / 2)
+      this.#deps.calls.progress[lane]!.lateCommitAt = now;
     return result;
   }
+}
+
+function isLockTimeout(error: unknown): boolean {
+  return isClusterError(error) && error.code === "CONFLICT" && error.applied === "no";
 }
 
 function namesOf(call: QueuedCall): string[] {
