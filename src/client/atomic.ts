@@ -59,7 +59,10 @@ export async function runAtomic(
   const access = hasWritten ? "write" : "read";
   const lane = laneOf(hasWritten, true);
   const spec = { keys, access, lane, bytes, limits: options, isDeferred: hasWritten } as const;
-  const results = await deps.queue.run(spec, new TransactionTask(deps, operations));
+  const results = await deps.queue.run<readonly OperationResult[]>(
+    spec,
+    new TransactionTask(deps, operations),
+  );
   return results.map((result, index) => {
     try {
       return decodeResult(sent[index]!, result, codec);

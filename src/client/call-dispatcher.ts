@@ -433,12 +433,11 @@ export class CallDispatcher {
     this.#abandon(call, this.#timeoutError(call));
   }
 
-  /** In a burst, a busy node answers a transaction after its deadline. Only that reply has the outcome. */
+  /** A busy node can answer a transaction after its deadline. Only that reply has the outcome. */
   #extendTimeout(call: Call, now: number): boolean {
-    const { command, deadline, lane } = call.request;
+    const { command, deadline } = call.request;
     const last = call.attempts.at(-1);
     if (command.kind !== "atomic" || deadline.isHard || call.isExtended || !last) return false;
-    if (this.progress[lane]!.lateCommitAt < deadline.startedAt) return false;
     if (last.connection.checkSilence(now) >= silentMsMax) return false;
     call.isExtended = true;
     deadline.setRemaining(now, deadline.timeoutMs / 4);

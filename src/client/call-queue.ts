@@ -25,7 +25,7 @@ import {
 import { Deadline } from "./deadline.ts";
 import { checkedOptionalTimeout, checkedSignal } from "./input.ts";
 import { batchOf, functionAhead, KeyOrder, namesWrittenBy } from "./key-order.ts";
-import { keylessLane, laneCount, showsProgress } from "./lane.ts";
+import { keylessLane, type LaneProgress, laneCount, showsProgress } from "./lane.ts";
 import { callOverheadBytes, QueueMemory } from "./queue-memory.ts";
 import { type Access, QueuedCall, type Task } from "./queued-call.ts";
 import { ReadyCalls } from "./ready-calls.ts";
@@ -103,6 +103,15 @@ export class CallQueue {
 
   get isIdle(): boolean {
     return this.#pendingCount === 0;
+  }
+
+  /** The current time of the call clock. */
+  get time(): number {
+    return this.#now();
+  }
+
+  progressOf(lane: number): LaneProgress {
+    return this.#dispatcher.progress[lane]!;
   }
 
   /** Runs the task in its turn. Throws synchronously if the call is refused. */

@@ -2,7 +2,6 @@
  * Sends a transaction, in one batch with the client's waiting transactions of the same keys. If a node
  * refuses the batch because of some of them, all return to the queue, and form smaller batches.
  */
-import { performance } from "../../native-free-engine/base/real-timers.ts";
 import { newOperation } from "../calls/operation-ids.ts";
 import { toMapKey } from "../core/base/key.ts";
 import {
@@ -50,7 +49,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
   constructor(deps: ClientDeps, operations: readonly KeyOperation[]) {
     this.#deps = deps;
     this.operations = operations;
-    this.#calledAt = this.#now();
+    this.#calledAt = this.#deps.queue.time;
   }
 
   run(first: QueuedCall): undefined {
@@ -76,15 +75,12 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
       return false;
     if (deadline.isHard || this.#restartCount === restartsMax) return false;
     const halfMs = deadline.timeoutMs / 2;
-    const { lateCommitAt } = this.#deps.calls.progress[lane]!;
-    if (deadline.remainingMs() > halfMs || this.#now() - lateCommitAt > halfMs) return false;
+    const { lateCommitAt } = this.#deps.queue.progressOf(lane);
+    if (deadline.remainingMs() > halfMs || this.#deps.queue.time - lateCommitAt > halfMs)
+      return false;
     this.#restartCount += 1;
     deadline.restart(lateCommitAt);
     return true;
-  }
-
-  #now(): number {
-    return this.#deps.calls.clock.timeAt(performance.now());
   }
 
   #takeBatch(first: QueuedCall): Part[] {
@@ -184,9 +180,9 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
       signal,
     });
     if (result.kind !== "atomic") throw unexpectedReplyError(result);
-    const now = this.#now();
+    const now = this.#deps.queue.time;
     if (now - this.#calledAt > deadline.timeoutMs / 2)
-      this.#deps.calls.progress[lane]!.lateCommitAt = now;
+      this.#deps.queue.progressOf(lane).lateCommitAt = now;
     return result;
   }
 }

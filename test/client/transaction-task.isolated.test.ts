@@ -14,7 +14,7 @@ beforeEach(() => useFakeTimers("setInterval", "clearInterval", "setImmediate", "
 afterEach(() => close());
 
 /** The node commits a request every 100 ms. The key "locked" is held for `lockedMs`. */
-function start(lockedMs: number) {
+function start(lockedMs: number, lateMs = -250) {
   const { calls, connections } = createDispatcher(1);
   const [connection] = connections;
   const deps = { calls, queue: new CallQueue(calls), ring: () => ring, clears: [] };
@@ -23,12 +23,13 @@ function start(lockedMs: number) {
   let receivedCount = 0;
   setInterval(() => {
     const now = performance.now();
+    connection.markResponsive();
     while (receivedCount < connection.sent.length) pending.set(receivedCount++, now);
     for (const [at, arrivedAt] of pending) {
       const { command } = connection.sent[at];
       const isLocked =
         now < unlockAt && Buffer.from(command.operations[0].key.bytes).includes("locked");
-      if (isLocked && now < arrivedAt + command.deadlineMs - 250) continue;
+      if (isLocked && now < arrivedAt + command.deadlineMs + lateMs) continue;
       const results = command.operations.map(() => ({}));
       const failures = command.partSizes?.map(() => undefined);
       pending.delete(at);
@@ -77,4 +78,14 @@ test("a key that stays locked fails all its batches in one timeout, while other 
     await advanceTime(500);
   }
   expect(outcomes).toEqual({ ok: 11, "CONFLICT no": 99, "OVERLOADED no": 201 });
+});
+
+test.each([
+  [600, "CONFLICT no"],
+  [2_000, "WRITE_TIMEOUT maybe"],
+])("a responsive node's refusal that is %i ms late gives %s", async (lateMs, outcome) => {
+  const { send, outcomes } = start(Infinity, lateMs);
+  void send(["locked"]);
+  await advanceTime(6_400);
+  expect(outcomes).toEqual({ [outcome]: 1 });
 });

@@ -48,7 +48,7 @@ export class Attempt {
 
   /** The time to allow for the commit. On a busy node, it can take longer than the last lock. */
   commitMsFor({ command }: Transaction): Millis {
-    return this.stepMs + Math.min(this.stepMs, command.deadlineMs / 10);
+    return this.stepMs + Math.min(2 * this.stepMs, command.deadlineMs / 5);
   }
 
   /** The total size of those of the keys' values that are known. */

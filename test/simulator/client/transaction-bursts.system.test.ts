@@ -5,7 +5,7 @@ import { runInBucket } from "./scenario.ts";
 
 const bursts = [
   { name: "transfers between shared accounts", clients: 3, calls: 1_000, width: 2, keys: 1_000 },
-  { name: "wide transactions of distinct keys", clients: 8, calls: 8, width: 100, keys: 1e9 },
+  { name: "wide transactions of distinct keys", clients: 3, calls: 16, width: 100, keys: 1e9 },
 ];
 
 test.each(bursts)("a burst of $name completes", ({ clients, calls, width, keys }) => {

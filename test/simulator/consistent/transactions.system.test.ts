@@ -266,7 +266,7 @@ test.each(["before", "after"])(
 
 test("a transaction that has waited starts no commit that would outlast its timeout", async () => {
   const outcomes = new Set<string>();
-  for (let timeoutMs = 1_000; timeoutMs <= 2_000; timeoutMs += 100)
+  for (let timeoutMs = 1_000; timeoutMs <= 2_500; timeoutMs += 100)
     await runTransactions(async (scenario) => {
       const { cluster } = scenario;
       const held = scenario.names[0];
