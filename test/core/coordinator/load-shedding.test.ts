@@ -120,6 +120,8 @@ describe("the concurrency limit", () => {
     node.send(64);
     node.running.length = 0;
     const others = node.send(1_000);
+    while (!isStored(others[0]) && node.now < 200) node.step(Infinity);
+    expect(node.running.length).toBeGreaterThanOrEqual(64);
     while (node.now < 200) node.step(Infinity);
     expect(others.every(isStored)).toBe(true);
   });
