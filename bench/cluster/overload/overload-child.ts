@@ -1,5 +1,6 @@
 /** The process that generates a load, or holds a directory. It needs `--expose-gc`. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { inFlightMax } from "../../../src/client/request-window.ts";
 import { type OpenOptions, open } from "../../../src/index.ts";
 import { serveCalls } from "../../lib/child-calls.ts";
 import { closedLoop } from "../load-generator.ts";
@@ -85,6 +86,10 @@ const calls = {
   /** Returns the bytes that a waiting set retains besides its value. Leaves its sets pending. */
   async measureWaitingCall() {
     const count = Math.min(task.burstCalls, memorySampleCallsMax);
+    // These fill the request windows, so that all measured calls wait.
+    void Promise.allSettled(
+      Array.from({ length: 3 * inFlightMax }, (_, i) => clients[0]!.set(rowAt(count + i))),
+    );
     const before = retainedBytes();
     const pending = Array.from({ length: count }, (_, i) => clients[0]!.set(rowAt(i)));
     // Let the microtasks of the calls run, but no I/O, which would complete some calls.
