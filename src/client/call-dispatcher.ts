@@ -47,6 +47,9 @@ import { endsReservation } from "./reservation.ts";
  * may wait, so that one full window leaves no other connection idle.
  */
 const waitingPerLaneMax = 16;
+/** Many calls are checked less often than each tick, which would take a tenth of a busy client's CPU. */
+const checkedCallsPerMs = 16;
+const checkIntervalMsMax = 20;
 const attemptsMax = 12;
 /** Maximum retries of a call on other nodes after errors specific to one node, like DISK_FULL. */
 const failoversMax = 2;
@@ -78,6 +81,7 @@ export class CallDispatcher {
     onDisconnect: (call, attempt, reason) => this.#onDisconnect(call, attempt, reason),
     onDelayed: (call, attempt, now) => this.#onDelayed(call, attempt, now),
   };
+  #checkedAt = Number.NEGATIVE_INFINITY;
   #isDispatchScheduled = false;
   #isClosed = false;
 
@@ -385,13 +389,16 @@ export class CallDispatcher {
 
   #onTick(now: number): void {
     this.#hedging.budget.recordRead();
+    const intervalMs = Math.min(checkIntervalMsMax, this.#calls.length / checkedCallsPerMs);
+    if (now - this.#checkedAt < intervalMs) return;
+    this.#checkedAt = now;
     for (const call of [...this.#calls]) {
       if (this.#calls[call.index] !== call) continue;
       if (!this.#heldCalls.has(call)) this.#restartTimeout(call);
       if (call.request.deadline.remainingMs(now) <= 0) this.#onTimeout(call, now);
       else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
       else {
-        const target = this.#hedging.chooseTarget(call, now);
+        const target = this.#hedging.chooseTarget(call, now, this.isSaturated(call.request.lane));
         if (target !== undefined) this.#send(call, target, now);
       }
     }

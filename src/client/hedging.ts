@@ -42,8 +42,11 @@ export class Hedging {
     this.#isEnabled = isEnabled;
   }
 
-  /** Returns the connection on which to send another attempt now, if the call needs one. */
-  chooseTarget(call: Call, now: number): NodeConnection | undefined {
+  /**
+   * Returns the connection on which to send another attempt now, if the call needs one.
+   * While other calls wait for room (`hasBacklog`), a slow reply is expected, and only silence counts.
+   */
+  chooseTarget(call: Call, now: number, hasBacklog: boolean): NodeConnection | undefined {
     const { command } = call.request;
     const { timeoutMs } = call.request.deadline;
     const last = call.attempts.at(-1);
@@ -54,7 +57,7 @@ export class Hedging {
     const { connection, sentAt } = last;
     // Another node would only forward the request to the same first owner.
     const hedgesOnLatency =
-      this.#isEnabled && hedge === "if-slow" && !isServedByFirstOwner(call.request);
+      this.#isEnabled && !hasBacklog && hedge === "if-slow" && !isServedByFirstOwner(call.request);
     const failoverMs = Math.min(failoverDelayMsMax, Math.max(failoverDelayMsMin, timeoutMs / 4));
     const hedgeMs = Math.max(hedgeDelayMsMin, overdueLatencyFactor * connection.latencyMs);
     const delayMs = hedgesOnLatency ? Math.min(hedgeMs, failoverMs) : failoverMs;

@@ -20,6 +20,8 @@ const timeoutFractionMax = 0.35;
 const sharedSyncCost = 4 * initialLimit;
 /** The range of the limit's change in one round trip. */
 const factor = { min: 0.5, max: 4 } as const;
+/** A read waits for one turn with its request, and for another with the replies of its replicas. */
+const turnsPerRead = 2;
 /** While no request succeeds, one more starts at this interval, to find out whether all are affected. */
 const probeIntervalMs = queueingMsTarget / 10;
 
@@ -107,7 +109,7 @@ export class ConcurrencyLimit {
     // A slow disk permits a long latency, but no long turns, which would delay reads and pings.
     const load =
       this.#limit > initialLimit
-        ? Math.max(ms / targetMs, this.#longestTurnMs / queueingMsTarget)
+        ? Math.max(ms / targetMs, (turnsPerRead * this.#longestTurnMs) / queueingMsTarget)
         : ms / targetMs / lowLimitTolerance;
     const ratio = Math.min(factor.max, 1 / load);
     if (position > this.#loadedPosition && (ratio > 1 || this.#limit <= initialLimit)) return;
