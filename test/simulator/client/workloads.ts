@@ -228,7 +228,7 @@ class SessionReads implements Workload {
 /** Concurrent calls of `modify` each apply once or cause CONFLICT, also if their results are equal. */
 class EqualResults implements Workload {
   readonly #deps: WorkloadDeps;
-  readonly #tallies: { readonly key: string; min: number; max: number }[] = [];
+  readonly #tallies: { readonly key: string; min: number; max: number; degraded: number }[] = [];
 
   constructor(deps: WorkloadDeps) {
     this.#deps = deps;
@@ -237,11 +237,14 @@ class EqualResults implements Workload {
   async step(): Promise<void> {
     const { client, rival, random } = this.#deps;
     if (this.#tallies.length === 0 || random.below(4) === 0)
-      this.#tallies.push({ key: `tally-${this.#tallies.length}`, min: 0, max: 0 });
+      this.#tallies.push({ key: `tally-${this.#tallies.length}`, min: 0, max: 0, degraded: 0 });
     const tally = this.#tallies.at(-1)!;
     const addOne = async (one: Client): Promise<void> => {
       try {
-        await one.bucket(plainBucket, utf8).modify(tally.key, (old) => `${Number(old ?? 0) + 1}`);
+        const onDegraded = () => tally.degraded++;
+        await one
+          .bucket(plainBucket, utf8)
+          .modify(tally.key, (old) => `${Number(old ?? 0) + 1}`, { onDegraded });
         tally.min += 1;
       } catch (error) {
         if (!isClusterError(error)) throw error;
@@ -253,11 +256,13 @@ class EqualResults implements Workload {
   }
 
   async verify(client: Client): Promise<void> {
-    for (const { key, min, max } of this.#tallies) {
+    for (const { key, min, max, degraded } of this.#tallies) {
       try {
         const total = Number(
           await client.bucket(plainBucket, utf8).modify(key, (old) => old ?? "0"),
         );
+        const mayHaveLost = total < min && total >= min - degraded;
+        if (this.#deps.conditions.exemptions.applies("degraded-modify", mayHaveLost)) continue;
         if (total < min || total > max)
           this.#deps.report(
             plainBucket,
