@@ -1,6 +1,5 @@
 /** The process that generates a load, or holds a directory. It needs `--expose-gc`. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { inFlightMax } from "../../../src/client/request-window.ts";
 import { type OpenOptions, open } from "../../../src/index.ts";
 import { serveCalls } from "../../lib/child-calls.ts";
 import { closedLoop } from "../load-generator.ts";
@@ -24,6 +23,8 @@ export type LoadCalls = typeof calls;
 const capacityCallers = 64;
 const capacityWarmUpSeconds = 1;
 const memorySampleCallsMax = 20_000;
+/** A client sends at most 1,000 requests to each of the three nodes. */
+const inFlightCallsMax = 3_000;
 const sendIntervalMs = 5;
 
 const task = JSON.parse(process.argv[2] ?? "null") as LoadTask;
@@ -88,7 +89,7 @@ const calls = {
     const count = Math.min(task.burstCalls, memorySampleCallsMax);
     // These fill the request windows, so that all measured calls wait.
     void Promise.allSettled(
-      Array.from({ length: 3 * inFlightMax }, (_, i) => clients[0]!.set(rowAt(count + i))),
+      Array.from({ length: inFlightCallsMax }, (_, i) => clients[0]!.set(rowAt(count + i))),
     );
     const before = retainedBytes();
     const pending = Array.from({ length: count }, (_, i) => clients[0]!.set(rowAt(i)));
