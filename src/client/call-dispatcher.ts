@@ -81,7 +81,7 @@ export class CallDispatcher {
     onDisconnect: (call, attempt, reason) => this.#onDisconnect(call, attempt, reason),
     onDelayed: (call, attempt, now) => this.#onDelayed(call, attempt, now),
   };
-  #checkedAt = Number.NEGATIVE_INFINITY;
+  #nextCheckAt = 0;
   #isDispatchScheduled = false;
   #isClosed = false;
 
@@ -389,13 +389,14 @@ export class CallDispatcher {
 
   #onTick(now: number): void {
     this.#hedging.budget.recordRead();
-    const intervalMs = Math.min(checkIntervalMsMax, this.#calls.length / checkedCallsPerMs);
-    if (now - this.#checkedAt < intervalMs) return;
-    this.#checkedAt = now;
+    if (now < this.#nextCheckAt) return;
+    this.#nextCheckAt = now + Math.min(checkIntervalMsMax, this.#calls.length / checkedCallsPerMs);
     for (const call of [...this.#calls]) {
       if (this.#calls[call.index] !== call) continue;
       if (!this.#heldCalls.has(call)) this.#restartTimeout(call);
-      if (call.request.deadline.remainingMs(now) <= 0) this.#onTimeout(call, now);
+      const remainingMs = call.request.deadline.remainingMs(now);
+      this.#nextCheckAt = Math.min(this.#nextCheckAt, now + remainingMs);
+      if (remainingMs <= 0) this.#onTimeout(call, now);
       else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
       else {
         const target = this.#hedging.chooseTarget(call, now, this.isSaturated(call.request.lane));
