@@ -115,6 +115,10 @@ export interface HealthView {
   readonly overloadMs: Millis;
   /** The latency of a request that round trips and waits for a core explain, and syncs if it needs a disk. */
   baseLatencyMs(needs: "disk" | "memory"): Millis;
+  /** The time that a write may need on this node's disk: a running sync, and its own. */
+  readonly commitMs: Millis;
+  /** True if this node's last two timed writes were slow, whatever those of its peers were. */
+  readonly hasSlowSyncs: boolean;
   /** Rises whenever another owner may have taken over from this node unnoticed. */
   readonly contactVersion: number;
 }

@@ -109,6 +109,8 @@ export class ConsistentKeys {
     this.#leader.submit(task);
   }
 
+  readonly prepare: Leader["prepare"] = (now, key) => this.#leader.prepare(now, key);
+
   readonly whenCommitted: Leader["whenCommitted"] = (key, versions, done) =>
     this.#leader.whenCommitted(key, versions, done);
 

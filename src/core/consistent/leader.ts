@@ -130,6 +130,18 @@ export class Leader {
     else if (this.#blocked.size > 0) this.#onBlockedTask(task);
   }
 
+  /** Starts the election that a request will need after its wait for admission. Elections then share syncs. */
+  prepare(now: Millis, key: Key): void {
+    const { self, elections, probes, promises } = this.#deps;
+    const ring = this.#deps.ring();
+    const partition = ring.partitionOf(key);
+    if (elections.termOf(partition) !== undefined || probes.firstOwnerOf(partition) !== self)
+      return;
+    const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
+    if (home === undefined || promises.saveFailure !== undefined) return;
+    if (this.#refusalFor(partition, home) === undefined) elections.campaign(now, partition);
+  }
+
   /**
    * Calls `done` with true once a majority has the local record `versions`, or with false if this node
    * cannot know that. A key has one write at a time, and one that misses its majority ends the term.
@@ -230,6 +242,8 @@ export class Leader {
     else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
+      // After a timeout here, a forwarding node would try the next owner, which would campaign too.
+      for (const task of queue.tasks) task.refuseIfOutOfTime?.(now);
       this.#parked.push(queue);
     }
     return undefined;

@@ -18,6 +18,8 @@ const limitMin = initialLimit / 4;
 const timeoutFractionMax = 0.35;
 /** That applies only above this limit. Few writes do not slow a sync, and more of them can share it. */
 const sharedSyncCost = 4 * initialLimit;
+/** Under load, a write waits for two syncs. Slow ones also leave the limit few round trips to grow. */
+const slowSyncLimitMin = 3 * initialLimit;
 /** The range of the limit's change in one round trip. */
 const factor = { min: 0.5, max: 4 } as const;
 /** A read waits for one turn with its request, and for another with the replies of its replicas. */
@@ -29,6 +31,8 @@ export interface ConcurrencyLimitDeps {
   readonly loop: EventLoopView;
   /** The latency that syncs and round trips explain. A lower limit would not reduce it. */
   baseLatencyMs(): Millis;
+  /** Always false for reads. */
+  hasSlowSyncs(): boolean;
 }
 
 export interface Running {
@@ -80,6 +84,9 @@ export class ConcurrencyLimit {
   }
 
   start(now: Millis, cost: number): Running {
+    // Large values may be what slows the syncs.
+    if (cost === 1 && this.#deps.hasSlowSyncs())
+      this.#limit = Math.max(slowSyncLimitMin, this.#limit);
     const limit = this.#limit;
     if (this.#usedCost < limit) this.#delayProbe(now);
     this.#probeAt = Math.max(this.#probeAt, now + cost * probeIntervalMs);

@@ -162,6 +162,8 @@ export class Coordinator {
       new LoadShedder({
         requestsMax: tuning.requestsMax,
         baseLatencyMs: () => deps.health.baseLatencyMs(needs),
+        commitMs: () => deps.health.commitMs,
+        hasSlowSyncs: () => needs === "disk" && deps.health.hasSlowSyncs,
         ...deps,
       });
     this.#readShedder = shedderFor("memory");
@@ -486,12 +488,15 @@ export class Coordinator {
       checkBeforeWrite: (now) => shedder.checkBeforeWrite(now, admission),
       submit: (task) => {
         if (shedder.tryStart(this.#now, admission)) queues.submit(task);
-        else
+        else {
+          if (queues === this.#consistentQueues)
+            this.#deps.leader.prepare(this.#now, task.command.key);
           shedder.enqueue(
             this.#now,
             admission,
             taskWaiter(this.#deps, task, () => queues.submit(task)),
           );
+        }
       },
     };
   }

@@ -29,6 +29,8 @@ const neededFractionMax = 0.75;
 export interface LoadShedderDeps extends ConcurrencyLimitDeps {
   readonly random: Random;
   readonly requestsMax: number;
+  /** See `HealthView.commitMs`. */
+  commitMs(): Millis;
   /** Requests a call of `startWaiting` at the end of this event-loop turn. */
   scheduleFlush(): void;
 }
@@ -128,8 +130,7 @@ export class LoadShedder {
       waiter.refuse(now, this.#refusalOf(now, request));
       return;
     }
-    const earlierMs = now < this.#overloadedUntil ? this.#longestTimeoutMs : 0;
-    this.#longestTimeoutMs = Math.max(earlierMs, timeoutMs);
+    this.#recordTimeout(now, timeoutMs);
     this.#markOverloaded(now);
     request.waiter = waiter;
     request.queuedAt = now;
@@ -161,13 +162,18 @@ export class LoadShedder {
 
   /** Returns the refusal of a running write that has lost the time for its syncs, as in an election. */
   checkBeforeWrite(now: Millis, request: Admission): Failed | undefined {
-    if (request.key === undefined || now >= this.#overloadedUntil) return undefined;
+    const isAtRisk = now < this.#overloadedUntil || this.#deps.hasSlowSyncs();
+    if (request.key === undefined || !isAtRisk) return undefined;
     // The read is done, and the owners sync in parallel.
     const recentMs = Math.min(this.#limit.latencyMs, this.#longestTimeoutMs / 4);
-    const neededMs = Math.max(recentMs, this.#deps.baseLatencyMs() / 2) + commitMarginMsMax;
+    const neededMs = Math.max(recentMs, this.#deps.commitMs()) + commitMarginMsMax;
     const hasTime =
       request.deadlineAt - now >= Math.min(neededMs, neededFractionMax * request.timeoutMs);
-    return hasTime ? undefined : this.#refusalOf(now, request);
+    if (hasTime) return undefined;
+    // Otherwise the caller's retry would start, with even less time.
+    this.#recordTimeout(now, request.timeoutMs);
+    this.#markOverloaded(now);
+    return this.#refusalOf(now, request);
   }
 
   tick(now: Millis): void {
@@ -198,6 +204,11 @@ export class LoadShedder {
     this.waitingCount -= 1;
     if (removeFrom(this.#queues.get(caller)!, request)) this.#queues.delete(caller);
     if (key !== undefined && removeFrom(this.#writes.get(key)!, request)) this.#writes.delete(key);
+  }
+
+  #recordTimeout(now: Millis, timeoutMs: Millis): void {
+    const earlierMs = now < this.#overloadedUntil ? this.#longestTimeoutMs : 0;
+    this.#longestTimeoutMs = Math.max(earlierMs, timeoutMs);
   }
 
   /** The refused callers retry after the queue has emptied, with little time left. */

@@ -87,6 +87,14 @@ export class Health implements HealthView {
     return this.delays.overloadMs;
   }
 
+  get hasSlowSyncs(): boolean {
+    return this.delays.hasSlowSyncs;
+  }
+
+  get commitMs(): Millis {
+    return 2 * this.delays.syncTimer.syncMs;
+  }
+
   baseLatencyMs(needs: "disk" | "memory"): Millis {
     // A busy node's pings wait for its own work.
     const roundTripMs = this.delays.isBusy ? 0 : this.#roundTripMs;

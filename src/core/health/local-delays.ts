@@ -8,6 +8,7 @@ import type { HealthReport } from "../base/health.ts";
 import type { Millis, Ticket } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import { Samples, upperMedianOf } from "./samples.ts";
+import { SyncTimer } from "./sync-timer.ts";
 
 const tuning = {
   /** A delay is slow above this multiple of the peers' median, plus a margin. */
@@ -16,6 +17,8 @@ const tuning = {
   latencyMarginMs: 50,
   diskMarginMs: 100,
   stallMs: 2_000,
+  /** Slower writes use a large part of a request's timeout. */
+  slowWriteMs: 225,
   /** On shared cores, work takes up to this multiple of its CPU time. */
   cpuFactor: 3,
   /** From this share of a core, long queues are the node's own load. */
@@ -28,6 +31,7 @@ const tuning = {
 
 export class LocalDelays {
   readonly disk = new Samples();
+  readonly syncTimer = new SyncTimer();
   /** Includes the delays that load explains. */
   readonly totalLatency = new Samples();
   readonly #latency = new Samples();
@@ -36,6 +40,7 @@ export class LocalDelays {
   isBusy = false;
   overloadMs: Millis = 0;
   lastWriteMs: Millis = 0;
+  hasSlowSyncs = false;
   /** True if the last write was slow or failed, so that an idle node must write to learn whether that lasts. */
   needsDiskProbe = false;
   #pauseWaitMs: Millis = 0;
@@ -66,13 +71,16 @@ export class LocalDelays {
   }
 
   onWriteStarted(now: Millis, ticket: Ticket): void {
+    this.syncTimer.onWriteStarted(now, ticket);
     this.#write ??= { ticket, startedAt: now - this.#loop.totalLateMs(now), ms: 0 };
   }
 
   onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
+    this.syncTimer.onStoreOutcome(now, ticket);
     if (this.#write?.ticket !== ticket) return;
     this.#failingSince = hasIoError(outcome) ? (this.#failingSince ?? now) : undefined;
     this.#timeWrite(now);
+    this.hasSlowSyncs = Math.min(this.lastWriteMs, this.#write.ms) > tuning.slowWriteMs;
     this.lastWriteMs = this.#write.ms;
     this.#write = undefined;
   }

@@ -3,6 +3,7 @@
 import type { Failed } from "../base/failure.ts";
 import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { CallerId, Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
 import { peerTimeoutMs } from "../base/timeouts.ts";
 import type { AtomicCommand, Command, CommandOf, Result, ResultCallback } from "../commands.ts";
@@ -68,7 +69,7 @@ export interface CoordinatorDeps extends NodeContext {
   /** Runs a transaction that another node has forwarded. */
   onForwardedTransaction(command: AtomicCommand, answer: ResultCallback, caller: CallerId): void;
   /** Serves the keys of consistent buckets. */
-  readonly leader: { submit(task: KeyTask): void };
+  readonly leader: { submit(task: KeyTask): void; prepare(now: Millis, key: Key): void };
 }
 
 export interface RequestDeps extends CoordinatorDeps {

@@ -22,12 +22,14 @@ class ModelNode {
   /** In the order of their start. */
   readonly running: Write[] = [];
 
-  constructor({ requestsMax = 4_096, syncMs = 0 } = {}) {
+  constructor({ requestsMax = 4_096, syncMs = 0, hasSlowSyncs = false } = {}) {
     this.shedder = new LoadShedder({
       loop: this.loop,
       random: seededRandom(1),
       requestsMax,
       baseLatencyMs: () => 4 * syncMs,
+      commitMs: () => 2 * syncMs,
+      hasSlowSyncs: () => hasSlowSyncs,
       scheduleFlush: () => {},
     });
   }
@@ -115,6 +117,12 @@ describe("the concurrency limit", () => {
     expect(node.running.length).toBeLessThan(70);
   });
 
+  test("is at least 192 once the syncs are known to be slow", () => {
+    const node = new ModelNode({ syncMs: 500, hasSlowSyncs: true });
+    node.send(1_000);
+    expect(node.running).toHaveLength(192);
+  });
+
   test("ignores requests that wait for a dead peer", () => {
     const node = new ModelNode();
     node.send(64);
@@ -185,6 +193,14 @@ describe("overload", () => {
     while (node.now < 5_000) node.step(Infinity, { syncMs: 2_000 });
     node.send(100);
     expect(node.send(1, { timeoutMs: 500 })[0].refusal).toBeUndefined();
+  });
+
+  test("with slow syncs, a lone write that has lost its time is refused, and so is its retry", () => {
+    const node = new ModelNode({ syncMs: 500, hasSlowSyncs: true });
+    const [{ admission }] = node.send(1, { timeoutMs: 2_000 });
+    node.now = 1_200;
+    expect(node.shedder.checkBeforeWrite(node.now, admission)?.code).toBe("OVERLOADED");
+    expect(node.send(1, { timeoutMs: 800 })[0].refusal?.code).toBe("OVERLOADED");
   });
 
   test("a running write is refused if an election has left no time for two syncs", () => {

@@ -42,6 +42,8 @@ export function stubHealth(
     unreachablePeers: () => [],
     overloadMs: 0,
     baseLatencyMs: () => 0,
+    commitMs: 0,
+    hasSlowSyncs: false,
     contactVersion: 0,
   };
 }

@@ -9,17 +9,21 @@ import { sized } from "../../support/test-size.ts";
 import { cpuCosts } from "../harness/cpu-costs.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
-/** Both are far slower than a real machine, so that few calls exceed capacity. */
+/** All are far slower than a real machine, so that few calls exceed capacity. */
 const limits = {
   CPU: { cpuMsPerKey: 0.7, syncMs: 0, timeoutMs: 2_000 },
   disk: { cpuMsPerKey: 0.5, syncMs: 500, timeoutMs: 5_000 },
+  /** The timeout is four syncs. An election and a write can take two each. */
+  sync: { cpuMsPerKey: 0.02, syncMs: 500, timeoutMs: 2_000 },
 } as const;
 
 interface Load {
   readonly kind: "siblings" | "consistent";
   readonly limit: keyof typeof limits;
-  /** Cold nodes and clients have measured no load yet. */
-  readonly start: "cold" | "warm";
+  /** Cold nodes and clients have measured no load yet. New nodes also have few leaders. */
+  readonly start: "new" | "cold" | "warm";
+  /** If false, a client sends all calls to one node, as an HTTP client does. */
+  readonly isRouted?: false;
   readonly clients: number;
   /** The multiple of capacity. */
   readonly factor: number;
@@ -52,17 +56,17 @@ const allLoads = Object.entries({
   [{} as Load],
 );
 
-function runCluster({ kind, limit }: Load, body: (s: BucketScenario) => Promise<void>) {
+function runCluster({ kind, limit, start }: Load, body: (s: BucketScenario) => Promise<void>) {
   const { cpuMsPerKey, syncMs } = limits[limit];
   const options = {
     cpuMsPerKey,
     diskMsMax: 2,
-    partitions: 4,
+    partitions: start === "new" ? 256 : 4,
     groupsFirstOwners: true,
     memtableBytes: 16 << 20,
   };
   return runInBucket(kind, options, async (s) => {
-    // This elects the first leader of each partition.
+    // This elects the first leader of these keys' partitions.
     const keys = Array.from({ length: 32 }, (_, i) => [`read ${i}`, i] as const);
     await s.settle((await connect(s)).setMany(keys));
     for (const id of s.cluster.ids) s.cluster.setSyncDelay(id, syncMs);
@@ -97,7 +101,7 @@ const capacities = new Map<string, number>();
 async function capacityOf(load: Load): Promise<number> {
   const name = `${load.kind} ${load.limit}`;
   if (!capacities.has(name))
-    await runCluster(load, async (s) => {
+    await runCluster({ ...load, start: "cold" }, async (s) => {
       const buckets = [await connect(s)];
       await runCallers(s, buckets);
       capacities.set(name, await runCallers(s, buckets));
@@ -143,7 +147,10 @@ async function expectFairOverload(
   const capacity = await capacityOf(load);
   await runCluster(load, async (s) => {
     const buckets: Bucket<number>[] = [];
-    while (buckets.length < load.clients) buckets.push(await connect(s));
+    while (buckets.length < load.clients)
+      buckets.push(
+        await (load.isRouted === false ? s.via([s.cluster.ids[buckets.length % 3]]) : connect(s)),
+      );
     const readers = [buckets[0], await connect(s)];
     if (load.start === "warm") await runCallers(s, buckets);
     const start = s.cluster.timeline.now;
@@ -159,11 +166,13 @@ async function expectFairOverload(
     const end = stored.reduce((last, one) => Math.max(last, one.end), outcomes.at(-1).start + 1);
     const percent = Math.round((100_000 * stored.length) / (end - start) / capacity);
     const errors = countErrors(outcomes);
-    const changes = s.cluster.notices.flatMap(({ at, notice }) =>
-      at > start && (notice.kind === "elected" || notice.kind === "health")
-        ? [notice.cause ?? notice.kind]
-        : [],
-    );
+    const led = new Set<number>();
+    const changes = s.cluster.notices.flatMap(({ at, notice }) => {
+      const isChange =
+        notice.kind === "elected" ? led.has(notice.partition) : notice.kind === "health";
+      if (notice.kind === "elected") led.add(notice.partition);
+      return at > start && isChange ? [notice.cause ?? notice.kind] : [];
+    });
     const figures = {
       capacity: Math.round(capacity),
       calls,
@@ -185,6 +194,20 @@ async function expectFairOverload(
   });
 }
 
+/** Offers the load for `timeouts` times the calls' timeout. */
+function expectExcessRefused(load: Load, timeouts: number) {
+  const { timeoutMs } = limits[load.limit];
+  const atFixedRate: Offer = async ({ cluster }, set, perSecond) => {
+    const calls: Promise<Outcome>[] = [];
+    for (let ms = 50; ms <= timeouts * timeoutMs; ms += 50) {
+      while (calls.length < (perSecond * ms) / 1_000) calls.push(set(timeoutMs));
+      await cluster.pause(50);
+    }
+    return Promise.all(calls);
+  };
+  return expectFairOverload(load, atFixedRate, (error) => error.endsWith(" no"));
+}
+
 for (const load of sized({ short: someLoads, long: allLoads })) {
   const { factor, limit, start, kind, clients } = load;
   describe(`${factor} times ${limit} capacity, ${start} nodes, ${kind} bucket, clients: ${clients}`, () => {
@@ -194,17 +217,12 @@ for (const load of sized({ short: someLoads, long: allLoads })) {
       return expectFairOverload(load, atOnce, () => false);
     });
 
-    test("with an explicit timeout, the excess is not applied", () => {
-      const { timeoutMs } = limits[limit];
-      const forTwoTimeouts: Offer = async ({ cluster }, set, perSecond) => {
-        const calls: Promise<Outcome>[] = [];
-        for (let ms = 50; ms <= 2 * timeoutMs; ms += 50) {
-          while (calls.length < (perSecond * ms) / 1_000) calls.push(set(timeoutMs));
-          await cluster.pause(50);
-        }
-        return Promise.all(calls);
-      };
-      return expectFairOverload(load, forTwoTimeouts, (error) => error.endsWith(" no"));
-    });
+    test("with an explicit timeout, the excess is not applied", () => expectExcessRefused(load, 2));
   });
 }
+
+describe("10 times capacity during the first elections, with a timeout of four syncs", () => {
+  const load: Load = { kind: "consistent", limit: "sync", start: "new", clients: 20, factor: 10 };
+  test("calls sent to their leaders", () => expectExcessRefused(load, 3));
+  test("forwarded calls", () => expectExcessRefused({ ...load, isRouted: false }, 3));
+});
