@@ -145,8 +145,10 @@ export class Elections {
     const promise = (at: Millis, ballot: Ballot, epoch: number): void =>
       rounds.start(at, {
         request: { kind: "promise", id: rounds.nextId(), partition, ballot },
-        // A promise may wait for a running save, and then for its own.
-        deadlineAt: deadlineAt + Math.min(tuning.electionMs, 2 * health.commitMs),
+        // A promise may wait for a running save, and then for its own. These may be the first slow syncs.
+        get deadlineAt() {
+          return deadlineAt + Math.min(tuning.electionMs, 2 * health.commitMs);
+        },
         // This node's own promise keeps it from using the ballot again after a restart.
         isDone: (_, round) =>
           round.hasMajority(ring()) && round.replyOf(ring(), self)?.status === "ok",
