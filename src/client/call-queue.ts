@@ -394,6 +394,11 @@ export class CallQueue {
     if (now < this.#lastCheckAt + this.#waiting.size / checkedCallsPerMs) return;
     this.#lastCheckAt = now;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
+    // Running calls that time out in this tick fail first, so that `Promise.all` reports the cause.
+    setImmediate(() => this.#checkTimeouts(now));
+  }
+
+  #checkTimeouts(now: number): void {
     for (const call of this.#waiting) {
       if (call.state === "ready")
         call.deadline.restart(this.#dispatcher.progress[call.lane]!.servedAt);
