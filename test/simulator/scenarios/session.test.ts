@@ -55,8 +55,7 @@ function createSimBucket(cluster: SimCluster, random: Random): ReadWriter {
   };
   const unsupported = (): never => expect.unreachable("not used in this test");
   return {
-    get: async (name, options) => {
-      const key = keyFrom(textOf(name as Uint8Array));
+    get: async (key, options) => {
       const found = await send({ kind: "get", key, r: options?.r ?? 1, ...common });
       const values = found.kind === "found" ? [...found.values] : [];
       return { values, context: sign(key, found.context) } as unknown as Found;
@@ -79,7 +78,7 @@ class SessionClient {
 
   constructor(cluster: SimCluster, name: string, random: Random) {
     const bucket = createSimBucket(cluster, random);
-    this.#session = new ClusterSession({ bucket, timeoutMs: 5_000, n: () => 3 });
+    this.#session = new ClusterSession({ bucket, n: () => 3 });
     this.#random = random;
     this.#name = name;
   }
@@ -87,7 +86,7 @@ class SessionClient {
   async step(): Promise<void> {
     const key = keys[this.#random.below(keys.length)] ?? "a";
     try {
-      const { values, context } = await this.#session.get(key);
+      const { values, context } = await this.#session.get(keyFrom(key), {});
       this.counts.read += 1;
       this.#checkMonotonic(key, decodeUnverifiedContext(context.bytes), values.map(textOf));
       if (this.#random.below(3) === 0) return;
