@@ -51,7 +51,7 @@ export class ConcurrencyLimit {
   #runningCost = 0;
   #startedPosition = 0;
   #succeededPosition = 0;
-  /** The last request that found half of the limit in use. An unused limit must not grow. */
+  /** The last request that found three quarters of the limit in use. An unused limit must not grow. */
   #loadedPosition = 0;
   #probeAt: Millis = 0;
   /** The longest delay of a tick within about one round trip. */
@@ -93,7 +93,7 @@ export class ConcurrencyLimit {
     this.#runningCost += cost;
     this.#startedPosition += cost;
     const position = this.#startedPosition;
-    if (this.#usedCost > limit / 2) this.#loadedPosition = position;
+    if (this.#usedCost > 0.75 * limit) this.#loadedPosition = position;
     return { cost, position, startedAt: now, limit };
   }
 
