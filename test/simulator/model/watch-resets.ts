@@ -53,7 +53,10 @@ function hasNewHome(
   );
   return rings.some(
     ({ members }, i) =>
-      homes[i] !== undefined && homes[i] !== homes[0] && members.some(({ dc }) => dc !== homes[i]),
+      i > 0 &&
+      homes[i] !== undefined &&
+      homes[i] !== homes[i - 1] &&
+      members.some(({ dc }) => dc !== homes[i]),
   );
 }
 
