@@ -162,8 +162,10 @@ export const failureExemptions = {
         (at.isSloppy ? at.coversLocalOwners(full) : at.coversAllOwners(full))
       )
         return true;
+      // After DISK_FULL, the client tries other nodes. The last one may be behind a cut link.
+      const isCutOff = at.faults.some(({ peer }) => peer) && at.mayHaveCode(/QUORUM_UNAVAILABLE/);
       return (
-        (access === "admin" || at.mayHaveCode(/DISK_FULL/)) &&
+        (access === "admin" || isCutOff || at.mayHaveCode(/DISK_FULL/)) &&
         !at.hasMajority([...unhealthyIn(at), ...full], via)
       );
     },
