@@ -1,6 +1,7 @@
 /** The availability of consistent keys while owners fail, return and join. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { keyNamed } from "./recorder.ts";
 import { get, increment, Scenario, set } from "./scenario.ts";
@@ -43,6 +44,27 @@ test.each([
   });
   // Only the writes in flight may fail.
   expect(recorder.failures.length).toBeLessThanOrEqual(others.length);
+});
+
+test("a restarted node forwards no write to a dead leader whose old frames still arrive", async () => {
+  const scenario = await Scenario.start();
+  const { cluster } = scenario;
+  const [leader, restarted] = scenario.owners;
+  const old: Message[] = [];
+  scenario.drop((from, to, message) => {
+    if (from === leader && to === restarted) old.push(message);
+    return false;
+  });
+  await scenario.call(restarted, increment);
+  await cluster.run(1_000);
+  cluster.crash(leader);
+  cluster.crash(restarted);
+  await cluster.restart(restarted);
+  await cluster.run(2_000);
+  expect(old.map(({ kind }) => kind)).toContain("probe-reply");
+  for (const message of old) cluster.inject(restarted, { kind: "message", from: leader, message });
+  await scenario.call(restarted, increment);
+  expect(scenario.recorder.failures).toEqual([]);
 });
 
 test("each node leads an equal share of the partitions", async () => {

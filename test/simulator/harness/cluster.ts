@@ -360,6 +360,7 @@ export class SimCluster {
     this.#driver.start(host, incarnation);
     this.#initialQueues.onStarted(id);
     this.#setLinks(id, true);
+    this.#refuseConnections(host, incarnation);
   }
 
   /**
@@ -671,6 +672,18 @@ export class SimCluster {
       if (up && mine !== undefined) {
         this.#driver.step(this.#host(id), mine, { kind: "link", peer: other, up });
       }
+    }
+  }
+
+  /**
+   * Tells a starting node that its connections to the members that have exited fail, as its transport
+   * would. Otherwise it would take their replayed frames as proof that they run.
+   */
+  #refuseConnections(host: Host, incarnation: SimIncarnation): void {
+    for (const peer of currentMemberIds(this.ringOf(host.id))) {
+      const other = this.#hosts.get(peer);
+      if (other !== undefined && other.incarnation === undefined && other.image.started > 0)
+        this.#driver.step(host, incarnation, { kind: "link", peer, up: false });
     }
   }
 
