@@ -32,7 +32,7 @@ function unhealthyIn(at: Circumstances): Span[] {
  */
 function rivalCommitCountOf({ call }: Circumstances): number {
   const group = call.bucket?.groups.find((keys) => keys.some((key) => call.keys?.includes(key)));
-  if (group === undefined || call.kind !== undefined) return 0;
+  if (group === undefined) return 0;
   const seen = new Set<KeyCall["transaction"]>([undefined]);
   let count = 0;
   for (const key of group.toSorted((a, b) => (a.name < b.name ? -1 : 1))) {
@@ -238,10 +238,12 @@ export const failureExemptions = {
     // During a move between data centres, each step needs a majority in both. An earlier
     // group then holds its primary for up to eight round trips, which is 1.7 s. The other commands
     // of a Redis pipeline wait in the same queue, or behind a command that does.
+    // A single-key call then waits for several groups too: it loses its place at a change of leader,
+    // and a Redis write also when it is repeated as late.
     // On overloaded nodes, each step takes as long, because it waits for their turns.
     applies: (at) =>
       at.mayHaveCode(/^CONFLICT|did not release the key|earlier commands of its connection/) &&
-      (at.spansOf("overloaded").length > 0 ||
+      ((at.spansOf("overloaded").length > 0 && at.call.kind === undefined) ||
         (at.spansOf("moving").length > 0 && at.spansOf("several-dcs").length > 0)) &&
       rivalCommitCountOf(at) >= 4,
   },

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import type { FinishedCall } from "./attempt.ts";
-import { Conditions, type Span } from "./conditions.ts";
+import { type Condition, Conditions, type Span } from "./conditions.ts";
 import { ModelBucket, ModelKey } from "./history.ts";
 import { checkProgress, countDemand } from "./progress.ts";
 
@@ -142,6 +142,22 @@ test("a failover excuses only the calls that may have used the node", () => {
   expect(excusing).toEqual(
     owners[partitionOf(keyOf("b", Buffer.from("k")), owners.length)].toSorted(),
   );
+});
+
+test.each<[string, Condition[], number, boolean]>([
+  ["four transactions in a move between data centres", ["moving", "several-dcs"], 4, true],
+  ["three transactions in such a move", ["moving", "several-dcs"], 3, false],
+  ["four transactions in a local move", ["moving"], 4, false],
+  ["four transactions on overloaded nodes", ["overloaded"], 4, false],
+])("a single-key call that times out behind %s", (_, held, count, isAllowed) => {
+  const message = "other transactions did not release the key";
+  const call = callWith({ error: { code: "OVERLOADED", message } });
+  call.bucket.groups.push([...call.keys]);
+  const rival = { ...callWith({ operation: "redis-atomic", end: 21_000 }), outcome: "ok" } as const;
+  for (let transaction = 1; transaction <= count; transaction++)
+    call.keys[0].calls.push({ ...rival, transaction });
+  const conditions = conditionsWith(held.map((condition) => ({ condition })));
+  expect(checkProgress(call, conditions, 5) === undefined).toBe(isAllowed);
 });
 
 test("each rival raises the latency bound by four rounds", () => {
