@@ -134,8 +134,10 @@ export const faultExemptions = {
   "overload-beside-fault": {
     page,
     sentence: "Beside a fault or a change of owners, such load can also fail calls.",
+    // A fault elsewhere only adds load to the call's nodes, which may delay the call but not fail it.
     applies: (at) =>
-      at.spansOf("overloaded").length > 0 && (at.faults.length > 0 || at.meetsOwnerChange),
+      at.spansOf("overloaded").length > 0 &&
+      (at.atOwnNodes(at.faults).length > 0 || at.meetsOwnerChange),
   },
   "new-backlog": {
     page,

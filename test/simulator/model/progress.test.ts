@@ -131,12 +131,16 @@ test.each([
   expect(checkProgress(callWith(timedOut()), conditions, 5) === undefined).toBe(hasMissed);
 });
 
-test("a failover excuses only the calls that may have used the node", () => {
+test.each<[string, number, Condition[]]>([
+  ["a failover", 0, []],
+  ["overload beside a fault", 20_000, ["overloaded"]],
+])("%s excuses only the calls that may have used the node", (_, start, held) => {
   const cluster = new SimCluster({ seed: 1, nodes: 5 });
   const excusing = cluster.ids.filter((node) => {
     const conditions = new Conditions(cluster, () => false);
     conditions.add("disturbed", 0, slow(node));
-    return checkProgress(callWith(timedOut({ start: 0 })), conditions, 5) === undefined;
+    for (const condition of held) conditions.add(condition, 0);
+    return checkProgress(callWith(timedOut({ start })), conditions, 5) === undefined;
   });
   const { owners } = cluster.ring;
   expect(excusing).toEqual(
