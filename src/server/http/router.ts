@@ -8,6 +8,7 @@ import {
   performance,
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
+import type { CallerId } from "../../core/base/ids.ts";
 import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
 import type { Refused } from "../../transport/refusal.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
@@ -167,9 +168,23 @@ export class Router {
       streams,
     };
     const isRead = route.op === "get" || route.op === "scan";
-    const turn = route.op && (isRead ? this.#readTurns : this.#writeTurns).wait(caller.id);
-    if (turn === undefined) return route.handle(request);
-    return (isRead ? turn : refuseIfAbandoned(turn, message)).then(() => route.handle(request));
+    if (route.op !== undefined && !isRead) return this.#runWrite(route, request, caller.id);
+    const turn = route.op && this.#readTurns.wait(caller.id);
+    return turn === undefined ? route.handle(request) : turn.then(() => route.handle(request));
+  }
+
+  async #runWrite(
+    route: Route,
+    request: AuthenticatedRequest,
+    caller: CallerId,
+  ): Promise<HttpResponse> {
+    const turn = this.#writeTurns.wait(caller);
+    if (turn !== undefined) await refuseIfAbandoned(turn, request.message);
+    try {
+      return await route.handle(request);
+    } finally {
+      await this.#writeTurns.wait(caller, "response");
+    }
   }
 
   #send(response: ServerResponse, { status, headers, body = "", stream }: HttpResponse): void {

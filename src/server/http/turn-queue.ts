@@ -2,6 +2,8 @@
  * Spreads HTTP requests over event-loop turns. Node.js reads every ready connection in one turn, so
  * thousands of them would delay the replies of peers by seconds, and no running write would finish.
  * A request waits here as it would in its socket: its timeout starts with its turn.
+ *
+ * The responses of writes wait here too, because one sync or one expired queue ends hundreds of them.
  */
 import { performance, setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import type { CallerId, Millis } from "../../core/base/ids.ts";
@@ -25,11 +27,14 @@ export class TurnQueue {
     this.#now = now;
   }
 
-  /** Returns undefined if the request may start at once. */
-  wait(caller: CallerId): Promise<void> | undefined {
+  /** Returns undefined if the step may run at once. A caller's responses precede its requests. */
+  wait(caller: CallerId, step: "request" | "response" = "request"): Promise<void> | undefined {
     if (this.#tryStart()) return undefined;
     return new Promise((start) => {
-      this.#callers.get(caller)?.push(start) ?? this.#callers.set(caller, [start]);
+      const waiting = this.#callers.get(caller);
+      if (waiting === undefined) this.#callers.set(caller, [start]);
+      else if (step === "response") waiting.unshift(start);
+      else waiting.push(start);
     });
   }
 

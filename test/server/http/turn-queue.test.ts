@@ -28,3 +28,11 @@ test.each([
 test("a light caller starts in the next turn", async () => {
   expect((await turnsOf([...Array(200).fill(1), 2], 1))[1]).toContain(2);
 });
+
+test("a caller's responses wait for a turn, but not for its waiting requests", async () => {
+  const queue = new TurnQueue(4, () => 0);
+  const order: string[] = [];
+  const steps = [...Array(100).fill("request"), "response"] as const;
+  await Promise.all(steps.map((step) => queue.wait(1, step)?.then(() => order.push(step))));
+  expect(order).toEqual(["response", ...Array(36).fill("request")]);
+});
