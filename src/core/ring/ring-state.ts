@@ -142,6 +142,16 @@ export function currentMemberIds(state: RingState): readonly NodeId[] {
   return currentMembers(state).map(({ id }) => id);
 }
 
+/**
+ * Whether `node` is the only member, with no move planned. Its records are then the majority. It is also
+ * the only voter, so it learns of a join before any other node does.
+ */
+export function isSoleMember({ members, moves }: RingState, node: NodeId): boolean {
+  return (
+    moves.length === 0 && members.every(({ id, state }) => (id === node) === (state !== "left"))
+  );
+}
+
 /** Whether a member in this state may store replicas or hints. A `joining` one stores neither. */
 export function storesData(state: Member["state"] | undefined): boolean {
   return state === "member" || state === "leaving";
