@@ -27,6 +27,23 @@ test("some seeds change the membership without any fault", () => {
   expect(healthy.length).toBeGreaterThan(15);
 });
 
+test("about one seed in eight starts as a sole member, which may grow and shrink", () => {
+  const sole = situations.filter(
+    ({ cluster, buckets }) =>
+      cluster.nodes === 1 &&
+      cluster.n === 3 &&
+      buckets.every((kind) => kind === "consistent" || kind === "redis"),
+  );
+  expect(sole.length).toBeGreaterThan(situations.length / 12);
+  expect(sole.length).toBeLessThan(situations.length / 5);
+  expect(sole.map(({ changes }) => changes.join())).toEqual(
+    expect.arrayContaining(["", "join", "join,leave", "join,shrink"]),
+  );
+  expect(sole.flatMap(({ faults }) => faults)).toEqual(
+    expect.arrayContaining(["blackout", "clean-restart", "crash", "disk-full", "disk-error"]),
+  );
+});
+
 test("enabling or disabling one name changes nothing else", () => {
   const { faults, ...rest } = chooseSituation({ seed: 7, with: ["cut"] });
   const { faults: fewer, ...same } = chooseSituation({ seed: 7, without: ["cut"] });

@@ -28,6 +28,8 @@ export interface RunOptions {
   readonly clients?: number | undefined;
   /** Uses only consistent buckets. */
   readonly consistent?: boolean | undefined;
+  /** Starts with the cluster that `open` creates: one member, n = 3 and consistent buckets. */
+  readonly sole?: boolean | undefined;
   /** Days without requests between convergence and the final checks. */
   readonly idleDays?: number | undefined;
   /** Names of operations, membership changes and faults to enable or disable. */
@@ -114,6 +116,21 @@ const rareFaults: Readonly<Record<string, readonly string[]>> = {
   replay: ["crash"],
   "disk-foreign": ["crash"],
 };
+/** A sole member meets these faults more often than the others. Most of them leave it running. */
+const soleFaults = [
+  "blackout",
+  "blackout",
+  "clean-restart",
+  "crash",
+  "outage",
+  "disk-full",
+  "disk-reserve",
+  "disk-error",
+  "disk-slow",
+  "clock-leap",
+];
+/** A sole member stays alone, grows, or grows and becomes a sole member again. */
+const soleChanges = [[], [], ["join"], ["join", "leave"], ["join", "shrink"], ["join", "abort"]];
 /** These operations use an ordinary bucket of their own. */
 const ordinaryOnly = [
   "contexts",
@@ -125,7 +142,8 @@ const ordinaryOnly = [
   "map-model",
 ];
 export const lastingNames = [...lastingFaultNames, "burst"];
-const lastingShapes: { nodes?: number; n?: number; dcs?: number }[] = [
+type Shape = { nodes?: number; n?: number; dcs?: number };
+const lastingShapes: Shape[] = [
   ...Array(7).fill({}),
   { nodes: 5 },
   { nodes: 5, n: 5 },
@@ -152,10 +170,11 @@ export function chooseSituation(options: RunOptions): Situation {
       (name) => (chosen.includes(name) || options.with?.includes(name)) && !without.includes(name),
     );
 
-  const isRare = options.lasting === undefined && stream("rare").below(8) === 0;
-  const lasting =
-    options.lasting ??
-    (!isRare && stream("lasting").below(2) === 0 ? pick("lasting fault", lastingNames) : undefined);
+  const isRare = options.lasting === undefined && !options.sole && stream("rare").below(8) === 0;
+  const mayBeSole = !isRare && !options.lasting && !options.nodes && options.consistent !== false;
+  const isSole = options.sole ?? (mayBeSole && stream("sole").below(7) === 0);
+  const mayLast = !isRare && !isSole && stream("lasting").below(2) === 0;
+  const lasting = options.lasting ?? (mayLast ? pick("lasting fault", lastingNames) : undefined);
   const hasBurst = lasting === "burst";
   const hasLoad =
     hasBurst ||
@@ -163,7 +182,7 @@ export function chooseSituation(options: RunOptions): Situation {
     (lasting !== undefined && stream("load").below(6) === 0);
   const focus = isRare ? pick("focus", Object.keys(rareFaults)) : undefined;
   const isConsistent =
-    options.consistent ?? (!focus && pick("consistent", [true, false, false, false]));
+    options.consistent ?? (isSole || (!focus && pick("consistent", [true, false, false, false])));
   const kinds = bucketKinds.filter(
     (kind) => !isConsistent || ["consistent", "redis"].includes(kind),
   );
@@ -172,11 +191,15 @@ export function chooseSituation(options: RunOptions): Situation {
   ] as BucketKind[];
   const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
   const some = [...mild, ...subset(faultNames, 12)];
+  const local = [pick("sole fault", soleFaults), ...subset([...new Set(soleFaults)], 20)];
+  const mixes = isSole
+    ? [[], local, local, local, local, local, [...local, ...some]]
+    : [[], [], mild, mild, mild, some, some, subset(faultNames, 50)];
   const planned = focus
     ? [focus, ...rareFaults[focus]!]
     : lasting
       ? [lasting]
-      : pick("faults", [[], [], mild, mild, mild, some, some, subset(faultNames, 50)]);
+      : pick("faults", mixes);
   const chosen = override(faultNames, planned);
   const mayFill = chosen.includes("disk-full") || chosen.includes("disk-reserve");
   const faults = chosen.filter((name) => !mayFill || !repeatingFaults.includes(name));
@@ -190,6 +213,7 @@ export function chooseSituation(options: RunOptions): Situation {
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
     ...subset(operationNames, usesAllOperations ? 100 : pick("operations", [10, 25, 50])),
     ...(hasOverload ? ["call-burst"] : []),
+    ...(isSole ? ["get", pick("sole transaction", ["atomic", "transfer"])] : []),
     ...subset(["increment", "patch", "drop-bucket", "atomic"], 50),
   ])
     .filter((name) =>
@@ -200,15 +224,20 @@ export function chooseSituation(options: RunOptions): Situation {
     // A backup would copy the large values, or the keys of the burst, several times a second.
     .filter((name) => !(hasLoad || hasOverload) || name !== "backup");
   const changePercent = hasBurst ? 0 : pick("changes", lasting ? [0, 0, 15] : [0, 15, 30, 30, 60]);
-  const changes = override(changeNames, subset(changeNames, changePercent));
+  const changes = override(
+    changeNames,
+    isSole ? pick("sole changes", soleChanges) : subset(changeNames, changePercent),
+  );
 
   // The model requires most of a cluster that keeps its quorums without one node.
   const isUsual =
+    isSole ||
     focus !== undefined ||
     lasting !== undefined ||
     pick("usual cluster", [true, false, false, false]);
   // Some lasting faults meet five owners, or two data centres.
-  const shape = lasting && !hasLoad ? pick("shape", lastingShapes) : {};
+  const usualShape: Shape = isSole ? { nodes: 1 } : {};
+  const shape = lasting && !hasLoad ? pick("shape", lastingShapes) : usualShape;
   const nodes =
     options.nodes ??
     shape.nodes ??
