@@ -514,7 +514,7 @@ export class LsmEngine
   }
 
   async #flush(): Promise<void> {
-    this.#checkWritable();
+    this.#checkWritable("files");
     this.#components.commit.throwIfFailed();
     await flushMemtables(this.#components);
   }
@@ -522,7 +522,7 @@ export class LsmEngine
   async #compact(range: Range): Promise<void> {
     rejectUnknownOptions(range, rangeOptionNames);
     const { low, high } = toScanBounds(range);
-    this.#checkWritable();
+    this.#checkWritable("files");
     this.#components.commit.throwIfFailed();
     const bounds = { smallest: low, largest: high };
     await new ManualCompaction(this.#components, bounds, () => this.#checkOpen()).run();
@@ -533,7 +533,7 @@ export class LsmEngine
     if (typeof directory !== "string" || directory === "") {
       throw argumentError(`directory must be a path, got ${describeType(directory)}`);
     }
-    this.#checkWritable();
+    this.#checkWritable("files");
     this.#components.diskSpace.checkWriteAllowed("normal");
     try {
       await createCheckpoint(this.#components, directory);
@@ -561,9 +561,10 @@ export class LsmEngine
     if (this.#closePromise !== undefined) throw new EngineError("CLOSED", "the engine is closed");
   }
 
-  #checkWritable(): void {
+  #checkWritable(target: "memtable" | "files" = "memtable"): void {
     this.#checkOpen();
-    if (this.#components.settings.readOnly) {
+    const { readOnly, tuning } = this.#components.settings;
+    if (readOnly && (target === "files" || !tuning.keepsWritesInMemory)) {
       throw new EngineError("READ_ONLY", "cannot write: the engine was opened with readOnly: true");
     }
   }

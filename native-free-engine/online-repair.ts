@@ -1,6 +1,7 @@
 /** Entry point for cluster nodes, which repair damaged tables online. Not part of the public API. */
 export { isDiskFullError } from "./env/disk-space.ts";
 export { openLocalEngine, openVolatileEngine } from "./open-local.ts";
+export { PrivateView } from "./open-private.ts";
 export { getDirect } from "./read/direct-get.ts";
 export { summaryFileOf } from "./recovery/summary-file.ts";
 export type { LostRange } from "./repair/lost-range.ts";

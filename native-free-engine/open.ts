@@ -133,7 +133,7 @@ function diskFullError({ disk, directory, settings }: RecoveryDeps, cause: unkno
   return new EngineError("DISK_FULL", message, { cause });
 }
 
-async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
+async function openReadOnly(env: RecoveryDeps & Pick<OpenContext, "repair">): Promise<LsmEngine> {
   // Recovery is synchronous. Yield, so that reopening in a loop cannot starve the event loop.
   await env.clock.sleep(0);
   let previousMessage: string | undefined;
@@ -148,6 +148,7 @@ async function openReadOnly(env: RecoveryDeps): Promise<LsmEngine> {
         await forEachWithRetries(env.clock, liveBlobFiles(tableSet.version), ({ number }) =>
           components.tableCache.blobs.open(number),
         );
+        await env.repair?.attach(components);
       } catch (error) {
         components.tableCache.closeAll();
         throw error;

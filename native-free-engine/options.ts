@@ -84,6 +84,8 @@ export interface EngineTuning {
   readonly reserveBytes: number;
   /** Whether an open that has no disk space to rewrite the WALs succeeds, and defers the rewrite. */
   readonly opensOnFullDisk: boolean;
+  /** Whether a `readOnly` engine accepts writes, and never flushes them (open-private.ts). */
+  readonly keepsWritesInMemory: boolean;
   /** Size above which the manifest may be rewritten as a new file. */
   readonly manifestRollBytes: number;
   /** The longest list of a table's blob files that a manifest of format 3 holds. */
@@ -141,6 +143,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     syncsInline: true,
     reserveBytes: Math.min(64 << 20, 4 * memtableBytes),
     opensOnFullDisk: false,
+    keepsWritesInMemory: false,
     manifestRollBytes: 1 << 20,
     listedBlobFilesMax: listedBlobFilesMaxDefault,
   };

@@ -90,7 +90,8 @@ export class JobScheduler {
 
   /** Starts flushing the immutable memtables, unless a flush is already running. */
   scheduleFlush(): void {
-    const { errors, commit, tree } = this.#deps;
+    const { errors, commit, tree, settings } = this.#deps;
+    if (settings.readOnly) return;
     if (this.#runningFlush !== undefined || this.#stopping || errors.failure !== undefined) return;
     this.#flushPause = undefined;
     this.#runningFlush = this.#flushAll().finally(() => {
