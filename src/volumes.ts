@@ -1,6 +1,6 @@
 /** Detects mounted volumes and the permissions that Kubernetes sets on them. Changes nothing. */
 
-import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { accessSync, constants, existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { privateDirectoryName } from "../native-free-engine/base/node-markers.ts";
 import { hasUnixModes } from "../native-free-engine/env/platform.ts";
@@ -23,6 +23,16 @@ export function findDatabaseDirectory(data: string): string {
 export function mayBeNodeDirectory(data: string): boolean {
   const stats = statSync(findDatabaseDirectory(data), { throwIfNoEntry: false });
   return stats !== undefined && (!hasUnixModes() || (stats.mode & worldAccess) === 0);
+}
+
+/** False only if the file system is read-only or denies this user access. */
+export function isWritable(data: string): boolean {
+  try {
+    accessSync(findDatabaseDirectory(data), constants.W_OK);
+    return true;
+  } catch (error) {
+    return !["EROFS", "EACCES", "EPERM"].includes((error as NodeJS.ErrnoException).code ?? "");
+  }
 }
 
 export function isVolumeRoot(directory: string): boolean {

@@ -63,6 +63,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/server/redis/lua-instance.ts",
     "src/server/storage/checkpoint-files.ts",
     "src/server/storage/private-directory.ts",
+    "src/server/storage/read-only-directory.ts",
     "src/server/storage/restore-staging.ts",
     "src/directory-holder.ts",
     "src/volumes.ts",

@@ -2,6 +2,7 @@
  * Decides when each call of a client starts. A call waits for the earlier calls of its keys, and then for
  * room in a request window. Until then it has built no request, so it is small and certainly not applied.
  */
+
 import { AsyncResource } from "node:async_hooks";
 import {
   clearTimeout,
@@ -11,6 +12,7 @@ import {
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
 import { deadlineMsDefault } from "../core/base/limits.ts";
+import type { Command } from "../core/commands.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import type { CallOptions } from "./api.ts";
@@ -46,6 +48,8 @@ export interface CallSpec {
   readonly isDeferred?: boolean;
   /** Replaces `limits.timeoutMs`. */
   readonly deadline?: Deadline;
+  /** Set for a call of one request. */
+  readonly command?: Command;
 }
 
 /** A check of the timeouts visits every waiting call. This rate keeps it to a small share of the CPU. */
@@ -54,6 +58,8 @@ const checkedCallsPerMs = 1_000;
 const passFraction = 0.75;
 
 export class CallQueue {
+  /** Throws to refuse a call before it is queued. */
+  checkCall: ((spec: CallSpec) => void) | undefined;
   readonly #dispatcher: CallDispatcher;
   readonly #timeoutMs: number | undefined;
   readonly #callsMax: number;
@@ -122,6 +128,7 @@ export class CallQueue {
       spec.deadline ?? this.#newDeadline(limits, now, isInBatch && access !== "read");
     const signal = checkedSignal(limits.signal);
     if (this.#isClosed) throw closedError();
+    this.checkCall?.(spec);
     if (signal?.aborted) throw abortedError(signal, "no");
     const call = new QueuedCall(task, access, lane, deadline, signal);
     call.isInBatch = isInBatch;

@@ -48,5 +48,8 @@ export async function runRequest(
       deadline,
       signal,
     });
-  return queue.run({ keys: undefined, access: "read", lane, bytes: listingBytes, limits }, { run });
+  return queue.run(
+    { keys: undefined, access: "read", lane, bytes: listingBytes, limits, command },
+    { run },
+  );
 }

@@ -34,7 +34,7 @@ import type {
 } from "./api.ts";
 import { ClusterBucket, type Encodings } from "./bucket.ts";
 import { CallDispatcher } from "./call-dispatcher.ts";
-import { CallQueue } from "./call-queue.ts";
+import { CallQueue, type CallSpec } from "./call-queue.ts";
 import { runRequest } from "./client-deps.ts";
 import { requireConsistent } from "./consistent-check.ts";
 import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
@@ -86,6 +86,11 @@ export function connectWithOutageRetries(
 /** Waits for the client's pending calls, and then for up to its timeout for further ones. */
 export function waitForCalls(client: Client): Promise<void> {
   return ClusterClient.waitForCalls(client as unknown as ClusterClient);
+}
+
+/** Passes each later call of the client, its buckets and its sessions to `check`, which may throw. */
+export function checkCalls(client: Client, check: (spec: CallSpec) => void): void {
+  ClusterClient.checkCalls(client as unknown as ClusterClient, check);
 }
 
 export async function openClient(
@@ -152,7 +157,9 @@ class ClusterClient
     const deps: UpdateDeps = {
       queue: new CallQueue(calls, { timeoutMs: options.timeoutMs, requestsMax }),
       clears: new Set(),
-      calls,
+      calls: local?.runRequest
+        ? { run: (request) => local.runRequest!(() => calls.run(request)) }
+        : calls,
       timeoutMs,
       ring: () => pool.ring,
       checkClock: () => pool.clock.check(),
@@ -166,6 +173,10 @@ class ClusterClient
     this.#pool = pool;
     this.#deps = deps;
     this.#local = local;
+  }
+
+  static checkCalls(client: ClusterClient, check: (spec: CallSpec) => void): void {
+    client.#deps.queue.checkCall = check;
   }
 
   static async waitForCalls(client: ClusterClient): Promise<void> {

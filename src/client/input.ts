@@ -90,7 +90,14 @@ const orderedOptionNames = { ...scanOptionNames, ...boundOptionNames, reverse: t
 const keysOptionNames = { ...orderedOptionNames, cursor: true, keyEncoding: true } as const;
 const optionNamesByMethod = {
   connect: { ...connectOptionNames, valueEncoding: true, keyEncoding: true },
-  open: { ...connectOptionNames, valueEncoding: true, keyEncoding: true, bucket: true, node: true },
+  open: {
+    ...connectOptionNames,
+    valueEncoding: true,
+    keyEncoding: true,
+    bucket: true,
+    node: true,
+    readOnly: true,
+  },
   bucket: { valueEncoding: true, keyEncoding: true, consistent: true },
   get: { ...getOptionNames, valueEncoding: true, as: true },
   getMany: { ...getOptionNames, valueEncoding: true, as: true },

@@ -280,7 +280,10 @@ export class ConnectionPool implements ConnectionSource {
     endpoint.down = down;
     endpoint.ring = state;
     if (wallTime !== undefined) this.clock.recordSample(wallTime);
-    if (isNewerRing(state, this.#ring) || this.#isRingLost()) this.#applyRing(state);
+    // The ring of a read-only node can have epochs that were never saved.
+    const isNewLocalNode = isReconnect && this.#options.transport?.local !== undefined;
+    if (isNewLocalNode || isNewerRing(state, this.#ring) || this.#isRingLost())
+      this.#applyRing(state);
     this.#updateDownNodes();
     this.#options.onChange();
   }

@@ -16,6 +16,8 @@ export interface LocalDatabase {
   prepare(ring: RingState | undefined): Promise<void>;
   /** Names the other process that runs the node, for the message of a timeout. */
   describeHolder(): string | undefined;
+  /** Calls `send` once the node has every write that precedes the request. Default: at once. */
+  runRequest?<T>(send: () => Promise<T>): Promise<T>;
   /** The wall clock by which values expire. Default: the real one. */
   readonly wallTime?: () => number;
   /** Called when the client has closed. */

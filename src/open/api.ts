@@ -9,6 +9,11 @@ import type { NodeConfig } from "../server/config/config.ts";
 export interface OpenOptions extends ConnectOptions {
   /** The consistent bucket to use. It is created if it is missing. Default: `main`. */
   readonly bucket?: string | undefined;
+  /**
+   * Refuses every write with READ_ONLY, and creates no directory or bucket. A directory needs only
+   * read access, and stays unchanged. Default: false.
+   */
+  readonly readOnly?: boolean | undefined;
   /** Default: `json`. */
   readonly valueEncoding?: ValueEncoding | undefined;
   /** Default: `utf8`. */

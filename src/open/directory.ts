@@ -34,11 +34,15 @@ import { onBeforeExit } from "./before-exit.ts";
 
 const retryMs = 20;
 
+type StartNode = (config: NodeConfig) => Promise<NodeServer>;
+
 export class SharedDirectory implements Transport, LocalDatabase {
   readonly local: LocalDatabase = this;
   readonly #path: string;
   readonly #config: NodeConfig;
   readonly #timeoutMs: number;
+  /** Starts a node that writes no file. */
+  #startReader: StartNode | undefined;
   #node: NodeServer | undefined;
   /** The other holder, and a connection that the next `dial` takes. */
   #holder: HolderRecord | undefined;
@@ -52,12 +56,14 @@ export class SharedDirectory implements Transport, LocalDatabase {
     path: string,
     settings: OpenOptions["node"],
     timeoutMs: number,
+    startReader?: StartNode,
   ): Promise<SharedDirectory> {
     const config = withAbsolutePaths<NodeConfig>({ ...settings, data: path }, pathSettings);
     // An opener that does not run the node yet must not learn of an invalid setting at a takeover.
     if (Object.keys(config).length > 1)
       await (await import("../server/server.ts")).checkLocalConfig(config);
     const directory = new SharedDirectory(config, timeoutMs);
+    directory.#startReader = startReader;
     await keepingProcessAlive(directory.prepare(undefined));
     // A process that ends by itself first answers the requests of the other openers.
     directory.#removeExitHandler = onBeforeExit(() => directory.#stopInBackground());
@@ -109,7 +115,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
     this.#removeExitHandler?.();
     await keepingProcessAlive(this.#preparing?.catch(() => undefined));
     this.#stream?.destroy();
-    await this.#stopNode();
+    await this.stopNode();
   }
 
   async #findNode(ring: RingState | undefined): Promise<void> {
@@ -151,7 +157,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
     const directory = findDatabaseDirectory(this.#path);
     if (ring !== undefined && !hasDatabase(directory)) throw replacedError();
     const owner = otherOwnerOf(directory);
-    if (owner === undefined) return;
+    if (owner === undefined || this.#startReader) return;
     const problem = `${directory} belongs to user ${owner}, who could not use the files that root writes`;
     throw new ClusterError(
       "DATA_DIR_INVALID",
@@ -161,7 +167,8 @@ export class SharedDirectory implements Transport, LocalDatabase {
 
   async #startNode(ring: RingState | undefined): Promise<void> {
     const { startLocalNode } = await import("../server/server.ts");
-    const node = await startLocalNode(this.#config, { kind: "directory" });
+    const node = await (this.#startReader?.(this.#config) ??
+      startLocalNode(this.#config, { kind: "directory" }));
     if (ring !== undefined && node.clusterId !== ring.clusterId) {
       await node.close();
       throw replacedError();
@@ -172,10 +179,10 @@ export class SharedDirectory implements Transport, LocalDatabase {
 
   /** `close` reports a failure, unless a later start has succeeded. */
   #stopInBackground(): void {
-    this.#stopNode().catch(() => undefined);
+    this.stopNode().catch(() => undefined);
   }
 
-  async #stopNode(): Promise<void> {
+  async stopNode(): Promise<void> {
     if (this.#node !== undefined) {
       this.#stopping = keepingProcessAlive(this.#node.close());
       this.#node = undefined;

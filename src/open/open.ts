@@ -2,10 +2,11 @@
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
-import { openClient } from "../client/client.ts";
+import { checkCalls, openClient } from "../client/client.ts";
 import {
   checkBucket,
   checkedCodec,
+  checkedFlag,
   checkedKeyEncoding,
   checkedTimeout,
   lenientOptions,
@@ -19,9 +20,10 @@ import { databaseOf } from "./database.ts";
 import { SharedDirectory } from "./directory.ts";
 import type { Location } from "./location.ts";
 import { openInMemory } from "./memory.ts";
+import { ReadOnlyDirectory } from "./read-only-directory.ts";
 
 export async function open(location: Location, rawOptions: OpenOptions = {}): Promise<Database> {
-  const { bucket = "main", node, ...others } = lenientOptions("open", rawOptions);
+  const { bucket = "main", node, readOnly, ...others } = lenientOptions("open", rawOptions);
   const { valueEncoding = "json", keyEncoding = "utf8" } = others;
   checkBucket(bucket);
   const options = { ...others, valueEncoding, keyEncoding };
@@ -29,15 +31,24 @@ export async function open(location: Location, rawOptions: OpenOptions = {}): Pr
   checkedCodec(valueEncoding, viewCodec);
   checkedKeyEncoding(keyEncoding, "utf8");
   resolveConnectOptions(options);
-  const client = await connectTo(location, options, node);
+  const isReadOnly = checkedFlag("readOnly", readOnly);
+  // A database in memory is new, so even a read-only one needs its bucket.
+  const mayCreate = !isReadOnly || location.kind === "memory";
+  const client = await connectTo(location, { ...options, readOnly: !mayCreate }, node);
   try {
     // Listing needs no admin role, and accepts a bucket with further properties.
     const record = (await client.buckets()).find(({ name }) => name === bucket);
+    if (record === undefined && !mayCreate) {
+      const problem = `bucket ${JSON.stringify(bucket)} does not exist`;
+      const remedy = "check the option bucket, or open it once without readOnly";
+      throw new ClusterError("BUCKET_UNKNOWN", `${problem}; ${remedy}`);
+    }
     if (record === undefined) await client.createBucket(bucket, { consistent: true });
     else if (!record.consistent) {
       const problem = `bucket ${JSON.stringify(bucket)} is not consistent`;
       throw new ClusterError("BUCKET_EXISTS", `${problem}; use db.client.bucket(name) for it`);
     }
+    if (isReadOnly && mayCreate) await makeReadOnly(client);
     return databaseOf(client, bucket);
   } catch (error) {
     await client.close().catch(() => undefined);
@@ -48,9 +59,25 @@ export async function open(location: Location, rawOptions: OpenOptions = {}): Pr
 /** Closing the client also stops a node that it runs. */
 export async function connectTo(
   location: Location,
-  options: ConnectOptions,
+  { readOnly = false, ...options }: ConnectOptions & Pick<OpenOptions, "readOnly">,
   node: OpenOptions["node"] = {},
   outageRetries?: OutageRetries,
+): Promise<Client> {
+  const client = await openClientAt(location, options, node, readOnly, outageRetries);
+  if (readOnly) await makeReadOnly(client);
+  return client;
+}
+
+async function makeReadOnly(client: Client): Promise<void> {
+  checkCalls(client, (await import("./read-only.ts")).refuseWrites);
+}
+
+async function openClientAt(
+  location: Location,
+  options: ConnectOptions,
+  node: NonNullable<OpenOptions["node"]>,
+  readOnly: boolean,
+  outageRetries: OutageRetries | undefined,
 ): Promise<Client> {
   if (location.kind === "cluster") return openClient(location.url, options, outageRetries);
   if (typeof node !== "object" || node === null || Array.isArray(node))
@@ -60,7 +87,7 @@ export async function connectTo(
   const transport =
     location.kind === "memory"
       ? await openInMemory(node)
-      : await SharedDirectory.open(location.path, node, timeoutMs);
+      : await (readOnly ? ReadOnlyDirectory : SharedDirectory).open(location.path, node, timeoutMs);
   const name = location.kind === "memory" ? ":memory:" : location.path;
   const { token: _, tls: __, dc: ___, ...local } = options;
   try {

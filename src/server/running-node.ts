@@ -87,6 +87,8 @@ export interface NodeServerDeps {
   readonly events: RecentEvents;
   readonly clock: NodeClock;
   readonly isInMemory: boolean;
+  /** The node's writes stay in memory, so it collects no garbage. */
+  readonly isReadOnly: boolean;
 }
 
 /** How long shutdown waits for requests in flight. */
@@ -283,7 +285,7 @@ export class NodeServer implements RunningNode {
       random,
       r,
       w,
-      gcTuning,
+      gcTuning: deps.isReadOnly ? { ...gcTuning, attemptsMax: 0 } : gcTuning,
       transferBytesPerSecond: settings.transferBytesPerSecond,
       certificateExpiry,
       monitor: this.#activity,

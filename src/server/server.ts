@@ -4,7 +4,7 @@ import {
   type WithFileUrls,
   withAbsolutePaths,
 } from "../../native-free-engine/base/absolute-path.ts";
-import { syncTimesOf } from "../../native-free-engine/online-repair.ts";
+import { PrivateView, syncTimesOf } from "../../native-free-engine/online-repair.ts";
 import { retryFileCall } from "../busy-files.ts";
 import type { ClusterError } from "../errors.ts";
 import { type PathSetting, pathSettings } from "../node-settings.ts";
@@ -43,6 +43,7 @@ import { ScriptThreads } from "./redis/script-threads.ts";
 import { RequestService } from "./requests/request-service.ts";
 import { NodeServer } from "./running-node.ts";
 import { openNodeEngine, readIdentity } from "./storage/data-directory.ts";
+import { missingDatabaseError } from "./storage/read-only-directory.ts";
 
 export type { RunningNode } from "./api.ts";
 export type { NodeConfig } from "./config/config.ts";
@@ -58,8 +59,8 @@ export function startNode(config: NodeConfig, dialPeer?: Dial): Promise<RunningN
 
 /** Where the node of `open` keeps its data. */
 type LocalStorage =
-  | { readonly kind: "directory"; readonly wallTime?: undefined }
-  | { readonly kind: "memory"; readonly wallTime: () => number };
+  | { readonly kind: "directory"; readonly wallTime?: undefined; readonly view?: PrivateView }
+  | { readonly kind: "memory"; readonly wallTime: () => number; readonly view?: undefined };
 
 /** Starts the node of `open`. It is its cluster's only member, and needs no TCP port. */
 export function startLocalNode(
@@ -67,6 +68,14 @@ export function startLocalNode(
   storage: LocalStorage,
 ): Promise<NodeServer> {
   return start(config, storage);
+}
+
+/** Starts a node that changes no file, takes no lock, and serves only this thread. */
+export async function startReadOnlyNode(
+  config: NodeConfig,
+): Promise<{ node: NodeServer; view: PrivateView }> {
+  const view = new PrivateView();
+  return { node: await start(config, { kind: "directory", view }), view };
 }
 
 export async function checkLocalConfig(config: NodeConfig): Promise<Settings> {
@@ -91,10 +100,12 @@ async function start(
   try {
     const auth = await retryFileCall(() => new Authenticator(settings, { log, now: clock.wall }));
     openResources.push({ close: async () => auth.files.close() });
-    const healer = new Healer(log);
-    const engine = await openNodeEngine(settings, healer, local?.kind);
+    const isReadOnly = local?.view !== undefined;
+    const healer = new Healer(log, !isReadOnly);
+    const engine = await openNodeEngine(settings, healer, local?.kind, local?.view);
     openResources.push(engine);
     const identity = await readIdentity(engine, settings.data);
+    if (isReadOnly && identity === undefined) throw missingDatabaseError(settings.data);
     const saved = identity?.address === noPortAddress ? undefined : identity?.address;
     const bindAddress = addressToListenOn(settings, saved);
     const advertisedName = (parseAddress(settings.advertise ?? "") ?? bindAddress).host;
@@ -170,8 +181,9 @@ async function start(
       events,
       clock,
       isInMemory,
+      isReadOnly,
     });
-    if (!isInMemory)
+    if (!isInMemory && !isReadOnly)
       await listeners.startLocal({
         directory: findDatabaseDirectory(settings.data),
         syncsWrites: settings.durability === "sync",

@@ -39,6 +39,7 @@ export const clusterCodes = {
   BUCKET_UNKNOWN: info(3, "no", "the bucket has not been created, or is not in the backup"),
   NOT_FOUND: info(3, "no", "the key of an HTTP request has no value"),
   ROUTE_UNKNOWN: info(2, "no", "the HTTP API has no such path"),
+  READ_ONLY: info(2, "no", "the database was opened read-only"),
   CHECKPOINT_EXISTS: info(4, "no", "the checkpoint name is already in use"),
 
   // The cluster is unavailable, or the outcome of the request is unknown.

@@ -7,7 +7,11 @@ import {
   type EngineOptions,
   isEngineError,
 } from "../../../native-free-engine/index.ts";
-import { openLocalEngine, openVolatileEngine } from "../../../native-free-engine/online-repair.ts";
+import {
+  openLocalEngine,
+  openVolatileEngine,
+  type PrivateView,
+} from "../../../native-free-engine/online-repair.ts";
 import { type ClusterCode, ClusterError, isClusterError } from "../../errors.ts";
 import type { Healer } from "../../store/healing/healer.ts";
 import { metaKey } from "../../store/keyspace.ts";
@@ -20,11 +24,13 @@ import type { Settings } from "../config/config.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import { cacheBudget, descriptorBudget } from "../resource-limits.ts";
 import { prepareDirectory } from "./private-directory.ts";
+import { findReadableDatabase } from "./read-only-directory.ts";
 import { hasUnfinishedRestore } from "./restore-staging.ts";
 
 const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   LOCKED: "DATA_DIR_LOCKED",
   DIRECTORY_INVALID: "DATA_DIR_INVALID",
+  DATABASE_MISSING: "DATA_DIR_INVALID",
   FORMAT_TOO_NEW: "FORMAT_TOO_NEW",
   CORRUPTION: "CORRUPTION",
   DISK_FULL: "DISK_FULL",
@@ -56,6 +62,7 @@ export async function openNodeEngine(
   settings: Settings,
   healer?: Healer,
   local?: "directory" | "memory",
+  view?: PrivateView,
 ): Promise<Engine> {
   const openFilesMax = openFileLimit();
   if (openFilesMax < openFilesMin) {
@@ -63,7 +70,7 @@ export async function openNodeEngine(
     const message = `the open-file limit is ${openFilesMax}; ${remedy}`;
     throw new ClusterError("RESOURCE_EXHAUSTED", message);
   }
-  const directory = local === "memory" ? settings.data : await prepareData(settings.data);
+  const directory = local === "memory" ? settings.data : await prepareData(settings.data, view);
   const { memtableBytes, durability } = settings;
   const cache =
     local && settings.cacheBytes === undefined ? undefined : cacheBudget(settings.cacheBytes);
@@ -80,7 +87,7 @@ export async function openNodeEngine(
     };
     const tuning = { ...nodeTuning, ...(cache && { cachePolicy: cache.policy }) };
     const openEngine = local === "memory" ? openVolatileEngine : openLocalEngine;
-    const engine = await openEngine(directory, options, healer?.repair, tuning);
+    const engine = await (view?.open ?? openEngine)(directory, options, healer?.repair, tuning);
     await healer?.recover(engine).catch(async (error: unknown) => {
       await engine.close();
       throw error;
@@ -95,10 +102,10 @@ export async function openNodeEngine(
 }
 
 /** Returns the directory for the database. */
-async function prepareData(data: string): Promise<string> {
+async function prepareData(data: string, view: PrivateView | undefined): Promise<string> {
   let directory: string;
   try {
-    directory = prepareDirectory(data);
+    directory = view ? findReadableDatabase(data) : prepareDirectory(data);
   } catch (error) {
     // An engine's directory is seldom private, but a chmod would not help.
     if (isClusterError(error, "INSECURE_PERMISSIONS")) await refuseEngineDirectory(data);

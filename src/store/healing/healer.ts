@@ -59,6 +59,7 @@ export class Healer {
   /** The engine must be opened with this object. */
   readonly repair: TableRepair;
   readonly #log: HealerLog;
+  readonly #mayRepair: boolean;
   #opened: { store: Store; options: HealerOptions; scrubber: Scrubber } | undefined;
   #entries: readonly DamageEntry[] = [];
   #hasUnsavedEntries = false;
@@ -69,8 +70,10 @@ export class Healer {
   #cancelTimer: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(log: HealerLog) {
+  /** Without `mayRepair`, nothing is scrubbed or quarantined, and reads of damaged data keep failing. */
+  constructor(log: HealerLog, mayRepair = true) {
     this.#log = log;
+    this.#mayRepair = mayRepair;
     this.repair = new TableRepair({
       metadataEnd: Uint8Array.of(kindData),
       onDamage: ({ file, problem }) => {
@@ -83,6 +86,7 @@ export class Healer {
 
   /** Quarantines the damage found as the engine opened. Call before reading any node metadata. */
   async recover(engine: Engine): Promise<void> {
+    if (!this.#mayRepair) return;
     try {
       while (this.repair.pending.length > 0) await this.#quarantine(engine, async () => {});
     } catch (error) {
@@ -103,7 +107,7 @@ export class Healer {
       onError: (error) => this.#logFailure(error),
     });
     this.#opened = { store: await this.#openStore(options), options, scrubber };
-    this.#scheduleTick(tickMs);
+    if (this.#mayRepair) this.#scheduleTick(tickMs);
   }
 
   /** See `Store.run`. */
