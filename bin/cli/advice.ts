@@ -16,6 +16,7 @@ export const advice: Readonly<Record<string, string>> = {
   CONFIG_INVALID: 'see "kvctl serve --help"; flags override EVERWRITE_* variables and --config',
   BUCKET_EXISTS: 'view the bucket with "kvctl bucket list", or change it with "kvctl bucket set"',
   BUCKET_UNKNOWN: 'check the name with "kvctl bucket list", or run "kvctl bucket create"',
+  READ_ONLY: "write through a path and a user that have write access",
   CHECKPOINT_EXISTS: "to reuse the name, first delete the old checkpoint directory on each node",
   CHECKPOINT_INVALID: 'pass one node\'s directory (such as node-2) from "kvctl checkpoint"',
   CONFLICT: "print all values with --siblings, or merge them with --resolve lww|union|counter",

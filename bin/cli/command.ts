@@ -19,6 +19,8 @@ export interface CommandSpec {
    * with a cluster's options, because it otherwise reads the files.
    */
   readonly usesLocalNode?: "always" | "with-cluster-options";
+  /** True if the command changes no data, so that a read-only node can serve it. */
+  readonly onlyReads?: (invocation: Invocation) => boolean;
   /**
    * Runs the command and returns the exit code (default 0). Implementations import the database
    * code dynamically, so that --help starts quickly.
@@ -111,6 +113,8 @@ export interface Invocation {
   readonly endpoints: string | undefined;
   /** True if `endpoints` is the path of a node's directory. */
   readonly isLocalNode?: boolean;
+  /** True if that directory is opened read-only. */
+  readonly isReadOnly?: boolean;
   readonly args: readonly (string | undefined)[];
   /** Used by `put` to tell a literal value argument from a request to read stdin. */
   readonly valueSyntax?: PutValueSyntax | undefined;

@@ -6,6 +6,7 @@ import type { AdminCommandName, AdminReply } from "../../src/core/admin/command-
 import { deadlineMsDefault, deadlineMsMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
+import { isWritable } from "../../src/volumes.ts";
 import { parseKeyArgument, parseRange } from "../cli/arguments.ts";
 import type { Invocation } from "../cli/command.ts";
 import { CommandError, usageError } from "../cli/exit.ts";
@@ -60,7 +61,14 @@ async function connectClient(
     const { OutageRetries } = await import("../../src/client/outage-retries.ts");
     const location = { kind: "directory", path: endpoints } as const;
     const retries = bulk && new OutageRetries(bulk.attemptMs);
-    return connectTo(location, { timeoutMs, hedge: bulk?.hedge }, {}, retries).catch((error) => {
+    const options = { timeoutMs, hedge: bulk?.hedge, readOnly: invocation.isReadOnly };
+    return connectTo(location, options, {}, retries).catch((error) => {
+      const isRefused = ["DATA_DIR_INVALID", "INSECURE_PERMISSIONS"].includes(error?.code);
+      if (isRefused && !options.readOnly && !isWritable(endpoints))
+        throw new CommandError(
+          "READ_ONLY",
+          `cannot write: ${endpoints} is read-only for this user`,
+        );
       if (!isClusterError(error, "DATA_DIR_INVALID")) throw error;
       throw new CommandError("NODE_DIRECTORY", error.message, {
         hint: "a running node also takes -e HOST:PORT",

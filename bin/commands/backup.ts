@@ -11,6 +11,7 @@ import { count, duration, plural, size } from "../cli/units.ts";
 export const backupCommand: CommandSpec = {
   name: "backup",
   usesLocalNode: "always",
+  onlyReads: ({ args }) => args[0] !== "restore",
   summary: "back up a cluster to one local file: create FILE, verify FILE, restore FILE",
   arguments: [
     ["<verb>", "create, verify or restore (overwrites the keys that are in the backup)"],

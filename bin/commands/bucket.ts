@@ -20,6 +20,7 @@ import { createBucketWithHint, isRedisBucket } from "../data/bucket-kinds.ts";
 export const bucketCommand: CommandSpec = {
   name: "bucket",
   usesLocalNode: "always",
+  onlyReads: ({ args }) => args[0] === "list",
   summary: "manage buckets (named key spaces): create NAME, set NAME, list, drop NAME",
   arguments: [
     ["<verb>", "create, set, list or drop"],

@@ -27,6 +27,7 @@ import { scanNodeEntries, toExportEntry } from "../data/node-directory.ts";
 export const exportCommand: CommandSpec = {
   name: "export",
   usesLocalNode: "with-cluster-options",
+  onlyReads: () => true,
   summary: "write entries in a format that import reads; one bucket is in key order",
   options: [
     ["--all-buckets", "include every bucket and its settings"],

@@ -29,6 +29,7 @@ import { nodeEntryLine } from "../data/node-directory.ts";
 export const getCommand: CommandSpec = {
   name: "get",
   usesLocalNode: "with-cluster-options",
+  onlyReads: () => true,
   summary: "print the value of a key; exit 3 if the key does not exist",
   arguments: [["<key>", "the key"]],
   options: [

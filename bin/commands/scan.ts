@@ -18,6 +18,7 @@ import { nodeEntryLine, scanNodeEntries } from "../data/node-directory.ts";
 export const scanCommand: CommandSpec = {
   name: "scan",
   usesLocalNode: "with-cluster-options",
+  onlyReads: () => true,
   summary: "list entries, in key order; --json prints one object per line",
   options: [
     ...flags.range,

@@ -17,6 +17,7 @@ import { formatKnown } from "../cluster/usage-text.ts";
 export const statusCommand: CommandSpec = {
   name: "status",
   usesLocalNode: "always",
+  onlyReads: () => true,
   summary: "show node states, key counts, pending hints and replica health; exit 9 if degraded",
   options: [
     flags.timeout,

@@ -12,6 +12,7 @@ import { entryFormatter } from "../data/entry-formatter.ts";
 export const watchCommand: CommandSpec = {
   name: "watch",
   usesLocalNode: "always",
+  onlyReads: () => true,
   summary: "print keys of a cluster and then their changes; --json prints one event per line",
   arguments: [["[keys...]", "up to 1,000 keys"]],
   options: [

@@ -1,6 +1,6 @@
 /**
  * Lets a command with `--db` run as a client of the node in that directory, running or stopped. It never
- * starts one in a checkpoint or in an older release's directory, because a start upgrades the files.
+ * starts a writing one in a checkpoint or in an older release's directory, because a start upgrades the files.
  */
 
 import { resolve } from "node:path";
@@ -8,6 +8,7 @@ import type { Client } from "../../src/client/api.ts";
 import { findDatabaseDirectory, mayBeNodeDirectory } from "../../src/volumes.ts";
 import { type CommandSpec, hasClusterOptions, type Invocation } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
+import { opensReadOnly } from "./read-only-node.ts";
 
 const checkpointPath = /checkpoints[/\\][^/\\]+[/\\]node-\d+$/;
 
@@ -22,15 +23,18 @@ export async function closeLocalClients(): Promise<void> {
 }
 
 export async function withLocalNode(
-  { usesLocalNode }: CommandSpec,
+  { usesLocalNode, onlyReads }: CommandSpec,
   invocation: Invocation,
 ): Promise<Invocation> {
   const { db, endpoints } = invocation;
   if (!db || endpoints || usesLocalNode === undefined) return invocation;
   if (usesLocalNode === "with-cluster-options" && !hasClusterOptions(invocation)) return invocation;
   // The command reports why it cannot open the directory.
-  if (!(await holdsNode(db).catch(() => false))) return invocation;
-  return { ...invocation, db: undefined, endpoints: resolve(db), isLocalNode: true };
+  const mayStartNode = await holdsNode(db).catch(() => false);
+  const use = { onlyReads: onlyReads?.(invocation) === true, mayStartNode };
+  const isReadOnly = await opensReadOnly(db, use).catch(() => false);
+  if (!mayStartNode && !isReadOnly) return invocation;
+  return { ...invocation, db: undefined, endpoints: resolve(db), isLocalNode: true, isReadOnly };
 }
 
 async function holdsNode(data: string): Promise<boolean> {

@@ -82,7 +82,7 @@ test("an opener that was blocked while the holder closed loses no call", async (
   expect([await opener.exited, opener.output]).toEqual([0, "blocked\n1\n"]);
 });
 
-test("kvctl starts no node in a checkpoint", async () => {
+test("kvctl writes to no checkpoint", async () => {
   const path = newPath();
   await using db = await open(path);
   await db.client.admin("checkpoint", { name: "monday" });
@@ -91,22 +91,19 @@ test("kvctl starts no node in a checkpoint", async () => {
   expect(stderr).toContain("NODE_DIRECTORY");
 });
 
-test.each(releasedVersions)(
-  "kvctl starts no node in a directory of release %s",
-  async (version) => {
-    const path = newPath();
-    cpSync(join(root, "test/compat/fixtures", version, "cluster/node-1"), path, {
-      recursive: true,
-    });
-    chmodSync(path, 0o700);
-    const files = () =>
-      readdirSync(path).map((name) => [name, readFileSync(join(path, name), "hex")]);
-    const before = files();
-    const { code, stderr } = await kvctl(["--db", path, "status"]);
-    expect([code, stderr]).toEqual([2, expect.stringContaining("requires a cluster")]);
-    expect(files()).toEqual(before);
-  },
-);
+test.each(releasedVersions)("kvctl changes no directory of release %s", async (version) => {
+  const path = newPath();
+  cpSync(join(root, "test/compat/fixtures", version, "cluster/node-1"), path, {
+    recursive: true,
+  });
+  chmodSync(path, 0o700);
+  const files = () =>
+    readdirSync(path).map((name) => [name, readFileSync(join(path, name), "hex")]);
+  const before = files();
+  const { code, stderr } = await kvctl(["--db", path, "status"]);
+  expect([code, stderr]).toEqual([2, expect.stringContaining("belongs to a cluster")]);
+  expect(files()).toEqual(before);
+});
 
 test.each([
   ["sync", [], 0],
