@@ -18,6 +18,8 @@ interface PageContent {
   readonly keysOnly?: boolean | undefined;
   /** Asks the node for each entry's signed context. Nodes before release 0.4.0 send none. */
   readonly wantsContexts?: boolean | undefined;
+  /** Asks the node for the number of keys instead of the entries. Needs protocol 6. */
+  readonly countOnly?: boolean | undefined;
   /** The read quorum of an ordinary bucket. Needs protocol 6. */
   readonly r?: number | undefined;
 }
@@ -36,10 +38,21 @@ export function keyOrderCommand(
   after: Key | undefined,
   bounds: PageBounds,
 ): CommandOf<"range"> {
-  const { bucket, reverse, keysOnly = false, wantsContexts, snapshot, r } = listing;
+  const { bucket, reverse, keysOnly = false, wantsContexts, countOnly, snapshot, r } = listing;
   const range =
     after === undefined ? listing.range : rangeAfter(listing.range, after.bytes, reverse);
-  return { kind: "range", bucket, range, reverse, keysOnly, wantsContexts, snapshot, r, ...bounds };
+  return {
+    kind: "range",
+    bucket,
+    range,
+    reverse,
+    keysOnly,
+    wantsContexts,
+    countOnly,
+    snapshot,
+    r,
+    ...bounds,
+  };
 }
 
 export function tokenOrderCommand(
@@ -47,8 +60,19 @@ export function tokenOrderCommand(
   { partition, after }: { readonly partition: Partition; readonly after: Key | undefined },
   bounds: PageBounds,
 ): CommandOf<"scan"> {
-  const { bucket, prefix, keysOnly, wantsContexts, r } = listing;
-  return { kind: "scan", partition, after, bucket, prefix, keysOnly, wantsContexts, r, ...bounds };
+  const { bucket, prefix, keysOnly, wantsContexts, countOnly, r } = listing;
+  return {
+    kind: "scan",
+    partition,
+    after,
+    bucket,
+    prefix,
+    keysOnly,
+    wantsContexts,
+    countOnly,
+    r,
+    ...bounds,
+  };
 }
 
 /** Returns `r`. Throws PROTOCOL_UNSUPPORTED if it is set and the cluster cannot apply it to a listing. */

@@ -377,6 +377,13 @@ export interface KeyBounds {
   readonly lte?: BytesInput | undefined;
 }
 
+export interface CountOptions extends ScanOptions, KeyBounds {
+  /** Counts only keys that start with these bytes. Default: all keys of the bucket. */
+  readonly prefix?: BytesInput | undefined;
+  /** Stops counting at this number. Default: Infinity. */
+  readonly limit?: number | undefined;
+}
+
 export interface OrderedScanOptions extends ScanOptions, KeyBounds {
   /** Returns the keys in descending order. Default: false. */
   readonly reverse?: boolean | undefined;
@@ -766,6 +773,11 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * with the first error. `as: "number"` returns the totals of counters.
    */
   getMany(keys: readonly BytesInput[], options?: GetOptions<V>): Promise<Found<V>[]>;
+  /**
+   * Returns the number of keys that `keys` would yield. The node counts them in pages of up to 1,000,
+   * so the time grows with the range, and the result is not a snapshot.
+   */
+  count(options?: CountOptions): Promise<number>;
   /** Like `scan`, but yields only the keys. */
   keys<F extends KeyEncoding = KeyEncodingFor<K>>(
     options?: KeyScanOptions<F>,

@@ -27,6 +27,7 @@ import type {
   Bucket,
   BytesInput,
   ClearOptions,
+  CountOptions,
   Deleted,
   DeleteOptions,
   EncodingOption,
@@ -55,6 +56,7 @@ import type {
 import { runAtomic } from "./atomic.ts";
 import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
 import { Clear } from "./clear.ts";
+import { countKeys } from "./count.ts";
 import { type Outcome, reportIfDegraded } from "./degraded.ts";
 import { incrementCombiner } from "./increment-combiner.ts";
 import {
@@ -412,6 +414,11 @@ export class ClusterBucket
       "keys",
       (key) => key,
     );
+  }
+
+  async count(options: CountOptions = {}): Promise<number> {
+    checkOptions("count", options);
+    return countKeys(this.#deps, this.#name, options);
   }
 
   watch(

@@ -90,7 +90,7 @@ export class Clear implements PendingClear, Task<number> {
   async *#keys(call: QueuedCall): AsyncGenerator<Key> {
     const scan = this.#scan;
     await waitForEarlierWrites(this.#deps, scan, scan.bucket, call);
-    for await (const entries of bucketPages(this.#deps, scan, scan.bucket, this.#position))
+    for await (const { entries } of bucketPages(this.#deps, scan, scan.bucket, this.#position))
       for (const { key } of entries) yield key;
   }
 }

@@ -120,6 +120,7 @@ const optionNamesByMethod = {
   atomic: { timeoutMs: true, signal: true, valueEncoding: true },
   scan: { ...keysOptionNames, values: true, valueEncoding: true, as: true },
   keys: keysOptionNames,
+  count: { ...scanOptionNames, ...boundOptionNames },
   watch: {
     key: true,
     keys: true,

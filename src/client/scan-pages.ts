@@ -6,7 +6,7 @@ import { type Key, partitionOf } from "../core/base/key.ts";
 import type { KeyRange } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
 import type { SnapshotPlan } from "../core/base/snapshot.ts";
-import type { Command, PageEntry, ResultOf } from "../core/commands.ts";
+import type { Command, ResultOf } from "../core/commands.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { CallRequest } from "./call.ts";
 import { type ClientDeps, runRequest } from "./client-deps.ts";
@@ -30,6 +30,8 @@ export interface ScanSpec {
   readonly keysOnly?: boolean;
   /** Asks the node for each entry's signed context. Nodes before release 0.4.0 send none. */
   readonly wantsContexts?: boolean;
+  /** Asks the node for the number of keys in each page. A node before protocol 6 sends the keys. */
+  readonly countOnly?: boolean;
   /** The read quorum of ordinary buckets. Default: that of the bucket. */
   readonly r?: number | undefined;
   /** How many times a page that timed out is requested again. Default 0. */
@@ -47,11 +49,15 @@ export interface ScanSpec {
   readonly signal: AbortSignal | undefined;
 }
 
-/** Yields at most `limit` entries in all. */
-export type Pages = AsyncGenerator<readonly PageEntry[]>;
+/** Yields at most `limit` keys in all. */
+export type Pages = AsyncGenerator<Page>;
 type Page = ResultOf<"page">;
 
 const prefetchPartitions = 8;
+
+export function keyCountOf({ count, entries }: Page): number {
+  return count ?? entries.length;
+}
 
 /** Yields a bucket's pages in key order. Fetches the next page while the caller reads one. */
 export async function* keyOrderPages(deps: ClientDeps, scan: ScanSpec, bucket: string): Pages {
@@ -63,10 +69,11 @@ export async function* keyOrderPages(deps: ClientDeps, scan: ScanSpec, bucket: s
   };
   let pending = remaining > 0 ? fetchPage(scan.after) : undefined;
   while (pending !== undefined) {
-    const { entries, next } = await pending;
-    remaining -= entries.length;
+    const page = await pending;
+    const { next } = page;
+    remaining -= keyCountOf(page);
     pending = next !== undefined && remaining > 0 ? fetchPage(next) : undefined;
-    yield entries;
+    yield page;
   }
 }
 
@@ -97,10 +104,11 @@ export async function* tokenOrderPages(deps: ClientDeps, scan: ScanSpec): Pages 
     }
     let pending = firstPages.shift();
     while (pending !== undefined) {
-      const { entries, next } = await pending;
-      remaining -= entries.length;
+      const page = await pending;
+      const { next } = page;
+      remaining -= keyCountOf(page);
       pending = next !== undefined && remaining > 0 ? fetchPage(partition, next) : undefined;
-      yield entries;
+      yield page;
     }
   }
 }

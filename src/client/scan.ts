@@ -43,6 +43,7 @@ import type { QueuedCall } from "./queued-call.ts";
 import { foundFromScan } from "./results.ts";
 import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
 import {
+  keyCountOf,
   keyOrderPages,
   type Pages,
   requestPage,
@@ -73,7 +74,7 @@ export function scanBucket<T>(
     let count = 0;
     // One more key shows whether the scan ends at its limit, and so needs no cursor.
     const withNextKey = { ...scan, limit: scan.limit + 1 };
-    for await (const entries of bucketPages(deps, withNextKey, bucket, position)) {
+    for await (const { entries } of bucketPages(deps, withNextKey, bucket, position)) {
       for (const entry of entries) {
         if (count === scan.limit) return;
         const { bytes } = entry.key;
@@ -148,7 +149,7 @@ function checkedSnapshot(option: ExportOptions["snapshot"]): SnapshotOptions | u
 
 async function* toExportedEntries(pages: Pages, limit: number): AsyncGenerator<ExportedEntry> {
   let count = 0;
-  for await (const entries of pages) {
+  for await (const { entries } of pages) {
     for (const { key, versions } of entries) {
       const siblings = oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
         value: copyForCaller(value),
@@ -166,7 +167,7 @@ export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): P
   checkOptions("bucketsWithData", options);
   const scan = { ...toScanSpec(deps, undefined, options), namesOnly: true, retries: exportRetries };
   const names = new Set<string>();
-  for await (const entries of tokenOrderPages(deps, scan))
+  for await (const { entries } of tokenOrderPages(deps, scan))
     for (const { key } of entries) names.add(key.bucket);
   return [...names].sort();
 }
@@ -186,9 +187,9 @@ export async function* bucketPages(
   if (position.order === "key" && startsInKeyOrder(deps.ring(), needsKeyOrder())) {
     let hasYielded = false;
     try {
-      for await (const entries of keyOrderPages(deps, resumed, bucket)) {
-        hasYielded ||= entries.length > 0;
-        yield entries;
+      for await (const page of keyOrderPages(deps, resumed, bucket)) {
+        hasYielded ||= keyCountOf(page) > 0;
+        yield page;
       }
       return;
     } catch (error) {

@@ -61,7 +61,7 @@ export async function* snapshotPages(
     options.onTaken?.({ time: snapshot.plans[0]!.time, buckets: [...names] });
     for (const bucket of snapshot.buckets) {
       for await (const page of readBucket(deps, scan, bucket, snapshot.plans[bucket.plan]!)) {
-        after = page.at(-1)?.key ?? after;
+        after = page.entries.at(-1)?.key ?? after;
         yield page;
       }
       [doneCount, after] = [doneCount + 1, undefined];
@@ -136,7 +136,8 @@ async function* readBucket(
   };
   const locks = new SnapshotLocks({ ...scan, time: snapshot.time, createdIn, read });
   const unlimited = { ...scan, snapshot, limit: Number.POSITIVE_INFINITY };
-  for await (const page of keyOrderPages(deps, unlimited, bucket)) yield await locks.resolve(page);
+  for await (const page of keyOrderPages(deps, unlimited, bucket))
+    yield { ...page, entries: await locks.resolve(page.entries) };
   locks.checkUpTo("end");
 }
 

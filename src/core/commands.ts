@@ -154,6 +154,8 @@ export type Command =
       readonly keysOnly?: boolean | undefined;
       /** Asks the listener for each entry's `signedContext`. */
       readonly wantsContexts?: boolean | undefined;
+      /** Asks the listener for the page's `count` instead of its entries. */
+      readonly countOnly?: boolean | undefined;
       /** Replaces the read quorum of an ordinary bucket. Needs protocol 6. */
       readonly r?: number | undefined;
       readonly deadlineMs: number;
@@ -164,6 +166,7 @@ export type Command =
       /** Reads this snapshot. The page then includes the locks of transactions. Needs protocol 5. */
       readonly snapshot?: SnapshotPlan | undefined;
       readonly wantsContexts?: boolean | undefined;
+      readonly countOnly?: boolean | undefined;
       /** Makes the listing ask a majority in this data centre, and include deleted keys. */
       readonly watchDc?: string | undefined;
       /** Replaces the read quorum of an ordinary bucket. Needs protocol 6. */
@@ -297,6 +300,8 @@ export type Result =
   | {
       readonly kind: "page";
       readonly entries: readonly PageEntry[];
+      /** The number of keys in the page, if the command had `countOnly`. `entries` is then empty. */
+      readonly count?: number | undefined;
       /** The next page starts after this key. Undefined at the end of the partition or range. */
       readonly next: Key | undefined;
     }

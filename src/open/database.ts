@@ -33,6 +33,7 @@ export function databaseOf(client: Client, name: string): Database {
     setMany: forward("setMany", requireAllWritten),
     delete: forward("delete"),
     deleteMany: forward("deleteMany", requireAllWritten),
+    count: forward("count"),
     clear: forward("clear"),
     expire: forward("expire"),
     modify: forward("modify"),

@@ -81,6 +81,20 @@ describe.each(["ordinary", "consistent"])("in a bucket that is %s", (name) => {
     await Promise.all(sets);
   });
 
+  test("a count follows earlier writes and clears, also inside a function", async () => {
+    const db = client.bucket(name);
+    const prefix = "counted";
+    const calls: Promise<unknown>[] = range(3).map((i) => db.set(`counted${i}`, i));
+    calls.push(db.clear({ prefix }), db.set("counted1", 1), db.set("counted7", 7));
+    expect(await db.count({ prefix })).toBe(2);
+    const countAfterSet = () => {
+      calls.push(db.set("counted8", 8));
+      return db.count({ prefix });
+    };
+    expect(await db.modify("counted9", countAfterSet)).toBe(3);
+    await Promise.all(calls);
+  });
+
   test("two functions can read each other's keys", async () => {
     const db = client.bucket(name);
     const copy = (to, from) => db.modify(to, async () => (await db.has(from)) || "absent");

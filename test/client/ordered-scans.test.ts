@@ -60,6 +60,8 @@ test("any bounds select the same keys as in the engine", async () => {
   const hex = async (scan) => (await collect(scan)).map((key) => Buffer.from(key).toString("hex"));
   const property = fc.asyncProperty(options, async ({ ...range }) => {
     expect(await hex(bucket.keys(range))).toEqual(await hex(engine.keys(range)));
+    const { reverse: _, ...counted } = range;
+    expect(await bucket.count(counted)).toBe((await hex(engine.keys(range))).length);
   });
   await fc.assert(property, { numRuns: 150 }).finally(() => engine.close());
 });
@@ -73,6 +75,7 @@ test("a scan spans pages, and its cursor resumes it in both directions", async (
     );
   const entries = await collect(bucket.scan(utf8));
   expect(entries.map(([key, { value }]) => value === key.repeat(150) && key)).toEqual(keys);
+  expect([await bucket.count(), await bucket.count({ limit: 1_200 })]).toEqual([1_500, 1_200]);
   const exported = await collect(client.exportEntries({ bucket: "pages", gt: "k11497" }));
   expect(exported.map(({ key }) => Buffer.from(key).toString())).toEqual(keys.slice(-2));
   for (const reverse of [false, true]) {
@@ -134,4 +137,5 @@ test("a scan is complete while a node is down", async () => {
   expectStored(await bucket.putMany(keys.map((key) => [key, "v"])));
   await nodes[1].close();
   expect(await collect(bucket.keys(utf8))).toEqual(keys);
+  expect(await bucket.count()).toBe(keys.length);
 });

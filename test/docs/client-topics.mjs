@@ -16,7 +16,9 @@ export const clientTopics = [
   ],
   [
     "Scans",
-    names("ResumableScan ScanOptions KeyBounds OrderedScanOptions KeyScanOptions EntryScanOptions"),
+    names(
+      "ResumableScan ScanOptions KeyBounds OrderedScanOptions KeyScanOptions EntryScanOptions CountOptions",
+    ),
   ],
   ["Transactions", names("AtomicOperation AtomicOptions AtomicResults AtomicResultByType")],
   ["Watches", names("Watch WatchOptions WatchEvent")],
@@ -54,4 +56,4 @@ export const otherClientExports = [
 /** These methods come first, and the others follow in the order of their declarations. */
 export const firstMethods =
   names(`get set modify increment patch delete getNumber has ttl expire getMany
-  setMany deleteMany scan keys clear`);
+  setMany deleteMany scan keys count clear`);

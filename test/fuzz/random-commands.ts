@@ -57,6 +57,7 @@ export function randomDataCommand(random: Random, now: number): Command {
     limit: 2,
     keysOnly: random() < 0.5,
     wantsContexts: maybe(true),
+    countOnly: maybe(true),
     deadlineMs,
   };
   const expiry = { ttlMs: maybe(500), expiresAt: maybe(now + 500) };

@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { WebSocketServer } from "ws";
@@ -45,6 +45,17 @@ test("close waits for a listing that has begun", async () => {
   const calls = Promise.all([db.set("k", 1), db.keys().toArray()]);
   await db.close();
   expect((await calls)[1]).toEqual(["k"]);
+});
+
+test("a count of several pages lets the event loop run, and close waits for it", async () => {
+  const db = await opened(":memory:");
+  await db.setMany(Array.from({ length: 2_100 }, (_, i) => [`k${i}`, i] as const));
+  const count = db.count();
+  expect(await Promise.race([count, nextTurn("next turn")])).toBe("next turn");
+  const closed = db.close();
+  await expect(db.count()).rejects.toMatchObject({ code: "CLOSED" });
+  await closed;
+  expect(await count).toBe(2_100);
 });
 
 describe("locations", () => {

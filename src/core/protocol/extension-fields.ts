@@ -192,6 +192,8 @@ export const extensionFields: readonly Field[] = [
     read: (r) => new Set(bucketNames.read(r)),
   }),
   property(62, command("scan", "range"), "r", varint),
+  property(63, command("scan", "range"), "countOnly", flag),
+  property(63, result("page"), "count", varint),
   property(64, message("hints-reply", "tree-close"), "unmerged", list(unmergedEntry, 2)),
   property(64, message("loose"), "unmergedActors", list(actor, 8)),
   property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),

@@ -79,6 +79,8 @@ const protocolOfFeature = {
   siblingRoles: 6,
   /** A listing takes `r`. */
   listingQuorums: 6,
+  /** A listing may ask for the number of keys in each page, instead of the keys. */
+  pageCounts: 6,
   /** A reply names the entries that could not be merged, so that the sender continues with the others. */
   unmergedKeys: 6,
   /** A read may reserve its key for the write that follows it. */

@@ -105,6 +105,10 @@ export function withContexts(
   return { kind: "page", entries, next: page.next };
 }
 
+export function withCountOnly({ entries, next }: ResultOf<"page">): Result {
+  return { kind: "page", entries: [], count: entries.length, next };
+}
+
 type ResultWithContext = Extract<Result, { context: unknown }>;
 
 export function hasContext(result: Result): result is ResultWithContext {

@@ -54,6 +54,7 @@ import {
   hasContext,
   sealContext,
   withContexts,
+  withCountOnly,
   withOlderCode,
   withoutContext,
   withSignedStates,
@@ -416,6 +417,8 @@ export class RequestService {
       request.writeAges?.recordRefusal(command.operation, performance.now());
     if (hasContext(result) && "key" in command)
       request.answer(withoutContext(result), sealContext(this.node, result, command.key, protocol));
+    else if (result.kind === "page" && "countOnly" in command && command.countOnly)
+      request.answer(withCountOnly(result), undefined);
     else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
       request.answer(withContexts(this.node, result, command.bucket, protocol), undefined);
     else if (protocolSupports(protocol, "consistentBuckets")) request.answer(result, undefined);

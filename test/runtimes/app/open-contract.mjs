@@ -75,6 +75,25 @@ export const contract = {
     assert.equal(await db.clear({ prefix: "s/" }), 5);
   },
 
+  async "count returns the number of live keys, after earlier unawaited writes"(db) {
+    assert.equal(await db.count(), 0);
+    const writes = [
+      db.setMany([1, 2, 3, 4, 5].map((n) => [`c/${n}`, n])),
+      db.set("other", 1),
+      db.delete("c/2"),
+    ];
+    assert.equal(await db.count({ prefix: "c/" }), 4);
+    await Promise.all(writes);
+    const watch = db.watch({ key: "c/4" });
+    await eventsUntil(watch, "ready");
+    await db.expire("c/4", 1);
+    await eventsUntil(watch, "delete c/4");
+    await watch.return();
+    const ranges = [{}, { prefix: "c/" }, { gt: "c/1", lte: "c/5" }, { limit: 2 }, { limit: 0 }];
+    assert.deepEqual(await Promise.all(ranges.map((range) => db.count(range))), [4, 3, 2, 2, 0]);
+    await rejects(db.count({ reverse: true }), "INVALID_ARGUMENT");
+  },
+
   async "a batch rejects if any key failed, with each key's outcome"(db) {
     const entries = [
       ["a", 1],

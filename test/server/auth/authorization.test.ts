@@ -91,6 +91,7 @@ describe.each([...permissions])("%s", (name, { role, prefixes }) => {
         const outcomes = {
           get: await outcome(() => asClient.get(key)),
           scan: await outcome(() => drain(asClient.scan({ prefix: key }))),
+          count: await outcome(() => asClient.count({ prefix: key })),
           // Write without reading first, so that a refusal can only come from the write.
           put: await outcome(() => asClient.put(key, "after")),
         };
@@ -100,6 +101,7 @@ describe.each([...permissions])("%s", (name, { role, prefixes }) => {
           key,
           get: isAllowed ? "done" : "FORBIDDEN",
           scan: isAllowed ? "done" : "FORBIDDEN",
+          count: isAllowed ? "done" : "FORBIDDEN",
           put: mayWrite ? "done" : "FORBIDDEN",
         });
         const after = await asAdmin.get(key);

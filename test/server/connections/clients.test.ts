@@ -6,7 +6,7 @@ import { keyOf } from "../../../src/core/base/key.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
-import { emptyContext } from "../../../src/core/versions/versions.ts";
+import { emptyContext, noVersions } from "../../../src/core/versions/versions.ts";
 import {
   type ClientLimits,
   clientLimits,
@@ -88,12 +88,12 @@ interface Client {
   send(...messages: Message[]): void;
 }
 
-async function connect({ address }: TestServer): Promise<Client> {
-  const socket = new WebSocket(`ws://${address}/`, "everwrite.client.1");
+async function connect({ address }: TestServer, protocol = 1): Promise<Client> {
+  const socket = new WebSocket(`ws://${address}/`, `everwrite.client.${protocol}`);
   closers.push(() => socket.terminate());
   const received: Message[] = [];
   socket.on("message", (bytes: Buffer) => {
-    const frame = decodeFrame(new Uint8Array(bytes));
+    const frame = decodeFrame(new Uint8Array(bytes), protocol);
     if (frame.kind === "frame") received.push(...frame.messages);
   });
   socket.on("error", () => undefined);
@@ -102,7 +102,7 @@ async function connect({ address }: TestServer): Promise<Client> {
   );
   await new Promise((resolve) => socket.once("open", resolve));
   const send = (...messages: Message[]): void => {
-    const frame = new FrameWriter();
+    const frame = new FrameWriter(protocol);
     for (const message of messages) frame.add(message);
     for (const bytes of frame.take()) socket.send(bytes);
   };
@@ -147,6 +147,22 @@ async function expectStillServing(node: TestServer): Promise<void> {
   node.requests.reply(id, { kind: "answer", json: "1" });
   await until(() => healthy.received.length === 1);
 }
+
+test("a listing with countOnly receives the number of keys and the next key, but no entries", async () => {
+  const node = await startServer();
+  const client = await connect(node, 6);
+  const range = { gte: new Uint8Array(0), lt: undefined };
+  const query = { bucket: "", range, reverse: false, keysOnly: true, limit: 2, deadlineMs: 100 };
+  client.send(request(1, { kind: "range", ...query, countOnly: true }));
+  await until(() => node.submitted.length === 1);
+  const entries = [keyOf("", Uint8Array.of(97)), key].map((one) => ({
+    key: one,
+    versions: noVersions,
+  }));
+  node.requests.reply(node.submitted[0]!.id, { kind: "page", entries, next: key });
+  await until(() => client.received.length === 1);
+  expect(client.received).toMatchObject([{ result: { entries: [], count: 2, next: key } }]);
+});
 
 test("request IDs are scoped to their connection", async () => {
   const node = await startServer();

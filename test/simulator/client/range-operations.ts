@@ -1,5 +1,6 @@
-/** The client's calls on ranges of keys: scans, `clear`, and the reads of an export and a backup. */
+/** The client's calls on ranges of keys: scans, `count`, `clear`, and the reads of an export and a backup. */
 import type { ExportedEntry } from "../../../src/client/api.ts";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Attempt } from "../model/attempt.ts";
 import { type ModelBucket, type ModelKey, numbersIn, type Observation } from "../model/history.ts";
 import type { Caller } from "./caller.ts";
@@ -99,6 +100,28 @@ export function scan(caller: Caller, name: string, bucket: ModelBucket, range: R
   );
 }
 
+/** Runs a count, and records it with the keys of its range. */
+async function count(caller: Caller, operation: string, bucket: ModelBucket): Promise<void> {
+  const { model } = caller;
+  // Each key of the model starts with `k`. The check could not account for any other key.
+  const { reverse: _, ...range } = { prefix: "k", ...pickRange(caller) };
+  const attempt = caller.newAttempt(operation, "read");
+  const { result, start, end } = await model.holding([bucket], () =>
+    model.attempt({ ...attempt, bucket, subject: `${operation} of ${bucket.name}` }, () =>
+      caller.handleOf(bucket).count({ ...range, timeoutMs: attempt.timeoutMs }),
+    ),
+  );
+  if (result === undefined) return;
+  const keysOf = (one: ModelBucket) => one.keys.filter(({ name }) => isInRange(name, range));
+  const keys = keysOf(bucket);
+  const withDropped = model.buckets.filter(({ name }) => name === bucket.name).flatMap(keysOf);
+  const survivorsMax = new Set(withDropped.map(({ name }) => name)).size - keys.length;
+  const { timeoutMs = deadlineMsDefault } = attempt;
+  const call = { operation, timeoutMs, start, end, isFinal: model.isFinal };
+  const listing = { ...call, kind: "list", outcome: "ok" } as const;
+  bucket.counts.push({ listing, count: result, limit: range.limit, keys, survivorsMax });
+}
+
 function observeExported({ kind }: ModelBucket, entry: ExportedEntry): [string, Observation] {
   const values = entry.siblings.map(({ value }) => value);
   return [
@@ -121,6 +144,11 @@ export const rangeOperations: Record<string, Operation> = {
     return list(caller, attempt, bucket, range, () =>
       collect(caller.handleOf(bucket).keys(options), (key) => [key, { isListed: true }]),
     );
+  },
+
+  count: (caller, name) => {
+    const bucket = caller.pickBucket();
+    return bucket && count(caller, name, bucket);
   },
 
   clear: (caller, name) => {

@@ -84,6 +84,17 @@ test("a listing of keys omits those that only an uncommitted transaction has loc
     expect(scenario.recoveredCount).toBeGreaterThan(0);
   }));
 
+test.each([
+  ["committed", 3],
+  ["uncommitted", 0],
+] as const)("the locked keys of an abandoned %s transaction count as %i", (state, count) =>
+  runTransactions(async (scenario) => {
+    await scenario.abandon(state);
+    const bucket = await scenario.connect();
+    expect(await scenario.cluster.settle(bucket.count())).toBe(count);
+  }),
+);
+
 // Below protocol 5, every read-only transaction takes locks.
 test("a read-only transaction starts again if its locks were released as stale", () =>
   runTransactions(

@@ -55,6 +55,17 @@ export interface KeyCall
   readonly isFinal?: boolean | undefined;
 }
 
+export interface CountCall {
+  /** The listing that the count stands for, without a result. */
+  readonly listing: KeyCall;
+  readonly count: number;
+  readonly limit: number | undefined;
+  /** The model's keys in the range. */
+  readonly keys: readonly ModelKey[];
+  /** The number of other keys in the range that may have survived a drop of the bucket. */
+  readonly survivorsMax: number;
+}
+
 /** The sum of this many amounts, each applied twice, is still a safe integer. */
 const amountsMax = 25;
 const paddedBytes = 1_100;
@@ -114,6 +125,7 @@ export class ModelBucket {
   readonly keys: ModelKey[];
   /** A transaction uses the keys of one group. No key is in two. */
   readonly groups: ModelKey[][] = [];
+  readonly counts: CountCall[] = [];
   /** False while the bucket is being dropped, and afterwards. */
   isOpen = true;
   pendingCalls = 0;

@@ -8,6 +8,7 @@ import { checkGroupLinearizable, checkLinearizable } from "../consistent/lineari
 import type { Call } from "../consistent/model.ts";
 import { type Condition, type Conditions, settleMs } from "./conditions.ts";
 import {
+  type CountCall,
   countIn,
   isReadThenWrite,
   isWrite,
@@ -58,6 +59,23 @@ export function checkGroup(
   return checkGroupLinearizable(keys.map(toRegisterCalls), skewMsOf(keys, context), true);
 }
 
+/** A count includes each key that a listing must contain, and no key that a listing must omit. */
+export function checkCount(
+  bucket: ModelBucket,
+  { listing, count, limit = Number.POSITIVE_INFINITY, keys, survivorsMax }: CountCall,
+  context: RuleContext,
+): string | undefined {
+  const keysThatCannotBe = (isListed: boolean): ModelKey[] =>
+    keys.filter((key) => new KeyRules(bucket, key, context).checkListed({ ...listing, isListed }));
+  const [present, absent] = [keysThatCannotBe(false), keysThatCannotBe(true)];
+  const min = Math.min(limit, present.length);
+  const max = Math.min(limit, keys.length - absent.length + survivorsMax);
+  if (count >= min && count <= max) return undefined;
+  const namesOf = (some: readonly ModelKey[]): string => some.map(({ name }) => name).join(" ");
+  const known = `present: ${namesOf(present)}; absent: ${namesOf(absent)}`;
+  return `a count is ${count}, outside ${min} to ${max} (${known}): ${describeCall(listing)}`;
+}
+
 /** A clock that was corrected before a key's first call, also in a dropped bucket, cannot affect it. */
 function skewMsOf(keys: readonly ModelKey[], { conditions }: RuleContext): number {
   const calls = keys.flatMap((key) => (key.firstAmount > 1 ? [{ start: 0 }] : key.calls));
@@ -99,7 +117,7 @@ class KeyRules {
 
   check(): string[] {
     return this.#key.calls.flatMap((call) => {
-      const problem = call.values ? this.#checkValues(call, call.values) : this.#checkListed(call);
+      const problem = call.values ? this.#checkValues(call, call.values) : this.checkListed(call);
       return problem === undefined ? [] : [`${problem}: ${describeCall(call)}`];
     });
   }
@@ -127,7 +145,7 @@ class KeyRules {
     return undefined;
   }
 
-  #checkListed(listing: KeyCall): string | undefined {
+  checkListed(listing: KeyCall): string | undefined {
     if (listing.isListed === undefined) return undefined;
     if (!listing.isListed) {
       const missed = this.#valueWrites.find((write) => this.#mustSee(listing, write, true));

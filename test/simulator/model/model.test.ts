@@ -4,7 +4,7 @@ import type { StoredValue } from "../checkers/overwrite-observer.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import { type Condition, Conditions } from "./conditions.ts";
 import { type BucketKind, type KeyCall, ModelBucket, ModelKey, numbersIn } from "./history.ts";
-import { checkKey } from "./key-rules.ts";
+import { checkCount, checkKey } from "./key-rules.ts";
 
 type Step = Partial<KeyCall> & Pick<KeyCall, "kind">;
 
@@ -58,6 +58,41 @@ describe.each(["siblings", "consistent"] as const)("in a %s bucket", (kind) => {
   ] as [string, Step[]][])("history %# gives %j", (problem, steps) => {
     if (problem === "") expect(check(kind, steps)).toBe("");
     else expect(check(kind, steps)).toContain(problem);
+  });
+
+  test("a count lies between the keys that must exist and those that may", () => {
+    const callAt = (start: number, step: Step): KeyCall => ({
+      operation: step.kind,
+      outcome: "ok",
+      start,
+      end: start + 10,
+      timeoutMs: 5_000,
+      ...step,
+    });
+    const histories: Step[][] = [
+      [set(1)],
+      [set(1, { outcome: "unknown" })],
+      [set(1), { kind: "delete" }],
+    ];
+    const keys = histories.map((steps, i) => {
+      const key = new ModelKey(`k${i}`, "decimal");
+      key.calls.push(...steps.map((step, at) => callAt(at * 10_000, step)));
+      return key;
+    });
+    const context = { conditions: conditionsWith(), losses: [], keepsTombstones: true };
+    const listing = callAt(30_000, { kind: "list" });
+    const allowed = (limit: number | undefined, survivorsMax: number): number[] =>
+      [0, 1, 2, 3, 4].filter(
+        (count) =>
+          !checkCount(
+            new ModelBucket("b", kind),
+            { listing, count, limit, keys, survivorsMax },
+            context,
+          ),
+      );
+    expect(allowed(undefined, 0)).toEqual([1, 2]);
+    expect(allowed(undefined, 1)).toEqual([1, 2, 3]);
+    expect(allowed(1, 0)).toEqual([1]);
   });
 
   test("a value of the dropped bucket must not return", () => {

@@ -17,6 +17,7 @@ import {
   type Observation,
 } from "./history.ts";
 import {
+  checkCount,
   checkGroup,
   checkKey,
   describeCall,
@@ -201,6 +202,13 @@ export class Model {
           violations.push(
             `${bucket.kind} key ${bucket.name}/${key.name}: ${problem}${historyOf(key)}`,
           );
+      for (const call of violations.length === 0 ? bucket.counts : []) {
+        const problem = checkCount(bucket, call, context);
+        if (problem === undefined) continue;
+        const histories = call.keys.map((key) => `\nkey ${key.name}:${historyOf(key)}`);
+        violations.push(`${bucket.kind} bucket ${bucket.name}: ${problem}${histories.join("")}`);
+        break;
+      }
       for (const keys of violations.length === 0 ? bucket.groups : []) {
         const problem = checkGroup(bucket, keys, context);
         if (problem === undefined) continue;
