@@ -46,9 +46,12 @@ const chunkPatterns = {
   client: /^src\/client\/client\.ts$/,
   open: /^src\/open\/open\.ts$/,
   adapters: /^src\/adapters\//,
-  scripts: /^src\/server\/redis\/(lua|script-jobs)\.ts$/,
+  // The modules that a script thread shares with the node.
+  scripts: /^src\/(core\/redis\/run|server\/redis\/script-text)\.ts$/,
+  node: /^src\/server\/server\.ts$/,
   // A node loads the code of a port only if it opens that port.
-  node: /^src\/(?!server\/(redis\/|http\/|main-port\.ts))/,
+  ports: /^src\/server\/listener\//,
+  tools: /^src\/(?!server\/(redis\/|http\/|main-port\.ts))/,
   bench: /^bench\/run\.ts$/,
   // Keep this chunk last. Otherwise it would also contain the library modules that kvctl imports.
   kvctl: /^bin\/program\.ts$/,
@@ -62,17 +65,23 @@ const chunkPatterns = {
  * - Node scans an imported CommonJS file for its exports. The loader is much shorter than the
  *   package.
  */
-const commonJsPackages = ["abstract-level", "pino", "prom-client", "ws"];
+const commonJsPackages = ["abstract-level", "pino", "prom-client"];
+/** The arguments of `requirePackage`. The loader of each exports a function that loads it. */
+const lazyPackages = ["ipaddr.js", "piscina", "ws"];
+const packagesWithLoader = [...commonJsPackages, ...lazyPackages];
 const loaderPath = (name) => `cjs/load-${name}.cjs`;
 
 /** Next.js's webpack build replaces ws's optional add-on with an empty module, which ws would call. */
 const withoutBufferUtil =
   'if (typeof __webpack_require__ === "function") process.env.WS_NO_BUFFER_UTIL ??= "1";\n';
 
+function loaderExports(name) {
+  if (lazyPackages.includes(name)) return "exports.load = load;";
+  const keys = Object.keys(createRequire(import.meta.url)(name)).filter((key) => key !== "default");
+  return `const loaded = load();\n${keys.map((key) => `exports.${key} = loaded.${key};`).join("\n")}`;
+}
+
 function loaderSource(name) {
-  const names = Object.keys(createRequire(import.meta.url)(name)).filter(
-    (key) => key !== "default",
-  );
   return `"use strict";
 // Loads ${name}. esbuild's ESM output needs a global "require" for Node's built-in modules.
 function requireBuiltin(id) {
@@ -80,25 +89,37 @@ function requireBuiltin(id) {
   if (builtin !== undefined) return builtin;
   throw Object.assign(new Error("Cannot find module " + id), { code: "MODULE_NOT_FOUND" });
 }
-${name === "ws" ? withoutBufferUtil : ""}const isDefinedHere = !("require" in globalThis) && Reflect.set(globalThis, "require", requireBuiltin);
-let loaded;
-try {
-  loaded = require("${name}");
-} finally {
-  if (isDefinedHere) Reflect.deleteProperty(globalThis, "require");
+${name === "ws" ? withoutBufferUtil : ""}function load() {
+  const isDefinedHere = !("require" in globalThis) && Reflect.set(globalThis, "require", requireBuiltin);
+  try {
+    return require("${name}");
+  } finally {
+    if (isDefinedHere) Reflect.deleteProperty(globalThis, "require");
+  }
 }
-${names.map((key) => `exports.${key} = loaded.${key};`).join("\n")}
+${loaderExports(name)}
 `;
 }
 
 const commonJsLoaders = {
   name: "commonjs-loaders",
   buildStart() {
-    for (const name of commonJsPackages) {
+    for (const name of packagesWithLoader) {
       this.emitFile({ type: "asset", fileName: loaderPath(name), source: loaderSource(name) });
     }
   },
 };
+
+/** Replaces a module's call of `requirePackage` with `expression`, which uses the import `binding`. */
+function replaceRequirePackage(binding, expression) {
+  const call = /requirePackage\("(.+?)"\)/;
+  const handler = (code) => {
+    const [, name] = call.exec(code);
+    if (!lazyPackages.includes(name)) throw new Error(`add ${name} to lazyPackages`);
+    return `import ${binding} from "${name}";\n${code.replace(call, expression)}`;
+  };
+  return { name: "require-package", transform: { filter: { code: call }, handler } };
+}
 
 const sharedOptions = {
   cwd: root,
@@ -114,11 +135,11 @@ const sharedOptions = {
 const esmBuild = build({
   ...sharedOptions,
   input: Object.fromEntries(entries.map((path) => [outputName(path), `${path}.ts`])),
-  plugins: [commonJsLoaders],
+  plugins: [commonJsLoaders, replaceRequirePackage("{ load as loadPackage }", "loadPackage()")],
   output: {
     dir: "dist",
     chunkFileNames: "chunks/[name].js",
-    paths: Object.fromEntries(commonJsPackages.map((name) => [name, `../${loaderPath(name)}`])),
+    paths: Object.fromEntries(packagesWithLoader.map((name) => [name, `../${loaderPath(name)}`])),
     // Tools that deploy only the imported files, such as Next.js's standalone output, must also
     // copy the worker script.
     intro: ({ fileName }) =>
@@ -137,6 +158,8 @@ const esmBuild = build({
 const commonJsBuild = build({
   ...sharedOptions,
   input: libraryEntries,
+  // Load the packages at once: Jest fails a run that loads one after its test file has ended.
+  plugins: [replaceRequirePackage("loadedPackage", "loadedPackage")],
   output: {
     dir: "dist",
     format: "cjs",

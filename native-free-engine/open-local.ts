@@ -7,7 +7,7 @@ import { availableMemoryBytes, bufferScale } from "./base/memory.ts";
 import { spareDescriptors } from "./base/open-file-limit.ts";
 import type { KeyEncoding } from "./base/value-encoding.ts";
 import { warnWithoutThreads, withInlineFallback } from "./compaction/thread-fallback.ts";
-import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
+import { hasWorkerScript, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
@@ -38,10 +38,10 @@ export async function openLocalEngine(
     repair,
     tuning,
   });
-  // Import the modules that flushes need in advance. A later import could fail for lack of file
+  // Import the package that inline flushes need in advance. A later import could fail for lack of file
   // descriptors, and Node caches failed imports. If this import fails, the first flush reports it.
-  const load = usesThreads ? preloadPiscina : loadFilterPackage;
-  const loaded = options?.readOnly === true ? undefined : load().catch(() => {});
+  const flushesInline = !usesThreads && options?.readOnly !== true;
+  const loaded = flushesInline ? loadFilterPackage().catch(() => {}) : undefined;
   const [engine] = await Promise.all([opened, loaded]);
   if (wantsThreads && !usesThreads) warnWithoutThreads("its worker script is missing");
   return engine;

@@ -50,6 +50,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "bin/cli/partial-files.ts",
     "bin/cli/replace-file.ts",
     "native-free-engine/base/file-id.ts",
+    "native-free-engine/base/lazy-package.ts",
     "native-free-engine/base/location.ts",
     "native-free-engine/base/make-directory.ts",
     "native-free-engine/base/open-file-limit.ts",
@@ -69,12 +70,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/volumes.ts",
   ],
   "csv-parse": ["bin/import/table-rows.ts"],
-  "node:zlib": [
-    "bin/backup/",
-    "bin/import/decoding.ts",
-    "native-free-engine/blob/record.ts",
-    "native-free-engine/sstable/compression.ts",
-  ],
+  "node:zlib": ["bin/backup/", "bin/import/decoding.ts", "native-free-engine/base/lazy-package.ts"],
 };
 
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
@@ -95,7 +91,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   { files: /^src\/console\//, mayImport: /^src\/(console|core)\// },
   {
     files: /^src\/transport\//,
-    mayImport: /^src\/((transport|core)\/|errors\.ts)|\/real-timers\.ts$/,
+    mayImport: /^src\/((transport|core)\/|errors\.ts)|\/(lazy-package|real-timers)\.ts$/,
   },
   {
     files: /^src\/calls\//,

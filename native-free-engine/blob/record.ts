@@ -7,10 +7,11 @@
  * The checksum covers the rest of the record. Its seed depends on the database, the file number and
  * the offset, so an intact record in the wrong place is invalid.
  */
-import { deflateRawSync, inflateRawSync } from "node:zlib";
+
 import type { Codec } from "../api.ts";
 import { copySharedBytes, readU32, writeU32 } from "../base/bytes.ts";
 import { checksum, locationSeed } from "../base/hash.ts";
+import { zlib } from "../base/lazy-package.ts";
 import {
   compressValue,
   type Dictionary,
@@ -39,7 +40,7 @@ export function recordSeed(hashSeed: number, number: number, offset: number): nu
 export function compressBlob(value: Uint8Array, codec: Codec): Uint8Array | undefined {
   let compressed: Uint8Array | undefined;
   if (codec === "deflate") {
-    compressed = deflateRawSync(value, { level: 1 });
+    compressed = zlib().deflateRawSync(value, { level: 1 });
   } else if (codec === "values" && value.length <= packableBytesMax) {
     copySharedBytes(value, rawBytes, 0);
     indexDictionary(noDictionary);
@@ -113,7 +114,7 @@ function decompressBlob(stored: Uint8Array, codec: Codec, length: number): Uint8
     return end < 0 ? undefined : rawBuffer.subarray(0, end);
   }
   try {
-    return inflateRawSync(stored, { maxOutputLength: length });
+    return zlib().inflateRawSync(stored, { maxOutputLength: length });
   } catch {
     // Any zlib error means corruption. The caller reports the file and offset.
     return undefined;

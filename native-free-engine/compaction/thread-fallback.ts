@@ -21,7 +21,7 @@ export function warnWithoutThreads(reason: string): void {
   process.emitWarning(
     `Everwrite runs flushes and compactions on the calling thread, because ${reason}. ` +
       'To use worker threads, mark "everwrite" as external in your bundler. ' +
-      'To silence this warning, open the engine with "workers: false".',
+      "To hide this warning, run Node with --disable-warning=EVERWRITE_NO_WORKER_THREADS.",
     { code: "EVERWRITE_NO_WORKER_THREADS" },
   );
 }

@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
+import { lazyPackage, requirePackage } from "../base/lazy-package.ts";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../base/real-timers.ts";
 import { releaseVersion } from "../base/release.ts";
 import type { Disk } from "../env/disk.ts";
@@ -29,6 +30,8 @@ const secondaryIdleTimeoutMs = 500;
  * and the memtables that it has flushed.
  */
 const primaryIdleTimeoutMs = 10_000;
+/** The time from the first write until Piscina loads. A short script exits without loading it. */
+export const preloadDelayMs = 1_000;
 
 /**
  * A Piscina pool with exactly one thread, destroyed when that thread exits. Piscina must never add
@@ -106,14 +109,21 @@ export function hasWorkerScript({ existsSync }: Pick<Disk, "existsSync">): boole
   return script !== undefined && existsSync(script);
 }
 
-/** Loads the Piscina thread pool during open, because loading blocks for tens of milliseconds. */
-export async function preloadPiscina(): Promise<void> {
-  await import("piscina");
+const loadPiscina = lazyPackage<{ Piscina: typeof Piscina }>(() => requirePackage("piscina"));
+
+/** Loads Piscina ahead of the first flush, when the process may have no free file descriptor. */
+function preloadPiscina(): void {
+  try {
+    loadPiscina();
+  } catch {
+    // The first job tries again, and reports the error.
+  }
 }
 
 /** Returns one engine's reference-counted handle to the shared threads. */
 export function threadWorkers(): Workers {
   let open = true;
+  let preloadTimer: NodeJS.Timeout | undefined;
   openEngineCount += 1;
   return {
     isParallel: threadsMax > 1,
@@ -122,7 +132,10 @@ export function threadWorkers(): Workers {
       // Ignore a failure to start the thread here; the next job reports it.
       primaryThread.pool().catch(() => {});
     },
-    retain: () => primaryThread.restartIdleTimer(),
+    retain(): void {
+      if (open) preloadTimer ??= setTimeout(preloadPiscina, preloadDelayMs).unref();
+      primaryThread.restartIdleTimer();
+    },
     async run(job: Job): Promise<JobResult> {
       assert(open, "cannot run a job after the workers are closed");
       return job.kind === "flush" ? runOn(primaryThread, job) : runCompaction(job);
@@ -130,6 +143,7 @@ export function threadWorkers(): Workers {
     async close(): Promise<void> {
       if (!open) return;
       open = false;
+      clearTimeout(preloadTimer);
       openEngineCount -= 1;
       if (openEngineCount === 0)
         await Promise.all([primaryThread.close(), secondaryThread.close()]);
@@ -183,7 +197,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
   assert(filename !== undefined, "worker script path must be known");
   let threads: Piscina | undefined;
   try {
-    const { Piscina } = await import("piscina");
+    const { Piscina } = loadPiscina();
     threads = new Piscina({
       filename,
       name: "handleMessage" satisfies keyof typeof import("./thread-entry.ts"),

@@ -19,7 +19,7 @@ export interface Workers {
   readonly isParallel: boolean;
   /** Starts a worker thread early, so that the next job need not wait for it. Never throws. */
   prepare(): void;
-  /** Postpones the idle stop of a running thread. Starts none. */
+  /** Called soon after a write. Postpones the idle stop of a running thread, and starts none. */
   retain?(): void;
   run(job: Job): Promise<JobResult>;
   /** Releases this engine's reference to the shared workers. Idempotent. */

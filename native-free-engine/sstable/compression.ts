@@ -2,9 +2,10 @@
  * Block codecs. `values` compresses each value separately, so a lookup decompresses only one value.
  * `deflate` compresses the whole block with Node's zlib, which is slower but saves more space.
  */
-import { constants, deflateRawSync, inflateRawSync } from "node:zlib";
+
 import type { Codec } from "../api.ts";
 import { readU32 } from "../base/bytes.ts";
+import { zlib } from "../base/lazy-package.ts";
 import { codecDeflate, codecNone, codecValues } from "./format.ts";
 import { hasCompressedValues, type PackedBody, packBody, unpackBody } from "./packed-block.ts";
 
@@ -79,7 +80,7 @@ function decodeByCodec(bytes: Uint8Array, at: number, end: number): Uint8Array |
   if (bytes[end] === codecValues) return unpackBody(bytes, at, end, false)?.slice();
   try {
     const maxOutputLength = readU32(bytes, end + 1);
-    return toUint8Array(inflateRawSync(bytes.subarray(at, end), { maxOutputLength }));
+    return toUint8Array(zlib().inflateRawSync(bytes.subarray(at, end), { maxOutputLength }));
   } catch {
     // Any zlib error means corruption. The caller reports the file and offset.
     return undefined;
@@ -89,14 +90,18 @@ function decodeByCodec(bytes: Uint8Array, at: number, end: number): Uint8Array |
 /** Decompresses the start of a deflated block that may be cut off. Returns no bytes after an error. */
 export function inflateStart(bytes: Uint8Array): Uint8Array {
   try {
-    return toUint8Array(inflateRawSync(bytes, { finishFlush: constants.Z_SYNC_FLUSH }));
+    return toUint8Array(
+      zlib().inflateRawSync(bytes, { finishFlush: zlib().constants.Z_SYNC_FLUSH }),
+    );
   } catch {
     return new Uint8Array(0);
   }
 }
 
 function deflate(bytes: Uint8Array, at: number, length: number): PackedBody | undefined {
-  const deflated = toUint8Array(deflateRawSync(bytes.subarray(at, at + length), deflateOptions));
+  const deflated = toUint8Array(
+    zlib().deflateRawSync(bytes.subarray(at, at + length), deflateOptions),
+  );
   return deflated.length <= length - length / 8 ? { bytes: deflated, rawBytes: length } : undefined;
 }
 

@@ -1,7 +1,6 @@
 /** Validates the client's TLS options before any connection is opened. */
 
 import { X509Certificate } from "node:crypto";
-import { createSecureContext } from "node:tls";
 import { types } from "node:util";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
@@ -35,7 +34,7 @@ export function checkedTlsOptions(input: true | TlsOptions | undefined): DialTls
   try {
     // Parse each CA certificate here, because OpenSSL would silently skip a malformed one.
     for (const [block] of (ca ?? "").matchAll(certificatePattern)) new X509Certificate(block);
-    createSecureContext({ ca, cert, key });
+    process.getBuiltinModule("node:tls").createSecureContext({ ca, cert, key });
   } catch (cause) {
     const message = `invalid TLS certificate or key: ${messageOf(cause)}`;
     throw new ClusterError("INVALID_ARGUMENT", message, { cause });

@@ -1,5 +1,5 @@
 /** The HTTP response that refuses a WebSocket upgrade. Its JSON body has a code and a message. */
-import { type IncomingMessage, STATUS_CODES } from "node:http";
+import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import type { ClusterCode } from "../errors.ts";
 
@@ -25,6 +25,7 @@ export function sendRefusal(socket: Duplex, { status, code, message, clock }: Re
 
 /** Formats a response for a socket that has no `ServerResponse`, and that closes afterwards. */
 export function closingResponse(status: number, type: string, body: string): string {
+  const { STATUS_CODES } = process.getBuiltinModule("node:http");
   const head = [
     `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? "Refused"}`,
     `Content-Type: ${type}`,

@@ -5,7 +5,8 @@
 
 import type { ClientRequest, IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
-import * as Ws from "ws";
+import type * as Ws from "ws";
+import { lazyPackage, requirePackage } from "../../native-free-engine/base/lazy-package.ts";
 import { performance, setTimeout } from "../../native-free-engine/base/real-timers.ts";
 import {
   contextBytesMax,
@@ -19,7 +20,9 @@ import { acknowledgeMs } from "./redial-policy.ts";
 import { readRefusal } from "./refusal.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
-const { WebSocket, WebSocketServer } = process.versions["bun"] === undefined ? Ws : loadWsByPath();
+const loadWs = lazyPackage<typeof Ws>(() =>
+  process.versions["bun"] === undefined ? requirePackage("ws") : loadWsByPath(),
+);
 
 /** Loads the npm package on Bun, which resolves "ws" to its own implementation. */
 function loadWsByPath(): typeof Ws {
@@ -131,6 +134,7 @@ export function dial(options: DialOptions): Socket {
     .filter((one) => one.protocol === protocol && one.version >= versionMin)
     .map(({ name }) => name);
   const scheme = tls === undefined ? "ws" : "wss";
+  const { WebSocket } = loadWs();
   const socket = new WebSocket(`${scheme}://${localStream ? "localhost" : address}/`, offered, {
     headers,
     ...(localStream && { createConnection: () => localStream as IncomingMessage["socket"] }),
@@ -186,6 +190,7 @@ export class UpgradeHandler {
   readonly #openConnections = new Set<WebSocketConnection>();
 
   constructor(subprotocol: Subprotocol) {
+    const { WebSocketServer } = loadWs();
     this.#server = new WebSocketServer({
       ...receiveLimits(subprotocol),
       maxFragments: fragmentsMax,
@@ -239,7 +244,7 @@ function acknowledgeReads(socket: Ws.WebSocket, stream: Duplex): void {
     const now = performance.now();
     if (now - pongedAt < acknowledgeMs) return;
     pongedAt = now;
-    if (socket.readyState === WebSocket.OPEN && socket.bufferedAmount === 0) socket.pong();
+    if (socket.readyState === socket.OPEN && socket.bufferedAmount === 0) socket.pong();
   });
 }
 
@@ -326,7 +331,7 @@ class WebSocketConnection implements Socket {
   }
 
   send(bytes: Uint8Array): void {
-    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(bytes);
+    if (this.#socket.readyState === this.#socket.OPEN) this.#socket.send(bytes);
   }
 
   pause(): void {
@@ -339,12 +344,12 @@ class WebSocketConnection implements Socket {
 
   ping(): void {
     if (this.#isLocal) this.#receivedFrameCount += 1;
-    else if (this.#socket.readyState === WebSocket.OPEN) this.#socket.ping();
+    else if (this.#socket.readyState === this.#socket.OPEN) this.#socket.ping();
   }
 
   probe(): boolean {
-    const { readyState } = this.#socket;
-    if (readyState !== WebSocket.OPEN) return readyState === WebSocket.CONNECTING;
+    const { readyState, OPEN, CONNECTING } = this.#socket;
+    if (readyState !== OPEN) return readyState === CONNECTING;
     if (this.#isLocal) return true;
     // On a slow link a pong queues behind large messages, so bytes that move either way count too.
     const { sendProgress, receiveProgress } = this;

@@ -4,7 +4,6 @@
  */
 
 import type { X509Certificate } from "node:crypto";
-import { createSecureContext } from "node:tls";
 import {
   clearInterval,
   dateNow,
@@ -198,6 +197,7 @@ export class CredentialFiles {
     const [leaf, ...intermediates] = parsePem(tlsCert, "a PEM certificate", () =>
       parseCertificates(cert),
     );
+    const { createSecureContext } = process.getBuiltinModule("node:tls");
     parsePem(tlsKey, `the PEM private key of ${tlsCert}`, () => createSecureContext({ cert, key }));
     const trusted =
       ca === undefined ? [] : parsePem(tlsCa!, "a PEM CA certificate", () => parseCertificates(ca));

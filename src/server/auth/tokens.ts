@@ -187,3 +187,10 @@ function percentDecode(text: string): Buffer | undefined {
   const parts = text.split(/%([0-9A-Fa-f]{2})/);
   return Buffer.concat(parts.map((part, i) => Buffer.from(part, i % 2 === 1 ? "hex" : "utf8")));
 }
+
+/** Returns the bearer token, undefined if the header is missing, or "" if it is malformed. */
+export function bearerToken(headers: Readonly<Record<string, unknown>>): string | undefined {
+  const { authorization } = headers;
+  if (authorization === undefined) return undefined;
+  return /^Bearer ([\x21-\x7e]{1,512})$/i.exec(String(authorization))?.[1] ?? "";
+}

@@ -24,7 +24,7 @@ import {
 } from "../../transport/sockets.ts";
 import type { Authenticator, ClientGrant } from "../auth/authenticator.ts";
 import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
-import { bearerToken } from "../listener/http-connections.ts";
+import { bearerToken } from "../auth/tokens.ts";
 import type { Admission, IncomingConnection } from "../listener/listener.ts";
 import type { Log } from "../logging/log.ts";
 import type { ProtocolStats, RequestStats } from "../metrics/request-metrics.ts";

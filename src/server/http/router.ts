@@ -13,7 +13,7 @@ import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../
 import type { Refused } from "../../transport/refusal.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import { callerOf } from "../auth/authorization.ts";
-import { bearerToken } from "../listener/http-connections.ts";
+import { bearerToken } from "../auth/tokens.ts";
 import type { TrackedConnection } from "../listener/tracked-connection.ts";
 import type { ProtocolStats } from "../metrics/request-metrics.ts";
 import { halfCloseMsMax, Operations } from "../requests/operations.ts";

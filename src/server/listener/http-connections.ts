@@ -19,13 +19,6 @@ export type HttpHandler = (
   connection: TrackedConnection,
 ) => void;
 
-/** Returns the bearer token, undefined if the header is missing, or "" if it is malformed. */
-export function bearerToken(headers: Readonly<Record<string, unknown>>): string | undefined {
-  const { authorization } = headers;
-  if (authorization === undefined) return undefined;
-  return /^Bearer ([\x21-\x7e]{1,512})$/i.exec(String(authorization))?.[1] ?? "";
-}
-
 function offersWebSocket({ headers }: IncomingMessage): boolean {
   return headers.upgrade?.toLowerCase() === "websocket";
 }

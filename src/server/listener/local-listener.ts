@@ -3,8 +3,8 @@
  * admin role, because they can read the directory. It never keeps the process alive.
  */
 import { once } from "node:events";
-import { createServer, type IncomingMessage, type Server } from "node:http";
-import type { Socket } from "node:net";
+import type { Server as HttpServer, IncomingMessage } from "node:http";
+import { createServer, type Server, type Socket } from "node:net";
 import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import {
   type HolderRecord,
@@ -18,12 +18,18 @@ import {
 } from "../../directory-holder.ts";
 import { verifyOpener } from "../../transport/holder-proof.ts";
 import { sendRefusal } from "../../transport/refusal.ts";
-import { type AdmittedConnection, subprotocols, UpgradeHandler } from "../../transport/sockets.ts";
+import {
+  type AdmittedConnection,
+  type Subprotocol,
+  UpgradeHandler,
+} from "../../transport/sockets.ts";
 import { negotiateSubprotocol } from "./subprotocol.ts";
 
 /** The time for openers to take the replies that exceed the OS's buffer. */
 const closeWaitMsMax = 2_000;
 const closePollMs = 2;
+/** Closes a connection that requests no upgrade. */
+const idleMsMax = 60_000;
 
 export interface LocalListenerOptions {
   readonly directory: string;
@@ -36,8 +42,11 @@ export class LocalListener {
   readonly #directory: string;
   readonly #syncsWrites: boolean;
   readonly #admit: () => AdmittedConnection;
-  readonly #server: Server = createServer((_, response) => response.writeHead(404).end()).unref();
-  readonly #handlers = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
+  readonly #server: Server = createServer({ allowHalfOpen: true }).unref();
+  /** Created for the first opener, so that a process without one loads neither HTTP nor `ws`. */
+  #httpServer: HttpServer | undefined;
+  readonly #handlers = new Map<Subprotocol, UpgradeHandler>();
+  readonly #socketsBeforeUpgrade = new Set<Socket>();
   readonly #sockets = new Set<Socket>();
   #isDraining = false;
   #listening: { readonly record: HolderRecord; readonly socket: SocketPath } | undefined;
@@ -48,10 +57,7 @@ export class LocalListener {
     this.#admit = admit;
     // A failed `accept` affects only that opener, which retries.
     this.#server.on("error", () => {});
-    this.#server.on("connection", (socket: Socket) => socket.unref());
-    this.#server.on("upgrade", (request, socket, head) =>
-      this.#upgrade(request, socket as Socket, head),
-    );
+    this.#server.on("connection", (socket: Socket) => this.#accept(socket));
   }
 
   /** Call with the directory's lock. */
@@ -99,13 +105,25 @@ export class LocalListener {
 
   async close(): Promise<void> {
     this.drain();
-    this.#server.closeAllConnections();
+    for (const socket of this.#socketsBeforeUpgrade) socket.destroy();
     const deadline = performance.now() + closeWaitMsMax;
     while (this.#sockets.size > 0 && performance.now() < deadline) await sleep(closePollMs);
     for (const socket of this.#sockets) socket.destroy();
   }
 
+  #accept(socket: Socket): void {
+    this.#socketsBeforeUpgrade.add(socket.unref());
+    socket.on("close", () => this.#socketsBeforeUpgrade.delete(socket));
+    this.#httpServer ??= process
+      .getBuiltinModule("node:http")
+      .createServer((_, response) => response.writeHead(404).end())
+      .setTimeout(idleMsMax)
+      .on("upgrade", (request, stream, head) => this.#upgrade(request, stream as Socket, head));
+    this.#httpServer.emit("connection", socket);
+  }
+
   #upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
+    this.#socketsBeforeUpgrade.delete(socket);
     socket.on("error", () => socket.destroy());
     const subprotocol = negotiateSubprotocol(request);
     const headers = this.#listening && verifyOpener(this.#listening.record.secret, request.headers);
@@ -115,8 +133,20 @@ export class LocalListener {
       sendRefusal(socket, { status: 403, code: "AUTH_FAILED", message });
     } else {
       this.#sockets.add(socket.on("close", () => this.#sockets.delete(socket)));
-      const admitted = { ...this.#admit(), headers, isLocal: true };
-      this.#handlers.get(subprotocol)?.accept(request, socket, head, admitted);
+      const handler = this.#handlerOf(subprotocol);
+      if (handler === undefined) socket.destroy();
+      else handler.accept(request, socket, head, { ...this.#admit(), headers, isLocal: true });
+    }
+  }
+
+  /** Returns undefined if `ws` cannot load, as without a free file descriptor. The opener retries. */
+  #handlerOf(subprotocol: Subprotocol): UpgradeHandler | undefined {
+    try {
+      const handler = this.#handlers.get(subprotocol) ?? new UpgradeHandler(subprotocol);
+      this.#handlers.set(subprotocol, handler);
+      return handler;
+    } catch {
+      return undefined;
     }
   }
 }

@@ -7,7 +7,7 @@ import type { AddressInfo, Server, Socket } from "node:net";
 import { TLSSocket, type TlsOptions, type Server as TlsServer } from "node:tls";
 import { ClusterError } from "../../errors.ts";
 import { type Address, formatAddress } from "../../transport/address.ts";
-import { rateLimitKey } from "../../transport/rate-limit-key.ts";
+import { loadAddressParser, rateLimitKey } from "../../transport/rate-limit-key.ts";
 import { handshakeMsMax } from "../../transport/sockets.ts";
 import type { ConnectionSource } from "../auth/authenticator.ts";
 import { describeVerifyError, type PresentedCertificate } from "../auth/certificates.ts";
@@ -45,6 +45,7 @@ export class Port {
 
   /** `server` must already have its "connection" handlers. Create a TLS server with `tlsOptionsOf`. */
   constructor(server: Server | TlsServer, options: PortOptions) {
+    loadAddressParser();
     this.#server = server;
     this.#options = options;
     this.connectionLimit = options.connectionLimit ?? new ConnectionLimit();

@@ -20,7 +20,7 @@ import type { Argv, TransactionReplies } from "../../core/updates/redis-update.t
 import { bytesOf } from "./batches.ts";
 import { errorReply, failureError } from "./failures.ts";
 import type { Fallback, RunRequest } from "./key-pipeline.ts";
-import { compileErrorText, sha1Of } from "./lua.ts";
+import { compileErrorText, sha1Of } from "./script-text.ts";
 import type { Session } from "./session.ts";
 import { type LockedKeys, mayUseTransaction, TransactionKeys } from "./transaction-keys.ts";
 

@@ -2,7 +2,6 @@
  * Runs Lua scripts. Every run starts from the same copy of the interpreter's memory, so a script
  * cannot see or change the state of another, and one that is interrupted needs no cleanup.
  */
-import { createHash } from "node:crypto";
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { commandError, LimitError, limitError, ReplyError } from "../../core/redis/errors.ts";
 import { isArray, type Reply } from "../../core/redis/reply.ts";
@@ -13,16 +12,12 @@ import { LuaInstance, type MemorySnapshot } from "./lua-instance.ts";
 import { addCFunctionFactory, convertLargeIntegers } from "./lua-library.ts";
 import { luaPrelude } from "./lua-prelude.ts";
 import { LuaStack } from "./lua-values.ts";
+import { compileErrorText, sha1Of } from "./script-text.ts";
 
-export const compileErrorText = "Error compiling script";
 const errorLengthMax = 4_096;
 /** The number of call frames that are searched for the script's line. */
 const framesMax = 16;
 const errorHandlerIndex = 1;
-
-export function sha1Of(binary: string): string {
-  return createHash("sha1").update(binary, "latin1").digest("hex");
-}
 
 export class Lua implements ScriptEngine {
   readonly #instance = new LuaInstance();

@@ -2,7 +2,7 @@
 import type { ScriptsAnswer, ScriptsQuestion } from "../../core/admin/survey-schema.ts";
 import { valueBytesMax } from "../../core/base/limits.ts";
 import { valueTooLarge } from "../../core/redis/errors.ts";
-import { sha1Of } from "./lua.ts";
+import { sha1Of } from "./script-text.ts";
 
 const scriptBytesMax = valueBytesMax;
 const totalBytesMax = 16 << 20;

@@ -1,6 +1,6 @@
 /** Tests that a script that was loaded through one node runs through every node. */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { sha1Of } from "../../../src/server/redis/lua.ts";
+import { sha1Of } from "../../../src/server/redis/script-text.ts";
 import { waitUntilSettled } from "../cluster-fixture.ts";
 import { error, ok, RedisFixture } from "./redis-fixture.ts";
 

@@ -4,7 +4,7 @@ import { ReplyError, syntaxError } from "../../../core/redis/errors.ts";
 import { isEncodedError, ok, type Reply } from "../../../core/redis/reply.ts";
 import { parseScript } from "../../../core/redis/script.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
-import { compileErrorText } from "../lua.ts";
+import { compileErrorText } from "../script-text.ts";
 import type { Session } from "../session.ts";
 import { connectionCommand, type SessionCommands } from "./session-command.ts";
 
