@@ -139,6 +139,14 @@ const esmBuild = build({
   output: {
     dir: "dist",
     chunkFileNames: "chunks/[name].js",
+    // V8 keeps each file's text, at two bytes per character unless it is Latin-1. These two options
+    // save 4 MiB and 4 % of the start-up time. Lines and names stay, for stack traces.
+    comments: { jsdoc: false },
+    minify: {
+      compress: false,
+      mangle: false,
+      codegen: { removeWhitespace: false, asciiOnly: true },
+    },
     paths: Object.fromEntries(packagesWithLoader.map((name) => [name, `../${loaderPath(name)}`])),
     // Tools that deploy only the imported files, such as Next.js's standalone output, must also
     // copy the worker script.
