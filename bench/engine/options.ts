@@ -77,7 +77,7 @@ bench scale                  costs of a cluster with 0.5 and 5 GB a node; add -h
 bench scale-out              capacity of 3, 6 and 9 nodes; add -h for options
 bench sizing NAME            the measurements behind defaults and sizes; add -h for the names
 bench redis                  the Redis port beside the Node client and Redis; add -h for options
-bench open                   open() on a directory, beside Deno KV; add -h for options
+bench open                   open() on a directory, beside SQLite, LMDB and Deno KV; add -h for options
 bench watch                  watches and pub/sub beside etcd and Redis; add -h for options
 bench -e HOST:PORT,…         run YCSB against an existing cluster; add -h for options
 bench publish                write the manual's headline tables and charts; add -h for options
