@@ -76,7 +76,11 @@ export class Connection {
   readonly #polls = new NumberTable<ReplyListener>();
   /** Buffers outgoing messages. It is recreated once the protocol version has been negotiated. */
   #frameWriter = new FrameWriter();
-  readonly #batcher = new RequestBatcher((message) => this.#encode(message));
+  readonly #batcher = new RequestBatcher((message) => {
+    const pipe = this.#socket.messages;
+    if (pipe) pipe.send(message);
+    else this.#encode(message);
+  });
   /** True once the connection and the cluster use protocol 3. */
   #supportsBatches = false;
   readonly #redialer: Redialer;
@@ -117,11 +121,13 @@ export class Connection {
       onOpen: () => {
         this.#isOpen = true;
         this.#frameWriter = new FrameWriter(this.#socket.version);
+        const pipe = this.#socket.messages;
+        if (pipe) pipe.onMessages = (messages) => this.#receive(messages);
         this.#openedAt = performance.now();
         this.#stallCount = keepAlive.stallCount(this.#openedAt);
         this.#enqueue({ kind: "watch-ring", wallTime: dateNow(), clock: this.#openedAt });
       },
-      onMessage: (bytes) => this.#receive(bytes),
+      onMessage: (bytes) => this.#receiveFrame(bytes),
       onClose: (reason, code) => this.#onClose(reason, code),
     });
   }
@@ -324,15 +330,17 @@ export class Connection {
     for (const bytes of this.#frameWriter.take()) this.#socket.send(bytes);
   }
 
-  #receive(bytes: Uint8Array): void {
+  #receiveFrame(bytes: Uint8Array): void {
+    const frame = decodeFrame(bytes, this.#socket.version);
+    if (frame.kind === "invalid")
+      this.abort(`${this.address} sent a malformed frame: ${frame.why}`);
+    else this.#receive(frame.messages);
+  }
+
+  #receive(messages: readonly Message[]): void {
     this.lastReceivedAt = performance.now();
     this.#resetSilence();
-    const frame = decodeFrame(bytes, this.#socket.version);
-    if (frame.kind === "invalid") {
-      this.abort(`${this.address} sent a malformed frame: ${frame.why}`);
-      return;
-    }
-    for (const message of frame.messages) {
+    for (const message of messages) {
       this.#onMessage(message);
       if (this.#isClosed) return;
     }

@@ -3,7 +3,7 @@
  * when full or at the end of the event-loop turn. The caller limits the unsent bytes.
  */
 
-import { setImmediate } from "../../native-free-engine/base/real-timers.ts";
+import { queueMicrotask, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { frameBytesTarget } from "../core/base/limits.ts";
 import type { Message } from "../core/messages.ts";
 import type { FrameWriter } from "../core/protocol/codec.ts";
@@ -16,6 +16,7 @@ export class OutboxFlusher {
   #scheduledOutboxes: Outbox[] = [];
   #beforeFlush: (() => void)[] = [];
   #isScheduled = false;
+  readonly #flushesEarly: () => boolean;
   readonly #flushAll = (): void => {
     for (const action of this.#beforeFlush) action();
     this.#beforeFlush = [];
@@ -24,6 +25,11 @@ export class OutboxFlusher {
     this.#scheduledOutboxes = [];
     for (const outbox of scheduled) outbox.flush();
   };
+
+  /** While `flushesEarly` returns true, a microtask replaces that callback, which saves a turn. */
+  constructor(flushesEarly: () => boolean = () => false) {
+    this.#flushesEarly = flushesEarly;
+  }
 
   schedule(outbox: Outbox): void {
     this.#scheduledOutboxes.push(outbox);
@@ -37,8 +43,10 @@ export class OutboxFlusher {
   }
 
   #scheduleFlush(): void {
-    if (!this.#isScheduled) setImmediate(this.#flushAll);
+    if (this.#isScheduled) return;
     this.#isScheduled = true;
+    if (this.#flushesEarly()) queueMicrotask(this.#flushAll);
+    else setImmediate(this.#flushAll);
   }
 }
 

@@ -1,7 +1,17 @@
-/** Connects a client to a node in the same thread. Frames are passed on without a copy. */
+/**
+ * Connects a client to a node in the same thread. Frames are passed on without a copy. Requests of keys
+ * and their results are not even encoded, because each end copies or validates what it keeps.
+ */
 import { queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
-import type { AdmittedConnection, DialOptions, Socket, SocketEvents } from "./sockets.ts";
+import type { Message } from "../core/messages.ts";
+import type {
+  AdmittedConnection,
+  DialOptions,
+  MessagePipe,
+  Socket,
+  SocketEvents,
+} from "./sockets.ts";
 
 export function dialInProcess(options: DialOptions, admitted: AdmittedConnection): Socket {
   const [client, node] = [new PipeEnd(options.address), new PipeEnd(options.address)];
@@ -17,6 +27,8 @@ class PipeEnd implements Socket {
   readonly bufferedBytes = 0;
   readonly sendProgress = 0;
   receiveProgress = 0;
+  readonly messages: MessagePipe = { send: (message) => this.#pass(message), onMessages() {} };
+  #passed: Message[] = [];
   readonly #name: string;
   #other!: PipeEnd;
   #events!: SocketEvents;
@@ -34,6 +46,16 @@ class PipeEnd implements Socket {
   send(bytes: Uint8Array): void {
     if (!this.#isClosed) queueMicrotask(() => this.#other.#events.onMessage(bytes));
   }
+
+  #pass(message: Message): void {
+    if (!this.#isClosed && this.#passed.push(message) === 1) queueMicrotask(this.#deliverPassed);
+  }
+
+  readonly #deliverPassed = (): void => {
+    const passed = this.#passed;
+    this.#passed = [];
+    this.#other.messages.onMessages(passed);
+  };
 
   // The other end takes each frame at once, so it never needs back-pressure.
   pause(): void {}

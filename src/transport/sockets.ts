@@ -16,6 +16,7 @@ import {
   valueBytesMax,
 } from "../core/base/limits.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
+import type { Message } from "../core/messages.ts";
 import { acknowledgeMs } from "./redial-policy.ts";
 import { readRefusal } from "./refusal.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
@@ -58,6 +59,15 @@ export interface Socket {
   close(code: number, reason: string): void;
   /** Closes without the closing handshake, for unresponsive connections. */
   terminate(): void;
+  /** Set if the other end is in this thread. */
+  readonly messages?: MessagePipe;
+}
+
+/** Passes messages without encoding them. Neither end may modify one. */
+export interface MessagePipe {
+  send(message: Message): void;
+  /** Receives the messages that the other end has sent since the last call. */
+  onMessages: (messages: readonly Message[]) => void;
 }
 
 /** Connection callbacks. The bytes passed to `onMessage` are valid only during the call. */

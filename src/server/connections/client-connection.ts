@@ -42,6 +42,7 @@ export interface ClientConnectionDeps {
 }
 
 const drainCheckIntervalMs = 10;
+const passedResultKinds: ReadonlySet<Result["kind"]> = new Set(["found", "stored", "atomic"]);
 
 export class ClientConnection {
   readonly #deps: ClientConnectionDeps;
@@ -63,6 +64,7 @@ export class ClientConnection {
     const frame = new FrameWriter(socket.version);
     this.#reads = new ReadWindow(deps.limits);
     this.#outbox = new Outbox({ socket, flusher, frame });
+    if (socket.messages) socket.messages.onMessages = (messages) => this.#receive(messages);
   }
 
   get protocolVersion(): number {
@@ -95,7 +97,10 @@ export class ClientConnection {
 
   respond(request: RequestId, result: Result, signedContext: Uint8Array | undefined): void {
     this.#inFlightRequests.take(request);
-    if (!this.send({ kind: "result", request, result, signedContext }))
+    const message = { kind: "result", request, result, signedContext } as const;
+    const pipe = this.#deps.socket.messages;
+    if (pipe && passedResultKinds.has(result.kind)) pipe.send(message);
+    else if (!this.send(message))
       this.refuse(request, failed("INTERNAL", "the response exceeds the maximum frame size"));
     if (this.#reads.hasQueuedReads) this.#reads.startQueued(this.#unsentBytes());
   }
@@ -121,10 +126,14 @@ export class ClientConnection {
       return;
     }
     for (const reply of frame.rejections ?? []) this.send(reply);
-    for (const message of frame.messages) {
+    this.#receive(frame.messages);
+  }
+
+  #receive(messages: readonly Message[]): void {
+    for (const message of messages) {
+      if (this.#isClosed) return;
       const reason = this.#deps.receive(message);
       if (reason !== undefined) this.#abort(1002, `FRAME_INVALID: ${reason}`);
-      if (this.#isClosed) return;
     }
   }
 

@@ -74,18 +74,24 @@ export async function openNodeEngine(
   const { memtableBytes, durability } = settings;
   const cache =
     local && settings.cacheBytes === undefined ? undefined : cacheBudget(settings.cacheBytes);
+  const isPrivate = local !== undefined && settings.listen === undefined;
   try {
     const options: EngineOptions = {
       durability,
       // Without a main port, the node has no peers, and its leader already batches each turn.
-      groupCommit: local && settings.listen === undefined ? "tick" : "turn",
+      groupCommit: isPrivate ? "tick" : "turn",
       // `ensureStoreFormat` and `saveRing` raise it once every member can read format 2.
       formatVersion: 1,
       maxOpenFiles: descriptorBudget(openFilesMax).engineFiles,
       ...(memtableBytes === undefined ? {} : { memtableBytes }),
       ...(cache && { cacheBytes: cache.bytes }),
     };
-    const tuning = { ...nodeTuning, ...(cache && { cachePolicy: cache.policy }) };
+    // Nor does it answer probes, so it may sync on the event loop while syncs take under 1 ms.
+    const tuning = {
+      ...nodeTuning,
+      syncsInline: isPrivate,
+      ...(cache && { cachePolicy: cache.policy }),
+    };
     const openEngine = local === "memory" ? openVolatileEngine : openLocalEngine;
     const engine = await (view?.open ?? openEngine)(directory, options, healer?.repair, tuning);
     await healer?.recover(engine).catch(async (error: unknown) => {
