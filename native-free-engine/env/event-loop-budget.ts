@@ -16,7 +16,7 @@ export const log2BytesPerWorkUnit = 12;
 const throttleDelayMs = 2;
 
 export class EventLoopBudget {
-  readonly #clock: Clock;
+  readonly #clock: Pick<Clock, "elapsed" | "sleep">;
   #hasWorkedThisTurn = false;
   #isBudgetSpent = false;
   #turnStartedAt = 0;
@@ -27,7 +27,7 @@ export class EventLoopBudget {
   /** Resolves when the most recent caller of `throttle` may continue. */
   #throttleChain: Promise<void> = Promise.resolve();
 
-  constructor(clock: Clock) {
+  constructor(clock: Pick<Clock, "elapsed" | "sleep">) {
     this.#clock = clock;
   }
 

@@ -58,6 +58,7 @@ import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } f
 import { Clear } from "./clear.ts";
 import { countKeys } from "./count.ts";
 import { type Outcome, reportIfDegraded } from "./degraded.ts";
+import { directReaderFor, readDirectly } from "./direct-reads.ts";
 import { incrementCombiner } from "./increment-combiner.ts";
 import {
   boundOptionNames,
@@ -459,7 +460,13 @@ export class ClusterBucket
     origin?: Origin,
     name = this.#nameOf(key),
   ): Promise<T> {
-    const task = new ReadTask(this.#target, key, options, this.#codecOf(options), convert);
+    const codec = this.#codecOf(options);
+    const reader = this.#target.session ? undefined : directReaderFor(this.#deps, name, options);
+    // Unlike a caller's own loop, one batch must not block the event loop.
+    const mayRead = reader !== undefined && (origin === undefined || reader.hasTimeLeft);
+    const found = mayRead ? readDirectly(reader, this.#name, name) : undefined;
+    if (found !== undefined) return rejecting(() => reader!.resolve(convert(found, key, codec)));
+    const task = new ReadTask(this.#target, key, options, codec, convert);
     return this.#queue(name, "read", 0, options, task, origin);
   }
 

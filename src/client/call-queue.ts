@@ -120,6 +120,11 @@ export class CallQueue {
     return this.#dispatcher.progress[lane]!;
   }
 
+  /** Whether a call of the key could take effect now, without passing a call of that key or lane. */
+  mayBypass(name: string, lane: number): boolean {
+    return !this.#isClosed && this.#lanes[lane]!.ready.size === 0 && !this.#order.has(name);
+  }
+
   /** Runs the task in its turn. Throws synchronously if the call is refused. */
   run<T>(spec: CallSpec, task: Task<T>): Promise<T> {
     const { keys, access, lane, limits, isInBatch = false } = spec;

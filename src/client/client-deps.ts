@@ -6,6 +6,7 @@ import type { CallLimits, CallQueue } from "./call-queue.ts";
 import type { NodeReply } from "./connection.ts";
 import type { NameRange } from "./key-names.ts";
 import { keylessLane, laneOf } from "./lane.ts";
+import type { Transport } from "./transport.ts";
 
 export type CallRunner = Pick<CallDispatcher, "run">;
 
@@ -25,6 +26,7 @@ export interface ClientDeps {
   /** The client's timeout, whether it was given or is the default. */
   readonly timeoutMs: number;
   ring(): RingState | undefined;
+  readonly directReader?: Transport["directReader"] | undefined;
 }
 
 /** The memory that a listing holds while its page waits. */

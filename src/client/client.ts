@@ -162,6 +162,7 @@ class ClusterClient
         : calls,
       timeoutMs,
       ring: () => pool.ring,
+      directReader: transport?.directReader,
       checkClock: () => pool.clock.check(),
       incrementer: new Incrementer(),
       watches: new ClientWatches(pool),

@@ -18,6 +18,10 @@ export class KeyOrder {
     this.#onUnblocked = onUnblocked;
   }
 
+  has(name: string): boolean {
+    return this.#queues.size > 0 && this.#queues.has(name);
+  }
+
   /** Raises `call.blockedCount` if the call must wait for the key. */
   add(call: QueuedCall, name: string, isWrite: boolean): void {
     let queue = this.#queues.get(name);

@@ -1,11 +1,24 @@
 /** Replaces a client's TCP connections, for `open` and the simulator. */
+import type { Key } from "../core/base/key.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { dial } from "../transport/sockets.ts";
+import type { NodeReply } from "./connection.ts";
 
 export interface Transport {
   readonly dial: typeof dial;
   /** Set for a database that the client reaches through one node, whatever the ring lists. */
   readonly local?: LocalDatabase;
+  /** Returns the reader of a node that runs in this thread now. */
+  readonly directReader?: () => DirectReader | undefined;
+}
+
+export interface DirectReader {
+  /** False once direct reads have taken 1 ms of this event-loop turn. */
+  readonly hasTimeLeft: boolean;
+  /** Returns undefined if the read needs a request. */
+  get(key: Key): NodeReply | undefined;
+  /** Resolves in the next turn if the last read left no time, so that a loop of reads lets timers run. */
+  resolve<T>(value: T): Promise<T>;
 }
 
 export interface LocalDatabase {

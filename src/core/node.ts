@@ -16,15 +16,18 @@ import { EventLoopMonitor } from "./base/event-loop.ts";
 import { type Failed, failed } from "./base/failure.ts";
 import type { HealthView } from "./base/health.ts";
 import type { Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
+import type { Key } from "./base/key.ts";
 import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
 import { maintenanceIntervalMs } from "./base/timeouts.ts";
 import { nameOfKey } from "./base/unmerged-keys.ts";
+import type { ResultOf } from "./commands.ts";
 import { type Command, type Result, versionRequiredByCommand } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
 import { ConsistentKeys } from "./consistent/consistent.ts";
+import type { DirectStore } from "./consistent/leader.ts";
 import { Coordinator } from "./coordinator/coordinator.ts";
 import type {
   DrainRole,
@@ -442,6 +445,13 @@ export class Node implements EffectSink {
     if (this.#ring.owners(partition).every((owner) => owner === this.#self))
       return "no-other-replica";
     return this.#replicaState.of(partition) === "rebuilding" ? "rebuilding" : "done";
+  }
+
+  /** Answers a get without an event, or returns undefined. Call only between events. */
+  readDirectly(now: Millis, key: Key, store: DirectStore): ResultOf<"found"> | undefined {
+    this.#backgroundBudget.onClientRequest();
+    if (this.#epochs.unsavedRing !== undefined) return undefined;
+    return this.#consistentKeys.readDirectly(now, key, store);
   }
 
   /** Loads persistent state. Call once, before the first event. */

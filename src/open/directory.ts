@@ -11,7 +11,7 @@ import {
   setInterval,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
-import type { LocalDatabase, Transport } from "../client/transport.ts";
+import type { DirectReader, LocalDatabase, Transport } from "../client/transport.ts";
 import { currentMemberIds, type RingState } from "../core/ring/ring-state.ts";
 import {
   type HolderRecord,
@@ -104,6 +104,8 @@ export class SharedDirectory implements Transport, LocalDatabase {
     });
     return socket;
   };
+
+  readonly directReader = (): DirectReader | undefined => this.#node?.directReads;
 
   describeHolder(): string | undefined {
     if (this.#node !== undefined || this.#holder === undefined) return undefined;

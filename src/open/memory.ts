@@ -16,6 +16,7 @@ export async function openInMemory(settings: OpenOptions["node"]): Promise<Trans
   });
   return {
     dial: (options) => dialInProcess(options, node.admitLocalClient()),
+    directReader: () => node.directReads,
     local: {
       prepare: () => (failure === undefined ? Promise.resolve() : Promise.reject(failure)),
       describeHolder: () => undefined,

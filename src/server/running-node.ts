@@ -29,6 +29,7 @@ import { extractTuning, type Settings } from "./config/config.ts";
 import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
+import { DirectReads } from "./direct-reads.ts";
 import { Driver } from "./driver.ts";
 import type { Admission, IncomingConnection, MainListener } from "./listener/listener.ts";
 import type { Listeners } from "./listener/listeners.ts";
@@ -106,6 +107,7 @@ export class NodeServer implements RunningNode {
   readonly clusterId: string;
   /** Resolves with the fatal error after the node has shut itself down. */
   readonly died: Promise<ClusterError>;
+  readonly directReads: DirectReads;
   readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
   readonly #diskMonitor: DiskMonitor;
@@ -179,7 +181,10 @@ export class NodeServer implements RunningNode {
       onSpaceAvailable: () => membership.retryIdentitySave?.(),
       onFatal: (error) => this.#onEngineFailed(error),
     });
-    const shared = { ring, flusher: new OutboxFlusher(), keepAlive: this.#keepAlive, log, auth };
+    const hasPort = deps.listener !== undefined || deps.redisUrl !== undefined;
+    // With one connection and no peers, no later event of the turn can add to a batch.
+    const flusher = new OutboxFlusher(() => !hasPort && this.#clients.connectionCount === 1);
+    const shared = { ring, flusher, keepAlive: this.#keepAlive, log, auth };
     const now = clock.wall;
     this.#contextKeys = createContextKeys(identity, engine, log, (keys) =>
       this.#peers.broadcast({ kind: "context-keys", keys }),
@@ -294,6 +299,15 @@ export class NodeServer implements RunningNode {
       wallTime: deps.isInMemory ? clock.wall : undefined,
     });
     this.#core = core;
+    this.directReads = new DirectReads({
+      requests,
+      stats: stats.get,
+      read: (key) => {
+        const result = core.readDirectly(clock.now(), key, deps.healer);
+        if (result !== undefined) counters.requests.increment("get");
+        return result;
+      },
+    });
     this.#driver = new Driver({
       self,
       core,

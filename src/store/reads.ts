@@ -18,6 +18,8 @@ export interface StoreReaderDeps extends StoreContext {
   readonly outcomes: OutcomeQueue;
 }
 
+type StoredVersions = Extract<StoreOutcome, { kind: "versions" }>;
+
 export class StoreReader {
   readonly #deps: StoreReaderDeps;
 
@@ -55,6 +57,21 @@ export class StoreReader {
     }
   }
 
+  /** Returns undefined if the record may not be durable yet, or if the read fails or must wait. */
+  readDirectly(key: Key): Versions | undefined {
+    const { records, clock } = this.#deps;
+    // The engine shows a write before its sync.
+    if (records.cache.mayHave(key)) return undefined;
+    try {
+      const outcome = this.#readData(key, clock.now());
+      if (!(outcome instanceof Promise)) return outcome.versions;
+      outcome.catch(() => {});
+    } catch {
+      // An ordinary read reports the error.
+    }
+    return undefined;
+  }
+
   async #finishLater(
     read: Promise<StoreOutcome>,
     index: number,
@@ -63,7 +80,7 @@ export class StoreReader {
     finish(index, await read.catch((error: unknown) => this.#deps.outcomes.toFailure(error)));
   }
 
-  #readData(key: Key, now: Millis): StoreOutcome | Promise<StoreOutcome> {
+  #readData(key: Key, now: Millis): StoredVersions | Promise<StoredVersions> {
     const { records, watermarks, partitions } = this.#deps;
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
     const stored = records.read(key, selfTarget);
@@ -79,7 +96,7 @@ export class StoreReader {
   }
 }
 
-function toOutcome(stored: Versions, watermark: GcWatermark): StoreOutcome {
+function toOutcome(stored: Versions, watermark: GcWatermark): StoredVersions {
   const { round, events } = watermark;
   const versions = applyWatermark(stored, watermark);
   return { kind: "versions", versions, round, watermark: round > 0 ? events : undefined };

@@ -13,8 +13,10 @@ import { type EngineError, isFileDamage } from "../../native-free-engine/errors.
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
+import type { Key } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { VectorPruner } from "../core/versions/vector-pruner.ts";
+import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
 import { ChangeFeed } from "./change-feed.ts";
@@ -223,6 +225,11 @@ export class Store {
     } catch (error) {
       this.#outcomes.fail(done, error);
     }
+  }
+
+  /** See `StoreReader.readDirectly`. */
+  readDirectly(key: Key): Versions | undefined {
+    return this.#isClosed || this.#hasFailed ? undefined : this.#reader.readDirectly(key);
   }
 
   deliverOutcomes(): void {

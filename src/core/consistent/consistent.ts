@@ -111,6 +111,9 @@ export class ConsistentKeys {
 
   readonly prepare: Leader["prepare"] = (now, key) => this.#leader.prepare(now, key);
 
+  readonly readDirectly: Leader["readDirectly"] = (now, key, store) =>
+    this.#leader.readDirectly(now, key, store);
+
   readonly whenCommitted: Leader["whenCommitted"] = (key, versions, done) =>
     this.#leader.whenCommitted(key, versions, done);
 

@@ -19,6 +19,7 @@ import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { diskFullMs, recheckIntervalMs, silentMsMax } from "../base/timeouts.ts";
+import type { ResultOf } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
@@ -33,10 +34,12 @@ import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { quorumsOf } from "../ring/move-rule.ts";
+import { isSoleMember } from "../ring/ring-state.ts";
 import type { BatchUpdate, Evaluator, Steps } from "../updates/evaluator.ts";
 import { highestBallotIn, leaderOf, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
-import { merge, type Versions } from "../versions/versions.ts";
+import { lockSiblingOf } from "../versions/locks.ts";
+import { isExpired, merge, type Versions } from "../versions/versions.ts";
 import type { Elections, Term } from "./elections.ts";
 import {
   isRefusedByAll,
@@ -54,9 +57,11 @@ import {
   type BatchOutcome,
   batchUpdateOf,
   evaluatorInputOf,
+  foundResult,
   isSettled,
   mayResumeWrite,
   restamp,
+  storedValueOf,
 } from "./register.ts";
 import type { RemoteCopies } from "./remote-copies.ts";
 import { hasJointMajority, type Round } from "./round.ts";
@@ -78,6 +83,11 @@ export interface LeaderDeps extends NodeContext {
   evaluatorOf(update: BatchUpdate): Evaluator;
   /** Called repeatedly while requests wait for the lock. */
   onStaleLock(now: Millis, key: Key, lock: Lock): void;
+}
+
+export interface DirectStore {
+  /** Returns the key's durable record, or undefined if that is not known at once. */
+  readDirectly(key: Key): Versions | undefined;
 }
 
 interface Batch {
@@ -154,6 +164,21 @@ export class Leader {
       write.waiters ??= [];
       write.waiters.push(done);
     } else done(true);
+  }
+
+  /** Returns what a sole member's get would return now, or undefined if it needs the key's queue. */
+  readDirectly(now: Millis, key: Key, store: DirectStore): ResultOf<"found"> | undefined {
+    const { self, isComplete, wallTime } = this.#deps;
+    const ring = this.#deps.ring();
+    const consistency = consistentBucketsOf(ring.state).get(key.bucket);
+    if (consistency === undefined || consistency.pending) return undefined;
+    if (!isSoleMember(ring.state, self) || !isComplete(ring.partitionOf(key))) return undefined;
+    const versions = this.#queues.find(key) ? undefined : store.readDirectly(key);
+    if (versions === undefined || lockSiblingOf(versions) !== undefined) return undefined;
+    const value = storedValueOf(versions);
+    // An expiry is written before it is revealed.
+    const hasExpired = value !== undefined && isExpired(value, wallTime(now));
+    return hasExpired ? undefined : foundResult(value, self);
   }
 
   #onBlockedTask(task: KeyTask): void {

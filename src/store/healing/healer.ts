@@ -26,7 +26,9 @@ import type {
   ScrubReport,
 } from "../../core/base/damage.ts";
 import type { Partition } from "../../core/base/ids.ts";
+import type { Key } from "../../core/base/key.ts";
 import type { StoreWork } from "../../core/events.ts";
+import type { Versions } from "../../core/versions/versions.ts";
 import { messageOf } from "../../errors.ts";
 import { affectsKeyIndex, invalidateKeyIndex } from "../key-index.ts";
 import { kindData } from "../keyspace.ts";
@@ -114,6 +116,10 @@ export class Healer {
   run(work: StoreWork, done: OutcomeCallback): void {
     if (this.#queuedWork === undefined) this.#state.store.run(work, done);
     else this.#queuedWork.push([work, done]);
+  }
+
+  readDirectly(key: Key): Versions | undefined {
+    return this.#queuedWork === undefined ? this.#state.store.readDirectly(key) : undefined;
   }
 
   deliverOutcomes(): void {

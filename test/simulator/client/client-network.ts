@@ -9,6 +9,7 @@ import type { Random } from "../../../src/core/base/random.ts";
 import { signContext, verifyContext } from "../../../src/core/protocol/signed-context.ts";
 import { clientLimits } from "../../../src/server/connections/client-connection.ts";
 import { Clients } from "../../../src/server/connections/clients.ts";
+import { DirectReads } from "../../../src/server/direct-reads.ts";
 import type { IncomingConnection } from "../../../src/server/listener/listener.ts";
 import { type Log, silentLog } from "../../../src/server/logging/log.ts";
 import { createProtocolStats } from "../../../src/server/metrics/request-metrics.ts";
@@ -27,6 +28,7 @@ import { type TimerGate, VirtualGlobals } from "./virtual-globals.ts";
 interface Listener {
   readonly clients: Clients;
   readonly requests: RequestService;
+  readonly directReads: DirectReads;
   readonly gate: TimerGate;
   /** Each function closes one connection, as the kernel does when the process ends. */
   readonly resets: (() => void)[];
@@ -109,6 +111,8 @@ export class ClientNetwork {
     const endpoints = members.map(({ address }) => address);
     const client = await openClient(endpoints, options, undefined, {
       dial: (to) => this.#dial(to),
+      // Every second client stands for the opener that runs the node.
+      ...(this.#openClients.length % 2 === 0 && { directReader: () => this.#directReader() }),
     });
     this.#openClients.push(client);
     return client;
@@ -165,6 +169,13 @@ export class ClientNetwork {
 
   isHolding(node: NodeId): boolean {
     return (this.#heldUntil.get(node) ?? 0) > this.cluster.timeline.now;
+  }
+
+  /** The node decides whether it is still a sole member. */
+  #directReader(): DirectReads | undefined {
+    const host = this.cluster.hostOf(this.cluster.serving[0] ?? 0);
+    if (host?.incarnation?.driver === undefined || host.backlog !== undefined) return undefined;
+    return this.#listenerOf(host, host.incarnation).directReads;
   }
 
   #dial(options: DialOptions): Socket {
@@ -327,7 +338,12 @@ export class ClientNetwork {
       },
     });
     clients.setDown(incarnation.downNodes ?? []);
-    const listener = { clients, requests, gate, resets: [] };
+    const directReads = new DirectReads({
+      requests,
+      stats: createProtocolStats("native").get,
+      read: (key) => incarnation.node.readDirectly(incarnation.clock.now(), key, incarnation.store),
+    });
+    const listener = { clients, requests, directReads, gate, resets: [] };
     this.#listeners.set(incarnation, listener);
     return listener;
   }

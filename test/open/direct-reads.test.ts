@@ -1,0 +1,93 @@
+/** The opener that runs the node reads it without a request. */
+import { join } from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { expect, onTestFinished, test } from "vitest";
+import { open } from "../../src/index.ts";
+import { scratch } from "../cli/run-kvctl.ts";
+
+async function opened(location = join(scratch(), "data")) {
+  const db = await open(location, { node: { partitions: 4 } });
+  onTestFinished(() => db.close());
+  return db;
+}
+
+/** Whether the call ends before the event loop's next turn, which no request can. */
+async function endsAtOnce(call: () => Promise<unknown>): Promise<boolean> {
+  await nextTurn();
+  return Promise.race([nextTurn(false), call().then(() => true)]);
+}
+
+test.each([undefined, ":memory:"])("reads at %s need no event-loop turn", async (location) => {
+  const db = await opened(location);
+  await db.set("k", 1);
+  expect(await endsAtOnce(() => db.get("k"))).toBe(true);
+  expect(await endsAtOnce(() => db.has("absent"))).toBe(true);
+  expect(await endsAtOnce(() => db.getNumber("k", { timeoutMs: 100 }))).toBe(true);
+});
+
+test("a direct read equals that of another opener", async () => {
+  const path = join(scratch(), "data");
+  const [holder, other] = [await opened(path), await opened(path)];
+  await other.set("plain", { a: 1 });
+  await other.set("expiring", "x", { ttlMs: 60_000 });
+  await other.set("deleted", 1);
+  await other.delete("deleted");
+  for (const key of ["plain", "expiring", "deleted", "absent"]) {
+    const [direct, requested] = [await holder.get(key), await other.get(key)];
+    expect(direct).toEqual(requested);
+    expect(direct.expiries).toEqual(requested.expiries);
+  }
+});
+
+test("a read follows the unawaited writes and the clear before it", async () => {
+  const db = await opened();
+  const pending = [db.set("k", 1), db.set("k", 2)];
+  expect((await db.get("k")).value).toBe(2);
+  const cleared = db.clear();
+  expect(await db.has("k")).toBe(false);
+  await Promise.all([...pending, cleared]);
+});
+
+test("a loop of reads lets other callbacks run", async () => {
+  const db = await opened();
+  let hasRun = false;
+  setImmediate(() => {
+    hasRun = true;
+  });
+  for (let i = 0; i < 1_000_000 && !hasRun; i++) await db.get("k");
+  expect(hasRun).toBe(true);
+});
+
+test("a large getMany does not read all its keys in one turn", async () => {
+  const db = await opened();
+  await db.set("k", 1);
+  let decodedCount = 0;
+  const decode = () => ++decodedCount;
+  const valueEncoding = { encode: () => new Uint8Array(1), decode };
+  const found = db.getMany(Array(5_000).fill("k"), { valueEncoding });
+  expect(decodedCount).toBeLessThan(5_000);
+  expect(await found).toHaveLength(5_000);
+});
+
+test("a caller that changes a result or a written buffer changes no stored value", async () => {
+  const db = await opened(":memory:");
+  const options = { valueEncoding: "view" } as const;
+  const bytes = Uint8Array.of(1, 2);
+  const written = db.set("k", bytes, options);
+  bytes.fill(0);
+  await written;
+  (await db.get("k", options)).value!.fill(0);
+  (await db.get("k", { ...options, r: 1 })).value!.fill(0);
+  expect([...(await db.get("k", options)).value!]).toEqual([1, 2]);
+});
+
+test("bad options, an aborted signal and a closed client fail a read", async () => {
+  const db = await opened();
+  const codeOf = (call: Promise<unknown>) => call.catch((error) => error.code);
+  expect(await codeOf(db.get("k", { timeoutMs: -1 }))).toBe("DEADLINE_INVALID");
+  expect(await codeOf(db.get("k", { r: 9 }))).toBe("QUORUM_INVALID");
+  expect(await codeOf(db.get("k", { signal: AbortSignal.abort() }))).toBe("ABORTED");
+  const bucket = db.client.bucket("main");
+  await db.close();
+  expect(await codeOf(bucket.get("k"))).toBe("CLOSED");
+});
