@@ -45,6 +45,28 @@ test("a direct read never returns the old value of an acknowledged transaction",
     expect(keys.map((key) => readDirectly(s, key))).toEqual(["2", "2", "2"]);
   }));
 
+test("a direct read never passes a lock that a crash has left", () =>
+  runInBucket("consistent", { nodes: 1, diskMsMax: 5 }, async (s) => {
+    const keys = ["a", "b", "c"];
+    let refusedCount = 0;
+    for (let crashMs = 1; crashMs <= 16; crashMs++) {
+      const bucket = await s.via([1]);
+      const sets = keys.map((key) => ({ type: "set", key, value: crashMs }) as const);
+      const ended = Promise.allSettled([bucket.atomic(sets)]);
+      await s.cluster.run(crashMs);
+      s.cluster.crash(1, 1);
+      await s.cluster.restart(1);
+      await s.cluster.run(100);
+      const direct = keys.map((key) => readDirectly(s, key));
+      await s.settle(ended);
+      const found = await s.settle((await s.via([1])).getMany(keys, { r: 1 }));
+      for (const [i, value] of direct.entries())
+        if (value === undefined) refusedCount += 1;
+        else expect(value).toBe(found[i]!.values.join());
+    }
+    expect(refusedCount).toBeGreaterThan(0);
+  }));
+
 test("an expired value needs a request", () =>
   runInBucket("consistent", { nodes: 1 }, async (s) => {
     await s.settle((await s.via([1])).set("k", 1, { ttlMs: 200 }));
