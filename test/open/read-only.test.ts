@@ -206,8 +206,8 @@ describe("beside a writer", () => {
     };
     await Promise.all([read(), read(), read()]).finally(() => {
       isDone = true;
-      return writing;
     });
+    await writing;
     for (const value of [1, 2]) {
       await writer.set("k", value);
       expect((await db.get("k")).value).toBe(value);
