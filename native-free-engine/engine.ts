@@ -82,7 +82,7 @@ import {
   toDeleteOperations,
   toPutOperations,
 } from "./write/bulk.ts";
-import { spaceCheck, spaceShortage, usableSpace } from "./write/space-check.ts";
+import { spaceCheck, spaceReclamation, spaceShortage, usableSpace } from "./write/space-check.ts";
 import { type HasStallQueue, type StallQueue, stallQueue } from "./write/stall-queue.ts";
 import { type HasSyncTimes, type SyncTimes, syncTimes } from "./write/sync-latency.ts";
 import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
@@ -445,6 +445,10 @@ export class LsmEngine
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  [spaceReclamation](): Promise<void> {
+    return this.#components.reclaimer.checkNow();
   }
 
   [setFormatVersion](version: FormatVersion): void {

@@ -140,6 +140,20 @@ export class SpaceReclaimer {
     this.#isStopped = true;
   }
 
+  /** Runs the check of `close()` while writes continue. Never rejects. */
+  checkNow(): Promise<void> {
+    if (this.#deps.diskSpace.isRecoveryPending) return Promise.resolve();
+    this.#cancelTimer?.();
+    this.#runningCheck = Promise.resolve(this.#runningCheck).then(async () => {
+      this.#cancelTimer?.();
+      const state = this.#garbageState("closing");
+      if (this.isActive && databaseBytes(state.version) >= garbageBytesFloor(state))
+        await this.#reclaimInSteps().catch((error) => this.#onError("table-garbage", error));
+      this.#scheduleCheck();
+    });
+    return this.#runningCheck;
+  }
+
   /** Starts at another table in each run, and ends with the first step that finds no garbage. */
   async #reclaimInSteps(): Promise<void> {
     const { tree, clock, settings } = this.#deps;

@@ -1,14 +1,16 @@
-/** Lets a node refuse a write before it changes its own state. Not part of the public API. */
+/** Lets a node check and free disk space. Not part of the public API. */
 
 /** Keys of the methods. Symbols keep them out of the engine's public names. */
 export const spaceCheck = Symbol("spaceCheck");
 export const spaceShortage = Symbol("spaceShortage");
 export const usableSpace = Symbol("usableSpace");
+export const spaceReclamation = Symbol("spaceReclamation");
 
 interface HasSpaceCheck {
   [spaceCheck](): void;
   [spaceShortage](): boolean;
   [usableSpace](): Promise<number>;
+  [spaceReclamation](): Promise<void>;
 }
 
 /** Throws DISK_FULL if the engine would refuse a put that does not use the reserved space. */
@@ -24,4 +26,9 @@ export function lacksSpaceForPut(engine: object): boolean {
 /** Returns the free bytes beyond the reserve, or Infinity if they cannot be measured. */
 export function measureUsableSpace(engine: object): Promise<number> {
   return (engine as HasSpaceCheck)[usableSpace]();
+}
+
+/** Runs the compactions that `close()` omits for a node, while the engine still accepts writes. */
+export function reclaimSpace(engine: object): Promise<void> {
+  return (engine as HasSpaceCheck)[spaceReclamation]();
 }

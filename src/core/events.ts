@@ -90,8 +90,11 @@ export interface BatchedRequest {
   readonly caller?: CallerId | undefined;
 }
 
-/** Shutdown drains the coordinator first, because its requests need the local replica. */
-export type DrainRole = "coordinator" | "replica";
+/**
+ * Shutdown drains the coordinator before the replica, which its requests need. Before both, it may
+ * drain the collector: a sole member then runs the GC rounds that need no wait, and keeps serving.
+ */
+export type DrainRole = "collector" | "coordinator" | "replica";
 
 /** An output of a node. The caller must perform effects in order. */
 export type Effect =
@@ -270,7 +273,12 @@ export type StoreWork =
   /** Reads the tombstone GC state of each partition that has one. Outcome: `rounds`. */
   | { readonly kind: "read-gc-states" }
   /** Reads the partition's highest write counter per actor ID. Outcome: `actor-counters`. */
-  | { readonly kind: "actor-counters"; readonly partition: Partition }
+  | {
+      readonly kind: "actor-counters";
+      readonly partition: Partition;
+      /** Reports only the current watermark's counter for an actor with a write at or after this time. */
+      readonly writtenBefore?: Millis | undefined;
+    }
   /** Checks if this node still stores hints or (unless `hintsOnly`) keys of the partition. */
   | {
       readonly kind: "stray-data";
@@ -340,6 +348,8 @@ export interface PartitionGcState {
   readonly expiresFrom: Millis;
   /** The latest expiry time in the partition. */
   readonly expiresUntil?: Millis;
+  /** The earliest time of a last write among the actors above the watermark. Set with tombstones. */
+  readonly oldestActorWrittenAt?: Millis;
   /** Estimated size of the records that a sweep of the partition would read. */
   readonly sweepBytes?: number;
   /** Whether a key's version vector is long enough to be pruned. */

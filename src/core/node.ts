@@ -385,6 +385,7 @@ export class Node implements EffectSink {
 
   /** True if the node has no unfinished work in `role`. */
   isDrained(role: DrainRole): boolean {
+    if (role === "collector") return this.#tombstoneGc.isDrained;
     if (role === "coordinator") return this.#coordinator.isDrained && this.#transactions.isDrained;
     return this.#replicaHandler.isDrained && this.#consistentKeys.isDrained;
   }
@@ -515,7 +516,8 @@ export class Node implements EffectSink {
         this.#addressUpdater.setAddresses(event.addresses);
         break;
       case "drain":
-        if (event.role === "coordinator") {
+        if (event.role === "collector") this.#tombstoneGc.drain();
+        else if (event.role === "coordinator") {
           this.#coordinator.drain();
           this.#probes.drain(now);
         } else {

@@ -63,6 +63,7 @@ import type { RequestService } from "./requests/request-service.ts";
 import { createCheckpointer } from "./storage/checkpoint.ts";
 import { defaultCheckpointsDirectory } from "./storage/checkpoint-files.ts";
 import { DiskMonitor } from "./storage/disk-monitor.ts";
+import { reclaimAtClose } from "./storage/reclaim-at-close.ts";
 
 export interface NodeServerDeps {
   readonly engine: Engine;
@@ -90,6 +91,8 @@ export interface NodeServerDeps {
   readonly isInMemory: boolean;
   /** The node's writes stay in memory, so it collects no garbage. */
   readonly isReadOnly: boolean;
+  /** True for the node of `open` on a writable directory. */
+  readonly reclaimsAtClose: boolean;
 }
 
 /** How long shutdown waits for requests in flight. */
@@ -509,6 +512,12 @@ export class NodeServer implements RunningNode {
 
   async #shutDown(): Promise<void> {
     const { listeners, requests, engine, log, auth } = this.#deps;
+    if (this.#deps.reclaimsAtClose && this.#failure === undefined)
+      await reclaimAtClose({
+        engine,
+        store: this.#deps.healer.store,
+        drainCollector: (deadline) => this.#drainCore("collector", deadline),
+      });
     auth.files.close();
     this.#discovery.stop();
     this.#health.stop();

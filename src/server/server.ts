@@ -182,6 +182,7 @@ async function start(
       clock,
       isInMemory,
       isReadOnly,
+      reclaimsAtClose: local?.kind === "directory" && !isReadOnly,
     });
     if (!isInMemory && !isReadOnly)
       await listeners.startLocal({

@@ -6,19 +6,20 @@
 import { leafMapBytes, leavesPerTree, MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import {
-  collectableTimesOf,
-  hasCausalMetadata,
-  raiseCounter,
-} from "../core/versions/gc-watermark.ts";
+import { collectableTimesOf, hasCausalMetadata } from "../core/versions/gc-watermark.ts";
 import { lockSiblingOf, withoutLock } from "../core/versions/locks.ts";
 import { prunerDefaults } from "../core/versions/vector-pruner.ts";
-import { isDeleted, type Versions } from "../core/versions/versions.ts";
+import { type Dot, isDeleted, type Versions } from "../core/versions/versions.ts";
 import { BucketCounts, type SavedBucketCounts } from "./bucket-counts.ts";
 
+/** The highest write counter and the latest write time that were seen from an actor (writer ID). */
+interface NewestWrite {
+  counter: number;
+  time: Millis;
+}
+
 class PartitionGcStats {
-  /** The highest write counter seen from each actor (writer ID) in the partition. */
-  readonly newestCounters = new Map<Actor, number>();
+  readonly newestWrites = new Map<Actor, NewestWrite>();
   keyCount = 0;
   /** Number of keys, including tombstones, with version history that tombstone GC could remove. */
   collectableKeyCount = 0;
@@ -40,8 +41,9 @@ export type GcKeyCounts = Pick<
 >;
 
 export interface SavedGcStatistics {
-  readonly byPartition: readonly (Omit<PartitionGcStats, "newestCounters"> & {
-    readonly newestCounters: readonly (readonly [Actor, number])[];
+  readonly byPartition: readonly (Omit<PartitionGcStats, "newestWrites"> & {
+    /** Releases up to 0.5.0 saved no time. */
+    readonly newestCounters: readonly (readonly [Actor, counter: number, time?: Millis])[];
   })[];
   /** The bitmap of all partitions, in base64. */
   readonly markedLeaves: string;
@@ -79,10 +81,12 @@ export class GcStatistics {
     if (before !== undefined) adjustKeyCounts(stats, before, -1);
     if (after === undefined) return;
     adjustKeyCounts(stats, after, 1);
-    const newest = stats.newestCounters;
-    for (const { actor, counter } of after.vector) raiseCounter(newest, actor, counter);
-    for (const { actor, counter } of after.dots) raiseCounter(newest, actor, counter);
-    for (const { dot } of after.siblings) raiseCounter(newest, dot.actor, dot.counter);
+    const newest = stats.newestWrites;
+    // The startup scan finds most vector entries without their times, but a retry needs only the IDs.
+    const operationAt = before === undefined ? latestOperationAt(after) : 0;
+    for (const entry of after.vector) recordWrite(newest, entry, entry.time || operationAt);
+    for (const dot of after.dots) recordWrite(newest, dot, operationAt);
+    for (const { dot, time } of after.siblings) recordWrite(newest, dot, time);
     this.markIfCollectable(key, after);
   }
 
@@ -144,19 +148,19 @@ export class GcStatistics {
 
   save(): SavedGcStatistics {
     return {
-      byPartition: this.#byPartition.map((stats) => ({
-        ...stats,
-        newestCounters: [...stats.newestCounters],
+      byPartition: this.#byPartition.map(({ newestWrites, ...counts }) => ({
+        ...counts,
+        newestCounters: [...newestWrites].map(([actor, { counter, time }]) => [actor, counter, time]),
       })),
       markedLeaves: Buffer.from(this.#markedLeaves).toString("base64"),
       buckets: this.buckets.save(),
     };
   }
 
-  load({ byPartition, markedLeaves, buckets }: SavedGcStatistics): void {
+  load({ byPartition, markedLeaves, buckets }: SavedGcStatistics, now: Millis): void {
     byPartition.forEach(({ newestCounters, ...counts }, partition) => {
       const stats = Object.assign(this.#byPartition[partition]!, counts);
-      for (const [actor, counter] of newestCounters) stats.newestCounters.set(actor, counter);
+      for (const [actor, counter, time = now] of newestCounters) stats.newestWrites.set(actor, { counter, time });
     });
     this.#markedLeaves.set(Buffer.from(markedLeaves, "base64"));
     this.buckets.load(buckets);
@@ -169,6 +173,21 @@ export class GcStatistics {
     this.#markedLeaves[at]! |= bit;
     this.#byPartition[partition]!.markedLeafCount += 1;
   }
+}
+
+function recordWrite(newest: Map<Actor, NewestWrite>, { actor, counter }: Dot, time: Millis): void {
+  const known = newest.get(actor);
+  if (known === undefined) newest.set(actor, { counter, time });
+  else {
+    if (counter > known.counter) known.counter = counter;
+    if (time > known.time) known.time = time;
+  }
+}
+
+function latestOperationAt({ operations, siblings }: Versions): Millis {
+  let latest = operations[0]?.at ?? 0;
+  for (const { operation } of siblings) latest = Math.max(latest, operation?.at ?? 0);
+  return latest;
 }
 
 export function adjustKeyCounts(stats: GcKeyCounts, versions: Versions, delta: number): void {

@@ -40,6 +40,8 @@ const recordOverheadBytes = 512;
 const sliceMs = 20;
 /** Pauses are split into steps of this length, so that large values do not delay shutdown. */
 const sleepMsMax = 100;
+/** `finishWithin` measures the rate of the scan for this long before it gives up. */
+const trialMs = 200;
 
 export class StartupScan {
   readonly #deps: StartupScanDeps;
@@ -52,6 +54,8 @@ export class StartupScan {
   /** The time at which the reads so far are within the rate limit. */
   #nextReadAt = 0;
   #isStopped = false;
+  #isRateLimited = true;
+  #scannedCount = 0;
   /** Stays false if a hint is unreadable. */
   hasCountedAllHints = false;
   /** Resolves when the hints are counted. Never rejects. */
@@ -71,6 +75,20 @@ export class StartupScan {
 
   stop(): void {
     this.#isStopped = true;
+  }
+
+  /** Lifts the rate limit, and waits for the end of the scan unless that would take over `ms`. */
+  async finishWithin(ms: number): Promise<void> {
+    const { clock, sleep, partitions } = this.#deps;
+    const [startedAt, countBefore] = [clock.elapsed(), this.#scannedCount];
+    this.#isRateLimited = false;
+    while (this.#scannedCount < partitions && !this.#isStopped) {
+      const elapsedMs = clock.elapsed() - startedAt;
+      // Count the partition in progress, because one of few partitions can outlast the trial.
+      const fraction = (this.#scannedCount + 1 - countBefore) / (partitions - countBefore);
+      if (elapsedMs > Math.max(trialMs, fraction * ms)) return;
+      await sleep(sliceMs);
+    }
   }
 
   /** Scans the partition next, because a transfer or another node's GC round waits for it. */
@@ -99,6 +117,7 @@ export class StartupScan {
       queue.delete(partition);
       await this.#buildTree(partition);
       if (this.#isStopped) break;
+      this.#scannedCount += 1;
       trees.markScanned(partition);
       gcStats.buckets.endScan(partition);
       onScanned(partition);
@@ -155,6 +174,7 @@ export class StartupScan {
   }
 
   async #throttle(pairs: readonly Pair[]): Promise<void> {
+    if (!this.#isRateLimited) return;
     const { clock, sleep } = this.#deps;
     let bytes = 0;
     for (const [key, record] of pairs) bytes += key.length + record.length + recordOverheadBytes;

@@ -253,6 +253,21 @@ export class Store {
     return this.#startupScan?.hasCountedAllHints !== false && this.#context.index.isIdle;
   }
 
+  /** Whether the store saves a summary. A smaller one is not worth a GC round at shutdown either. */
+  get isLarge(): boolean {
+    return storeBytesOf(this.#context.engine.stats()) >= this.#summaryStoreBytesMin;
+  }
+
+  /** Waits for the startup scan if it can end within `ms`. GC needs the statistics that it builds. */
+  async finishScanWithin(ms: number): Promise<void> {
+    await this.#startupScan?.finishWithin(ms);
+  }
+
+  /** Resolves when the sweeps that are queued now have ended. */
+  waitForSweeps(): Promise<void> {
+    return this.#gc.idle();
+  }
+
   /** Call before a quarantine, which may remove overwritten values that a snapshot still reads. */
   closeSnapshots(): Promise<void> {
     return this.#snapshots.closeAll();
@@ -278,7 +293,7 @@ export class Store {
     const { engine, trees, gcStats } = this.#context;
     const stats = engine.stats();
     if (!wasOpen) return;
-    const isLarge = storeBytesOf(stats) >= this.#summaryStoreBytesMin;
+    const { isLarge } = this;
     // If the flush fails, as on a full disk, the data stays in the WAL.
     if (isLarge && stats.memtableBytes + stats.flushQueueBytes > unflushedBytesMax)
       await engine.flush().catch(() => {});

@@ -71,7 +71,7 @@ export function loadSummary(context: StoreContext): boolean {
   const { changes, scanned } = header;
   if (changes !== undefined) context.changes.load(changes);
   if (scanned === undefined) return false;
-  gcStats.load(scanned.gcStats);
+  gcStats.load(scanned.gcStats, context.clock.now());
   hints.load(scanned.hints);
   swept.load(scanned.swept);
   for (const partition of scanned.trees) {

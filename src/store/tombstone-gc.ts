@@ -7,7 +7,7 @@
 
 import { isEngineError, type Scan, type Snapshot } from "../../native-free-engine/index.ts";
 import { leavesPerTree, type MerkleTree } from "../core/anti-entropy/merkle.ts";
-import type { Actor, Partition } from "../core/base/ids.ts";
+import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import { actorsOf } from "../core/versions/actors.ts";
@@ -97,12 +97,21 @@ export class StoreGc {
         tombstones: tombstoneCount,
         expiresFrom: earliestExpiryAt,
         expiresUntil: gcStats.get(partition).latestExpiryAt,
+        oldestActorWrittenAt: tombstoneCount > 0 ? this.#oldestActorWrittenAt(partition) : Infinity,
         isSweeping,
         sweepBytes: this.#sweptKeyCount(partition) * recordBytes,
         hasLongVectors: gcStats.get(partition).longVectorCount > 0,
       });
     }
     return { kind: "rounds", rounds };
+  }
+
+  #oldestActorWrittenAt(partition: Partition): Millis {
+    const { events } = this.#deps.watermarks.get(partition);
+    let oldest = Number.POSITIVE_INFINITY;
+    for (const [actor, { counter, time }] of this.#deps.gcStats.get(partition).newestWrites)
+      if (counter > (events.get(actor) ?? 0)) oldest = Math.min(oldest, time);
+    return oldest;
   }
 
   #meanRecordBytes(): number {
@@ -124,11 +133,12 @@ export class StoreGc {
    * Reports the newest write counter of each actor (writer ID) in the partition. Syncs the WAL
    * first, so that the next GC step, anti-entropy, can read every write up to those counters.
    */
-  async readActorCounters({ partition }: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
+  async readActorCounters(work: StoreWorkOf<"actor-counters">): Promise<StoreOutcome> {
+    const { partition, writtenBefore = Number.POSITIVE_INFINITY } = work;
     const { gcStats, watermarks, trees } = this.#deps;
     const events = new Map<Actor, number>(watermarks.get(partition).events);
-    for (const [actor, counter] of gcStats.get(partition).newestCounters)
-      raiseCounter(events, actor, counter);
+    for (const [actor, { counter, time }] of gcStats.get(partition).newestWrites)
+      if (time < writtenBefore) raiseCounter(events, actor, counter);
     const { round } = watermarks.get(partition);
     const promised = watermarks.promisedRound(partition);
     const ready = trees.isReady(partition);

@@ -12,9 +12,9 @@ import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { HintAddress, PartitionGcState } from "../events.ts";
 import type { GcMessage, MessageOf } from "../messages.ts";
 import { supports } from "../ring/features.ts";
-import { dataBearingMembers } from "../ring/ring-state.ts";
+import { dataBearingMembers, isSoleMember } from "../ring/ring-state.ts";
 import { GcRound, type GcRoundDeps, type GcRoundResult, gcRoundDefaults } from "./round.ts";
-import { roundDelayIntervals } from "./round-delay.ts";
+import { type ImmediateRoundLimits, isImmediateRoundDue, roundDelayIntervals } from "./round-delay.ts";
 import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
 export const gcDefaults = {
@@ -84,6 +84,7 @@ export class TombstoneGc {
   #partitionStates: readonly PartitionGcState[] = [];
   #nextPollAt: Millis = 0;
   #isPolling = false;
+  #isPollingForDrain = false;
   #lastAttemptId: number;
   #completedRounds = 0;
   #lastFailure = "";
@@ -161,6 +162,37 @@ export class TombstoneGc {
     if (now >= this.#nextPollAt && !this.#isPolling) this.#pollStore(now);
   }
 
+  /**
+   * Starts a sole member's immediate rounds, for programs that end before a round's wait does. They
+   * remove only what earlier runs left, so a step of the clock during this run removes nothing more.
+   */
+  drain(): void {
+    this.#isPollingForDrain = true;
+    this.#deps.effects.store({ kind: "read-gc-states" }, (outcome, now) => {
+      const { self, started, wallTime, tuning, ring } = this.#deps;
+      this.#isPollingForDrain = false;
+      if (outcome.kind !== "rounds" || !isSoleMember(ring().state, self)) return;
+      this.watermarks.onStorePolled(now, outcome.rounds);
+      const time = Math.floor(Math.min(started, wallTime(now)));
+      const expiredBefore = Math.max(0, time - tuning.skewMs);
+      const limits = { expiredBefore, writtenBefore: time - tuning.restMs };
+      const pacing = { partitionCount: outcome.rounds.length, intervalMs: tuning.intervalMs };
+      for (const state of outcome.rounds) {
+        const { partition, isSweeping } = state;
+        if (isSweeping || !this.watermarks.isInstalled(partition)) continue;
+        if (!isImmediateRoundDue(state, limits, pacing) || !this.#canLeadRound(partition)) continue;
+        this.#runningRounds.get(partition)?.cancel(now);
+        this.#startRound(now, partition, limits);
+      }
+    });
+  }
+
+  /** True once the immediate rounds have ended and their watermarks are saved. Sweeps may still run. */
+  get isDrained(): boolean {
+    if (this.#isPollingForDrain || this.watermarks.isInstalling) return false;
+    return ![...this.#runningRounds.values()].some(({ isImmediate }) => isImmediate);
+  }
+
   #pollStore(now: Millis): void {
     this.#isPolling = true;
     this.#nextPollAt = now + this.#deps.tuning.surveyMs;
@@ -231,11 +263,12 @@ export class TombstoneGc {
     return Math.max(0, Math.floor(wallTime(now) - tuning.skewMs));
   }
 
-  #startRound(now: Millis, partition: Partition): void {
+  #startRound(now: Millis, partition: Partition, immediate?: ImmediateRoundLimits): void {
     const attempt = new GcRound({
       partition,
       attempt: ++this.#lastAttemptId,
       expiredBefore: this.#expiryCutoff(now),
+      ...immediate,
       ...this.#deps,
       compare: (done) => this.#syncWithOwners(partition, done),
       tooLargeHints: () => this.#tooLargeHintsIn(partition),

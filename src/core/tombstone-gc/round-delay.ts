@@ -3,6 +3,7 @@
  * the last sweep, and rewrites each small record to remove about 15 bytes of metadata. A round
  * that frees little therefore waits in proportion to the size of its sweep.
  */
+import type { Millis } from "../base/ids.ts";
 import type { PartitionGcState } from "../events.ts";
 
 /** Bytes that a node sweeps per GC interval if it has only metadata to remove. */
@@ -27,4 +28,30 @@ export function roundDelayIntervals(state: PartitionGcState, partitionCount: num
   if (intervals < 1) return 0;
   // Multiples of the golden ratio spread any set of partitions over the second half of the delay.
   return Math.min(intervals, intervalsMax) * (1 - ((partition * 0.618034) % 1) / 2);
+}
+
+/** What an immediate round can remove. */
+export interface ImmediateRoundLimits {
+  readonly expiredBefore: Millis;
+  readonly writtenBefore: Millis;
+}
+
+/**
+ * Whether an immediate round frees enough to delay a shutdown. Its sweep also reads the values that
+ * are yet to expire, so a few expired values among many wait as metadata does.
+ */
+export function isImmediateRoundDue(
+  state: PartitionGcState,
+  { expiredBefore, writtenBefore }: ImmediateRoundLimits,
+  pacing: { readonly partitionCount: number; readonly intervalMs: Millis },
+): boolean {
+  const { tombstones, expiresFrom, expiresUntil = Infinity, sweepBytes = 0 } = state;
+  const coversMoreWrites = (state.oldestActorWrittenAt ?? Infinity) < writtenBefore;
+  if (coversMoreWrites && tombstones > 0 && tombstones * bytesPerTombstone >= sweepBytes)
+    return true;
+  if (expiresFrom === 0 || expiresFrom > expiredBefore) return false;
+  const intervals = (sweepBytes * pacing.partitionCount) / metadataBytesPerInterval;
+  const delayMs = Math.min(intervals, intervalsMax) * pacing.intervalMs;
+  // The delay ends early once half of the range of expiry times has passed.
+  return expiredBefore - expiresFrom >= Math.min(delayMs, expiresUntil - expiredBefore);
 }

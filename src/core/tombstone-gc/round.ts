@@ -15,6 +15,9 @@
  * If a hint or a replica is too large to merge, an owner lacks some of its writes. The watermark then
  * omits their actors, and the round collects what other actors wrote.
  *
+ * A sole member can skip step 2, if the watermark covers only actors whose last write is older than
+ * that wait. Such an immediate round takes each step as soon as the store has answered.
+ *
  * A refusal, timeout, node failure, data loss or ring change aborts the round and removes nothing.
  */
 
@@ -49,6 +52,8 @@ export interface GcRoundDeps extends NodeContext {
   readonly tuning: GcRoundTuning;
   /** Siblings that expired before this time are collected. */
   readonly expiredBefore: Millis;
+  /** Set for an immediate round, which covers only the actors whose writes all precede this time. */
+  readonly writtenBefore?: Millis | undefined;
   /** Runs two-way anti-entropy with every other owner, and reports whether all runs succeeded. */
   compare(done: (succeeded: boolean, unmergedActors?: readonly Actor[]) => void): void;
   /** Returns this node's hints of the partition that are too large to merge. Default: none. */
@@ -104,8 +109,12 @@ export class GcRound {
     );
   }
 
+  get isImmediate(): boolean {
+    return this.#deps.writtenBefore !== undefined;
+  }
+
   start(now: Millis): void {
-    const { self, partition, attempt, effects, expiredBefore } = this.#deps;
+    const { self, partition, attempt, effects, expiredBefore, writtenBefore } = this.#deps;
     this.#startedAt = now;
     this.#enterStep(now, "read-counters", this.#owners);
     const { epoch } = this.#ring.state;
@@ -113,7 +122,7 @@ export class GcRound {
       if (owner === self) continue;
       effects.send(owner, { kind: "cut-ask", partition, attempt, epoch, expiredBefore });
     }
-    effects.store({ kind: "actor-counters", partition }, (outcome, later) => {
+    effects.store({ kind: "actor-counters", partition, writtenBefore }, (outcome, later) => {
       if (outcome.kind === "actor-counters" && outcome.ready)
         this.#onActorCounters(later, self, outcome);
       else this.#fail(later, "this node is not ready");
@@ -153,7 +162,8 @@ export class GcRound {
     if (this.#deps.ring().state !== this.#ring.state) this.#fail(now, "the ring has changed");
     else if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
     else if (this.#step === "await-retries") {
-      if (now - this.#startedAt >= tuning.restMs && hasFreeSlot) this.#startHandoffCheck(now);
+      const haveRetriesEnded = this.isImmediate || now - this.#startedAt >= tuning.restMs;
+      if (haveRetriesEnded && hasFreeSlot) this.#startHandoffCheck(now);
     } else if (this.#step === "strays") this.#tickHandoffCheck(now);
     else if (this.#step === "gather" || this.#step === "spread") this.#tickExchange(now);
     else if (now - this.#stepStartedAt >= tuning.answerMs) {
@@ -163,6 +173,10 @@ export class GcRound {
 
   onLocalDataLost(now: Millis): void {
     this.#fail(now, "this node found damaged data");
+  }
+
+  cancel(now: Millis): void {
+    this.#fail(now, "another GC round replaced this one");
   }
 
   #enterStep(now: Millis, step: Step, waiting: readonly NodeId[]): void {
@@ -192,6 +206,7 @@ export class GcRound {
       return;
     }
     this.#enterStep(now, "await-retries", []);
+    if (this.isImmediate) this.tick(now, true);
   }
 
   /** Starts waiting for all members to deliver hints and data of partitions they no longer own. */
@@ -212,6 +227,7 @@ export class GcRound {
           if (this.#step !== "strays" || outcome.kind !== "stray-data") return;
           this.#omitActors(outcome.unmergedActors);
           if (outcome.hasNoStrays) this.#onHandoffComplete(later, self);
+          else if (this.isImmediate) this.#fail(later, "this node still has hints");
         });
       } else effects.send(node, { kind: "loose-ask", partition, attempt, epoch });
     }
@@ -244,6 +260,7 @@ export class GcRound {
       this.#omitActors(unmergedActors);
       if (this.#step === step) this.#exchangeSucceeded = succeeded;
     });
+    if (this.isImmediate) this.tick(now, true);
   }
 
   #omitActors(actors: readonly Actor[] = []): void {

@@ -80,6 +80,10 @@ export class WatermarkSync {
     }
   }
 
+  get isInstalling(): boolean {
+    return this.#installingRounds.size > 0;
+  }
+
   /** False while the partition's watermark is being loaded or replaced. */
   isInstalled(partition: Partition): boolean {
     return this.#isLoaded && !this.#installingRounds.has(partition);

@@ -126,6 +126,11 @@ export class Healer {
     this.#state.store.deliverOutcomes();
   }
 
+  /** The current store. A quarantine replaces it. */
+  get store(): Pick<Store, "isLarge" | "finishScanWithin" | "waitForSweeps"> {
+    return this.#state.store;
+  }
+
   statistics() {
     const { bytes, passes } = this.#state.scrubber.totals;
     return {
