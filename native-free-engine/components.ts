@@ -187,8 +187,12 @@ export function createComponents(
 
 /** Flushes all writes made so far to tables. */
 export async function flushMemtables(components: EngineComponents): Promise<void> {
-  components.diskSpace.checkWriteAllowed("reserved");
-  const { commit, tree, segments, scheduler } = components;
+  const { commit, tree, segments, scheduler, diskSpace } = components;
+  // Deletes that have used up their space free nothing until they are flushed.
+  const fits =
+    !diskSpace.hasReservedSpace &&
+    (await diskSpace.hasSpaceToFlush(tree.activeSegment.memtable.end));
+  if (!fits) diskSpace.checkWriteAllowed("reserved");
   // A write may be waiting for the creation of its WAL.
   if (commit.walCreationRetry !== undefined) await commit.waitForEarlierWrites();
   while (!commit.flushGroup()) await commit.waitForWrites();
@@ -218,7 +222,7 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
   const { tableBytes } = settings.tuning.limits;
   const tableCache = new TableCache({ disk, directory, hashSeed, cache, readLatency, tableBytes });
   const set = new TableSet(tableCache, recovered.version, recovered.metadataByTable);
-  const { reserveBytes } = settings.tuning;
+  const { reserveBytes, resumeRatio } = settings.tuning;
   const tree = new LsmTree(
     recovered.activeSegment,
     recovered.sealedSegments,
@@ -246,7 +250,9 @@ function createSharedState(env: EngineEnv, recovered: RecoveryResult): SharedSta
       clock,
       budget,
       reserveBytes,
+      resumeRatio,
       writtenBytes: () => tree.sequence,
+      flushingBytes: () => tree.sealedSegments.reduce((sum, { memtable }) => sum + memtable.end, 0),
     }),
     scans: new ScanRegistry(),
     checkpointDirectories: new Set(),

@@ -82,6 +82,8 @@ export interface EngineTuning {
   readonly syncsInline: boolean;
   /** Puts are rejected when free disk space falls below this. */
   readonly reserveBytes: number;
+  /** Hysteresis: puts resume once free space reaches this multiple of the reserve. */
+  readonly resumeRatio: number;
   /** Whether an open that has no disk space to rewrite the WALs succeeds, and defers the rewrite. */
   readonly opensOnFullDisk: boolean;
   /** Whether a `readOnly` engine accepts writes, and never flushes them (open-private.ts). */
@@ -142,6 +144,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     opensLazily: false,
     syncsInline: true,
     reserveBytes: Math.min(64 << 20, 4 * memtableBytes),
+    resumeRatio: 1.5,
     opensOnFullDisk: false,
     keepsWritesInMemory: false,
     manifestRollBytes: 1 << 20,

@@ -5,6 +5,7 @@
  * A background timer runs two kinds of check:
  * - An expiry check examines only the tables with expired entries. It keeps up with TTL streams.
  * - A full check examines the memtable and all tables, including entries shadowed by newer ones.
+ *   While puts are rejected, every check is a full one.
  *
  * A compaction that drops a blob reference leaves the value as garbage in its blob file. That amount
  * is known exactly, and every check then collects the blob files that have enough of it.
@@ -57,6 +58,7 @@ const busyMemtableFraction = 1 / 4;
  * and space must still return within a minute.
  */
 const fullCheckPauseFactor = 20;
+const fullDiskPauseFactor = 2;
 const fullCheckPauseMsMax = 40_000;
 /** With `opensLazily`, full checks sample all tables once this many bytes have been written. */
 const lazyWrittenBytesMax = 256 << 10;
@@ -147,7 +149,8 @@ export class SpaceReclaimer {
     this.#runningCheck = Promise.resolve(this.#runningCheck).then(async () => {
       this.#cancelTimer?.();
       const state = this.#garbageState("closing");
-      if (this.isActive && databaseBytes(state.version) >= garbageBytesFloor(state))
+      if (this.isActive && this.#deps.diskSpace.rejectsPuts) await this.#check(true);
+      else if (this.isActive && databaseBytes(state.version) >= garbageBytesFloor(state))
         await this.#reclaimInSteps().catch((error) => this.#onError("table-garbage", error));
       this.#scheduleCheck();
     });
@@ -222,12 +225,14 @@ export class SpaceReclaimer {
     this.#fullChecksPausedUntilMs = Math.max(this.#fullChecksPausedUntilMs, untilMs);
   }
 
-  async #check(): Promise<void> {
+  async #check(isForced = false): Promise<void> {
     const { tree, settings, errors, diskSpace } = this.#deps;
     const writtenBytes = tree.sequence - this.#lastCheckSequence;
     this.#lastCheckSequence = tree.sequence;
-    const isBusy = writtenBytes > busyMemtableFraction * settings.memtableBytes;
-    const isFull = this.#startFullCheckIfDue(isBusy);
+    // On a full disk, heavy writes are deletes, and no later flush may come.
+    const isBusy =
+      !diskSpace.rejectsPuts && writtenBytes > busyMemtableFraction * settings.memtableBytes;
+    const isFull = this.#startFullCheckIfDue(isBusy) || isForced;
     const isQuiet =
       isFull &&
       tree.sequence - this.#lastFullCheckSequence < idleWrittenBytesMax(this.#garbageState("idle"));
@@ -272,8 +277,8 @@ export class SpaceReclaimer {
     const tables = version.levels.flat();
     const sampled = tables.filter((table, i) => i < tablesMax || hasExpiredEntries(table, now));
     const estimates = await this.#estimate(version, new Set(sampled), isFull);
-    if (isFull)
-      this.#pauseFullChecks(fullCheckPauseFactor * (clock.elapsed() - this.#lastFullCheckMs));
+    const pauseFactor = load === "disk-full" ? fullDiskPauseFactor : fullCheckPauseFactor;
+    if (isFull) this.#pauseFullChecks(pauseFactor * (clock.elapsed() - this.#lastFullCheckMs));
     const targets = selectTables(estimates, { ...this.#garbageState(load), version });
     const isComplete = tablesMax >= tables.length && (load === "idle" || load === "disk-full");
     if (targets.length > 0) {
@@ -288,8 +293,9 @@ export class SpaceReclaimer {
   }
 
   #startFullCheckIfDue(isBusy: boolean): boolean {
-    const { clock } = this.#deps;
-    const intervalMs = isBusy ? busyFullCheckIntervalMs : fullCheckIntervalMs;
+    const { clock, diskSpace } = this.#deps;
+    const lightIntervalMs = diskSpace.rejectsPuts ? 0 : fullCheckIntervalMs;
+    const intervalMs = isBusy ? busyFullCheckIntervalMs : lightIntervalMs;
     const elapsedMs = clock.elapsed();
     if (elapsedMs < this.#fullChecksPausedUntilMs) return false;
     if (elapsedMs - this.#lastFullCheckMs < intervalMs) return false;

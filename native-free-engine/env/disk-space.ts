@@ -15,8 +15,6 @@ const refreshIntervalMs = 100;
 const recheckIntervalMs = 1_000;
 /** How long writes stay rejected after ENOSPC. Free space does not reflect an exceeded quota. */
 const outOfSpacePauseMs = 1_000;
-/** Hysteresis: puts resume once free space reaches this multiple of the reserve. */
-const resumeRatio = 1.5;
 /** Fraction of the reserved disk space that compactions never use, so that flushes can run. */
 const minimumReserveFraction = 1 / 8;
 
@@ -24,10 +22,13 @@ interface DiskSpaceDeps {
   readonly disk: Disk;
   readonly directory: string;
   readonly reserveBytes: number;
+  readonly resumeRatio: number;
   readonly clock: Clock;
   readonly budget: EventLoopBudget;
   /** Total size of the writes so far. */
   readonly writtenBytes: () => number;
+  /** Size of the memtables that are being flushed. */
+  readonly flushingBytes: () => number;
 }
 
 export class DiskSpaceMonitor {
@@ -105,10 +106,11 @@ export class DiskSpaceMonitor {
   }
 
   async #measureFreeSpace(): Promise<void> {
-    const { disk, directory, clock, reserveBytes } = this.#deps;
+    const { disk, directory, clock, reserveBytes, resumeRatio } = this.#deps;
     this.#refreshedAt = clock.elapsed();
     try {
       const writtenBytes = this.#deps.writtenBytes();
+      const flushingBytes = this.#deps.flushingBytes();
       const free = await disk.freeBytes(directory);
       // During a loan, only writes count as having taken space.
       const unlent = this.#last.freeBytes - (writtenBytes - this.#last.writtenBytes);
@@ -120,7 +122,8 @@ export class DiskSpaceMonitor {
           : free >= resumeRatio * reserveBytes;
       this.#diskFullError =
         hasSpace && !this.isRecoveryPending ? undefined : this.#createDiskFullError(free);
-      const mayDeleteOnLoan = credited >= reserveBytes / 2 && !this.#rejectsDeletes;
+      // A flush also borrows space: it deletes its WAL after it has written the table.
+      const mayDeleteOnLoan = credited + flushingBytes >= reserveBytes / 2 && !this.#rejectsDeletes;
       this.#rejectsDeletes =
         free < reserveBytes * (mayDeleteOnLoan ? minimumReserveFraction / 2 : 1 / 2);
     } catch {
@@ -172,6 +175,12 @@ export class DiskSpaceMonitor {
     return (await this.freeBytes()) - fraction * this.#deps.reserveBytes;
   }
 
+  /** Whether a flush of `bytes` fits. It may use the whole reserve, because its WAL is then deleted. */
+  async hasSpaceToFlush(bytes: number): Promise<boolean> {
+    const marginBytes = (this.#deps.reserveBytes * minimumReserveFraction) / 2;
+    return !this.isRecoveryPending && (await this.freeBytes()) >= bytes + marginBytes;
+  }
+
   /** Measures the free space, including the reserve. Returns Infinity if that fails. */
   freeBytes(): Promise<number> {
     return this.#deps.disk.freeBytes(this.#deps.directory).catch(() => Number.POSITIVE_INFINITY);
@@ -182,7 +191,7 @@ export class DiskSpaceMonitor {
   }
 
   #createDiskFullError(free: number): EngineError {
-    const reserve = this.#deps.reserveBytes;
+    const { reserveBytes: reserve, resumeRatio } = this.#deps;
     return new EngineError(
       "DISK_FULL",
       `only ${formatMebibytes(free)} free on the disk of ${this.#deps.directory}, ` +

@@ -352,6 +352,8 @@ export interface PartitionGcState {
   readonly oldestActorWrittenAt?: Millis;
   /** Estimated size of the records that a sweep of the partition would read. */
   readonly sweepBytes?: number;
+  /** True while the store rejects puts. */
+  readonly isDiskFull?: boolean;
   /** Whether a key's version vector is long enough to be pruned. */
   readonly hasLongVectors?: boolean;
   /** True while a background scan removes the tombstones and metadata that `round` covers. */

@@ -6,6 +6,7 @@
  */
 
 import { isEngineError, type Scan, type Snapshot } from "../../native-free-engine/index.ts";
+import { lacksSpaceForPut } from "../../native-free-engine/online-repair.ts";
 import { leavesPerTree, type MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
@@ -82,6 +83,7 @@ export class StoreGc {
     for (const partition of watermarks.takeResumedCutoffs(clock.now()))
       this.#scheduleSweep(partition);
     const rounds: PartitionGcState[] = [];
+    const isDiskFull = lacksSpaceForPut(this.#deps.engine);
     const recordBytes = this.#meanRecordBytes() + recordOverheadBytes;
     for (let partition = 0; partition < partitions; partition++) {
       const { round } = watermarks.get(partition);
@@ -99,6 +101,7 @@ export class StoreGc {
         expiresUntil: gcStats.get(partition).latestExpiryAt,
         oldestActorWrittenAt: tombstoneCount > 0 ? this.#oldestActorWrittenAt(partition) : Infinity,
         isSweeping,
+        isDiskFull,
         sweepBytes: this.#sweptKeyCount(partition) * recordBytes,
         hasLongVectors: gcStats.get(partition).longVectorCount > 0,
       });

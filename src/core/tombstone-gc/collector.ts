@@ -217,12 +217,18 @@ export class TombstoneGc {
       this.#collectableSince.delete(partition);
       return false;
     }
-    if (!hasExpired && this.#isDelayed(now, state)) return false;
+    // No other node takes a sole member's writes, and a tiny value is no larger than its tombstone.
+    const needsSpace =
+      state.isDiskFull === true &&
+      (hasExpired || state.tombstones > 0) &&
+      isSoleMember(this.#deps.ring().state, this.#deps.self);
+    if (!hasExpired && !needsSpace && this.#isDelayed(now, state)) return false;
     if (this.#runningRounds.has(partition) || !this.#canLeadRound(partition)) return false;
     // Once every value with a TTL has expired, one round frees them all, so skip the interval.
     const haveAllExpired = hasExpired && expiresUntil < cutoff;
-    if (haveAllExpired && now >= (this.#lastRoundEndedAt.get(partition) ?? 0) + retryMs)
-      return true;
+    const endedAt = this.#lastRoundEndedAt.get(partition);
+    if (haveAllExpired && now >= (endedAt ?? 0) + retryMs) return true;
+    if (needsSpace && (endedAt === undefined || now >= endedAt + retryMs)) return true;
     const nextAt = this.#nextRoundAt.get(partition);
     if (nextAt !== undefined) return now >= nextAt;
     // Delay each partition's first round by a random time, so that rounds do not all start at once.

@@ -45,7 +45,9 @@ export function isImmediateRoundDue(
   { expiredBefore, writtenBefore }: ImmediateRoundLimits,
   pacing: { readonly partitionCount: number; readonly intervalMs: Millis },
 ): boolean {
-  const { tombstones, expiresFrom, expiresUntil = Infinity, sweepBytes = 0 } = state;
+  const { tombstones, expiresFrom, expiresUntil = Infinity, isDiskFull } = state;
+  // On a full disk, any sweep is worth its cost.
+  const sweepBytes = isDiskFull ? 0 : (state.sweepBytes ?? 0);
   const coversMoreWrites = (state.oldestActorWrittenAt ?? Infinity) < writtenBefore;
   if (coversMoreWrites && tombstones > 0 && tombstones * bytesPerTombstone >= sweepBytes)
     return true;

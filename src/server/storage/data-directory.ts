@@ -57,6 +57,12 @@ export const nodeTuning = {
   syncsInline: false,
 };
 
+/**
+ * Nothing is rerouted when the node of `open` becomes full, so it needs little hysteresis. On a small
+ * volume, deletes could never free 1.5 times the reserve.
+ */
+const localResumeRatio = 17 / 16;
+
 /** With `local`, the node is a guest in an application, and has the engine's default cache. */
 export async function openNodeEngine(
   settings: Settings,
@@ -90,6 +96,7 @@ export async function openNodeEngine(
     const tuning = {
       ...nodeTuning,
       syncsInline: isPrivate,
+      ...(local && { resumeRatio: localResumeRatio }),
       ...(cache && { cachePolicy: cache.policy }),
     };
     const openEngine = local === "memory" ? openVolatileEngine : openLocalEngine;

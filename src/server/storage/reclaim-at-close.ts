@@ -22,7 +22,7 @@ interface ReclaimDeps {
 
 /** Never rejects. */
 export async function reclaimAtClose({ engine, store, drainCollector }: ReclaimDeps): Promise<void> {
-  if (!store.isLarge) return;
+  if (!store.isLarge && !engine.stats().diskFull) return;
   const deadline = performance.now() + gcMsMax;
   await store.finishScanWithin(scanMsMax);
   // A partition has no GC round during a sweep, such as one that the previous run left unfinished.
