@@ -12,6 +12,11 @@ export {
   type TableLoss,
   TableRepair,
 } from "./repair/table-repair.ts";
-export { checkSpaceForPut, lacksSpaceForPut, measureUsableSpace, reclaimSpace } from "./write/space-check.ts";
+export {
+  checkSpaceForPut,
+  lacksSpaceForPut,
+  measureUsableSpace,
+  reclaimSpace,
+} from "./write/space-check.ts";
 export { stallQueueOf } from "./write/stall-queue.ts";
 export { type SyncTimes, syncTimesOf } from "./write/sync-latency.ts";

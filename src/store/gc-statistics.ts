@@ -150,7 +150,11 @@ export class GcStatistics {
     return {
       byPartition: this.#byPartition.map(({ newestWrites, ...counts }) => ({
         ...counts,
-        newestCounters: [...newestWrites].map(([actor, { counter, time }]) => [actor, counter, time]),
+        newestCounters: [...newestWrites].map(([actor, { counter, time }]) => [
+          actor,
+          counter,
+          time,
+        ]),
       })),
       markedLeaves: Buffer.from(this.#markedLeaves).toString("base64"),
       buckets: this.buckets.save(),
@@ -160,7 +164,8 @@ export class GcStatistics {
   load({ byPartition, markedLeaves, buckets }: SavedGcStatistics, now: Millis): void {
     byPartition.forEach(({ newestCounters, ...counts }, partition) => {
       const stats = Object.assign(this.#byPartition[partition]!, counts);
-      for (const [actor, counter, time = now] of newestCounters) stats.newestWrites.set(actor, { counter, time });
+      for (const [actor, counter, time = now] of newestCounters)
+        stats.newestWrites.set(actor, { counter, time });
     });
     this.#markedLeaves.set(Buffer.from(markedLeaves, "base64"));
     this.buckets.load(buckets);

@@ -14,7 +14,11 @@ import type { GcMessage, MessageOf } from "../messages.ts";
 import { supports } from "../ring/features.ts";
 import { dataBearingMembers, isSoleMember } from "../ring/ring-state.ts";
 import { GcRound, type GcRoundDeps, type GcRoundResult, gcRoundDefaults } from "./round.ts";
-import { type ImmediateRoundLimits, isImmediateRoundDue, roundDelayIntervals } from "./round-delay.ts";
+import {
+  type ImmediateRoundLimits,
+  isImmediateRoundDue,
+  roundDelayIntervals,
+} from "./round-delay.ts";
 import { WatermarkSync, type WatermarkSyncDeps } from "./watermark-sync.ts";
 
 export const gcDefaults = {

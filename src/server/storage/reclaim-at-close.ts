@@ -3,7 +3,11 @@
  * program may never run long enough for a GC round, or for the engine's periodic checks. The node
  * still serves other openers meanwhile, and the next run continues any unfinished work.
  */
-import { clearTimeout, performance, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import {
+  clearTimeout,
+  performance,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { reclaimSpace } from "../../../native-free-engine/online-repair.ts";
 import type { Healer } from "../../store/healing/healer.ts";
@@ -21,7 +25,11 @@ interface ReclaimDeps {
 }
 
 /** Never rejects. */
-export async function reclaimAtClose({ engine, store, drainCollector }: ReclaimDeps): Promise<void> {
+export async function reclaimAtClose({
+  engine,
+  store,
+  drainCollector,
+}: ReclaimDeps): Promise<void> {
   if (!store.isLarge && !engine.stats().diskFull) return;
   const deadline = performance.now() + gcMsMax;
   await store.finishScanWithin(scanMsMax);

@@ -204,7 +204,13 @@ test("puts during a loan of the reserve leave the space for deletes", async () =
   let [free, written] = [1_100, 0];
   disk.freeBytes = async () => free;
   const deps = { disk, clock, directory: "/db", budget: new EventLoopBudget(clock) };
-  const space = new DiskSpaceMonitor({ ...deps, reserveBytes: 1_000, writtenBytes: () => written });
+  const space = new DiskSpaceMonitor({
+    ...deps,
+    reserveBytes: 1_000,
+    resumeRatio: 1.5,
+    writtenBytes: () => written,
+    flushingBytes: () => 0,
+  });
   await space.lendReserve(async () => {
     free -= 300;
     for (await space.refresh(); !space.rejectsPuts; await space.refresh())

@@ -4,6 +4,8 @@
  */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
+import { DiskSpaceMonitor } from "../../../native-free-engine/env/disk-space.ts";
+import { EventLoopBudget } from "../../../native-free-engine/env/event-loop-budget.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
@@ -155,4 +157,59 @@ test("opening and useReservedSpace writes succeed while half of the reserve is f
   expect(Buffer.from((await reopened.get("key")) ?? []).toString()).toBe("gone");
   await reopened.delete("key");
   await reopened.close();
+});
+
+/** Opens an engine with 32 KiB of values in a table, and a reserve of 64 KiB. */
+async function openWithFreeSpace() {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  const context = {
+    memoryBytes: 1 << 26,
+    newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
+  };
+  const env = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const options = { memtableBytes: 16 << 10, compression: "none" } as const;
+  const engine = await openWithEnv(env, "/db", options, context);
+  const keys = Array.from({ length: 32 }, (_, i) => `key ${i}`);
+  for (const key of keys) await engine.put(key, new Uint8Array(1000));
+  await engine.flush();
+  const usedBytes = () => disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
+  return { disk, clock, engine, keys, usedBytes };
+}
+
+test("deletes are flushed although they have used up their part of the reserve", async () => {
+  const { disk, clock, engine, keys, usedBytes } = await openWithFreeSpace();
+  for (const key of keys) await engine.delete(key);
+  disk.capacityBytes = usedBytes() + (24 << 10);
+  await clock.sleep(200);
+  engine.stats();
+  await clock.sleep(10);
+  await expect(engine.delete("key")).rejects.toMatchObject({ code: "DISK_FULL" });
+  await engine.compact();
+  expect(usedBytes()).toBeLessThan(8 << 10);
+  await engine.delete("key");
+  await engine.close();
+});
+
+test("the space that a flush takes until its WAL is deleted refuses no delete", async () => {
+  const [disk, clock] = [new MemoryDisk(), new ModelClock()];
+  let [free, flushing] = [600, 250];
+  disk.freeBytes = async () => free;
+  const space = new DiskSpaceMonitor({
+    disk,
+    clock,
+    directory: "/db",
+    budget: new EventLoopBudget(clock),
+    reserveBytes: 1_000,
+    resumeRatio: 1.5,
+    writtenBytes: () => 0,
+    flushingBytes: () => flushing,
+  });
+  free -= flushing;
+  await space.refresh();
+  expect(space.hasReservedSpace).toBe(true);
+  flushing = 0;
+  await space.refresh();
+  expect(space.hasReservedSpace).toBe(false);
+  await space.stop();
 });

@@ -13,6 +13,7 @@ import type { Message } from "../../../src/core/messages.ts";
 import type { PubSubCall } from "../../../src/core/pubsub-messages.ts";
 import {
   currentMemberIds,
+  isSoleMember,
   type JoinCandidate,
   type RingState,
 } from "../../../src/core/ring/ring-state.ts";
@@ -235,10 +236,13 @@ export class SimCluster {
 
   /**
    * Closes the store and the engine as a stopping node does, and then cuts the power. Requests in
-   * flight are not drained. A failure to close, as on a failing disk, ends like a crash.
+   * flight are not drained. A failure to close, as on a failing disk, ends like a crash. A sole member
+   * first runs its immediate GC rounds, as the node of `open` does.
    */
   async stop(id: NodeId): Promise<void> {
     const host = this.#host(id);
+    if (host.incarnation !== undefined && isSoleMember(this.ringOf(id), id))
+      await this.drainCollector(id);
     const { incarnation } = host;
     if (incarnation === undefined) return;
     const { store, engine } = incarnation;
@@ -253,6 +257,13 @@ export class SimCluster {
     await this.runUntil(() => isClosed, 30_000);
     incarnation.engineClock.isStopped = true;
     host.image = this.#copyImage(host, 0);
+  }
+
+  /** Runs the node's immediate GC rounds, and waits up to a second for their watermarks. */
+  async drainCollector(id: NodeId): Promise<void> {
+    const core = this.coreOf(id);
+    this.inject(id, { kind: "drain", role: "collector" });
+    await this.runUntil(() => core.isDrained("collector"), 1_000);
   }
 
   /** Pauses the process until `thaw`. Its connections stay open. */
