@@ -34,6 +34,9 @@ export interface Database<V = unknown, K = string>
     AsyncDisposable {
   /** For other buckets and administration. It closes with the database. */
   readonly client: Client<V, K>;
-  /** Waits for pending calls, then ends the watches. Later calls, also by a running `modify` function, reject with CLOSED. Idempotent. */
+  /**
+   * Waits for pending calls, then ends the watches. Later calls, also by a running `modify` function, reject with CLOSED. Idempotent.
+   * The holder of a directory also frees the space of expired and deleted values, for up to 30 s.
+   */
   close(): Promise<void>;
 }

@@ -91,24 +91,18 @@ describe.skipIf(!canMount)("on a mounted volume", () => {
       const { runScript } = await mountVolumes("mode=0777,size=6m");
       const output = await runScript(`
         import { randomBytes } from "node:crypto";
-        import fs from "node:fs";
         import { setTimeout as sleep } from "node:timers/promises";
         import { open } from "./checkout/dist/src/index.js";
         const node = { memtableBytes: 1 << 20, partitions: 8 };
         const openData = () => open("data", { valueEncoding: "view", node });
         const set = (key) => db.set(key, randomBytes(${valueBytes})).then(() => "ok", (error) => error.code);
         let db = await openData();
-        const keys = [];
-        for (let isFull = false; !isFull; ) {
-          const batch = Array.from({ length: ${Math.ceil(20_000 / valueBytes)} }, (_, i) => "k" + (keys.length + i));
-          keys.push(...batch);
-          isFull = (await Promise.all(batch.map(set))).includes("DISK_FULL");
+        // A flush can fill the disk briefly, so continue until a new start refuses its first write.
+        for (let count = 0; (await set("k" + count++)) === "ok"; db = await openData()) {
+          const setBatch = () => Array.from({ length: ${Math.ceil(20_000 / valueBytes)} }, () => set("k" + count++));
+          while (!(await Promise.all(setBatch())).includes("DISK_FULL"));
+          await db.close();
         }
-        await db.close();
-        // Another program takes a little of the reserve.
-        const { bavail, bsize } = fs.statfsSync("data");
-        fs.writeFileSync("data/other", new Uint8Array(Math.max(0, bavail * bsize - (3.75 * 2 ** 20))));
-        db = await openData();
         console.log(await set("new"), (await db.get("k0")).value.length);
         await db.clear();
         while ((await set("new")) !== "ok") await sleep(100);
