@@ -317,6 +317,8 @@ export interface ReplicatedWrite extends Entry {
   readonly round: number;
   /** Set by the leader of a consistent key. The write is rejected if GC has seen a higher ballot. */
   readonly ballot?: Actor;
+  /** Completes the write once it is in the WAL. The sync of any later write makes it durable. */
+  readonly skipsSync?: boolean;
 }
 
 /** A write of a `replicate` operation that must not be acknowledged. */
@@ -383,6 +385,8 @@ export type StoreOutcome =
       readonly round: number;
       /** The counters of the GC watermark, if a round has completed. */
       readonly watermark?: ReadonlyMap<Actor, number> | undefined;
+      /** Set if a write of the key is in progress, or a sync has failed. A crash may then undo the record. */
+      readonly mayBeUnsynced?: true;
     }
   | Written
   | { readonly kind: "durable" }

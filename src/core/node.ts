@@ -561,7 +561,8 @@ export class Node implements EffectSink {
     if (writingWorkKinds.has(work.kind)) this.#antiEntropy.markActive();
     const ticket = ++this.#lastTicket;
     this.#storeCallbacks.add(ticket, this.#markers.track(work, callback));
-    if (timedWorkKinds.has(work.kind)) this.#health.onWriteStarted(ticket);
+    const skipsSync = work.kind === "replicate" && work.writes.every((one) => one.skipsSync);
+    if (timedWorkKinds.has(work.kind) && !skipsSync) this.#health.onWriteStarted(ticket);
     this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
   }
 

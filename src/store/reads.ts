@@ -84,8 +84,10 @@ export class StoreReader {
     const { records, watermarks, partitions } = this.#deps;
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
     const stored = records.read(key, selfTarget);
-    if (stored instanceof Promise) return stored.then((versions) => toOutcome(versions, watermark));
-    return toOutcome(stored, watermark);
+    const mayBeUnsynced = records.mayBeUnsynced(key);
+    if (stored instanceof Promise)
+      return stored.then((versions) => toOutcome(versions, watermark, mayBeUnsynced));
+    return toOutcome(stored, watermark, mayBeUnsynced);
   }
 
   async #readHints(key: Key, targets: readonly NodeId[]): Promise<StoreOutcome> {
@@ -96,8 +98,14 @@ export class StoreReader {
   }
 }
 
-function toOutcome(stored: Versions, watermark: GcWatermark): StoredVersions {
+function toOutcome(
+  stored: Versions,
+  watermark: GcWatermark,
+  mayBeUnsynced: boolean,
+): StoredVersions {
   const { round, events } = watermark;
   const versions = applyWatermark(stored, watermark);
-  return { kind: "versions", versions, round, watermark: round > 0 ? events : undefined };
+  const counters = round > 0 ? events : undefined;
+  const outcome = { kind: "versions", versions, round, watermark: counters } as const;
+  return mayBeUnsynced ? { ...outcome, mayBeUnsynced } : outcome;
 }

@@ -30,6 +30,7 @@ import type { ActorTable } from "./actor-table.ts";
 import { CounterHistory, historyKeyOf } from "./counter-history.ts";
 import { headerRecordBytesMin } from "./key-index.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
+import { isFatal } from "./outcomes.ts";
 import { PendingCommit } from "./pending-writes.ts";
 import { decodeRecord, encodeHeader, encodeRecord, valueBytesOf } from "./record.ts";
 import {
@@ -72,6 +73,7 @@ export class RecordStore {
   readonly unmerged = new UnmergedRecords();
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
+  #hasFailedCommit = false;
 
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
@@ -95,6 +97,11 @@ export class RecordStore {
     return record.then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
   }
 
+  /** The engine shows a write before its sync, and keeps showing it if that sync fails. */
+  mayBeUnsynced(key: Key): boolean {
+    return this.#hasFailedCommit || this.cache.mayHave(key);
+  }
+
   /** Decodes a stored record. Throws CORRUPTION if the record is malformed. */
   decode(bytes: Uint8Array): Versions {
     const decoded = decodeRecord(bytes, this.#deps.actors);
@@ -103,7 +110,12 @@ export class RecordStore {
   }
 
   /** Stores `next`, or deletes the record if it is empty. Call only from `WriteBatch.apply`. */
-  write(cached: CachedRecord, next: Versions, cause: WriteCause = "update"): void {
+  write(
+    cached: CachedRecord,
+    next: Versions,
+    cause: WriteCause = "update",
+    skipsSync = false,
+  ): void {
     const { key, state: before, lastWrite: previous } = cached;
     const versions = this.#strip(key, cached.target, next);
     this.counterHistory.recordChange(historyKeyOf(key, cached.target), before.versions, versions);
@@ -116,9 +128,12 @@ export class RecordStore {
     const header = this.#headerOf(key, cached, versions, record);
     const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
     const indexKey = changesIndex ? encodeIndexKey(key) : undefined;
+    const options = skipsSync
+      ? { sync: false, useReservedSpace: usesReserve }
+      : writeOptionsFor(versions, usesReserve);
     const commit = isRemoval
       ? this.#delete(engineKey, indexKey)
-      : this.#put(engineKey, record, indexKey, header, writeOptionsFor(versions, usesReserve));
+      : this.#put(engineKey, record, indexKey, header, options);
     if (indexKey !== undefined) cached.indexWrite = commit;
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(cached, { versions, digest, bytes: record.length });
@@ -281,7 +296,9 @@ export class RecordStore {
     if (this.#lastCommit?.promise !== promise) {
       this.#lastCommit = new PendingCommit(promise);
       this.#lastCommit.onComplete((failure) => {
-        if (failure !== undefined) this.#deps.onFailure(failure);
+        if (failure === undefined) return;
+        this.#hasFailedCommit ||= isFatal(failure);
+        this.#deps.onFailure(failure);
       });
     }
     return this.#lastCommit;

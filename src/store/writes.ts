@@ -138,7 +138,7 @@ export class StoreWriter {
       items: writes,
       isAbsent,
       apply: (index, records) => {
-        const { key, versions, round, ballot } = writes[index]!;
+        const { key, versions, round, ballot, skipsSync } = writes[index]!;
         // GC may have removed a tombstone of the higher ballot, which this write would undo.
         const collected = ballot && this.#highestCollectedBallot(key);
         if (collected && ballot < collected) {
@@ -148,7 +148,8 @@ export class StoreWriter {
         const accepted = this.#dropStaleVersions(records[0]!, versions, round);
         if (accepted !== versions) rejected.set(index, { index, reason: { kind: "stale-round" } });
         const isRestamp = ballot !== undefined && isRestamped(versions);
-        if (this.#mergeRecord(records[0]!, accepted, lwwBuckets, isRestamp)) changed += 1;
+        if (this.#mergeRecord(records[0]!, accepted, lwwBuckets, isRestamp, skipsSync))
+          changed += 1;
         return true;
       },
       onFailure: (index, error) => {
@@ -339,6 +340,7 @@ export class StoreWriter {
     versions: Versions,
     lwwBuckets: MergeRules["lwwBuckets"],
     isRestamp = false,
+    skipsSync = false,
   ): boolean {
     const { key, target, state } = record;
     let merged = lwwBuckets?.has(key.bucket)
@@ -353,7 +355,7 @@ export class StoreWriter {
     }
     if (isNoOpMerge(state.versions, merged)) return false;
     const cause = isDeleted(versions) ? "delete" : "update";
-    this.#deps.records.write(record, merged, isRestamp ? "restamp" : cause);
+    this.#deps.records.write(record, merged, isRestamp ? "restamp" : cause, skipsSync);
     return true;
   }
 

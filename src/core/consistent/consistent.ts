@@ -114,6 +114,10 @@ export class ConsistentKeys {
   readonly readDirectly: Leader["readDirectly"] = (now, key, store) =>
     this.#leader.readDirectly(now, key, store);
 
+  get dueExpiries(): Leader["dueExpiries"] {
+    return this.#leader.dueExpiries;
+  }
+
   readonly whenCommitted: Leader["whenCommitted"] = (key, versions, done) =>
     this.#leader.whenCommitted(key, versions, done);
 
@@ -151,6 +155,7 @@ export class ConsistentKeys {
     this.#elections.answerClaims(now);
     this.#leader.retryParked();
     this.#leader.checkLocks(now);
+    this.#leader.retryExpiries(now);
     this.#leader.startBatches(now);
     this.#fence.tick(now);
     this.#remoteCopies.tick(now);

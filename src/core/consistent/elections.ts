@@ -20,6 +20,7 @@ import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { supports } from "../ring/features.ts";
 import { formerLeadersOf, rivalsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
+import { isSoleMember } from "../ring/ring-state.ts";
 import {
   type Ballot,
   ballotAbove,
@@ -95,6 +96,8 @@ class Leadership {
   writesInFlight = 0;
   /** The last claim was refused until its deadline, so the next one cannot be. */
   wasRefused = false;
+  /** A ballot that this node has promised to itself as a sole member, and not used yet. */
+  reservedBallot: Ballot | undefined;
 }
 
 interface Claim {
@@ -193,10 +196,31 @@ export class Elections {
         if (!isMet || isNeedless() || state.election !== election) return lose(at);
         const { epoch } = ring().state;
         const promised = highestBallot([promisedIn(round), this.#deps.promises.of(partition)]);
+        const isSole = isSoleMember(ring().state, self);
+        const ballot = isSole ? this.#takeReservedBallot(state, promised) : undefined;
         election.phase = "promise";
-        promise(at, ballotAbove(promised, epoch, self), epoch);
+        promise(at, ballot ?? ballotAbove(promised, epoch, self), epoch);
       },
     });
+  }
+
+  /** A sole member promises one ballot in all partitions without a term, so that one save elects it in each. */
+  #takeReservedBallot(state: Leadership, promised: Ballot): Ballot | undefined {
+    const { ring, self, promises } = this.#deps;
+    const { epoch } = ring().state;
+    if (state.reservedBallot !== promised || promised < ballotAbove(noBallot, epoch, self)) {
+      const ballot = ballotAbove(highestBallot([promised, promises.highest]), epoch, self);
+      for (let partition = 0; partition < ring().partitions; partition++) {
+        const other = this.#stateOf(partition);
+        const isBusy = other.election?.phase === "promise" || other.writesInFlight > 0;
+        if (other !== state && (isBusy || this.termOf(partition) !== undefined)) continue;
+        promises.raise(partition, ballot);
+        other.reservedBallot = ballot;
+      }
+    }
+    const ballot = state.reservedBallot;
+    state.reservedBallot = undefined;
+    return ballot;
   }
 
   /** The partition's recent owners, which may still have writes in flight. Every claim goes to them. */

@@ -7,6 +7,9 @@
  * 3. Write the new record to a majority. If nothing must be written, a majority must still confirm
  *    the ballot, because another leader may have written the key.
  *
+ * A sole member's record is the majority. It skips the majority read, the restamp and the confirmation,
+ * and needs a term only to write.
+ *
  * While a transaction has locked the key, only steps that pass the lock run (lock-steps.ts).
  *
  * A fence can interrupt step 3, as during a move. The leader then resumes the write in its next term,
@@ -18,8 +21,9 @@ import { type Failed, failed } from "../base/failure.ts";
 import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
+import { deadlineMsDefault } from "../base/limits.ts";
 import { diskFullMs, recheckIntervalMs, silentMsMax } from "../base/timeouts.ts";
-import type { ResultOf } from "../commands.ts";
+import { isReadOnly, type ResultOf } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
@@ -36,11 +40,12 @@ import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consisten
 import { quorumsOf } from "../ring/move-rule.ts";
 import { isSoleMember } from "../ring/ring-state.ts";
 import type { BatchUpdate, Evaluator, Steps } from "../updates/evaluator.ts";
-import { highestBallotIn, leaderOf, stampOf } from "../versions/ballots.ts";
+import { highestBallotIn, leaderOf, noBallot, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
 import { lockSiblingOf } from "../versions/locks.ts";
-import { isExpired, merge, type Versions } from "../versions/versions.ts";
-import type { Elections, Term } from "./elections.ts";
+import { isExpired, merge, noVersions, type Versions } from "../versions/versions.ts";
+import { DueExpiries } from "./due-expiries.ts";
+import { type Elections, Term } from "./elections.ts";
 import {
   isRefusedByAll,
   isShortOfSpace,
@@ -93,7 +98,10 @@ export interface DirectStore {
 interface Batch {
   readonly queue: KeyQueue;
   readonly partition: Partition;
+  /** Has `noBallot` if a sole member reads without an election. */
   readonly term: Term;
+  /** This node is a sole member in the term's epoch. */
+  readonly isSole: boolean;
   readonly home: string | undefined;
   /** An earlier write of these tasks may still take effect. */
   readonly isResumed?: true;
@@ -117,6 +125,7 @@ const noTargets: readonly NodeId[] = [];
 const staleKeysMax = 256;
 
 export class Leader {
+  readonly dueExpiries = new DueExpiries();
   readonly #deps: LeaderDeps;
   readonly #queues = new KeyQueues();
   #ready: KeyQueue[] = [];
@@ -128,6 +137,8 @@ export class Leader {
   /** The keys whose latest write in the term is missing from the local store. */
   readonly #staleKeys = new WeakMap<Term, Set<string>>();
   readonly #interrupted = new Map<KeyQueue, InterruptedWrite>();
+  /** The queues of a sole member whose reads have found something to write. */
+  readonly #needingTerm = new WeakSet<KeyQueue>();
   #shortOfSpaceUntil: Millis = 0;
 
   constructor(deps: LeaderDeps) {
@@ -168,6 +179,7 @@ export class Leader {
 
   /** Returns what a sole member's get would return now, or undefined if it needs the key's queue. */
   readDirectly(now: Millis, key: Key, store: DirectStore): ResultOf<"found"> | undefined {
+    if (this.dueExpiries.has(key)) return undefined;
     const { self, isComplete, wallTime } = this.#deps;
     const ring = this.#deps.ring();
     const consistency = consistentBucketsOf(ring.state).get(key.bucket);
@@ -200,6 +212,16 @@ export class Leader {
     for (const queue of this.#blocked.values()) this.#unblock(queue);
   }
 
+  /** Call on each tick. Reads the keys whose expiry the disk has refused, which writes it again. */
+  retryExpiries(now: Millis): void {
+    const { state } = this.#deps.ring();
+    for (const key of this.dueExpiries.takeRetries(now)) {
+      if (!consistentBucketsOf(state).has(key.bucket)) this.dueExpiries.delete(key);
+      else if (isSoleMember(state, this.#deps.self) && this.#queues.find(key) === undefined)
+        this.submit(backgroundRead(now, key));
+    }
+  }
+
   /** Call on each tick and after an election. */
   retryParked(): void {
     for (const queue of this.#parked.splice(0)) this.#schedule(queue);
@@ -223,7 +245,8 @@ export class Leader {
           this.#deps.promises.raise(batch.partition, highestBallotIn(stored.watermark));
         if (stored.kind === "failed") this.#fail(later, batch, failed(stored.code, stored.message));
         else if (stored.kind !== "versions" || !this.#isLeading(batch)) this.#retry(batch);
-        else if (!this.#isUpToDate(batch, stored.versions))
+        else if (batch.isSole && stored.mayBeUnsynced) this.#retry(batch);
+        else if (!batch.isSole && !this.#isUpToDate(batch, stored.versions))
           this.#readMajority(later, batch, stored);
         else {
           const applied = this.#apply(later, batch, stored);
@@ -255,16 +278,17 @@ export class Leader {
     const refusal =
       home === undefined ? bucketDropped(queue.key.bucket) : this.#refusalFor(partition, home);
     const term = elections.termOf(partition);
+    const isSole = isSoleMember(ring.state, self);
+    const hasSteps = queue.tasks.some(isStep);
     if (refusal !== undefined) this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, refusal);
-    else if (term !== undefined)
-      return {
-        queue,
-        partition,
-        term,
-        home,
-        tasks: isResuming ? [] : this.#takeTasks(now, queue.tasks, queue.tasks.some(isStep)),
-      };
-    else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
+    else if (term !== undefined) {
+      const tasks = isResuming ? [] : this.#takeTasks(now, queue.tasks, hasSteps);
+      return { queue, partition, term, isSole, home, tasks };
+    } else if (isSole && !isResuming && !hasSteps && this.#mayReadWithoutTerm(queue)) {
+      const tasks = this.#takeTasks(now, queue.tasks, false, true);
+      const noTerm = new Term(noBallot, ring.state.epoch, 0);
+      return { queue, partition, term: noTerm, isSole, home, tasks };
+    } else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
       // After a timeout here, a forwarding node would try the next owner, which would campaign too.
@@ -272,6 +296,10 @@ export class Leader {
       this.#parked.push(queue);
     }
     return undefined;
+  }
+
+  #mayReadWithoutTerm(queue: KeyQueue): boolean {
+    return isRead(queue.tasks[0]!) && !this.#needingTerm.has(queue);
   }
 
   get #hasSlowDisk(): boolean {
@@ -282,13 +310,14 @@ export class Leader {
    * A batch has one evaluator. On full disks it ends with a delete, because only a tombstone may use
    * the reserved space. With steps, the record decides which tasks run, so the batch takes all.
    */
-  #takeTasks(now: Millis, tasks: KeyTask[], takesAll: boolean): KeyTask[] {
+  #takeTasks(now: Millis, tasks: KeyTask[], takesAll: boolean, onlyReads = false): KeyTask[] {
     if (takesAll) return tasks.splice(0);
     const endsWithDelete = now < this.#shortOfSpaceUntil;
     const evaluator = this.#evaluatorOf(tasks[0]);
     const end = tasks.findIndex(
       (task, i) =>
         isStep(task) ||
+        (onlyReads && !isRead(task)) ||
         this.#evaluatorOf(task) !== evaluator ||
         (endsWithDelete && i > 0 && isDelete(tasks[i - 1]!)),
     );
@@ -304,9 +333,24 @@ export class Leader {
     const { promises } = this.#deps;
     promises.save((now) => {
       const failure = promises.saveFailure;
-      if (failure === undefined) this.#schedule(queue);
-      else this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, failure);
+      if (failure === undefined) return this.#schedule(queue);
+      const hasFoundWrite = this.#needingTerm.delete(queue);
+      const keepsReads =
+        failure.code === "DISK_FULL" &&
+        isSoleMember(this.#deps.ring().state, this.#deps.self) &&
+        (!hasFoundWrite || this.dueExpiries.postpone(now, queue.key));
+      const batch = { queue, tasks: queue.tasks.splice(0) };
+      if (keepsReads) this.#failExceptReads(now, batch, failure);
+      else this.#fail(now, batch, failure);
     });
+  }
+
+  /** A read that waits for a lock fails too, because recovery must write. */
+  #failExceptReads(now: Millis, batch: Pick<Batch, "queue" | "tasks">, failure: Failed): void {
+    const { queue, tasks } = batch;
+    const isKept = (task: KeyTask): boolean => isRead(task) && !task.hasMetLock;
+    queue.tasks = [...tasks.filter(isKept), ...queue.tasks];
+    this.#fail(now, { queue, tasks: tasks.filter((task) => !isKept(task)) }, failure);
   }
 
   #refusalFor(partition: Partition, home: string): Failed | undefined {
@@ -332,7 +376,12 @@ export class Leader {
   }
 
   #isLeading({ partition, term }: Batch): boolean {
-    return this.#deps.elections.termOf(partition) === term && this.#deps.isComplete(partition);
+    const { elections, ring, isComplete } = this.#deps;
+    const isCurrent =
+      term.ballot === noBallot
+        ? term.epoch === ring().state.epoch
+        : elections.termOf(partition) === term;
+    return isCurrent && isComplete(partition);
   }
 
   /**
@@ -381,14 +430,15 @@ export class Leader {
   }
 
   /** Applies the batch. Returns its outcome if it is ready and needs no write. */
-  #apply(now: Millis, batch: Batch, stored: Stored): BatchOutcome | undefined {
+  #apply(now: Millis, batch: Batch, found: Stored): BatchOutcome | undefined {
     const { self, wallTime } = this.#deps;
+    const stored = this.#withDueExpiry(now, batch, found);
     const { versions } = stored;
     const ring = this.#deps.ring();
     // A merge would discard this term's writes. A record can outlast every promise of its ballot
     // while the cluster has no consistent bucket, because rebuilds are then not fenced.
     const stamp = stampOf(versions);
-    if (stamp !== undefined && stamp.actor > batch.term.ballot) {
+    if (stamp !== undefined && stamp.actor > batch.term.ballot && batch.term.ballot !== noBallot) {
       this.#deps.promises.raise(batch.partition, stamp.actor);
       this.#retry(batch);
       return undefined;
@@ -407,6 +457,7 @@ export class Leader {
       bucketEpoch: bucket?.consistency?.createdIn ?? 0,
       gcRound: stored.round,
       acks: majorityOf(ring.localOwners(batch.partition)),
+      isSole: batch.isSole,
     };
     const interrupted = this.#interrupted.get(batch.queue);
     if (interrupted !== undefined) {
@@ -416,6 +467,17 @@ export class Leader {
     const lock = lockOf(versions, options.bucketEpoch);
     if (lock !== undefined || hadSteps) return this.#applySteps(now, batch, stored, options, lock);
     return this.#evaluate(now, batch, stored, options);
+  }
+
+  /** Reads see no record while the write of its expiry is postponed, and so have nothing to write. */
+  #withDueExpiry(now: Millis, { queue, tasks, isSole }: Batch, stored: Stored): Stored {
+    const [{ key }, expiries] = [queue, this.dueExpiries];
+    expiries.dropIfReplaced(key, stored.versions);
+    if (isSole) expiries.addIfExpired(key, stored.versions, this.#deps.wallTime(now));
+    if (!expiries.has(key)) return stored;
+    const onlyReads = isSole && !this.#interrupted.has(queue) && tasks.every(isRead);
+    const isHidden = onlyReads && expiries.isPostponed(now, key, stored.versions);
+    return { ...stored, versions: isHidden ? noVersions : expiries.apply(key, stored.versions) };
   }
 
   /** Runs the batch's steps, and queues its other tasks again. */
@@ -534,9 +596,17 @@ export class Leader {
   ): void {
     const { rounds, elections, ring, self, liveness } = this.#deps;
     const { partition, term, queue, tasks } = batch;
+    if (term.ballot === noBallot) {
+      this.#needingTerm.add(queue);
+      queue.tasks = [...tasks, ...queue.tasks];
+      this.#schedule(queue);
+      return;
+    }
     for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
     elections.onWriteStarted(partition);
     queue.uncommitted = { versions, waiters: undefined };
+    // One WAL orders a sole member's locks before the sync of their commit.
+    const skipsSync = batch.isSole && outcome.isRecoverable === true && !batch.isResumed;
     let isCommitted = false;
     // Owners that accept in the first ring do so before a later move fences them, so it copies the write.
     const firstRing = ring();
@@ -551,6 +621,7 @@ export class Leader {
         key: queue.key,
         versions,
         round: gcRound,
+        ...(skipsSync && { skipsSync }),
       },
       home: batch.home,
       // A write that times out ends the term, so one short timeout must not cause an election.
@@ -559,6 +630,7 @@ export class Leader {
         if (mayBeRefusedByAll(at, round, (node) => liveness.isLive(node))) return undefined;
         if (!isCommitted && hasMajority(round)) {
           isCommitted = true;
+          this.dueExpiries.delete(queue.key);
           this.#answer(at, batch, outcome);
           endWrite(queue, true);
         }
@@ -592,7 +664,11 @@ export class Leader {
   /** Confirms the ballot for batches of one partition that only read. */
   #confirm(now: Millis, group: readonly [Batch, BatchOutcome][]): void {
     const { rounds, ring } = this.#deps;
-    const { partition, term } = group[0]![0];
+    const { partition, term, isSole } = group[0]![0];
+    if (isSole) {
+      for (const [batch, outcome] of group) this.#succeed(now, batch, outcome);
+      return;
+    }
     rounds.start(now, {
       request: { kind: "promise", id: rounds.nextId(), partition, ballot: term.ballot },
       deadlineAt: Math.max(...group.map(([{ tasks }]) => latestDeadlineOf(tasks))),
@@ -630,7 +706,9 @@ export class Leader {
     if (isShortOfSpace(round)) this.#shortOfSpaceUntil = now + diskFullMs;
     const changed = batch.tasks.filter(({ mayBeApplied }) => mayBeApplied);
     if (changed.length === 0 && isShortOfSpace(round)) {
-      this.#fail(now, batch, restampFailureOf(round));
+      if (batch.isSole && this.dueExpiries.postpone(now, batch.queue.key))
+        this.#failExceptReads(now, batch, restampFailureOf(round));
+      else this.#fail(now, batch, restampFailureOf(round));
       return;
     }
     const failure = batch.isResumed ? uncertainWriteFailureOf(round) : writeFailureOf(round);
@@ -686,6 +764,27 @@ function endWrite(queue: KeyQueue, isCommitted: boolean): void {
 
 function isStep({ command }: KeyTask): boolean {
   return stepOf(command) !== undefined;
+}
+
+function isRead({ command }: KeyTask): boolean {
+  return isReadOnly(command);
+}
+
+function backgroundRead(now: Millis, key: Key): KeyTask {
+  const deadlineMs = deadlineMsDefault;
+  const task = {
+    command: { kind: "get", key, r: undefined, strict: false, deadlineMs, trace: false } as const,
+    deadlineAt: now + deadlineMs,
+    isAnswered: false,
+    mayBeApplied: false,
+    hasMetLock: false,
+    finish: (): void => {
+      task.isAnswered = true;
+    },
+    // It ends instead, so that it cannot depose a better owner.
+    handOver: (): boolean => true,
+  };
+  return task;
 }
 
 function isDelete({ command }: KeyTask): boolean {

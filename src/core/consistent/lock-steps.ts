@@ -15,11 +15,11 @@ import { absentKey } from "../updates/update.ts";
 import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf } from "../versions/locks.ts";
 import { isSameOperation } from "../versions/operations.ts";
-import { type Dot, isEmpty, isExpired, type Sibling, type Versions } from "../versions/versions.ts";
+import { type Dot, isExpired, type Sibling, type Versions } from "../versions/versions.ts";
 import {
   type BatchOptions,
   type BatchOutcome,
-  isSettled,
+  needsRestamp,
   recordOf,
   restamp,
   revisionOf,
@@ -124,8 +124,12 @@ export function applySteps(
     run(index, () => ({ ...resultOf("refused"), ...size }));
   });
   // A decision is revealed only after this leader has written it, as a value is.
-  const mustRestamp = !isEmpty(stored) && !isSettled(stored, options.term.ballot);
-  if (hasChanged.includes(true)) return { indices, results, hasChanged, record: key.toRecord() };
+  const mustRestamp = needsRestamp(stored, options);
+  if (hasChanged.includes(true)) {
+    const hasDecided = indices.some((at, i) => hasChanged[i] && steps[at]!.kind === "decide");
+    const isRecoverable = !hasDecided && !key.hasExpired;
+    return { indices, results, hasChanged, record: key.toRecord(), isRecoverable };
+  }
   // A restamp keeps the lock's dot, so it may use the reserved space of a full disk.
   const record = mustRestamp && indices.length > 0 ? restamp(stored, options) : undefined;
   return { indices, results, hasChanged, record };
@@ -161,6 +165,8 @@ function arrivalOf({ command, deadlineAt }: Task): Millis {
 
 class LockableKey {
   lock: Lock | undefined;
+  /** A lock has removed an expired value. */
+  hasExpired = false;
   #value: Sibling | undefined;
   /** The revision of the key if it is absent. */
   #stamp: Dot | undefined;
@@ -187,6 +193,7 @@ class LockableKey {
     const { term, bucketEpoch } = this.#options;
     if (this.#value !== undefined && isExpired(this.#value, this.#time)) {
       this.#value = undefined;
+      this.hasExpired = true;
       this.#stamp = term.nextDot();
     }
     const [value, time, reserved] = [this.#value, this.#time, term.nextDot(versionsPerLock)];

@@ -40,6 +40,8 @@ export interface BatchOptions {
   /** The round of tombstone GC in which the record was read. */
   readonly gcRound: number;
   readonly acks: number;
+  /** The leader is a sole member, so its record is on a majority whatever its ballot. */
+  readonly isSole: boolean;
 }
 
 export interface BatchOutcome {
@@ -48,6 +50,8 @@ export interface BatchOutcome {
   readonly hasChanged: readonly boolean[];
   /** The record that a majority must store before any result is revealed. */
   readonly record: Versions | undefined;
+  /** Recovery would repeat or abort this write if a crash lost it with all later ones. */
+  readonly isRecoverable?: boolean;
 }
 
 /** A write with this context requires that the key is still absent. */
@@ -68,6 +72,11 @@ export function isSettled(stored: Versions, ballot: Ballot): boolean {
   return (
     stampOf(stored)?.actor === ballot && stored.siblings.every(({ dot }) => isBallot(dot.actor))
   );
+}
+
+/** True if the record may be on a minority, or may have a successor there. */
+export function needsRestamp(stored: Versions, { term, isSole }: BatchOptions): boolean {
+  return !isSole && !isEmpty(stored) && !isSettled(stored, term.ballot);
 }
 
 /**
@@ -139,7 +148,7 @@ export function applyBatch(
   let lastWrite: Dot | undefined;
   // An earlier leader's write may be on a minority, and a later leader's clock may be slower. So a
   // value or an expiry is revealed only after this leader has written it.
-  const isUnsettled = !isEmpty(stored) && !isSettled(stored, term.ballot);
+  const isUnsettled = needsRestamp(stored, options);
   const mustRestamp = hasExpired || isUnsettled || lockSiblingOf(stored) !== undefined;
   const hasChanged = steps.map((step) => step.kind === "step" && step.written !== undefined);
   const currentRevision = (): string => {

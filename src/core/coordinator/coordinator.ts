@@ -29,6 +29,7 @@ import { Reservations } from "../owner/reservations.ts";
 import { checkOrdinaryUpdate, toConsistentCommand } from "../owner/to-owner-command.ts";
 import { PendingRange } from "../pages/range.ts";
 import { PendingScan } from "../pages/scan.ts";
+import { PendingSoleRange } from "../pages/sole-range.ts";
 import { PendingForward } from "../quorum/forward.ts";
 import { ForwardReceiver, type Origin } from "../quorum/forward-receiver.ts";
 import { PendingGet } from "../quorum/get.ts";
@@ -59,7 +60,7 @@ import {
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
-import type { Consistency } from "../ring/ring-state.ts";
+import { type Consistency, isSoleMember } from "../ring/ring-state.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 import { WatchRequests, type WatchRequestsDeps } from "../watch/watch-requests.ts";
@@ -635,9 +636,11 @@ export class Coordinator {
   }
 
   #run(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
-    if (command.kind === "range")
-      this.#startRequest(now, new PendingRange(this.#deps, ++this.#lastRequestId, command, answer));
-    else if (command.kind === "scan")
+    if (command.kind === "range") {
+      const isSole = !command.snapshot && isSoleMember(this.#deps.ring().state, this.#deps.self);
+      const Range = isSole ? PendingSoleRange : PendingRange;
+      this.#startRequest(now, new Range(this.#deps, ++this.#lastRequestId, command, answer));
+    } else if (command.kind === "scan")
       this.#startRequest(now, new PendingScan(this.#deps, ++this.#lastRequestId, command, answer));
     else {
       this.#unansweredCount += 1;

@@ -82,7 +82,7 @@ export function serveRangePage(
   });
 }
 
-function clampLimit(limit: number): number {
+export function clampLimit(limit: number): number {
   return Math.min(Math.max(1, limit), pageKeysMax);
 }
 

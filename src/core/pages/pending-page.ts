@@ -144,6 +144,20 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     this.end();
   }
 
+  /** A value that a read has reported as expired stays so, even if the disk refused its tombstone. */
+  protected mergeReplies(now: Millis, pages: readonly ReplicaPage[]): MergedPage {
+    const { dueExpiries } = this.deps.leader;
+    const withExpiries = (page: ReplicaPage): ReplicaPage => {
+      if (!page.entries.some(({ key }) => dueExpiries.has(key))) return page;
+      const entries = page.entries.map(({ key, versions }) => ({
+        key,
+        versions: dueExpiries.apply(key, versions),
+      }));
+      return { ...page, entries };
+    };
+    return this.merge(pages.map(withExpiries), this.deps.wallTime(now));
+  }
+
   #restartIfMoved(now: Millis): boolean {
     const [before, ring] = [this.#ring, this.deps.ring()];
     const deadlineMs = Math.floor(this.startedAt + this.command.deadlineMs - now);
@@ -196,7 +210,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       if (this.#unconfirmedMove !== undefined) return;
       const owners = this.#queries.filter(({ partitions }) => partitions.length > 0);
       const pages = owners.flatMap(({ reply }) => reply?.page ?? []);
-      this.#finish(now, this.merge(pages, this.deps.wallTime(now)));
+      this.#finish(now, this.mergeReplies(now, pages));
       return;
     }
     const isWaiting = this.#queries.some(

@@ -11,7 +11,7 @@ import type { Key } from "../base/key.ts";
 import { pageKeysMax } from "../base/limits.ts";
 import type { SnapshotPlan } from "../base/snapshot.ts";
 import type { CommandOf, Result } from "../commands.ts";
-import type { ReplicaMessage } from "../messages.ts";
+import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
 import { liveByLatency } from "../requests/placement.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
@@ -81,15 +81,19 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
   }
 
   protected requestFor({ node, partitions }: PageSource): ReplicaMessage {
-    const { bucket, range, reverse, keysOnly } = this.command;
     const wanted = Math.min(this.command.limit, pageKeysMax);
     // An owner has its share of the page's keys. The margin covers their uneven distribution.
     const expected = (wanted * partitions.length) / this.deps.ring().partitions;
     const limit = Math.min(wanted, Math.ceil(expected + 3 * Math.sqrt(expected) + 1));
-    const query = { bucket, range, reverse, keysOnly, limit };
+    const query = this.queryFor(limit);
     const source = this.command.snapshot?.sources.find((one) => one.node === node);
     const request = { kind: "range", request: this.id, query, partitions } as const;
     return source === undefined ? request : { ...request, snapshot: source.handle };
+  }
+
+  protected queryFor(limit: number): MessageOf<"range">["query"] {
+    const { bucket, range, reverse, keysOnly } = this.command;
+    return { bucket, range, reverse, keysOnly, limit };
   }
 
   protected replyOf(message: ReplicaMessage): PageReply | undefined {

@@ -13,6 +13,7 @@ import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { BucketResolver, RingState } from "../ring/ring-state.ts";
+import type { Versions } from "../versions/versions.ts";
 import type { KeyTask } from "./key-queues.ts";
 import type { OwnerProbes } from "./owner-probes.ts";
 import type { ReplicaBacklogs } from "./replica-backlogs.ts";
@@ -69,7 +70,11 @@ export interface CoordinatorDeps extends NodeContext {
   /** Runs a transaction that another node has forwarded. */
   onForwardedTransaction(command: AtomicCommand, answer: ResultCallback, caller: CallerId): void;
   /** Serves the keys of consistent buckets. */
-  readonly leader: { submit(task: KeyTask): void; prepare(now: Millis, key: Key): void };
+  readonly leader: {
+    submit(task: KeyTask): void;
+    prepare(now: Millis, key: Key): void;
+    readonly dueExpiries: { has(key: Key): boolean; apply(key: Key, stored: Versions): Versions };
+  };
 }
 
 export interface RequestDeps extends CoordinatorDeps {

@@ -1,0 +1,274 @@
+/** A cluster of one member with n = 3, as `open` creates it. */
+import { describe, expect, test, vi } from "vitest";
+import { WalWriter } from "../../../native-free-engine/wal/writer.ts";
+import type { Result } from "../../../src/core/commands.ts";
+import type { Effect } from "../../../src/core/events.ts";
+import type { SimClusterOptions } from "../harness/cluster-options.ts";
+import { textOf } from "../harness/workload.ts";
+import { keyNamed } from "./recorder.ts";
+import { fill, get, increment, Scenario, set } from "./scenario.ts";
+
+const names = ["locks/a", "locks/b", "locks/c"];
+
+function startSole(options: Partial<SimClusterOptions> = {}): Promise<Scenario> {
+  return Scenario.start({ nodes: 1, ...options });
+}
+
+/** Cuts the power, and starts the node again. */
+async function restart({ cluster }: Scenario, survival = 0): Promise<void> {
+  cluster.crash(1, survival);
+  await cluster.restart(1);
+  await cluster.run(1_500);
+}
+
+/** Collects the store operations that write consistent keys or promises. */
+function recordWrites({ cluster }: Scenario): string[] {
+  const writes: string[] = [];
+  cluster.beforeEffect = (_, effect) => {
+    if (effect.kind !== "store") return;
+    const { work } = effect;
+    if (work.kind === "replicate") writes.push("record");
+    else if (work.kind === "save-meta" && work.name === "ballots") writes.push("promises");
+  };
+  return writes;
+}
+
+function transact(scenario: Scenario, request = increment): Promise<Result | undefined> {
+  return scenario.settle(scenario.recorder.transact(1, names, request, 4_000));
+}
+
+async function readAll(scenario: Scenario, node = 1): Promise<unknown[]> {
+  const reads = names.map((name) => scenario.recorder.send(node, name, get, 8_000));
+  const calls = await scenario.settle(Promise.all(reads));
+  return calls.map(({ outcome, result }) => (outcome === "ok" ? result : outcome));
+}
+
+async function scan({ cluster }: Scenario): Promise<unknown> {
+  const range = { gte: new Uint8Array(0), lt: undefined };
+  const query = { bucket: "locks", range, reverse: false, keysOnly: false, limit: 20 };
+  const page = await cluster.runRequest(1, { kind: "range", ...query, deadlineMs: 4_000 });
+  if (page?.kind !== "page") return page;
+  return page.entries.map(({ versions }) => Number(textOf(versions.siblings[0]!.value)));
+}
+
+/** Calls `action` before the node's `count`th write of consistent keys from now on. */
+function atWrite({ cluster }: Scenario, count: number, action: () => void): void {
+  let remaining = count;
+  cluster.beforeEffect = (node, effect: Effect) => {
+    const isWrite = effect.kind === "store" && effect.work.kind === "replicate";
+    if (node === 1 && isWrite && --remaining === 0) action();
+  };
+}
+
+describe("reads", () => {
+  test.each([
+    { disk: "with space", freeBytes: 1 << 29 },
+    { disk: "without any space", freeBytes: 0 },
+  ])("write nothing after a start, on a disk $disk", async ({ freeBytes }) => {
+    const scenario = await startSole();
+    await transact(scenario, set(7));
+    await scenario.cluster.run(100);
+    await scenario.call(1, { kind: "delete" });
+    await restart(scenario, 1);
+    await fill(scenario, 1, freeBytes);
+    const writes = recordWrites(scenario);
+    expect(await readAll(scenario)).toEqual([7, 7, 7]);
+    expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: undefined });
+    expect(await scenario.call(1, { ...get, isRedis: true })).toMatchObject({ outcome: "ok" });
+    expect(await transact(scenario, get)).toMatchObject({ kind: "atomic" });
+    expect(await scan(scenario)).toEqual([7, 7, 7]);
+    expect(writes).toEqual([]);
+  });
+
+  test("succeed behind a write whose election has no space", async () => {
+    const scenario = await startSole();
+    await scenario.call(1, set(1));
+    await restart(scenario);
+    await fill(scenario, 1, 0);
+    const calls = [set(2), get].map((one) => scenario.recorder.send(1, scenario.name, one));
+    expect(await scenario.settle(Promise.all(calls))).toMatchObject([
+      { outcome: "failed" },
+      { outcome: "ok", result: 1 },
+    ]);
+  });
+
+  test("do not reveal a timed-out write before its sync", async () => {
+    const scenario = await startSole();
+    await scenario.call(1, set(1));
+    scenario.cluster.setSyncDelay(1, Infinity);
+    expect(await scenario.call(1, set(2), 500)).toMatchObject({ outcome: "unknown" });
+    await scenario.cluster.run(6_000);
+    await scenario.call(1, get);
+    await restart(scenario);
+    expect(await scenario.call(1, get)).toMatchObject({ result: 1 });
+    expect(scenario.recorder.check()).toEqual([]);
+  });
+
+  test("return the latest write after a join, and after a shrink to one member", async () => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    await transact(scenario);
+    await restart(scenario);
+    expect(await readAll(scenario)).toEqual([1, 1, 1]);
+    for (let i = 0; i < 2; i++) {
+      await cluster.join(1);
+      expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    }
+    await transact(scenario);
+    for (const node of [1, 2]) {
+      await cluster.admin(3, "leave", { node });
+      expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    }
+    const writes = recordWrites(scenario);
+    expect(await readAll(scenario, 3)).toEqual([2, 2, 2]);
+    expect(writes).toEqual([]);
+    expect(scenario.recorder.checkTogether()).toBeUndefined();
+  });
+});
+
+describe("an expiry", () => {
+  test("is written before it is revealed", async () => {
+    const scenario = await startSole();
+    await scenario.call(1, set(1, 1_000));
+    await restart(scenario);
+    expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: undefined });
+    scenario.cluster.clockOf(1).jump(-60_000);
+    await restart(scenario);
+    expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: undefined });
+  });
+
+  test.each([
+    { when: "in a term", restarts: false },
+    { when: "after a start", restarts: true },
+  ])("without disk space is kept in memory and written later, $when", async ({ restarts }) => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    const absent = { outcome: "ok", result: undefined };
+    await scenario.call(1, set(1, 3_000));
+    if (restarts) await restart(scenario);
+    await fill(scenario, 1, 0);
+    await cluster.run(3_000);
+    expect(await scenario.call(1, get)).toMatchObject(absent);
+    cluster.clockOf(1).jump(-60_000);
+    await cluster.run(2_000);
+    expect(await scenario.call(1, get)).toMatchObject(absent);
+    expect(await scan(scenario)).toEqual([]);
+    const { node, store } = cluster.hostOf(1)!.incarnation!;
+    expect(node.readDirectly(cluster.timeline.now, keyNamed(scenario.name), store)).toBeUndefined();
+    await fill(scenario, 1, 1 << 29);
+    await cluster.run(5_000);
+    await restart(scenario);
+    expect(await scenario.call(1, get)).toMatchObject(absent);
+  });
+
+  test("is synced if a lock removes the value", async () => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    await scenario.settle(scenario.recorder.send(1, names[0]!, set(1, 1_000)));
+    await cluster.run(2_000);
+    // The second write locks the other keys.
+    atWrite(scenario, 2, () => cluster.crash(1, 0));
+    await transact(scenario);
+    cluster.clockOf(1).jump(-60_000);
+    await restart(scenario);
+    expect(await readAll(scenario)).toEqual([undefined, undefined, undefined]);
+  });
+});
+
+describe("a transaction of 3 keys", () => {
+  test("costs one sync", async () => {
+    const scenario = await startSole();
+    for (let i = 0; i < 3; i++) await transact(scenario);
+    const spies = (["sync", "syncSync"] as const).map((one) => vi.spyOn(WalWriter.prototype, one));
+    for (let i = 0; i < 20; i++) await transact(scenario);
+    const syncs = spies.flatMap(({ mock }) => mock.calls).length;
+    for (const spy of spies) spy.mockRestore();
+    expect(syncs).toBe(20);
+  });
+
+  test("survives a power cut after its reply, across memtable switches", async () => {
+    const scenario = await startSole({ memtableBytes: 8 << 10 });
+    let count = 0;
+    for (const transactions of [1, 5, 9, 13, 17]) {
+      for (let i = 0; i < transactions; i++, count++) await transact(scenario);
+      await restart(scenario);
+      expect(await readAll(scenario)).toEqual([count, count, count]);
+    }
+  });
+
+  test.each([0, 0.5, 1])(
+    "is atomic if power fails at any write, and %f of the unsynced data survives",
+    async (survival) => {
+      const scenario = await startSole();
+      for (let write = 1; write <= 5; write++) {
+        await transact(scenario);
+        await scenario.cluster.run(100);
+        atWrite(scenario, write, () => scenario.cluster.crash(1, survival));
+        await transact(scenario);
+        await scenario.cluster.run(100);
+        expect(scenario.cluster.live).toEqual([]);
+        await restart(scenario);
+        expect(new Set(await readAll(scenario)).size).toBe(1);
+      }
+      expect(scenario.recorder.checkTogether()).toBeUndefined();
+    },
+  );
+
+  test.each([1, 2, 3, 4])("is atomic if a join begins at its write %i", async (write) => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    await transact(scenario);
+    await cluster.run(100);
+    let isAtWrite = false;
+    atWrite(scenario, write, () => {
+      isAtWrite = true;
+    });
+    const running = scenario.recorder.transact(1, names, increment, 8_000);
+    await cluster.runUntil(() => isAtWrite);
+    await cluster.join(1);
+    expect(await scenario.settle(running)).toMatchObject({ kind: "atomic" });
+    await restart(scenario);
+    expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    expect(await readAll(scenario, 2)).toEqual([2, 2, 2]);
+  });
+
+  test("is whole in a scan that meets its locks", async () => {
+    const scenario = await startSole();
+    await transact(scenario);
+    await scenario.cluster.run(100);
+    // The fifth write unlocks the primary.
+    atWrite(scenario, 5, () => scenario.cluster.crash(1, 1));
+    await transact(scenario);
+    await scenario.cluster.run(100);
+    await restart(scenario);
+    expect(await scan(scenario)).toEqual([2, 2, 2]);
+  });
+});
+
+test("one saved promise elects a sole member in every partition, with a new ballot after each start", async () => {
+  const scenario = await startSole({ partitions: 16 });
+  const versions: string[] = [];
+  for (let start = 0; start < 2; start++) {
+    await restart(scenario);
+    const writes = recordWrites(scenario);
+    for (let partition = 0; partition < 16; partition++) {
+      scenario.name = scenario.keyIn(partition);
+      const { version } = await scenario.call(1, increment);
+      if (partition === 15) versions.push(version!);
+    }
+    expect(writes.filter((one) => one === "promises")).toHaveLength(1);
+  }
+  expect(versions[1]! > versions[0]!).toBe(true);
+});
+
+test("a sole member uses a reserved ballot for only one term", async () => {
+  const scenario = await startSole();
+  const first = await scenario.call(1, set(1));
+  scenario.cluster.setSyncDelay(1, 8_000);
+  await scenario.call(1, set(2), 500);
+  scenario.cluster.setSyncDelay(1, 0);
+  await scenario.cluster.run(10_000);
+  const last = await scenario.call(1, set(3));
+  expect(last.version! > first.version!).toBe(true);
+  expect(await scenario.call(1, get)).toMatchObject({ result: 3 });
+});
