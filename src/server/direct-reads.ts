@@ -2,6 +2,7 @@
  * Answers the gets of an opener in this thread at once, while the node is a sole member. Every other
  * case, including each error, is left to an ordinary request.
  */
+import { heapLimitBytes } from "../../native-free-engine/base/memory.ts";
 import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { EventLoopBudget, log2BytesPerWorkUnit } from "../../native-free-engine/online-repair.ts";
 import type { Key } from "../core/base/key.ts";
@@ -18,10 +19,17 @@ export interface DirectReadsDeps {
   read(key: Key): ResultOf<"found"> | undefined;
 }
 
+/** The memory of a result, besides its value. */
+const resultOverheadBytes = 512;
+/** The results that wait for the next turn may take this share of the heap limit. Further reads queue. */
+const heapFraction = 1 / 16;
+
 export class DirectReads {
   readonly #deps: DirectReadsDeps;
   readonly #budget: EventLoopBudget;
   #isTurnUsedUp = false;
+  #waitingBytes = 0;
+  #waitingBytesMax: number | undefined;
 
   constructor(deps: DirectReadsDeps) {
     this.#deps = deps;
@@ -38,16 +46,31 @@ export class DirectReads {
   get(key: Key): { result: ResultOf<"found">; signedContext: Uint8Array } | undefined {
     const { requests, stats, read } = this.#deps;
     const startedAt = performance.now();
-    const result = requests.isDraining ? undefined : read(key);
+    const result = requests.isDraining || this.#isFull ? undefined : read(key);
     if (result === undefined) return undefined;
     const signedContext = sealContext(requests.node, result, key, protocolVersionMax);
     const bytes = result.values[0]?.length ?? 0;
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
+    if (this.#isTurnUsedUp) this.#addWaiting(resultOverheadBytes + bytes);
     stats.record("OK", performance.now() - startedAt);
     return { result, signedContext };
   }
 
   resolve<T>(value: T): Promise<T> {
     return this.#isTurnUsedUp ? this.#budget.resolveNextTurn(value) : Promise.resolve(value);
+  }
+
+  get #isFull(): boolean {
+    if (this.#waitingBytes < 1 << 20) return false;
+    this.#waitingBytesMax ??= heapFraction * heapLimitBytes();
+    return this.#waitingBytes >= this.#waitingBytesMax;
+  }
+
+  #addWaiting(bytes: number): void {
+    if (this.#waitingBytes === 0)
+      this.#budget.onNextTurn(() => {
+        this.#waitingBytes = 0;
+      });
+    this.#waitingBytes += bytes;
   }
 }

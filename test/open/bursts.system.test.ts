@@ -85,6 +85,13 @@ test("a write succeeds after a block so long that the node has closed the connec
   expect(await run(await heldPath(), body)).toEqual([2, 1]);
 });
 
+test("a burst of reads whose values exceed the heap completes", async () => {
+  const body = `
+    await db.set("k", "v".repeat(1e6));
+    return outcomes(Array.from({ length: 300 }, () => db.get("k").then(() => {})));`;
+  expect(await run(":memory:", body, ["--max-old-space-size=128"])).toEqual(["ok"]);
+});
+
 test("a burst beyond the heap is refused in part, and the process survives", async () => {
   const body = `return outcomes(Array.from({ length: 150000 }, (_, i) => db.has("key" + i)));`;
   expect(await run(":memory:", body, ["--max-old-space-size=128"])).toEqual([
