@@ -72,7 +72,7 @@ import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { unionOf } from "./ring/check-ring.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
-import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
+import { clusterProtocolOf, isSoleMember, type RingState } from "./ring/ring-state.ts";
 import type { LocalSnapshots } from "./snapshots/local-snapshots.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
 import { Transactions } from "./transactions/transactions.ts";
@@ -135,7 +135,7 @@ export class Node implements EffectSink {
   readonly #evaluations = new NumberTable<(outcome: RedisOutcome, now: Millis) => void>();
   #lastTicket = 0;
   #maintenanceAt: Millis = 0;
-  readonly #loop = new EventLoopMonitor();
+  readonly #loop = new EventLoopMonitor(() => isSoleMember(this.#ring.state, this.#self));
   #wallOffsetMs: Millis = 0;
   readonly #liveness: Liveness;
   readonly #markers: Markers;

@@ -43,3 +43,16 @@ test("a deadline that passes during a pause expires 1 s after it", () => {
 test("a second pause does not extend a deadline again", () => {
   expect(loopAfter([0, 6_000, 6_010, 9_000], 10).hasExpired(9_000, 5_000)).toBe(true);
 });
+
+test.each([
+  [false, 7_000],
+  [true, 11_000],
+])("after a pause of 6 s, a request expires late (sole member: %s) at %d", (isSole, expiresAt) => {
+  const loop = new EventLoopMonitor(() => isSole);
+  loop.onEvent(0);
+  loop.onEvent(6_000);
+  expect([expiresAt - 1, expiresAt].map((now) => loop.hasExpired(now, 5_000))).toEqual([
+    false,
+    true,
+  ]);
+});

@@ -3,6 +3,7 @@
  * process, or one long event. A late tick can also follow a long turn of many short events.
  */
 import type { Millis } from "./ids.ts";
+import { deadlineMsDefault } from "./limits.ts";
 import { idleTickMs, pauseMsMin, peerTimeoutMs, unresponsiveMs } from "./timeouts.ts";
 
 /** A tick that is later than this indicates a busy event loop. */
@@ -27,6 +28,11 @@ export class EventLoopMonitor {
   #tickDueAt: Millis = Number.POSITIVE_INFINITY;
   #totalLateMs: Millis = 0;
   #listeningMs: Millis = 0;
+  readonly #isSoleMember: () => boolean;
+
+  constructor(isSoleMember: () => boolean = () => false) {
+    this.#isSoleMember = isSoleMember;
+  }
 
   get isBusy(): boolean {
     return this.lateMs > busyLateMs;
@@ -36,8 +42,14 @@ export class EventLoopMonitor {
     this.pauseMs = now - this.now > pauseMsMin ? now - this.now : 0;
     if (this.pauseMs > 0) this.resumedAt = now;
     if (this.pauseMs >= unresponsiveMs && Number.isFinite(this.now))
-      this.#outage = { startedAt: this.now, caughtUpAt: now + peerTimeoutMs };
+      this.#outage = { startedAt: this.now, caughtUpAt: now + this.#catchUpMs };
     this.now = now;
+  }
+
+  /** No other node can take a sole member's requests, and its local callers do not count the pause. */
+  get #catchUpMs(): Millis {
+    const lostMs = this.#isSoleMember() ? Math.min(this.pauseMs, deadlineMsDefault) : 0;
+    return Math.max(peerTimeoutMs, lostMs);
   }
 
   /** `everyMs` is the time until the next tick. */
