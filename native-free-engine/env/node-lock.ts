@@ -2,7 +2,8 @@
  * The single-writer lock of a database directory. Node has no flock(), so it takes three steps:
  *
  * 1. Take a kernel lock, which is released when the process dies. macOS and Windows can open a
- *    file exclusively. Linux has abstract sockets, which cover only one network namespace.
+ *    file exclusively. Linux has abstract sockets, which cover only one network namespace. Any
+ *    user can bind their names, so this step is skipped if an unrelated process has the name.
  * 2. On Linux, listen on a uniquely named liveness socket in the directory, then probe all others.
  *    If two processes compete, the later one always finds the other, even across containers.
  * 3. Create the LOCK file, or replace it if its holder is dead. The file identifies the holder.
@@ -10,7 +11,8 @@
  *
  * process.exit() leaves the lock files behind, as a crash does. An "exit" listener must not remove
  * them: later listeners, compaction threads and queued file operations can still write, and a
- * contender in another container treats a missing socket as a dead holder.
+ * contender in another container treats a missing socket as a dead holder. Only a caller that knows
+ * that none of these can write may call `removeLivenessSocket`.
  */
 import { randomUUID } from "node:crypto";
 import fs from "node:fs";
@@ -42,6 +44,8 @@ const pollIntervalMs = 25;
 const contenderPollsMax = 80;
 /** Age at which an empty LOCK file is stale. Release 0.1.0 briefly leaves a new LOCK file empty. */
 const emptyFileGraceMs = 1000;
+/** Stands for the process that has bound the abstract socket name without zero padding. */
+const unpaddedContender = "unpadded";
 const takeoverAttemptsMax = 8;
 const lockFileBytesMax = 4096;
 /** Size of `sun_path` on Linux. */
@@ -93,6 +97,13 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
   }
 }
 
+/** Removes this process's socket, on which `fs.cp` fails. Call only at exit, after the last write. */
+export function removeLivenessSocket(directory: string): void {
+  const record = decodeLockRecord(readLockFile(join(directory, "LOCK")) ?? "");
+  if (record?.pid === process.pid && record.pids === ownNamespaceId("pid") && record.livenessSocket)
+    fs.rmSync(join(directory, record.livenessSocket), { force: true });
+}
+
 class DirectoryLock implements DiskLock {
   /** The path as the caller gave it, for messages. */
   readonly #displayPath: string;
@@ -109,6 +120,9 @@ class DirectoryLock implements DiskLock {
   #ownRecord: LockRecord;
   /** True if this process also bound the abstract socket name without zero padding. */
   #hasUnpaddedAbstractSocket = false;
+  /** True if an unrelated process has bound a name of the abstract socket. */
+  #hasUnrelatedListener = false;
+  #descriptor: number | undefined;
   #releasePromise: Promise<void> | undefined;
 
   constructor(directory: string) {
@@ -135,6 +149,9 @@ class DirectoryLock implements DiskLock {
       this.#shortenSocketDirectory();
       await this.#bindAbstractSockets();
       await this.#createLivenessSocket();
+      // LOCK alone does not exclude a process that replaces a stale record at the same time.
+      if (this.#hasUnrelatedListener && this.#ownRecord.livenessSocket === "")
+        throw await this.#lockedError();
     } else await this.#openExclusively();
 
     const contenders = await this.#findContenders();
@@ -194,11 +211,41 @@ class DirectoryLock implements DiskLock {
    */
   async #bindAbstractSockets(): Promise<void> {
     const name = `\0everwrite:${this.#directoryId}`;
-    if (!(await this.#listen(name.padEnd(socketAddressBytes, "\0")))) return;
+    if (!(await this.#bindAbstractSocket(name.padEnd(socketAddressBytes, "\0")))) return;
     this.#ownRecord = { ...this.#ownRecord, kernelLock: ownNamespaceId("net") };
     if (Number.parseInt(process.versions.node, 10) >= 22) {
-      this.#hasUnpaddedAbstractSocket = await this.#listen(name);
+      this.#hasUnpaddedAbstractSocket = await this.#bindAbstractSocket(name);
     }
+  }
+
+  /** Returns false if sockets are not permitted, or if an unrelated process has the name. */
+  async #bindAbstractSocket(name: string): Promise<boolean> {
+    for (let poll = 0; ; poll++) {
+      const result = await this.#listen(name);
+      if (result !== "busy") return result === "listening";
+      const holder = await this.#findLiveHolder();
+      if (holder !== undefined) throw lockedError(this.#displayPath, holder);
+      if ((await this.#listeningSocketNames()).length > 0) throw await this.#lockedError();
+      // A competing process creates its files soon after it has bound the name.
+      if (poll === contenderPollsMax) break;
+      await systemClock.sleep(pollIntervalMs);
+    }
+    await this.#requireUnrelatedListener();
+    return false;
+  }
+
+  /** Throws LOCKED if the abstract socket may belong to a holder whose lock files were deleted. */
+  async #requireUnrelatedListener(): Promise<void> {
+    const record = tryOptionalCall(() => this.#readRecord());
+    // A holder in another container may share this network namespace, and has no visible process.
+    const evidence = record && (await this.#probeHolder(record));
+    const mayBeHidden =
+      record?.kernelLock === ownNamespaceId("net") &&
+      evidence?.socket !== "refused" &&
+      evidence?.process !== "dead";
+    if (mayBeHidden || hasVisibleHolder(this.#directoryId, this.#descriptor))
+      throw lockedError(this.#displayPath, undefined);
+    this.#hasUnrelatedListener = true;
   }
 
   /** Locks the directory on macOS and Windows, using an exclusive open. */
@@ -234,8 +281,8 @@ class DirectoryLock implements DiskLock {
     return descriptor;
   }
 
-  /** Listens on `path` until the lock is released. Returns false if sockets are not permitted. */
-  async #listen(path: string): Promise<boolean> {
+  /** Listens on `path` until the lock is released. */
+  async #listen(path: string): Promise<"listening" | "busy" | "unsupported"> {
     const server = net.createServer((connection) => connection.destroy()).unref();
     try {
       await new Promise<void>((resolve, reject) => {
@@ -245,20 +292,21 @@ class DirectoryLock implements DiskLock {
         server.listen({ path, exclusive: true }, resolve);
       });
     } catch (error) {
-      if (hasCode(error, "EADDRINUSE")) throw await this.#lockedError();
+      if (hasCode(error, "EADDRINUSE")) return "busy";
       rethrowIfResourceExhausted(error);
-      return false;
+      return "unsupported";
     }
     // Closing the server also removes its socket file.
     this.#cleanups.push(() => new Promise((resolve) => server.close(resolve)));
-    return true;
+    return "listening";
   }
 
   // Locking step 2: listen on a socket in the directory, and connect to other processes' sockets.
 
   /** Refers to the directory as /proc/self/fd/N, so that socket paths always fit in `sun_path`. */
   #shortenSocketDirectory(): void {
-    const path = `/proc/self/fd/${this.#open(this.#directory, fs.constants.O_RDONLY)}`;
+    this.#descriptor = this.#open(this.#directory, fs.constants.O_RDONLY);
+    const path = `/proc/self/fd/${this.#descriptor}`;
     if (tryOptionalCall(() => fs.existsSync(path))) this.#socketDirectory = path;
   }
 
@@ -271,7 +319,7 @@ class DirectoryLock implements DiskLock {
   async #createLivenessSocket(): Promise<void> {
     const name = `LOCK-${this.#ownRecord.nonce}`;
     const path = this.#socketAddress(name);
-    if (path === undefined || !(await this.#listen(path))) return;
+    if (path === undefined || (await this.#listen(path)) !== "listening") return;
     // Let other users probe the socket: connecting requires write permission.
     if (this.#isWritableByOthers) tryOptionalCall(() => fs.chmodSync(path, 0o666));
     this.#ownRecord = { ...this.#ownRecord, livenessSocket: name };
@@ -302,17 +350,23 @@ class DirectoryLock implements DiskLock {
     return names.filter((name) => name !== this.#ownRecord.livenessSocket);
   }
 
+  async #listeningSocketNames(): Promise<string[]> {
+    const names: string[] = [];
+    for (const name of this.#otherSocketNames()) {
+      if ((await this.#probeSocket(name)) === "listening") names.push(name);
+    }
+    return names;
+  }
+
   /** Returns the socket names of the other processes that hold the lock or are acquiring it. */
   async #findContenders(): Promise<string[]> {
-    const contenders: string[] = [];
-    for (const name of this.#otherSocketNames()) {
-      if ((await this.#probeSocket(name)) === "listening") contenders.push(name);
-    }
-    if (process.platform === "linux" && !this.#hasUnpaddedAbstractSocket) {
+    const contenders = await this.#listeningSocketNames();
+    const isUnpaddedKnown = this.#hasUnpaddedAbstractSocket || this.#hasUnrelatedListener;
+    if (process.platform === "linux" && !isUnpaddedKnown) {
       // Release 0.1.0 on Node 22 binds its abstract socket name without zero padding. Node 20
       // cannot bind or connect to such a name, so look for it in /proc.
       const sockets = abstractSockets("self", this.#directoryId) ?? [];
-      if (sockets.some((entry) => !entry.endsWith("@"))) contenders.push("unpadded");
+      if (sockets.some((entry) => !entry.endsWith("@"))) contenders.push(unpaddedContender);
     }
     return contenders;
   }
@@ -323,6 +377,9 @@ class DirectoryLock implements DiskLock {
     for (let poll = 0; remaining.length > 0; poll++) {
       const holder = await this.#findLiveHolder();
       if (holder !== undefined || poll === contenderPollsMax) {
+        const hasOnlyName = remaining.every((name) => name === unpaddedContender);
+        if (holder === undefined && hasOnlyName && this.#ownRecord.livenessSocket !== "")
+          return this.#requireUnrelatedListener();
         throw lockedError(this.#displayPath, holder);
       }
       await systemClock.sleep(pollIntervalMs);
@@ -599,6 +656,26 @@ function containerLiveness(innerPid: number, directoryId: string): Liveness {
     if (sockets?.some((entry) => !ownSockets.includes(entry))) return "alive";
   }
   return "dead";
+}
+
+/** True if a process in /proc has both the directory's abstract socket and the directory open. */
+function hasVisibleHolder(directoryId: string, ownDescriptor: number | undefined): boolean {
+  const entries = abstractSockets("self", directoryId) ?? [];
+  const sockets = entries.map((entry) => `socket:[${Number.parseInt(entry, 10)}]`);
+  const ownPid = tryOptionalCall(() => fs.readlinkSync("/proc/self"));
+  const pids = tryOptionalCall(() => fs.readdirSync("/proc")) ?? [];
+  return pids
+    .filter((name) => /^\d+$/.test(name))
+    .some((pid) => {
+      const paths = (tryOptionalCall(() => fs.readdirSync(`/proc/${pid}/fd`)) ?? [])
+        .filter((descriptor) => pid !== ownPid || Number(descriptor) !== ownDescriptor)
+        .map((descriptor) => `/proc/${pid}/fd/${descriptor}`);
+      return (
+        paths.some((path) =>
+          sockets.includes(tryOptionalCall(() => fs.readlinkSync(path)) ?? ""),
+        ) && paths.some((path) => tryOptionalCall(() => fileIdSync(path)) === directoryId)
+      );
+    });
 }
 
 /**

@@ -6,6 +6,7 @@ import { spawn } from "node:child_process";
 import cluster from "node:cluster";
 import { once } from "node:events";
 import fs from "node:fs";
+import net from "node:net";
 import os from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -202,6 +203,27 @@ describe.runIf(isLinux)("takeover", () => {
     const descriptor = fs.openSync(directory, flag);
     await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
     fs.closeSync(descriptor);
+  });
+});
+
+describe.runIf(isLinux)("the name of the abstract socket", () => {
+  test("an unrelated listener does not block the lock, which still excludes others", async () => {
+    const { dev, ino } = fs.statSync(directory, { bigint: true });
+    const listener = net.createServer().listen(`\0everwrite:${dev}:${ino}`.padEnd(108, "\0"));
+    cleanups.push(() => listener.close());
+    await once(listener, "listening");
+    const lock = await lockDirectory(directory);
+    cleanups.push(() => lock.release());
+    expect(await start().open()).toBe("LOCKED");
+    await new Promise((resolve) => listener.close(resolve));
+    expect(await start().open()).toBe("LOCKED");
+  });
+
+  test("a holder whose lock files were deleted still excludes others", async () => {
+    const lock = await lockDirectory(directory);
+    cleanups.push(() => lock.release());
+    for (const name of fs.readdirSync(directory)) fs.rmSync(join(directory, name));
+    expect(await start().open()).toBe("LOCKED");
   });
 });
 
