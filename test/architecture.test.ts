@@ -67,6 +67,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/server/storage/read-only-directory.ts",
     "src/server/storage/restore-staging.ts",
     "src/directory-holder.ts",
+    "src/open/blocked-parent.ts",
     "src/volumes.ts",
   ],
   "csv-parse": ["bin/import/table-rows.ts"],
@@ -108,9 +109,9 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   },
   // Checkpoints and restores reuse the engine's directory lock and its portable sync and rename.
   {
-    files: /^src\/server\/storage\/(restore-staging|checkpoint-files)\.ts$/,
+    files: /^src\/server\/storage\/(restore-staging|checkpoint-files|private-directory)\.ts$/,
     mayImport:
-      /^(src\/|native-free-engine\/((errors|env\/node-disk|recovery\/own-files)\.ts|base\/))/,
+      /^(src\/|native-free-engine\/((errors|env\/(node-disk|platform)|recovery\/own-files)\.ts|base\/))/,
   },
   {
     files: /^src\/busy-files\.ts$/,

@@ -6,7 +6,7 @@ import {
 } from "../../native-free-engine/base/absolute-path.ts";
 import { PrivateView, syncTimesOf } from "../../native-free-engine/online-repair.ts";
 import { retryFileCall } from "../busy-files.ts";
-import type { ClusterError } from "../errors.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
 import { type PathSetting, pathSettings } from "../node-settings.ts";
 import { Healer } from "../store/healing/healer.ts";
 import { type Address, formatAddress, isWildcard, parseAddress } from "../transport/address.ts";
@@ -122,7 +122,9 @@ async function start(
     // Listen before joining, because members connect as soon as they learn of this node.
     const httpDeps = { settings, auth, requests, monitor, listeners, advertisedName };
     const mainPort = hasPort ? await import("./main-port.ts") : undefined;
-    const listener = await mainPort?.listenOnMainPort(bindAddress, httpDeps);
+    const listener = await mainPort?.listenOnMainPort(bindAddress, httpDeps).catch((error) => {
+      throw withPortReuse(error, settings, bindAddress);
+    });
     const scripts = new ScriptThreads(log);
     openResources.push(scripts);
     const scriptCache = new ScriptCache();
@@ -207,4 +209,12 @@ function addressToListenOn(settings: Settings, saved: string | undefined): Addre
   const useConfiguredPort =
     address.port !== 0 || settings.advertise !== undefined || previous === undefined;
   return useConfiguredPort ? address : { host: address.host, port: previous.port };
+}
+
+function withPortReuse(error: unknown, { listen, data }: Settings, { port }: Address): unknown {
+  const isReused = port !== 0 && parseAddress(listen ?? "")?.port === 0;
+  if (!isClusterError(error, "ADDRESS_UNAVAILABLE") || !isReused) return error;
+  const reason = `port 0 reuses port ${port}, which the node in ${data} had last`;
+  const message = `${error.message}; ${reason}; free that port, or set another explicitly`;
+  return new ClusterError(error.code, message, { cause: error.cause });
 }

@@ -161,7 +161,7 @@ describe("serve startup errors", () => {
     expect(await startupError(["--data", path, ...listen])).toMatchObject(invalid);
     const shared = join(scratch(), "shared");
     mkdirSync(shared);
-    writeFileSync(join(shared, "something"), "");
+    writeFileSync(join(shared, "CURRENT"), "");
     chmodSync(shared, 0o777);
     expect(await startupError(["--data", shared, ...listen])).toMatchObject({
       exit: 2,

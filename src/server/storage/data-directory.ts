@@ -1,6 +1,7 @@
 /** Opens the storage engine in a node's data directory and reads the node's identity. */
 
 import { openFileLimit } from "../../../native-free-engine/base/open-file-limit.ts";
+import { warnOnce } from "../../../native-free-engine/base/warnings.ts";
 import { selfLockRemedy } from "../../../native-free-engine/errors.ts";
 import {
   type Engine,
@@ -23,7 +24,7 @@ import {
 import type { Settings } from "../config/config.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import { cacheBudget, descriptorBudget } from "../resource-limits.ts";
-import { prepareDirectory } from "./private-directory.ts";
+import { isOpenToGroup, prepareDirectory } from "./private-directory.ts";
 import { findReadableDatabase } from "./read-only-directory.ts";
 import { hasUnfinishedRestore } from "./restore-staging.ts";
 
@@ -76,7 +77,8 @@ export async function openNodeEngine(
     const message = `the open-file limit is ${openFilesMax}; ${remedy}`;
     throw new ClusterError("RESOURCE_EXHAUSTED", message);
   }
-  const directory = local === "memory" ? settings.data : await prepareData(settings.data, view);
+  const directory =
+    local === "memory" ? settings.data : await prepareData(settings.data, view, local);
   const { memtableBytes, durability } = settings;
   const cache =
     local && settings.cacheBytes === undefined ? undefined : cacheBudget(settings.cacheBytes);
@@ -115,7 +117,12 @@ export async function openNodeEngine(
 }
 
 /** Returns the directory for the database. */
-async function prepareData(data: string, view: PrivateView | undefined): Promise<string> {
+async function prepareData(
+  data: string,
+  view: PrivateView | undefined,
+  local: "directory" | undefined,
+): Promise<string> {
+  const wasOpenToGroup = local !== undefined && isOpenToGroup(data);
   let directory: string;
   try {
     directory = view ? findReadableDatabase(data) : prepareDirectory(data);
@@ -123,6 +130,10 @@ async function prepareData(data: string, view: PrivateView | undefined): Promise
     // An engine's directory is seldom private, but a chmod would not help.
     if (isClusterError(error, "INSECURE_PERMISSIONS")) await refuseEngineDirectory(data);
     throw error;
+  }
+  if (wasOpenToGroup && !isOpenToGroup(data)) {
+    const change = `the database in ${directory} was accessible to its group, and now has mode 0700`;
+    warnOnce("EVERWRITE_DIRECTORY_MODE", `${change}; run all its processes as one user`);
   }
   if (!hasUnfinishedRestore(directory)) return directory;
   const message = `a restore into ${data} has not finished; run "kvctl restore" again`;

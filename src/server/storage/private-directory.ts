@@ -1,14 +1,16 @@
 /**
  * Keeps a node's database, which contains cluster secrets, in a directory with mode 0700. That is
- * the data directory if the node can change its mode, and otherwise a subdirectory.
+ * the data directory if it is private or the node may change its mode, and otherwise a subdirectory.
  */
 
-import { accessSync, chmodSync, constants, lstatSync, statSync } from "node:fs";
+import { accessSync, chmodSync, constants, existsSync, lstatSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { parseFileName } from "../../../native-free-engine/base/file-names.ts";
+import { currentFileName } from "../../../native-free-engine/base/file-names.ts";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
+import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { hasUnixModes } from "../../../native-free-engine/env/platform.ts";
+import { listOwnFiles } from "../../../native-free-engine/recovery/own-files.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import {
   checkpointsDirectoryName,
@@ -17,6 +19,9 @@ import {
   isVolumeRoot,
   privateDirectoryName,
 } from "../../volumes.ts";
+
+/** The subdirectory in which a restore builds the database. */
+export const stagingName = "restore.partial";
 
 const groupAndWorldAccess = 0o077;
 const worldAccess = 0o007;
@@ -31,11 +36,17 @@ export function prepareDirectory(data: string): string {
     makeDirectory(data, 0o700);
     if (!hasUnixModes()) return findDatabaseDirectory(data);
     const directory = choosePrivateDirectory(data);
-    accessSync(directory, constants.W_OK);
+    requireWritable(directory);
     return directory;
   } catch (cause) {
     throw cause instanceof ClusterError ? cause : unusableDirectory(data, cause);
   }
+}
+
+/** True if `data` has a database whose directory is setgid and group-writable. */
+export function isOpenToGroup(data: string): boolean {
+  const directory = findDatabaseDirectory(data);
+  return existsSync(join(directory, currentFileName)) && hasFsGroupMode(directory);
 }
 
 /** Wraps a file system error as DATA_DIR_INVALID. */
@@ -46,16 +57,39 @@ export function unusableDirectory(data: string, cause: unknown): ClusterError {
   return new ClusterError("DATA_DIR_INVALID", problem + (isDenied ? advice : ""), { cause });
 }
 
+function requireWritable(directory: string): void {
+  try {
+    accessSync(directory, constants.W_OK);
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code !== "EACCES") throw cause;
+    const { uid } = statSync(directory);
+    if (uid === process.geteuid?.() || hasModeBits(directory, groupAndWorldAccess)) throw cause;
+    const problem = `cannot use ${directory} (EACCES): it is private to user ${uid}`;
+    const remedy = "run as that user, or change the owner with chown or Kubernetes' fsGroup";
+    throw new ClusterError("DATA_DIR_INVALID", `${problem}; ${remedy}`, { cause });
+  }
+}
+
 function choosePrivateDirectory(data: string): string {
   if (findDatabaseDirectory(data) !== data) return prepareSubdirectory(data);
   if (!hasModeBits(data, groupAndWorldAccess)) return data;
-  const entries = listUserEntries(data).filter((name) => name !== checkpointsDirectoryName);
-  if (entries.length === 0) return tryMakePrivate(data) ? data : prepareSubdirectory(data);
-  // Only correct a mode that each mount can reset. Elsewhere the operator runs chmod once.
-  if (!isVolumeRoot(data) && !hasFsGroupMode(data)) throw insecureDirectory(data);
-  const hasDatabase = entries.some((name) => parseFileName(name).kind !== "other");
-  // Keep the mode of a directory with only unrelated files, because other users may need them.
-  return hasDatabase ? requirePrivate(data) : prepareSubdirectory(data);
+  const entries = listUserEntries(data);
+  const hasDatabase =
+    entries.includes(currentFileName) ||
+    entries.includes(stagingName) ||
+    listOwnFiles(nodeDisk(), data).length > 0;
+  // A concurrent start makes the directory private before it creates a file, such as its lock.
+  if (!hasModeBits(data, groupAndWorldAccess)) return data;
+  const isVolume = isVolumeRoot(data);
+  if (hasDatabase) {
+    // Only correct a mode that each mount can reset. Elsewhere the operator runs chmod once.
+    if (!isVolume && !hasFsGroupMode(data)) throw insecureDirectory(data);
+    return requirePrivate(data);
+  }
+  // Keep the mode of a group's directory and of one with unrelated files, which other users may need.
+  const isEmpty = entries.every((name) => isVolume && name === checkpointsDirectoryName);
+  const mayChangeMode = isEmpty && (isVolume || !hasFsGroupMode(data));
+  return mayChangeMode && tryMakePrivate(data) ? data : prepareSubdirectory(data);
 }
 
 function prepareSubdirectory(data: string): string {
@@ -98,6 +132,6 @@ function insecureDirectory(path: string): ClusterError {
   const user = process.geteuid?.();
   const octal = (mode & 0o7777).toString(8).padStart(4, "0");
   const chown = uid === user ? "" : `chown -R ${user} ${path} && `;
-  const problem = `${path} is mode ${octal}, but contains cluster secrets`;
+  const problem = `${path} is mode ${octal}, but contains a database and its secrets`;
   return new ClusterError("INSECURE_PERMISSIONS", `${problem}; run "${chown}chmod 700 ${path}"`);
 }

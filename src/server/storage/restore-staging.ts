@@ -15,9 +15,8 @@ import { listOwnFiles } from "../../../native-free-engine/recovery/own-files.ts"
 import { retryFileCall } from "../../busy-files.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { checkpointsDirectoryName, findDatabaseDirectory } from "../../volumes.ts";
-import { prepareDirectory, unusableDirectory } from "./private-directory.ts";
+import { prepareDirectory, stagingName, unusableDirectory } from "./private-directory.ts";
 
-const stagingName = "restore.partial";
 const disk = nodeDisk();
 
 /** Matches LOCK and the sockets and temporary files that accompany it. */
