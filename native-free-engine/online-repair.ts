@@ -1,6 +1,7 @@
 /** Entry point for cluster nodes, which repair damaged tables online. Not part of the public API. */
 export { isDiskFullError } from "./env/disk-space.ts";
 export { EventLoopBudget, log2BytesPerWorkUnit } from "./env/event-loop-budget.ts";
+export { removeLockSocketAtExit } from "./env/node-disk.ts";
 export { openLocalEngine, openVolatileEngine } from "./open-local.ts";
 export { PrivateView } from "./open-private.ts";
 export { getDirect } from "./read/direct-get.ts";

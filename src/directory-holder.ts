@@ -5,10 +5,15 @@
 import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, isAbsolute, join } from "node:path";
+import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import { fileIdSync } from "../native-free-engine/base/file-id.ts";
-import { currentFileName } from "../native-free-engine/base/file-names.ts";
-import { hasNamedPipes, hasProcDescriptors } from "../native-free-engine/env/platform.ts";
+import { currentFileName, lockFileName } from "../native-free-engine/base/file-names.ts";
+import { dateNow } from "../native-free-engine/base/real-timers.ts";
+import {
+  canWatchSockets,
+  hasNamedPipes,
+  hasProcDescriptors,
+} from "../native-free-engine/env/platform.ts";
 import { parseBoundedJson } from "./core/base/json-limits.ts";
 
 export interface HolderRecord {
@@ -30,6 +35,7 @@ export interface SocketPath {
 
 const recordName = "LOCK-holder";
 const holderFilePattern = /^LOCK-holder(\.\w+\.socket)?$/;
+const temporarySocketPattern = /^everwrite-[\da-f]{24}$/;
 /** `sun_path` has 104 bytes on macOS and 108 on Linux, including the final zero. */
 const socketPathBytesMax = 103;
 
@@ -70,6 +76,54 @@ export function readHolderRecord(directory: string): HolderRecord | undefined {
   }
 }
 
+/** Returns the error of reading a record that exists, such as EACCES. */
+export function holderRecordError(directory: string): NodeJS.ErrnoException | undefined {
+  try {
+    fs.closeSync(fs.openSync(join(directory, recordName), "r"));
+    return undefined;
+  } catch (error) {
+    const failure = error as NodeJS.ErrnoException;
+    return failure.code === "ENOENT" ? undefined : failure;
+  }
+}
+
+/** True if the record or the socket of a holder was deleted, and the directory is still its own. */
+export function hasLostHolderFiles(directory: string, record: HolderRecord): boolean {
+  const { socket, directoryId } = record;
+  const paths = [
+    join(directory, recordName),
+    ...(hasNamedPipes() ? [] : [resolve(directory, socket)]),
+  ];
+  if (paths.every((path) => fs.existsSync(path))) return false;
+  return hasDatabase(directory) && attempt(() => fileIdSync(directory)) === directoryId;
+}
+
+/** Describes the LOCK file. A starting holder keeps changing its `stamp` (`touchLockFile`). */
+export function lockFileOf(directory: string): { uid: number; stamp: string } | undefined {
+  const stats = attempt(() => fs.statSync(join(directory, lockFileName)));
+  return stats && { uid: stats.uid, stamp: `${stats.ino} ${stats.mtimeMs}` };
+}
+
+/** Updates the time of the LOCK file if this process has taken the lock since `sinceMs`. */
+export function touchLockFile(directory: string, sinceMs: number): boolean {
+  const path = join(directory, lockFileName);
+  const record = attempt(
+    () => parseBoundedJson(fs.readFileSync(path, "utf8")) as { pid: number; since: number },
+  );
+  if (record?.pid !== process.pid || record.since < sinceMs) return false;
+  const seconds = dateNow() / 1000;
+  attempt(() => fs.utimesSync(path, seconds, seconds));
+  return true;
+}
+
+function attempt<T>(call: () => T): T | undefined {
+  try {
+    return call();
+  } catch {
+    return undefined;
+  }
+}
+
 /** Call only with the directory's lock. */
 export function writeHolderRecord(directory: string, record: HolderRecord): void {
   fs.writeFileSync(join(directory, recordName), JSON.stringify(record), {
@@ -80,6 +134,9 @@ export function writeHolderRecord(directory: string, record: HolderRecord): void
 
 /** Removes the files of this holder or of a killed one. Call only with the directory's lock. */
 export function removeHolderFiles(directory: string): void {
+  const socket = readHolderRecord(directory)?.socket ?? "";
+  if (!hasNamedPipes() && isAbsolute(socket) && temporarySocketPattern.test(basename(socket)))
+    attempt(() => fs.lstatSync(socket).isSocket() && fs.unlinkSync(socket));
   for (const name of fs.readdirSync(directory))
     if (holderFilePattern.test(name)) fs.rmSync(join(directory, name), { force: true });
 }
@@ -93,7 +150,8 @@ export function socketCandidates(): string[] {
   if (hasNamedPipes()) return [`\\\\.\\pipe\\${name}`];
   // Closing a socket deletes its path, which may by then be in a new directory with another holder.
   const socketName = `${recordName}.${randomBytes(3).toString("hex")}.socket`;
-  return [socketName, join(tmpdir(), name), join("/tmp", name)];
+  const preferred = [socketName, join(tmpdir(), name)];
+  return [...(canWatchSockets() ? preferred : preferred.reverse()), join("/tmp", name)];
 }
 
 /** Throws if the path is too long, because Node would truncate it. */

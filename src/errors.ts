@@ -58,6 +58,14 @@ export function messageOf(error: unknown): string {
   return error.message;
 }
 
+/** Replaces the message of a new error, also in its stack. */
+export function withMessage<E extends Error>(error: E, message: string): E {
+  if (message === error.message) return error;
+  if (error.stack !== undefined) error.stack = error.stack.replace(error.message, () => message);
+  error.message = message;
+  return error;
+}
+
 export function invalidArgument(message: string): ClusterError {
   return new ClusterError("INVALID_ARGUMENT", message);
 }

@@ -11,6 +11,8 @@ export const checkpointsDirectoryName = "checkpoints";
 
 const setgid = 0o2000;
 const groupWrite = 0o020;
+const groupAccess = 0o070;
+const worldWrite = 0o002;
 const worldAccess = 0o007;
 
 /** Returns the directory that holds the database files of the data directory `data`. */
@@ -33,6 +35,18 @@ export function isWritable(data: string): boolean {
   } catch (error) {
     return !["EROFS", "EACCES", "EPERM"].includes((error as NodeJS.ErrnoException).code ?? "");
   }
+}
+
+/**
+ * What other users can do in a database's directory. They control it if they can write to it, or if
+ * one of them owns it and has opened it to the rest.
+ */
+export function accessOfOthers(directory: string): "none" | "read" | "control" {
+  const { mode, uid } = statSync(directory);
+  if (!hasUnixModes() || (mode & (groupAccess | worldAccess)) === 0) return "none";
+  return uid === process.geteuid?.() && (mode & (groupWrite | worldWrite)) === 0
+    ? "read"
+    : "control";
 }
 
 export function isVolumeRoot(directory: string): boolean {

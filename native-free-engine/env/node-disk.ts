@@ -14,13 +14,16 @@ import { listUserEntries } from "../base/volume-entries.ts";
 import { hasCode, isTransientError } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { readFreeBytes } from "./free-space.ts";
-import { lockDirectory } from "./node-lock.ts";
+import { lockDirectory, removeLivenessSocket } from "./node-lock.ts";
 import { retryWhileBusy } from "./retries.ts";
 import { systemClock } from "./system-clock.ts";
 
 const flags: Record<OpenMode, string> = { read: "r", create: "wx+", reuse: "r+" };
 const fileMode = 0o644;
 const isWindows = process.platform === "win32";
+
+/** The writes in the thread pool, which can still reach a file while the process exits. */
+let pendingWriteCount = 0;
 
 const asyncUnlink = promisify(fs.unlink);
 const asyncOpen = promisify(fs.open);
@@ -128,9 +131,14 @@ class NodeFile implements DiskFile {
   }
 
   async write(source: Uint8Array, at: number, length: number, position: number): Promise<number> {
-    return this.#runAsyncCall<number>("write", (descriptor, done) => {
-      fs.write(descriptor, source, at, length, position, done);
-    });
+    pendingWriteCount += 1;
+    try {
+      return await this.#runAsyncCall<number>("write", (descriptor, done) => {
+        fs.write(descriptor, source, at, length, position, done);
+      });
+    } finally {
+      pendingWriteCount -= 1;
+    }
   }
 
   syncSync(): void {
@@ -308,4 +316,9 @@ async function syncDirectory(directory: string): Promise<void> {
 /** Some network and FUSE file systems do not support fsync on directories. */
 function isSyncUnsupportedError(error: unknown): boolean {
   return hasCode(error, "EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENOSYS");
+}
+
+/** Removes the socket of this process's lock, unless a write is pending. Call only at exit. */
+export function removeLockSocketAtExit(directory: string): void {
+  if (pendingWriteCount === 0) removeLivenessSocket(directory);
 }

@@ -11,6 +11,11 @@ export function hasNamedPipes(): boolean {
   return process.platform === "win32";
 }
 
+/** False on macOS, where `fs.watch` of a socket throws, which ends file watchers such as nodemon. */
+export function canWatchSockets(): boolean {
+  return process.platform !== "darwin";
+}
+
 /** True on Linux, where /proc/self/fd gives an open directory a short path. */
 export function hasProcDescriptors(): boolean {
   return process.platform === "linux";

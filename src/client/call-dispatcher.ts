@@ -9,7 +9,7 @@ import { type Failed, lockTimeoutProblem } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { silentMsMax } from "../core/base/timeouts.ts";
 import { type Command, isWrite, resultBytesOf } from "../core/commands.ts";
-import { type ClusterCode, ClusterError } from "../errors.ts";
+import { type ClusterCode, ClusterError, withMessage } from "../errors.ts";
 import { AbandonedTransactions } from "./abandoned-transactions.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
@@ -82,6 +82,7 @@ export class CallDispatcher {
     onDelayed: (call, attempt, now) => this.#onDelayed(call, attempt, now),
   };
   #nextCheckAt = 0;
+  #startProgressAt: number | undefined;
   #isDispatchScheduled = false;
   #isClosed = false;
 
@@ -92,6 +93,7 @@ export class CallDispatcher {
   }) {
     this.#outageRetries = options.outageRetries;
     this.#connections = options.connections;
+    this.#startProgressAt = options.connections.startProgressAt;
     this.clock.onTick((now) => this.#onTick(now));
     this.#hedging = new Hedging(options.connections, options.hedge);
   }
@@ -138,8 +140,10 @@ export class CallDispatcher {
   /** Explains the timeout of a call that has sent nothing. */
   describeWait({ timeoutMs }: Deadline): { code: ClusterCode; message: string } {
     const { code, message } = describeWait(timeoutMs, this.#connections.describeFailures());
-    const holder = this.#connections.describeHolder?.();
-    return { code, message: holder === undefined ? message : `${message}; ${holder}` };
+    return {
+      code,
+      message: this.#connections.explain?.({ code, message, applied: "no" }) ?? message,
+    };
   }
 
   close(): void {
@@ -344,7 +348,7 @@ export class CallDispatcher {
   }
 
   #fail(call: Call, error: ClusterError): void {
-    if (this.#finish(call)) call.reject(error);
+    if (this.#finish(call)) call.reject(this.#explained(error));
   }
 
   /** Like `fail`, but a transaction that was sent stays pending until its node has ended it. */
@@ -352,7 +356,7 @@ export class CallDispatcher {
     if (this.#abandoned.add(call)) {
       // This also prevents further attempts.
       call.mayBeApplied = true;
-      call.reject(error);
+      call.reject(this.#explained(error));
     } else this.#fail(call, error);
   }
 
@@ -389,6 +393,7 @@ export class CallDispatcher {
 
   #onTick(now: number): void {
     this.#hedging.budget.recordRead();
+    this.#recordStartProgress(now);
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = now + Math.min(checkIntervalMsMax, this.#calls.length / checkedCallsPerMs);
     for (const call of [...this.#calls]) {
@@ -409,6 +414,16 @@ export class CallDispatcher {
       this.#tryDispatch(call, now);
     }
     this.dispatchWaiting();
+  }
+
+  /** Calls keep their default timeout while the node of a local database is starting. */
+  #recordStartProgress(now: number): void {
+    const { startProgressAt } = this.#connections;
+    if (startProgressAt === this.#startProgressAt) return;
+    this.#startProgressAt = startProgressAt;
+    const time = this.clock.timeAt(now);
+    for (const lane of this.progress) lane.servedAt = time;
+    for (const { request } of this.#calls) request.deadline.restart(time);
   }
 
   /** Returns true if the call waits for a silent node, and can neither fail over nor wait longer. */
@@ -457,10 +472,11 @@ export class CallDispatcher {
       const problem = "an aborted transaction of this client may still write the same key";
       return new ClusterError("OVERLOADED", `${problem}; retry, or raise timeoutMs`);
     }
-    const error = callTimeoutError(call, this.#connections.describeFailures());
-    const holder = this.#connections.describeHolder?.();
-    if (holder === undefined) return error;
-    return new ClusterError(error.code, `${error.message}; ${holder}`, { applied: error.applied });
+    return callTimeoutError(call, this.#connections.describeFailures());
+  }
+
+  #explained(error: ClusterError): ClusterError {
+    return withMessage(error, this.#connections.explain?.(error) ?? error.message);
   }
 }
 

@@ -72,8 +72,10 @@ export interface ConnectionSource {
   isSuspect?(connection: NodeConnection): boolean;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
-  /** Names the process that runs a shared directory's node. */
-  describeHolder?(): string | undefined;
+  /** Gives the message for a failure, which differs for a local database. */
+  explain?(error: Pick<ClusterError, "code" | "message" | "applied">): string;
+  /** When the starting node of a local database last made progress. */
+  readonly startProgressAt?: number | undefined;
 }
 
 export interface ConnectFailure {

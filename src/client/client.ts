@@ -121,6 +121,8 @@ export async function openClient(
 
 /** How long `connect` waits for the requested data centre before accepting another. */
 const dcWaitMs = 1_000;
+/** The timers into which a local database divides the default timeout of its first connection. */
+const readySteps = 50;
 
 /** Implements `Client`: key operations on the default bucket, plus bucket and admin commands. */
 class ClusterClient
@@ -132,6 +134,7 @@ class ClusterClient
   readonly #pool: ConnectionPool;
   readonly #deps: UpdateDeps;
   readonly #local: LocalDatabase | undefined;
+  readonly #hasDefaultTimeout: boolean;
   readonly #changeListeners = new Set<() => void>();
 
   constructor(
@@ -174,6 +177,7 @@ class ClusterClient
     this.#pool = pool;
     this.#deps = deps;
     this.#local = local;
+    this.#hasDefaultTimeout = options.timeoutMs === undefined;
   }
 
   static checkCalls(client: ClusterClient, check: (spec: CallSpec) => void): void {
@@ -211,7 +215,12 @@ class ClusterClient
         waitsForPausedNodes &&
         performance.now() - startedAt > 0.9 * handshakeMsMax &&
         this.#pool.describeFailures()?.isPermanent !== true;
-      const timer = setTimeout(() => settle(this.#connectError()), this.#deps.timeoutMs);
+      // Each step counts once, however long this process is blocked or waits for a core in it.
+      let stepsLeft = this.#local !== undefined && this.#hasDefaultTimeout ? readySteps : 1;
+      const timer = setTimeout(() => {
+        if (--stepsLeft > 0) timer.refresh();
+        else settle(this.#connectError());
+      }, this.#deps.timeoutMs / stepsLeft);
       const waitMs = Math.min(dcWaitMs, this.#deps.timeoutMs / 2);
       const dcTimer = setTimeout(() => {
         isWaitingForDc = false;
@@ -308,7 +317,8 @@ class ClusterClient
     const { code = "NO_ENDPOINT", reason = "no node sent the ring" } =
       this.#pool.describeFailures() ?? {};
     const problem = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
-    return new ClusterError(code, `${problem}: ${this.#pool.describeHolder() ?? reason}`);
+    const message = `${problem}: ${reason}`;
+    return new ClusterError(code, this.#pool.explain({ code, message, applied: "no" }));
   }
 }
 

@@ -66,6 +66,8 @@ const bufferedBytesMax = 8 << 20;
 const latencyHalfLifeMs = 1_000;
 /** A silent node is pinged once, because it answers whenever it resumes. */
 const pingAfterMs = 300;
+/** A busy local connection skips the check for a closed peer, which costs a system call. */
+const peerCheckAfterMs = 1;
 
 export class Connection {
   readonly address: string;
@@ -277,7 +279,10 @@ export class Connection {
   /** A node closes the connection of a stalled client. A write sent on it would have an unknown outcome. */
   #flushIfOpen(): void {
     if (this.#awaitsRing) return;
-    const stallCount = this.#deps.keepAlive.stallCount(performance.now());
+    const now = performance.now();
+    // The holder may have exited during the caller's synchronous work. Unsent requests are retried.
+    if (now - this.lastReceivedAt > peerCheckAfterMs && this.#socket.isPeerClosed?.()) return;
+    const stallCount = this.#deps.keepAlive.stallCount(now);
     if (stallCount === this.#stallCount || !this.#hasRing) this.#flush();
     else {
       this.#stallCount = stallCount;

@@ -20,6 +20,7 @@ import type { ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts
 import { ClockCheck } from "./clock-check.ts";
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
+import { localMessageOf } from "./local-errors.ts";
 import { DataCentreSelector } from "./node-ranking.ts";
 import { type RoutedEndpoint, type RoutedRequest, Router } from "./router.ts";
 import type { Transport } from "./transport.ts";
@@ -41,6 +42,7 @@ const permanentErrorCodes: readonly ClusterCode[] = [
   // Only for a local database.
   "DATA_DIR_INVALID",
   "CONFIG_INVALID",
+  "INSECURE_PERMISSIONS",
 ];
 
 interface EndpointState extends RoutedEndpoint {
@@ -81,6 +83,8 @@ export class ConnectionPool implements ConnectionSource {
   #ring: RingState | undefined;
   /** The ring's members, except nodes that have left the cluster. */
   #members: readonly Member[] = [];
+  /** Why the last attempt to reach or start the node of a local database failed. */
+  #openFailure: string | undefined;
   #isClosed = false;
   #hasSeenRollback = false;
 
@@ -121,8 +125,19 @@ export class ConnectionPool implements ConnectionSource {
     return this.#router.isSuspect(connection);
   }
 
-  describeHolder(): string | undefined {
-    return this.#options.transport?.local?.describeHolder();
+  get startProgressAt(): number | undefined {
+    return this.#options.transport?.local?.startProgressAt;
+  }
+
+  explain(error: Pick<ClusterError, "code" | "message" | "applied">): string {
+    const local = this.#options.transport?.local;
+    if (local === undefined) return error.message;
+    return localMessageOf(error, {
+      name: this.#options.endpoints[0]!,
+      holderPid: local.holderPid,
+      openFailure: this.#openFailure,
+      hasPeers: this.#members.length > 1,
+    });
   }
 
   describeFailures(): ConnectFailure | undefined {
@@ -209,11 +224,13 @@ export class ConnectionPool implements ConnectionSource {
     credentials().then(
       (loaded) => {
         endpoint.isLoadingCredentials = false;
+        this.#openFailure = undefined;
         if (!this.#isClosed && this.#endpoints.get(address) === endpoint)
           this.#connect(endpoint, loaded);
       },
       ({ message, code }: ClusterError) => {
         endpoint.isLoadingCredentials = false;
+        this.#openFailure = message;
         this.#onClose(endpoint, `${address}: ${message}`, code);
       },
     );

@@ -27,8 +27,10 @@ export interface LocalDatabase {
    * reconnects only for a call or a watch. Rejects with a `ClusterError`.
    */
   prepare(ring: RingState | undefined): Promise<void>;
-  /** Names the other process that runs the node, for the message of a timeout. */
-  describeHolder(): string | undefined;
+  /** The other process that runs the node. */
+  readonly holderPid?: number | undefined;
+  /** When a starting holder last made progress, on the `performance.now()` clock. */
+  readonly startProgressAt?: number;
   /** Calls `send` once the node has every write that precedes the request. Default: at once. */
   runRequest?<T>(send: () => Promise<T>): Promise<T>;
   /** The wall clock by which values expire. Default: the real one. */

@@ -1,17 +1,22 @@
 /** Implements `Database`: passes each call to a bucket, and lets `close` wait for the pending ones. */
 import type { Client, WriteResult } from "../client/api.ts";
 import { waitForCalls } from "../client/client.ts";
+import { rethrowWithLocalOptions } from "../client/local-errors.ts";
 import { ClusterError } from "../errors.ts";
 import type { Database } from "./api.ts";
 
 type Call = Exclude<keyof Database, "client" | "close" | "scan" | "keys" | "watch" | symbol>;
 type Method = (...args: unknown[]) => Promise<unknown>;
 
-export function databaseOf(client: Client, name: string): Database {
+export function databaseOf(client: Client, name: string, isLocal: boolean): Database {
   const bucket = client.bucket(name, { consistent: true });
   let closing: Promise<void> | undefined;
-  const forward = (call: Call, finish?: (results: WriteResult[]) => WriteResult[]): Method => {
+  const bound = (call: Call | "scan" | "keys" | "watch"): ((...args: unknown[]) => unknown) => {
     const method = (bucket[call] as Method).bind(bucket);
+    return isLocal ? withLocalOptions(method) : method;
+  };
+  const forward = (call: Call, finish?: (results: WriteResult[]) => WriteResult[]): Method => {
+    const method = bound(call) as Method;
     return (...args) => {
       if (closing !== undefined)
         return Promise.reject(new ClusterError("CLOSED", "the database was closed"));
@@ -43,15 +48,28 @@ export function databaseOf(client: Client, name: string): Database {
   };
   const database = {
     ...calls,
-    scan: bucket.scan.bind(bucket),
-    keys: bucket.keys.bind(bucket),
-    watch: bucket.watch.bind(bucket),
+    scan: bound("scan"),
+    keys: bound("keys"),
+    watch: bound("watch"),
     client,
     close,
     [Symbol.asyncDispose]: close,
   };
   // The client's encodings determine the types at run time. The overloads of `open` declare them.
   return database as unknown as Database;
+}
+
+function withLocalOptions(method: (...args: unknown[]) => unknown): typeof method {
+  return (...args) => {
+    // A call with only a key has no options, and needs no further promise.
+    if (args.length === 1 && typeof args[0] === "string") return method(args[0]);
+    try {
+      const result = method(...args);
+      return result instanceof Promise ? result.catch(rethrowWithLocalOptions) : result;
+    } catch (error) {
+      rethrowWithLocalOptions(error);
+    }
+  };
 }
 
 function requireAllWritten(results: WriteResult[]): WriteResult[] {

@@ -7,18 +7,25 @@ import type { Socket as NetSocket } from "node:net";
 import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
 import {
   clearInterval,
+  dateNow,
   performance,
   setInterval,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
+import { warnOnce } from "../../native-free-engine/base/warnings.ts";
+import { hasNamedPipes } from "../../native-free-engine/env/platform.ts";
 import type { DirectReader, LocalDatabase, Transport } from "../client/transport.ts";
+import { deadlineMsDefault } from "../core/base/limits.ts";
 import { currentMemberIds, type RingState } from "../core/ring/ring-state.ts";
 import {
   type HolderRecord,
   hasDatabase,
+  holderRecordError,
+  lockFileOf,
   otherOwnerOf,
   readHolderRecord,
   socketPathOf,
+  touchLockFile,
 } from "../directory-holder.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import { pathSettings } from "../node-settings.ts";
@@ -28,11 +35,17 @@ import { proveToHolder } from "../transport/holder-proof.ts";
 import { LocalStream } from "../transport/local-stream.ts";
 import { dialInProcess } from "../transport/pipe.ts";
 import { type DialOptions, dial, type Socket } from "../transport/sockets.ts";
-import { findDatabaseDirectory } from "../volumes.ts";
+import { accessOfOthers, findDatabaseDirectory } from "../volumes.ts";
 import type { OpenOptions } from "./api.ts";
-import { onBeforeExit } from "./before-exit.ts";
+import { onProcessEvent } from "./before-exit.ts";
+import { isBlockedParent } from "./blocked-parent.ts";
 
-const retryMs = 20;
+const retryMsMin = 20;
+/** Frequent attempts of many openers would take the CPU time that a starting holder needs. */
+const retryMsMax = 250;
+const heartbeatMs = 250;
+/** A stale record of another user is denied too, until the next holder has replaced it. */
+const deniedWaitMs = 500;
 
 type StartNode = (config: NodeConfig) => Promise<NodeServer>;
 
@@ -40,22 +53,27 @@ export class SharedDirectory implements Transport, LocalDatabase {
   readonly local: LocalDatabase = this;
   readonly #path: string;
   readonly #config: NodeConfig;
-  readonly #timeoutMs: number;
+  /** Undefined for the default timeout, which restarts while a holder is starting. */
+  readonly #timeoutMs: number | undefined;
   /** Starts a node that writes no file. */
   #startReader: StartNode | undefined;
   #node: NodeServer | undefined;
   /** The other holder, and a connection that the next `dial` takes. */
   #holder: HolderRecord | undefined;
   #stream: NetSocket | undefined;
+  /** Why the last attempt to connect to a holder failed. */
+  #connectError: NodeJS.ErrnoException | undefined;
+  #lockStamp: string | undefined;
+  startProgressAt = Number.NEGATIVE_INFINITY;
   #preparing: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
-  #removeExitHandler: (() => void) | undefined;
+  #removeExitHandlers: (() => void)[] = [];
   #isClosed = false;
 
   static async open(
     path: string,
     settings: OpenOptions["node"],
-    timeoutMs: number,
+    timeoutMs: number | undefined,
     startReader?: StartNode,
   ): Promise<SharedDirectory> {
     const config = withAbsolutePaths<NodeConfig>({ ...settings, data: path }, pathSettings);
@@ -65,12 +83,15 @@ export class SharedDirectory implements Transport, LocalDatabase {
     const directory = new SharedDirectory(config, timeoutMs);
     directory.#startReader = startReader;
     await keepingProcessAlive(directory.prepare(undefined));
-    // A process that ends by itself first answers the requests of the other openers.
-    directory.#removeExitHandler = onBeforeExit(() => directory.#stopInBackground());
+    directory.#removeExitHandlers = [
+      // A process that ends by itself first answers the requests of the other openers.
+      onProcessEvent("beforeExit", () => directory.#stopInBackground()),
+      onProcessEvent("exit", () => startReader || directory.#node?.removeSocketsAtExit()),
+    ];
     return directory;
   }
 
-  private constructor(config: NodeConfig, timeoutMs: number) {
+  private constructor(config: NodeConfig, timeoutMs: number | undefined) {
     this.#path = config.data;
     this.#config = config;
     this.#timeoutMs = timeoutMs;
@@ -107,14 +128,13 @@ export class SharedDirectory implements Transport, LocalDatabase {
 
   readonly directReader = (): DirectReader | undefined => this.#node?.directReads;
 
-  describeHolder(): string | undefined {
-    if (this.#node !== undefined || this.#holder === undefined) return undefined;
-    return `process ${this.#holder.pid} holds ${this.#path}, and may be blocked or paused`;
+  get holderPid(): number | undefined {
+    return this.#node === undefined ? this.#holder?.pid : undefined;
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#removeExitHandler?.();
+    for (const remove of this.#removeExitHandlers) remove();
     await keepingProcessAlive(this.#preparing?.catch(() => undefined));
     this.#stream?.destroy();
     await this.stopNode();
@@ -122,33 +142,82 @@ export class SharedDirectory implements Transport, LocalDatabase {
 
   async #findNode(ring: RingState | undefined): Promise<void> {
     await this.#stopping?.catch(() => undefined);
-    const deadline = performance.now() + this.#timeoutMs;
+    const startedAt = performance.now();
+    let locked: ClusterError | undefined;
     while (this.#node === undefined && !this.#stream?.writable) {
       if (this.#isClosed) throw new ClusterError("CLOSED", "the database was closed");
-      if (await this.#connectToHolder()) return;
+      if (await this.#connectToHolder(ring === undefined)) return;
+      if (locked !== undefined) this.#checkMayWait(locked, startedAt);
       this.#checkMayStart(ring);
       try {
         await this.#startNode(ring);
       } catch (error) {
-        if (!isClusterError(error, "DATA_DIR_LOCKED") || performance.now() > deadline) throw error;
-        await pause();
+        if (!isClusterError(error, "DATA_DIR_LOCKED")) throw error;
+        locked = error;
+        await pause(Math.min(retryMsMax, retryMsMin + (performance.now() - startedAt) / 10));
       }
     }
   }
 
-  async #connectToHolder(): Promise<boolean> {
+  /** Throws if the holder of the lock is not going to accept a connection in time. */
+  #checkMayWait(locked: ClusterError, startedAt: number): void {
+    const now = performance.now();
+    const lock = lockFileOf(findDatabaseDirectory(this.#path));
+    if (lock !== undefined && lock.stamp !== this.#lockStamp) this.startProgressAt = now;
+    this.#lockStamp = lock?.stamp;
+    const cause = this.#connectError;
+    const isDenied = cause?.code === "EACCES" && lock?.uid !== process.geteuid?.();
+    const deadline =
+      this.#timeoutMs === undefined
+        ? Math.max(startedAt, this.startProgressAt) + deadlineMsDefault
+        : startedAt + this.#timeoutMs;
+    if (now <= deadline && !(isDenied && now > startedAt + deniedWaitMs)) return;
+    const problem = cause
+      ? `cannot connect to it (${cause.message})`
+      : "it does not share the directory yet, or uses openEngine";
+    const remedy = isDenied ? "run as the same user" : "retry, or restart that process";
+    throw new ClusterError(locked.code, `${locked.message}; ${problem}; ${remedy}`, {
+      cause: cause ?? locked.cause,
+    });
+  }
+
+  async #connectToHolder(isFirst: boolean): Promise<boolean> {
     const directory = findDatabaseDirectory(this.#path);
     const holder = readHolderRecord(directory);
     this.#holder = undefined;
-    if (holder === undefined) return false;
-    try {
-      const { path, release } = socketPathOf(directory, holder.socket);
-      const stream = new LocalStream().connect({ path }).on("error", () => {});
-      await once(stream, "connect").finally(release);
-      [this.#holder, this.#stream] = [holder, stream.unref()];
-      return true;
-    } catch {
+    if (holder === undefined) {
+      this.#connectError = holderRecordError(directory);
       return false;
+    }
+    if (this.#startReader === undefined) await this.#checkPermissions(directory);
+    // A reader accepts any mode and changes none. It reads the files instead of trusting the record.
+    else if (accessOfOthers(directory) === "control") return false;
+    const connect = (): Promise<NetSocket> => connectTo(directory, holder);
+    try {
+      this.#stream = await connect();
+    } catch (error) {
+      this.#connectError = error as NodeJS.ErrnoException;
+      return false;
+    }
+    this.#holder = holder;
+    if (!isFirst || !(await isBlockedParent(holder.pid, connect))) return true;
+    this.#stream.destroy();
+    this.#holder = undefined;
+    if (this.#startReader !== undefined) return false;
+    const problem = `process ${holder.pid} holds ${this.#path}, and cannot answer while it waits for this child process`;
+    const remedy =
+      "use exec or spawn instead of execSync or spawnSync, or close the database first";
+    throw new ClusterError("NO_ENDPOINT", `${problem}; ${remedy}`);
+  }
+
+  /** Whoever can write the holder's record receives this opener's calls. */
+  async #checkPermissions(directory: string): Promise<void> {
+    const access = accessOfOthers(directory);
+    if (access === "control")
+      (await import("../server/storage/private-directory.ts")).prepareDirectory(this.#path);
+    else if (access === "read") {
+      const problem = `other users can read the database in ${directory}, and its next start may fail`;
+      warnOnce("EVERWRITE_DIRECTORY_MODE", `${problem}; run "chmod 700 ${directory}"`);
     }
   }
 
@@ -169,14 +238,27 @@ export class SharedDirectory implements Transport, LocalDatabase {
 
   async #startNode(ring: RingState | undefined): Promise<void> {
     const { startLocalNode } = await import("../server/server.ts");
-    const node = await (this.#startReader?.(this.#config) ??
-      startLocalNode(this.#config, { kind: "directory" }));
+    const stopHeartbeat = this.#startHeartbeat();
+    const starting =
+      this.#startReader?.(this.#config) ?? startLocalNode(this.#config, { kind: "directory" });
+    const node = await starting.finally(stopHeartbeat);
+    this.startProgressAt = performance.now();
     if (ring !== undefined && node.clusterId !== ring.clusterId) {
       await node.close();
       throw replacedError();
     }
     [this.#node, this.#stopping] = [node, undefined];
     void node.died.then(() => node === this.#node && this.#stopInBackground());
+  }
+
+  /** Shows the other openers that this one is starting the node. Returns a function that stops it. */
+  #startHeartbeat(): () => void {
+    const sinceMs = dateNow();
+    const timer = setInterval(() => {
+      if (touchLockFile(findDatabaseDirectory(this.#path), sinceMs))
+        this.startProgressAt = performance.now();
+    }, heartbeatMs).unref();
+    return () => clearInterval(timer);
   }
 
   /** `close` reports a failure, unless a later start has succeeded. */
@@ -193,6 +275,13 @@ export class SharedDirectory implements Transport, LocalDatabase {
   }
 }
 
+async function connectTo(directory: string, { socket }: HolderRecord): Promise<NetSocket> {
+  const { path, release } = socketPathOf(directory, socket);
+  const stream = new LocalStream(!hasNamedPipes()).connect({ path }).on("error", () => {});
+  await once(stream, "connect").finally(release);
+  return stream.unref();
+}
+
 function replacedError(): ClusterError {
   return new ClusterError(
     "DATA_DIR_INVALID",
@@ -201,8 +290,8 @@ function replacedError(): ClusterError {
 }
 
 /** Does not keep the process alive. */
-function pause(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, retryMs * (0.5 + Math.random())).unref());
+function pause(ms: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, ms * (0.5 + Math.random())).unref());
 }
 
 async function keepingProcessAlive(work: Promise<void> | undefined): Promise<void> {

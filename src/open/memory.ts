@@ -19,7 +19,6 @@ export async function openInMemory(settings: OpenOptions["node"]): Promise<Trans
     directReader: () => node.directReads,
     local: {
       prepare: () => (failure === undefined ? Promise.resolve() : Promise.reject(failure)),
-      describeHolder: () => undefined,
       wallTime,
       close: () => node.close(),
     },

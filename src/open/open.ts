@@ -8,12 +8,11 @@ import {
   checkedCodec,
   checkedFlag,
   checkedKeyEncoding,
-  checkedTimeout,
+  checkedOptionalTimeout,
   lenientOptions,
   resolveConnectOptions,
 } from "../client/input.ts";
 import type { OutageRetries } from "../client/outage-retries.ts";
-import { deadlineMsDefault } from "../core/base/limits.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type { Database, OpenOptions } from "./api.ts";
 import { databaseOf } from "./database.ts";
@@ -49,7 +48,7 @@ export async function open(location: Location, rawOptions: OpenOptions = {}): Pr
       throw new ClusterError("BUCKET_EXISTS", `${problem}; use db.client.bucket(name) for it`);
     }
     if (isReadOnly && mayCreate) await makeReadOnly(client);
-    return databaseOf(client, bucket);
+    return databaseOf(client, bucket, location.kind !== "cluster");
   } catch (error) {
     await client.close().catch(() => undefined);
     throw error;
@@ -83,7 +82,7 @@ async function openClientAt(
   if (typeof node !== "object" || node === null || Array.isArray(node))
     throw invalidType(`node must be an object of node settings, got ${describeType(node)}`);
   if ("data" in node) throw invalidArgument("node has no setting data; the location sets it");
-  const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
+  const timeoutMs = checkedOptionalTimeout(options.timeoutMs);
   const transport =
     location.kind === "memory"
       ? await openInMemory(node)

@@ -29,7 +29,7 @@ export class ReadOnlyDirectory implements Transport, LocalDatabase {
   static async open(
     path: string,
     settings: NonNullable<OpenOptions["node"]>,
-    timeoutMs: number,
+    timeoutMs: number | undefined,
   ): Promise<ReadOnlyDirectory> {
     // Clients of such a port could write to the private view, and would lose those writes.
     for (const name of ["listen", "redis"] as const)
@@ -49,8 +49,12 @@ export class ReadOnlyDirectory implements Transport, LocalDatabase {
     return this.#track(this.#directory.prepare(ring));
   }
 
-  describeHolder(): string | undefined {
-    return this.#directory.describeHolder();
+  get holderPid(): number | undefined {
+    return this.#directory.holderPid;
+  }
+
+  get startProgressAt(): number {
+    return this.#directory.startProgressAt;
   }
 
   async runRequest<T>(send: () => Promise<T>): Promise<T> {

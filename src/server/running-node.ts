@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import { performance, queueMicrotask, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { readFreeBytes } from "../../native-free-engine/env/free-space.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
+import { removeLockSocketAtExit } from "../../native-free-engine/online-repair.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import { seededRandom } from "../core/base/random.ts";
@@ -20,6 +21,7 @@ import { decodeHello, encodeHello, isJoiningHello } from "../transport/handshake
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { OutboxFlusher } from "../transport/outbox.ts";
 import type { AdmittedConnection, Dial } from "../transport/sockets.ts";
+import { findDatabaseDirectory } from "../volumes.ts";
 import type { RunningNode } from "./api.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { ContextKeys } from "./auth/context-keys.ts";
@@ -400,6 +402,21 @@ export class NodeServer implements RunningNode {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /**
+   * Removes the sockets in the directory, on which `fs.cp` fails. Call only as the process exits. The
+   * lock's socket stays during a flush or a compaction, whose thread can still write.
+   */
+  removeSocketsAtExit(): void {
+    const { listeners, engine, settings } = this.#deps;
+    try {
+      listeners.drain();
+      if (engine.stats().backgroundJobs === 0)
+        removeLockSocketAtExit(findDatabaseDirectory(settings.data));
+    } catch {
+      // The next holder removes them.
+    }
   }
 
   /** Waits briefly for peers to see this node, so that /readyz succeeds once startup has ended. */

@@ -17,6 +17,7 @@ import {
 } from "../core/base/limits.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import type { Message } from "../core/messages.ts";
+import type { LocalStream } from "./local-stream.ts";
 import { acknowledgeMs } from "./redial-policy.ts";
 import { readRefusal } from "./refusal.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
@@ -56,6 +57,8 @@ export interface Socket {
   ping(): void;
   /** Sends a ping. Returns false if the remote side has made no progress since the previous probe. */
   probe(): boolean;
+  /** True if the other process has closed a local connection, and `onClose` will follow. */
+  isPeerClosed?(): boolean;
   close(code: number, reason: string): void;
   /** Closes without the closing handshake, for unresponsive connections. */
   terminate(): void;
@@ -370,6 +373,10 @@ class WebSocketConnection implements Socket {
     this.#sendProgressAtProbe = this.bufferedBytes > 0 ? sendProgress : undefined;
     this.#socket.ping();
     return received;
+  }
+
+  isPeerClosed(): boolean {
+    return (this.#stream as Partial<LocalStream> | null)?.isPeerClosed?.() === true;
   }
 
   close(code: number, reason: string): void {

@@ -26,3 +26,24 @@ test("a holder that starts on a full disk shares its directory once there is spa
   await using opener = await open<number>(path);
   expect(await opener.increment("k")).toBe(2);
 });
+
+test("DISK_FULL names the directory", async () => {
+  const path = join(scratch(), "data");
+  await using db = await open<string>(path, { node: { partitions: 4 } });
+  await db.set("k", "small");
+  const error = Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
+  const spies = [
+    vi.spyOn(fs, "writeSync").mockImplementation(() => {
+      throw error;
+    }),
+    vi.spyOn(fs, "write").mockImplementation((...args: unknown[]) => {
+      (args.at(-1) as (error: Error) => void)(error);
+    }),
+  ];
+  const failure = await db.set("k", "x".repeat(500_000)).catch((cause) => cause);
+  for (const spy of spies) spy.mockRestore();
+  expect(failure).toMatchObject({
+    code: "DISK_FULL",
+    message: expect.stringContaining(`the disk that holds ${path} is full`),
+  });
+});

@@ -78,6 +78,7 @@ export class Listeners {
     this.#started.push(listener);
     try {
       await listener.listen();
+      this.#checkLocalLater(listener, options);
     } catch (error) {
       listener.drain();
       this.#started.splice(this.#started.indexOf(listener), 1);
@@ -88,6 +89,16 @@ export class Listeners {
     }
   }
 
+  /** Replaces a listener whose files were deleted. Its connections stay open. */
+  #checkLocalLater(listener: LocalListener, options: LocalListenerOptions): void {
+    if (this.#isDraining) return;
+    this.#localRetry = setTimeout(() => {
+      if (!listener.isUnreachable) return this.#checkLocalLater(listener, options);
+      listener.drain();
+      void this.startLocal(options);
+    }, localRetryMs).unref();
+  }
+
   drain(): void {
     this.#isDraining = true;
     clearTimeout(this.#localRetry);
@@ -95,6 +106,7 @@ export class Listeners {
   }
 
   async close(): Promise<void> {
+    clearTimeout(this.#localRetry);
     await Promise.all(this.#started.map((listener) => listener.close()));
   }
 }

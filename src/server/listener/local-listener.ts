@@ -8,6 +8,7 @@ import { createServer, type Server, type Socket } from "node:net";
 import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import {
   type HolderRecord,
+  hasLostHolderFiles,
   newHolderRecord,
   readHolderRecord,
   removeHolderFiles,
@@ -84,6 +85,12 @@ export class LocalListener {
       return;
     }
     throw failure;
+  }
+
+  /** True if new openers cannot connect, for example after a cleanup script deleted the socket. */
+  get isUnreachable(): boolean {
+    const record = this.#listening?.record;
+    return record !== undefined && hasLostHolderFiles(this.#directory, record);
   }
 
   /** Call before the directory's lock is released, because the next holder writes the same record. */

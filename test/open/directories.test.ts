@@ -1,0 +1,155 @@
+/** The modes, sockets and errors of a directory that `open` uses. */
+import { once } from "node:events";
+import fs from "node:fs";
+import { createServer } from "node:net";
+import { join, resolve } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { localMessageOf } from "../../src/client/local-errors.ts";
+import { readHolderRecord } from "../../src/directory-holder.ts";
+import { open, openEngine, startNode } from "../../src/index.ts";
+import { scratch } from "../cli/run-kvctl.ts";
+import { needsUnixModes, skipOnWindows } from "../support/skips.ts";
+
+const options = { node: { partitions: 4 } };
+const modeOf = (path: string): number => fs.statSync(path).mode & 0o7777;
+
+function newDirectory(mode: number, files: readonly string[] = []): string {
+  const path = join(scratch(), "data");
+  fs.mkdirSync(path);
+  fs.chmodSync(path, mode);
+  for (const name of files) fs.writeFileSync(join(path, name), "mine");
+  return path;
+}
+
+async function modeWarning(): Promise<string> {
+  for (;;) {
+    const [warning] = await once(process, "warning");
+    if (warning.code === "EVERWRITE_DIRECTORY_MODE") return warning.message;
+  }
+}
+
+test.each([
+  [0o755, ["seed.json"]],
+  [0o775, ["20240101.log", "LOCK"]],
+  [0o755, ["checkpoints"]],
+  [0o2770, []],
+])("a directory of mode %o with %j stays as it is", needsUnixModes, async (mode, files) => {
+  const path = newDirectory(mode, files);
+  const openers = await Promise.all([open(path, options), open(path, options)]);
+  for (const db of openers) await db.increment("n");
+  for (const db of openers) await db.close();
+  await using db = await open(path);
+  expect(await db.getNumber("n")).toBe(2);
+  expect([modeOf(path), modeOf(join(path, "everwrite-node")) & 0o777]).toEqual([mode, 0o700]);
+  expect(fs.readdirSync(path).sort()).toEqual([...files, "everwrite-node"].sort());
+  for (const name of files) expect(fs.readFileSync(join(path, name), "utf8")).toBe("mine");
+});
+
+test("a public database without CURRENT is not replaced by a new one", needsUnixModes, async () => {
+  const path = newDirectory(0o700);
+  await (await open(path, options)).close();
+  fs.rmSync(join(path, "CURRENT"));
+  fs.chmodSync(path, 0o755);
+  await expect(open(path)).rejects.toMatchObject({ code: "INSECURE_PERMISSIONS" });
+});
+
+test("open warns when it removes a group's access to a database", needsUnixModes, async () => {
+  const path = newDirectory(0o700);
+  await (await open(path, options)).close();
+  fs.chmodSync(path, 0o2770);
+  const warning = modeWarning();
+  await (await open(path)).close();
+  expect([await warning, modeOf(path)]).toEqual([expect.stringContaining("as one user"), 0o700]);
+});
+
+test("an opener checks the directory's mode while a holder runs", needsUnixModes, async () => {
+  const path = newDirectory(0o700);
+  await using _ = await open(path, options);
+  fs.chmodSync(path, 0o777);
+  await expect(open(path)).rejects.toMatchObject({ code: "INSECURE_PERMISSIONS" });
+  fs.chmodSync(path, 0o755);
+  const warning = modeWarning();
+  await (await open(path)).close();
+  expect(await warning).toContain("chmod 700");
+});
+
+test.each(["socket", "record"])(
+  "a holder listens again after its %s was deleted",
+  skipOnWindows("a named pipe has no file"),
+  async (file) => {
+    const path = newDirectory(0o700);
+    await using holder = await open(path, options);
+    await using earlier = await open(path);
+    fs.rmSync(resolve(path, file === "socket" ? readHolderRecord(path)!.socket : "LOCK-holder"));
+    await using later = await open(path, { timeoutMs: 30_000 });
+    for (const db of [holder, earlier, later]) await db.increment("n");
+    expect(await holder.getNumber("n")).toBe(3);
+  },
+);
+
+test("DATA_DIR_LOCKED says that the lock's holder accepts no opener", async () => {
+  const path = newDirectory(0o700);
+  await using _ = await openEngine(path, { workers: false });
+  await expect(open(path, { timeoutMs: 100 })).rejects.toMatchObject({
+    code: "DATA_DIR_LOCKED",
+    message: expect.stringContaining("does not share the directory"),
+  });
+});
+
+test("a node with port 0 says that it reuses its last port", async () => {
+  const config = { data: newDirectory(0o700), listen: "127.0.0.1:0", partitions: 4 };
+  const node = await startNode(config);
+  await node.close();
+  const port = Number(node.address.split(":")[1]);
+  const server = createServer().listen(port, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  await expect(startNode(config)).rejects.toMatchObject({
+    code: "ADDRESS_UNAVAILABLE",
+    message: expect.stringContaining(`port 0 reuses port ${port}`),
+  });
+});
+
+test("a local database lists no option of replication", async () => {
+  await using db = await open(":memory:");
+  const typo = { ttl: 1 } as never;
+  const calls = [
+    () => db.set("k", 1, typo),
+    () => db.get("k", "text" as never),
+    () => db.clear(typo),
+    () => db.scan(typo).toArray(),
+  ];
+  for (const call of calls) {
+    const { message, stack } = await (async () => call())().then(
+      () => new Error(),
+      (error) => error,
+    );
+    expect(message).toContain("timeoutMs");
+    expect(stack.split("\n")[0]).not.toMatch(/\b(r|w|strict)\b/);
+  }
+});
+
+test.each([
+  [
+    "DISK_FULL",
+    "the write did not reach a majority of the key's owners (node 1: DISK_FULL)",
+    "the disk that holds /db is full",
+  ],
+  [
+    "WRITE_TIMEOUT",
+    "the write did not reach a majority of the key's owners (node 1: IO)",
+    "failed with IO",
+  ],
+  ["WRITE_TIMEOUT", "the node did not reply within 200 ms", "did not answer within 200 ms"],
+  ["READ_TIMEOUT", "0 of 1 required owners answered", "did not answer in time"],
+  ["QUORUM_UNAVAILABLE", "too few of the key's owners answered", "did not answer in time"],
+  ["CONNECTION_LOST", "/db: closed with 1006", "the process that held /db exited"],
+  ["NO_ENDPOINT", "no node is reachable: /db: closed with 1006", "did not answer in time"],
+  ["NOT_READY", "node 1 is not the key's first owner; retry", "is still opening"],
+  ["OVERLOADED", "node 1 has too many requests", "the database has too many requests"],
+] as const)("a local %s for %j speaks of files and processes", (code, message, expected) => {
+  const context = { name: "/db", holderPid: undefined, openFailure: undefined, hasPeers: false };
+  const text = localMessageOf({ code, message, applied: "no" }, context);
+  expect(text).toContain(expected);
+  expect(text).not.toMatch(/owner|quorum|majority|node|1006/i);
+});
