@@ -62,7 +62,8 @@ import { verifyCommand } from "./commands/verify.ts";
 import { versionsCommand } from "./commands/versions.ts";
 import { watchCommand } from "./commands/watch.ts";
 import { weightCommand } from "./commands/weight.ts";
-import { closeLocalClients, withLocalNode } from "./data/local-node.ts";
+import { closeLocalClients, rethrowWithLocalHint, withLocalNode } from "./data/local-node.ts";
+import { withImpliedBucket } from "./data/main-bucket.ts";
 
 /** All commands, in the order shown by --help. */
 export const commands: readonly CommandSpec[] = [
@@ -222,9 +223,15 @@ async function run(spec: CommandSpec, request: CommandRequest): Promise<number> 
   };
   process.on("SIGINT", interrupt);
   try {
-    const targeted = await withLocalNode(spec, withParsedLocations(spec, invocation));
+    const located = withParsedLocations(spec, invocation);
+    let targeted = await withLocalNode(spec, located);
+    if (targeted.isLocalNode)
+      targeted = { ...targeted, options: (await withImpliedBucket(spec, located)).options };
     if (targeted.isLocalNode) process.on("SIGTERM", interrupt).on("SIGHUP", interrupt);
-    return (await spec.run(targeted)) ?? exitCodes.ok;
+    const running = spec.run(targeted);
+    return (
+      (await (targeted.isLocalNode ? running.catch(rethrowWithLocalHint) : running)) ?? exitCodes.ok
+    );
   } finally {
     // The command fails when its client closes, which is no error to report.
     await exiting;

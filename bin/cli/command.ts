@@ -1,5 +1,6 @@
 /** Types for defining and invoking kvctl commands, and the options that commands share. */
 
+import { advice } from "./advice.ts";
 import { type CommandFailure, exitCodes, usageError } from "./exit.ts";
 import type { Output } from "./output.ts";
 
@@ -167,7 +168,8 @@ export function targetsCluster({ db, endpoints, isLocalNode, options }: Invocati
 export function withQuorumHint(failure: CommandFailure, spec?: CommandSpec): CommandFailure {
   const { code, hint } = failure;
   if (code !== "QUORUM_UNAVAILABLE" && code !== "READ_TIMEOUT") return failure;
-  if (!spec?.options?.includes(flags.readQuorum)) return failure;
+  // An error with its own hint, as of a local database, has no other replica to offer.
+  if (hint !== advice[code] || !spec?.options?.includes(flags.readQuorum)) return failure;
   const writes = code === "QUORUM_UNAVAILABLE" && spec.options.includes(flags.writeQuorum);
   const lowered = writes ? "--r 1 --w 1" : "--r 1";
   return { ...failure, hint: `${hint}; to require only one replica, use ${lowered}` };

@@ -24,6 +24,7 @@ import { isRedisBucket } from "../data/bucket-kinds.ts";
 import { collectionMember, collectionText } from "../data/collection-fields.ts";
 import { readDirectory } from "../data/database.ts";
 import { entryObject, withMembers } from "../data/entry-lines.ts";
+import { impliedBucketOf, mainBucket } from "../data/main-bucket.ts";
 import { nodeEntryLine } from "../data/node-directory.ts";
 
 export const getCommand: CommandSpec = {
@@ -81,11 +82,18 @@ async function getFromEngine(invocation: Invocation, engine: Engine, key: Uint8A
 
 async function getFromNodeDirectory(invocation: Invocation, node: NodeDirectory, key: Uint8Array) {
   const { options, output } = invocation;
-  const entry = await node.get("", key);
+  const bucket = await impliedBucketOf(node);
+  const entry = await node.get(bucket ?? "", key);
   const { collapseIfEqual } = await import("../../src/client/results.ts");
   const values = collapseIfEqual(entry?.values ?? []);
   const [only] = values;
-  if (entry === undefined || only === undefined) throw notFoundError(key);
+  if (entry === undefined || only === undefined) {
+    const isInMain = bucket !== mainBucket && (await node.get(mainBucket, key))?.values.length;
+    throw notFoundError(
+      key,
+      isInMain ? `it is in another bucket; pass --bucket ${mainBucket}` : undefined,
+    );
+  }
   if (options["number"]) return printNumber(output, values, entry.number);
   if (output.json) {
     await printJson(invocation, JSON.parse(nodeEntryLine(entry, options)), values);
@@ -175,8 +183,8 @@ function expiryField(expiresAt = Number.POSITIVE_INFINITY): { expiresAt?: number
   return Number.isFinite(expiresAt) ? { expiresAt } : {};
 }
 
-function notFoundError(key: Uint8Array): CommandError {
-  return new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
+function notFoundError(key: Uint8Array, hint?: string): CommandError {
+  return new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`, { hint });
 }
 
 function wantsStoredBytes(options: Invocation["options"]): boolean {

@@ -5,12 +5,24 @@
 
 import { resolve } from "node:path";
 import type { Client } from "../../src/client/api.ts";
+import { isClusterError } from "../../src/errors.ts";
 import { findDatabaseDirectory, mayBeNodeDirectory } from "../../src/volumes.ts";
 import { type CommandSpec, hasClusterOptions, type Invocation } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import { opensReadOnly } from "./read-only-node.ts";
 
 const checkpointPath = /checkpoints[/\\][^/\\]+[/\\]node-\d+$/;
+
+const retryAdvice = "check the disk and the process that holds the directory, then retry";
+const localAdvice: Readonly<Record<string, string>> = {
+  CONNECTION_LOST: "repeat a write only if it is safe to apply twice",
+  DATA_DIR_LOCKED: retryAdvice,
+  DISK_FULL: "the database resumes when there is space",
+  NO_ENDPOINT: retryAdvice,
+  NOT_READY: retryAdvice,
+  QUORUM_UNAVAILABLE: retryAdvice,
+  READ_TIMEOUT: retryAdvice,
+};
 
 /** The open clients of local nodes. Each may run its node for other processes. */
 export const localClients = new Set<Client>();
@@ -47,6 +59,12 @@ async function holdsNode(data: string): Promise<boolean> {
   const { hasNewestStoreFormat } = await import("../../src/store/store-format.ts");
   const engine = await openLocalEngine(directory, { readOnly: true });
   return hasNewestStoreFormat(engine).finally(() => engine.close());
+}
+
+/** Replaces the default advice, which is about addresses and other nodes. */
+export function rethrowWithLocalHint(error: unknown): never {
+  const hint = isClusterError(error) ? localAdvice[error.code] : undefined;
+  throw hint === undefined ? error : Object.assign(error as Error, { hint });
 }
 
 /** Enforces `--sync`. A request cannot ask for an fsync, so the node or the bucket must provide it. */

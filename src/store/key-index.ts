@@ -17,6 +17,7 @@ import type { IndexState } from "../core/events.ts";
 import {
   decodeRecordKey,
   encodeIndexKey,
+  indexPrefixOf,
   kindData,
   kindIndex,
   metaKey,
@@ -34,6 +35,14 @@ const progressOptions = { useReservedSpace: true };
 const keysPerBatch = 512;
 const retryMs = 1_000;
 const noBytes = new Uint8Array(0);
+
+/** True if the index is complete, and has no entry in the bucket, not even for a deleted key. */
+export async function isBucketUnused(engine: Engine, bucket: string): Promise<boolean> {
+  const progress = await engine.get(progressKey);
+  if (states[progress?.[0] ?? 0] !== "complete") return false;
+  const scan = engine.scan({ prefix: indexPrefixOf(bucket), values: false });
+  return (await scan.nextMany(1).finally(() => scan.close())).length === 0;
+}
 
 export class KeyIndex {
   readonly #engine: Engine;

@@ -17,6 +17,7 @@ import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
 import { GcWatermarks } from "./gc-watermarks.ts";
+import { isBucketUnused } from "./key-index.ts";
 import {
   decodeRecordKey,
   encodeRecordKey,
@@ -51,6 +52,7 @@ const scanBatchSize = 500;
 export class NodeDirectory {
   /** Bucket settings from the last ring that the node saved. */
   readonly buckets: readonly BucketRecord[];
+  readonly memberCount: number;
   readonly #engine: Engine;
   readonly #actors: ActorTable;
   /** By partition. Replicas differ in how much metadata below the watermark they still store. */
@@ -62,7 +64,7 @@ export class NodeDirectory {
     const format = await detectStoreFormat(engine);
     if (format.kind === "other-version") throw unsupportedVersionError(format.version);
     const saved = await engine.get(metaKey("ring"));
-    const ring = saved === undefined ? { buckets: [], owners: [] } : decodeRing(saved);
+    const ring = saved === undefined ? { buckets: [], owners: [], members: [] } : decodeRing(saved);
     if (ring === undefined) throw corruptionError("a malformed ring record");
     const actors = await ActorTable.load(engine);
     const watermarks = await GcWatermarks.load(engine, actors, ring.owners.length);
@@ -72,6 +74,7 @@ export class NodeDirectory {
       ring.owners.map((_, partition) => watermarks.get(partition)),
       now,
       bucketRecordsOf(ring),
+      ring.members.filter(({ state }) => state !== "left").length,
     );
   }
 
@@ -81,7 +84,9 @@ export class NodeDirectory {
     watermarks: readonly GcWatermark[],
     now: number,
     buckets: readonly BucketRecord[],
+    memberCount: number,
   ) {
+    this.memberCount = memberCount;
     this.buckets = buckets;
     this.#engine = engine;
     this.#actors = actors;
@@ -93,6 +98,11 @@ export class NodeDirectory {
     const key = keyOf(bucket, bytes);
     const record = await this.#engine.get(encodeRecordKey(key, selfTarget));
     return record === undefined ? undefined : this.#decodeEntry(key, record);
+  }
+
+  /** True if the bucket certainly has no value and no tombstone. */
+  isUnused(bucket: string): Promise<boolean> {
+    return isBucketUnused(this.#engine, bucket);
   }
 
   /** Yields every key that has a value. */

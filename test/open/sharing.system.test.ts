@@ -4,9 +4,11 @@ import {
   chmodSync,
   chownSync,
   cpSync,
+  mkdirSync,
   readdirSync,
   readFileSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -14,13 +16,13 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { readHolderRecord, socketCandidates, socketPathOf } from "../../src/directory-holder.ts";
-import { open } from "../../src/index.ts";
+import { open, restoreNode } from "../../src/index.ts";
 import { runSharing } from "../campaigns/sharing/run.mjs";
 import { kvctl, scratch } from "../cli/run-kvctl.ts";
 import { releasedVersions } from "../compat/released.mjs";
 import { TestProcess } from "../support/kvctl-process.mjs";
 import { root } from "../support/root.ts";
-import { skipIf, skipOnWindows } from "../support/skips.ts";
+import { needsProc, needsUnixModes, skipIf, skipOnWindows } from "../support/skips.ts";
 
 const newPath = (): string => join(scratch(), "data");
 
@@ -106,16 +108,16 @@ test.each(releasedVersions)("kvctl changes no directory of release %s", async (v
 });
 
 test.each([
-  ["sync", [], 0],
-  ["os", ["--bucket", "main"], 0],
-  ["os", [], 2],
-  ["interval", [], 2],
+  ["sync", ["--bucket", ""], 0],
+  ["os", [], 0],
+  ["os", ["--bucket", ""], 2],
+  ["interval", ["--bucket", ""], 2],
 ] as const)("with durability %s, put --sync %j exits %d", async (durability, flags, exit) => {
   const path = newPath();
   await using db = await open(path, { node: { durability } });
   const { code, stderr } = await kvctl(["--db", path, "put", "k", "1", "--sync", ...flags]);
   expect([code, stderr.includes("does not sync each write")]).toEqual([exit, exit !== 0]);
-  expect(await (flags.length > 0 ? db : db.client).has("k")).toBe(exit === 0);
+  expect(await (flags.length > 0 ? db.client : db).has("k")).toBe(exit === 0);
 });
 
 test("an import outlasts repeated losses of its connection to the holder", async () => {
@@ -294,3 +296,148 @@ test("closing a deleted database leaves its successor reachable", async () => {
   await using other = await open(path);
   expect(await other.getNumber("k")).toBe(1);
 });
+
+test("kvctl uses the application's bucket by default", async () => {
+  const path = newPath();
+  await using db = await open(path);
+  await db.set("tea", 1);
+  const run = (...args: string[]) => kvctl(["--db", path, ...args]);
+  expect(await run("put", "milk", "5")).toMatchObject({ code: 0, stderr: "" });
+  expect((await run("increment", "milk")).stdout).toBe("6\n");
+  expect(await db.getNumber("milk")).toBe(6);
+  await db.close();
+  expect(await run("get", "tea")).toMatchObject({ code: 0, stdout: "1" });
+});
+
+test("kvctl keeps to the default bucket if that has data, and names --bucket main", async () => {
+  const path = newPath();
+  await using db = await open(path);
+  await db.set("tea", 1);
+  await db.client.set("old", 2);
+  const run = (...args: string[]) => kvctl(["--db", path, ...args]);
+  const stderr = expect.stringContaining("--bucket main");
+  expect(await run("get", "old")).toMatchObject({ code: 0, stdout: "2" });
+  expect(await run("get", "tea")).toMatchObject({ code: 3, stderr });
+  expect(await run("put", "milk", "5")).toMatchObject({ code: 0, stderr });
+  expect([await db.has("milk"), await db.client.has("milk")]).toEqual([false, true]);
+});
+
+test("kvctl, restore and serve find a database beside other files", needsUnixModes, async () => {
+  const path = newPath();
+  mkdirSync(path);
+  chmodSync(path, 0o755);
+  writeFileSync(join(path, "seed.json"), "[]");
+  await using db = await open(path);
+  await db.set("tea", 1);
+  await db.client.admin("checkpoint", { name: "monday" });
+  await db.close();
+  const run = (...args: string[]) => kvctl(["--db", path, ...args]);
+  const file = join(scratch(), "backup");
+  expect(await run("backup", "create", file)).toMatchObject({ code: 0 });
+  rmSync(join(path, "everwrite-node"), { recursive: true });
+  const checkpoint = join(path, "checkpoints/monday/node-1");
+  await restoreNode({ checkpoint, data: join(path, "everwrite-node"), whole: "again" });
+  expect((await run("get", "tea")).stdout).toBe("1");
+
+  const serve = ["serve", "--data", path, "--listen", "127.0.0.1:0"];
+  const server = new TestProcess([process.execPath, join(root, "dist/bin/kvctl.js"), ...serve]);
+  onTestFinished(async () => void (await server.end("SIGKILL")));
+  await expect
+    .poll(() => readHolderRecord(join(path, "everwrite-node"))?.pid)
+    .toBe(server.child.pid);
+  await using opener = await open(path);
+  expect(await opener.increment("tea")).toBe(2);
+  expect(statSync(path).mode & 0o7777).toBe(0o755);
+  expect(readdirSync(path).sort()).toEqual(["checkpoints", "everwrite-node", "seed.json"]);
+});
+
+test("a child that the holder runs with execSync fails with that cause", needsProc, async () => {
+  const command = `"${process.execPath}" "${join(root, "dist/bin/kvctl.js")}" --db "\${process.argv[1]}"`;
+  const holder = program(
+    newPath(),
+    `const { exec, execSync } = await import("node:child_process");
+     try {
+       execSync(\`${command} backup create "\${process.argv[1]}.backup"; exit $?\`, { stdio: "pipe" });
+     } catch (error) {
+       console.log(error.status, String(error.stderr));
+     }
+     execSync(\`${command} scan\`);
+     exec(\`${command} put k 1\`, async () => console.log("found", String(await db.has("k"))));`,
+  );
+  expect(await holder.exited).toBe(0);
+  expect(holder.stdout).toMatch(/5.*cannot answer while it waits for this child.*execSync/);
+  expect(holder.stdout).toContain("found true");
+});
+
+test("a write after the holder exited during synchronous work takes over", needsProc, async () => {
+  const path = newPath();
+  const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');
+  await holder.prints("open");
+  const opener = program(
+    path,
+    `const { existsSync } = await import("node:fs");
+     await db.get("k");
+     process.kill(${holder.child.pid}, "SIGKILL");
+     do Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+     while (existsSync("/proc/${holder.child.pid}"));
+     await db.set("n", 1);
+     console.log(String(await db.increment("n")));`,
+  );
+  expect([await opener.exited, opener.output]).toEqual([0, "2\n"]);
+});
+
+test("a write in flight names the exit of the holder", skipOnWindows("no SIGSTOP"), async () => {
+  const path = newPath();
+  const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');
+  await holder.prints("open");
+  await using db = await open(path);
+  await db.set("n", 1);
+  holder.child.kill("SIGSTOP");
+  const write = db.increment("n", 1, { timeoutMs: 30_000 }).catch((error) => error);
+  await expect(db.get("other", { timeoutMs: 200 })).rejects.toThrow("did not answer within 200 ms");
+  await holder.end("SIGKILL");
+  expect(await write).toMatchObject({
+    code: "CONNECTION_LOST",
+    message: `the process that held ${path} exited or disconnected before it replied; the write may have been applied`,
+  });
+});
+
+test("a directory can be copied after process.exit()", async () => {
+  const [path, copy] = [newPath(), newPath()];
+  const child = program(path, 'await db.set("k", 1); process.exit(0)');
+  expect([await child.exited, child.output]).toEqual([0, ""]);
+  cpSync(path, copy, { recursive: true });
+  chmodSync(copy, 0o700);
+  await using db = await open(copy);
+  expect(await db.getNumber("k")).toBe(1);
+});
+
+test.each([
+  [0o2770, "DATA_DIR_LOCKED"],
+  [0o700, "DATA_DIR_INVALID"],
+])(
+  "another user's open of a directory of mode %o names EACCES",
+  skipIf(process.geteuid?.() !== 0, "needs root"),
+  async (mode, code) => {
+    const path = newPath();
+    await using _ = await open(path);
+    chmodSync(join(path, ".."), 0o755);
+    chownSync(path, 0, 65534);
+    chmodSync(path, mode);
+    // The first database loads the modules, which the other user may be unable to read.
+    const child = program(
+      newPath(),
+      `await db.close();
+       const { chmodSync } = await import("node:fs");
+       const again = await open(process.argv[1]);
+       chmodSync(process.argv[1], 0o2770);
+       await (await open(process.argv[1])).close();
+       await again.close();
+       process.setgid(65534);
+       process.setuid(65534);
+       await open(${JSON.stringify(path)}).catch((error) => console.log(error.code, error.message));`,
+    );
+    await child.exited;
+    expect(child.stdout).toMatch(new RegExp(`^${code} .*EACCES.*run as (the same|that) user`));
+  },
+);
