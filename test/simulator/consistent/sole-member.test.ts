@@ -264,8 +264,11 @@ test("one saved promise elects a sole member in every partition, with a new ball
 test("a sole member uses a reserved ballot for only one term", async () => {
   const scenario = await startSole();
   const first = await scenario.call(1, set(1));
-  scenario.cluster.setSyncDelay(1, 8_000);
+  scenario.cluster.setSyncDelay(1, Infinity);
   await scenario.call(1, set(2), 500);
+  // The write's round times out, which ends the term.
+  await scenario.cluster.run(10_000);
+  expect(scenario.cluster.coreOf(1).leaderCount).toBe(0);
   scenario.cluster.setSyncDelay(1, 0);
   await scenario.cluster.run(10_000);
   const last = await scenario.call(1, set(3));
