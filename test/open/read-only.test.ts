@@ -97,6 +97,7 @@ test.each(Object.entries(locations))("%s refuses writes and serves reads", async
 
   const value = name === "memory" ? undefined : 1;
   expect(await contentOf(db)).toEqual({ k: value });
+  expect(await db.count()).toBe(value ?? 0);
   expect((await db.get("k")).value).toBe(value);
   expect(await db.ttl("k")).toBe(value && Number.POSITIVE_INFINITY);
   const checked = db.atomic([
