@@ -58,6 +58,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "native-free-engine/env/free-space.ts",
     "native-free-engine/env/node-disk.ts",
     "native-free-engine/env/node-lock.ts",
+    "src/adapters/backend.ts",
     "src/server/files.ts",
     "src/server/logging/log-sink.ts",
     "src/server/metrics/process-metrics.ts",

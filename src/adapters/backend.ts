@@ -1,10 +1,11 @@
-/** What the adapters share: a database that opens at the first call, key prefixes, TTLs and batch reads. */
+/** What the adapters share: a database that opens on demand, key prefixes, TTLs and batch reads. */
+import { statSync } from "node:fs";
 import { isUrl } from "../../native-free-engine/base/absolute-path.ts";
 import type { Found } from "../client/api.ts";
 import { ttlMsMax } from "../core/base/limits.ts";
-import { ClusterError, invalidArgument } from "../errors.ts";
+import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Database, OpenOptions } from "../open/api.ts";
-import { locationOf } from "../open/location.ts";
+import { type Location, locationOf } from "../open/location.ts";
 
 /** The result of `open`, with any encodings. An adapter names the encodings in each call. */
 export type AnyDatabase = { readonly [Name in keyof Database]: unknown };
@@ -25,11 +26,23 @@ export interface AdapterOptions extends AdapterOpenOptions {
 /** A given `timeoutMs` covers all keys of a `getMany`, so a larger batch is then read in several calls. */
 const keysPerTimeout = 256;
 
+interface Call {
+  readonly operation: (database: Database) => unknown;
+  /** The second attempt, if the database was reopened during the first. */
+  repeat?: Promise<unknown>;
+}
+
 export class Backend {
   readonly #open: () => Promise<Database>;
   readonly #isOwner: boolean;
+  /** Set if this adapter opens a directory. */
+  readonly #directory: string | undefined;
+  /** Set while that directory is open. */
+  #directoryId: string | undefined;
   readonly #keysPerRead: number;
   readonly #pending = new Set<Promise<unknown>>();
+  /** The calls that are in their first attempt, in call order. */
+  readonly #calls = new Set<Call>();
   #opening: Promise<Database> | undefined;
   #closing: Promise<void> | undefined;
 
@@ -37,36 +50,37 @@ export class Backend {
     this.#isOwner = !isDatabase(location);
     this.#keysPerRead = options.timeoutMs === undefined ? Number.POSITIVE_INFINITY : keysPerTimeout;
     try {
-      this.#open = openerOf(location, options);
+      // The working directory may change before the first call.
+      const target = isDatabase(location) ? location : locationOf(location);
+      if (!isDatabase(target) && target.kind === "directory") this.#directory = target.path;
+      this.#open = openerOf(target, options);
     } catch (error) {
       // Each call reports an invalid location, as it reports any other failure to open.
       this.#open = () => Promise.reject(error);
     }
   }
 
-  /** Opens the database if necessary. Operations start in the order of the calls. */
+  /**
+   * Opens the database if necessary. Operations start in the order of the calls. If the directory was
+   * deleted or replaced, the operation runs again on the reopened database.
+   */
   run<T>(operation: (database: Database) => T | Promise<T>): Promise<T> {
     if (this.#closing !== undefined)
       return Promise.reject(new ClusterError("CLOSED", "the adapter was closed; create a new one"));
-    this.#opening ??= this.#open().catch((error: unknown) => {
-      this.#opening = undefined;
-      throw error;
-    });
-    const result = this.#opening.then(operation);
+    const result = this.#call(operation);
     this.#pending.add(result);
     return result.finally(() => this.#pending.delete(result));
   }
 
-  /** Reads text values, and returns the result of `convert` for each, in the order of `keys`. */
-  readMany<T>(keys: readonly string[], convert: (found: Found<string>) => T): Promise<T[]> {
+  /** Returns the results in the order of `keys`. */
+  readMany(keys: readonly string[]): Promise<Found<Buffer>[]> {
     return this.run(async (database) => {
-      const results: T[] = [];
+      const parts: Found<Buffer>[][] = [];
       for (let start = 0; start < keys.length; start += this.#keysPerRead) {
         const part = keys.slice(start, start + this.#keysPerRead);
-        for (const found of await database.getMany(part, { valueEncoding: "utf8" }))
-          results.push(convert(found));
+        parts.push(await database.getMany(part, { valueEncoding: "buffer" }));
       }
-      return results;
+      return parts.flat();
     });
   }
 
@@ -77,17 +91,84 @@ export class Backend {
     });
     return this.#closing;
   }
+
+  async #call<T>(operation: (database: Database) => T | Promise<T>): Promise<T> {
+    // Otherwise the call would use the deleted files for a second, or wait for its timeout.
+    if (this.#isDirectoryReplaced()) this.#reopen();
+    const opening = this.#opening ?? this.#startOpening(this.#open());
+    const call: Call = { operation };
+    this.#calls.add(call);
+    try {
+      return await opening.then(operation);
+    } catch (error) {
+      const isOpen = opening === this.#opening && this.#directoryId !== undefined;
+      if (isOpen && (isClusterError(error, "DATA_DIR_INVALID") || this.#isDirectoryReplaced()))
+        this.#reopen();
+      if (call.repeat === undefined) throw error;
+      // `#reopen` ran the same operation.
+      return call.repeat as Promise<T>;
+    } finally {
+      this.#calls.delete(call);
+    }
+  }
+
+  #isDirectoryReplaced(): boolean {
+    if (this.#directory === undefined || this.#directoryId === undefined) return false;
+    return (idOf(this.#directory) ?? this.#directoryId) !== this.#directoryId;
+  }
+
+  #startOpening(opening: Promise<Database>): Promise<Database> {
+    this.#opening = opening.then(
+      (database) => {
+        this.#directoryId = this.#directory && idOf(this.#directory);
+        return database;
+      },
+      (error: unknown) => {
+        this.#opening = undefined;
+        throw error;
+      },
+    );
+    return this.#opening;
+  }
+
+  /** Repeats all pending calls at once, so that they keep their order and precede later calls. */
+  #reopen(): void {
+    this.#directoryId = undefined;
+    const closed = Promise.resolve(this.#opening)
+      .then((database) => database?.close())
+      .catch(() => undefined);
+    const opening = this.#startOpening(closed.then(this.#open));
+    for (const call of this.#calls) {
+      call.repeat = opening.then(call.operation);
+      // A call whose first attempt succeeds does not await the second.
+      call.repeat.catch(() => undefined);
+    }
+  }
 }
 
-function openerOf(location: unknown, options: AdapterOpenOptions): () => Promise<Database> {
+/** Returns undefined after an error such as EIO, which does not show that the directory is gone. */
+function idOf(path: string): string | undefined {
+  try {
+    const stats = statSync(path, { bigint: true, throwIfNoEntry: false });
+    if (stats === undefined) return "missing";
+    // A new directory often reuses the inode. Without birth times, Node may report the change time.
+    const birth = stats.birthtimeNs === stats.ctimeNs ? 0 : stats.birthtimeNs;
+    return `${stats.dev}:${stats.ino}:${birth}`;
+  } catch {
+    return undefined;
+  }
+}
+
+function openerOf(
+  location: Location | Database,
+  options: AdapterOpenOptions,
+): () => Promise<Database> {
   if (isDatabase(location)) {
     const [name] = Object.entries(options).find(([, value]) => value !== undefined) ?? [];
     if (name === undefined) return () => Promise.resolve(location);
     throw invalidArgument(`option ${name} has no effect on an open database; pass it to open`);
   }
-  // The working directory may change before the first call.
-  const resolved = locationOf(location);
-  return async () => (await import("../open/open.ts")).open(resolved, options);
+  return async () => (await import("../open/open.ts")).open(location, options);
 }
 
 function isDatabase(input: unknown): input is Database {

@@ -3,7 +3,7 @@ import type { WatchEvent } from "../client/api.ts";
 import { isClusterError, messageOf } from "../errors.ts";
 
 type Change = "update" | "remove";
-type KeyEvent = WatchEvent<Uint8Array, string>;
+export type KeyEvent = WatchEvent<Uint8Array, string>;
 
 export type ChangeListener = (change: Change, key: string) => unknown;
 

@@ -11,9 +11,10 @@ import {
   type AdapterOptions,
   Backend,
   optionsOf,
-  prefixOf,
   ttlMsOf,
 } from "./backend.ts";
+import { type Item, Items } from "./items.ts";
+import { KeyvNamespaces } from "./keyv-namespaces.ts";
 
 export type KeyvEverwriteOptions = AdapterOptions;
 
@@ -26,19 +27,36 @@ export interface KeyvEverwriteEntry {
 
 /**
  * Stores each key as `keyv:NAMESPACE:KEY`. The first call opens the database. If that fails, the call
- * rejects and the next one tries again. Keyv assigns `namespace`, so each Keyv needs its own store.
+ * rejects and the next one tries again. A failed write removes the key's old value. Keyv assigns
+ * `namespace`, so each namespace needs its own store.
  */
 export class KeyvEverwrite extends EventEmitter {
   /** Keyv 5 has `iterator` only if `url` names a database that it knows. The location may hold a token. */
-  readonly opts: Record<string, unknown> = { dialect: "everwrite", url: "iterable, as etcd is" };
-  /** Keyv 6 leaves namespaces to a store only if this property exists. */
-  namespace: string | undefined = undefined;
+  readonly #opts = { dialect: "everwrite", url: "iterable, as etcd is" };
+  readonly #namespaces = new KeyvNamespaces();
   readonly #backend: Backend;
-  #isKeyv6 = false;
+  readonly #items: Items;
 
   constructor(location: AdapterLocation | KeyvEverwriteOptions, options?: AdapterOpenOptions) {
     super();
     this.#backend = new Backend({ ...optionsOf(location), ...options });
+    this.#items = new Items(this.#backend);
+  }
+
+  /** Keyv 6 leaves namespaces to a store only if this property exists. */
+  get namespace(): string | undefined {
+    return this.#namespaces.current;
+  }
+
+  /** Throws INVALID_ARGUMENT if that would change the namespace of another Keyv 6. */
+  set namespace(namespace: string | undefined) {
+    this.#namespaces.assign(namespace);
+  }
+
+  /** Keyv 5 reads this property when it receives the store, after it has assigned `namespace`. */
+  get opts(): Record<string, unknown> {
+    this.#namespaces.addKeyv5();
+    return this.#opts;
   }
 
   /**
@@ -46,44 +64,42 @@ export class KeyvEverwrite extends EventEmitter {
    * `get` and `deleteMany` depend. Undefined selects relative TTLs.
    */
   get capabilities(): undefined {
-    this.#isKeyv6 = true;
+    this.#namespaces.addKeyv6();
     return undefined;
   }
 
   /** Returns the serialized value. Keyv 5 discards a rejection of `get`, so a failure also emits `error`. */
   async get<Value = string>(key: string): Promise<Value | undefined> {
-    const stored = this.#prefix + key;
     try {
-      const found = await this.#backend.run((db) => db.get(stored, { valueEncoding: "utf8" }));
       // Keyv's type parameter describes the value before serialization.
-      return found.value as Value | undefined;
+      return (await this.#read(key))?.value.toString() as Value | undefined;
     } catch (error) {
-      if (!this.#isKeyv6 && this.listenerCount("error") > 0) this.emit("error", error);
+      if (!this.#namespaces.isKeyv6 && this.listenerCount("error") > 0) this.emit("error", error);
       throw error;
     }
   }
 
   async getMany<Value = string>(keys: readonly string[]): Promise<(Value | undefined)[]> {
-    return this.#backend.readMany(
-      this.#storedKeys(keys),
-      ({ value }) => value as Value | undefined,
-    );
+    return (await this.#readMany(keys)).map((item) => item?.value.toString() as Value | undefined);
   }
 
   async has(key: string): Promise<boolean> {
-    const stored = this.#prefix + key;
-    return this.#backend.run((db) => db.has(stored));
+    const keys = this.#namespaces.keysOf(key);
+    return (await Promise.all(keys.map((each) => this.#items.has(each)))).includes(true);
   }
 
   async hasMany(keys: readonly string[]): Promise<boolean[]> {
-    return this.#backend.readMany(this.#storedKeys(keys), ({ value }) => value !== undefined);
+    return (await this.#readMany(keys)).map((item) => item !== undefined);
   }
 
   /** `value` must be a string, as Keyv's serializer returns. `ttl` is in milliseconds. */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-    const [stored, text] = [this.#prefix + key, checkedText(value)];
-    const options = { valueEncoding: "utf8", ttlMs: ttlMsOf(ttl) } as const;
-    await this.#backend.run((db) => db.set(stored, text, options));
+    const [itemKey, ...former] = this.#namespaces.keysOf(key);
+    try {
+      await this.#items.set({ key: itemKey, value, ttlMs: ttlMsOf(ttl) }, checkedText);
+    } finally {
+      if (former.length > 0) await this.#items.deleteMany(former);
+    }
     return true;
   }
 
@@ -92,45 +108,46 @@ export class KeyvEverwrite extends EventEmitter {
   /** Keyv 5 declares no result, although it returns the store's result to its caller. */
   setMany(entries: readonly KeyvEverwriteEntry[]): Promise<void>;
   async setMany(entries: readonly KeyvEverwriteEntry[]): Promise<unknown> {
-    const prefix = this.#prefix;
-    const writes = entries.map(({ key, value, ttl }) => ({
-      key: prefix + key,
-      value: checkedText(value),
-      ttlMs: ttlMsOf(ttl),
-    }));
-    const results = await this.#backend.run((db) => db.setMany(writes, { valueEncoding: "utf8" }));
-    return results.map(({ ok }) => ok);
+    const former: string[] = [];
+    const writes = entries.map(({ key, value, ttl }) => {
+      const [itemKey, ...others] = this.#namespaces.keysOf(key);
+      former.push(...others);
+      return { key: itemKey, value, ttlMs: ttlMsOf(ttl) };
+    });
+    try {
+      await this.#items.setMany(writes, checkedText);
+    } finally {
+      if (former.length > 0) await this.#items.deleteMany(former);
+    }
+    return writes.map(() => true);
   }
 
   /** Returns whether the key existed. */
   async delete(key: string): Promise<boolean> {
-    const stored = this.#prefix + key;
-    return (await this.#backend.run((db) => db.delete(stored))).existed === true;
+    const keys = this.#namespaces.keysOf(key);
+    return (await Promise.all(keys.map((each) => this.#items.delete(each)))).includes(true);
   }
 
   /** Returns whether all keys existed, or one result per key to Keyv 6. Rejects as `setMany` does. */
   deleteMany(keys: readonly string[]): Promise<boolean>;
   async deleteMany(keys: readonly string[]): Promise<boolean | boolean[]> {
-    const stored = this.#storedKeys(keys);
-    const results = await this.#backend.run((db) => db.deleteMany(stored));
-    const existed = results.map((result) => result.ok && result.existed === true);
-    return this.#isKeyv6 ? existed : existed.every(Boolean);
+    const results = await this.#runBatch(keys, (all) => this.#items.deleteMany(all));
+    const existed = results.map((each) => each.includes(true));
+    return this.#namespaces.isKeyv6 ? existed : existed.every(Boolean);
   }
 
   /** Deletes the keys of this namespace only, also if the namespace is undefined. */
   async clear(): Promise<void> {
-    const prefix = this.#prefix;
-    await this.#backend.run((db) => db.clear({ prefix }));
+    await this.#items.clear(this.#namespaces.prefixFor("clear", this.namespace));
   }
 
-  /** Yields the keys and serialized values of a namespace in key order. */
+  /** Yields the keys and serialized values of a namespace, ordered by the start of the key. */
   async *iterator<Value = string>(
     namespace: string | undefined = this.namespace,
   ): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
-    const prefix = prefixOf("keyv", namespace);
-    const options = { prefix, keyEncoding: "utf8", valueEncoding: "utf8" } as const;
-    for await (const [key, { value }] of await this.#backend.run((db) => db.scan(options)))
-      yield [key.slice(prefix.length), value as Awaited<Value>];
+    const prefix = this.#namespaces.prefixFor("iterator", namespace);
+    for await (const { key, value } of this.#items.scan(prefix))
+      yield [key.slice(prefix.length), value.toString() as Awaited<Value>];
   }
 
   /** Waits for pending calls, and closes a database that the store opened. Later calls reject with CLOSED. */
@@ -138,13 +155,25 @@ export class KeyvEverwrite extends EventEmitter {
     await this.#backend.close();
   }
 
-  get #prefix(): string {
-    return prefixOf("keyv", this.namespace);
+  async #read(key: string): Promise<Item | undefined> {
+    if (this.#namespaces.isShared) return (await this.#readMany([key]))[0];
+    return this.#items.get(this.#namespaces.keysOf(key)[0]);
   }
 
-  #storedKeys(keys: readonly string[]): string[] {
-    const prefix = this.#prefix;
-    return keys.map((key) => prefix + key);
+  async #readMany(keys: readonly string[]): Promise<(Item | undefined)[]> {
+    const results = await this.#runBatch(keys, (all) => this.#items.getMany(all));
+    return results.map(([item, former]) => item ?? former);
+  }
+
+  /** Runs one batch for all item keys of `keys`, and groups its results by key. */
+  async #runBatch<T>(
+    keys: readonly string[],
+    batch: (itemKeys: string[]) => Promise<T[]>,
+  ): Promise<T[][]> {
+    const groups = keys.map((key) => this.#namespaces.keysOf(key));
+    const results = await batch(groups.flat());
+    let next = 0;
+    return groups.map((group) => group.map(() => results[next++]!));
   }
 }
 

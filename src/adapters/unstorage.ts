@@ -1,7 +1,6 @@
 /** Entry point of "everwrite/unstorage": `everwriteDriver`, a driver for unstorage. */
 import { types } from "node:util";
 import { describeType } from "../../native-free-engine/base/text.ts";
-import type { Watch } from "../client/api.ts";
 import { invalidType } from "../errors.ts";
 import {
   type AdapterLocation,
@@ -12,12 +11,16 @@ import {
   ttlMsOf,
 } from "./backend.ts";
 import { type ChangeListener, forwardChanges } from "./changes.ts";
+import { ItemWatch } from "./item-watch.ts";
+import { Items } from "./items.ts";
 
 export interface EverwriteDriverOptions extends AdapterOptions {
   /** Drivers with different bases share no keys, even if one base starts with the other. Default: "". */
   readonly base?: string | undefined;
   /** Default time to live in seconds. Default: the bucket's TTL, or else no expiry. */
   readonly ttl?: number | undefined;
+  /** Ignored. Nitro passes a mount's whole configuration, which names the driver. */
+  readonly driver?: string | undefined;
 }
 
 export interface ItemOptions {
@@ -30,10 +33,12 @@ export interface EverwriteDriver {
   readonly name: "everwrite";
   readonly flags: { readonly ttl: true };
   hasItem(key: string): Promise<boolean>;
-  /** Rejects with VALUE_ENCODING for a raw item that is not valid UTF-8. */
+  /** Bytes of a raw item that are not valid UTF-8 become U+FFFD. `getItemRaw` returns them unchanged. */
   getItem(key: string): Promise<string | null>;
   getItems(items: readonly { key: string }[]): Promise<{ key: string; value: string | null }[]>;
   getItemRaw(key: string): Promise<Buffer | null>;
+  /** The time of the last write, and the size in bytes. */
+  getMeta(key: string): Promise<{ mtime: Date; size: number } | null>;
   setItem(key: string, value: string, options?: ItemOptions): Promise<void>;
   /** Not atomic. Rejects if any key failed, with each key's outcome in the error's `results`. */
   setItems(
@@ -56,70 +61,62 @@ export interface EverwriteDriver {
 
 /**
  * Returns a driver that stores each key as `unstorage:BASE:KEY`. The first call opens the database. If
- * that fails, the call rejects and the next one tries again.
+ * that fails, the call rejects and the next one tries again. A failed write removes the key's old value.
  */
 export function everwriteDriver(input: EverwriteDriverOptions | AdapterLocation): EverwriteDriver {
-  const { base, ttl, ...others }: EverwriteDriverOptions = optionsOf(input);
+  const { base, ttl, driver: _, ...others }: EverwriteDriverOptions = optionsOf(input);
   const backend = new Backend(others);
+  const items = new Items(backend);
   const prefix = prefixOf("unstorage", base);
-  const watches = new Set<Watch<Uint8Array, string>>();
+  const watches = new Set<ItemWatch>();
   const ttlMsFor = (options: ItemOptions | undefined): number | undefined =>
     ttlMsOf((options?.ttl ?? ttl ?? 0) * 1000);
+  const set = (key: string, value: unknown, options?: ItemOptions): Promise<void> =>
+    items.set({ key: prefix + key, value, ttlMs: ttlMsFor(options) }, checkedRaw);
 
   return {
     name: "everwrite",
     flags: { ttl: true },
-    hasItem: (key) => backend.run((db) => db.has(prefix + key)),
+    hasItem: (key) => items.has(prefix + key),
     async getItem(key) {
-      const found = await backend.run((db) => db.get(prefix + key, { valueEncoding: "utf8" }));
-      return found.value ?? null;
+      return (await items.get(prefix + key))?.value.toString() ?? null;
     },
-    async getItems(items) {
-      const keys = items.map(({ key }) => key);
-      const stored = keys.map((key) => prefix + key);
-      const values = await backend.readMany(stored, ({ value }) => value);
-      return keys.map((key, index) => ({ key, value: values[index] ?? null }));
+    async getItems(wanted) {
+      const keys = wanted.map(({ key }) => key);
+      const found = await items.getMany(keys.map((key) => prefix + key));
+      return keys.map((key, index) => ({ key, value: found[index]?.value.toString() ?? null }));
     },
     async getItemRaw(key) {
-      const found = await backend.run((db) => db.get(prefix + key, { valueEncoding: "buffer" }));
-      return found.value ?? null;
+      return (await items.get(prefix + key))?.value ?? null;
     },
-    async setItem(key, value, options) {
-      const ttlMs = ttlMsFor(options);
-      await backend.run((db) => db.set(prefix + key, value, { valueEncoding: "utf8", ttlMs }));
+    async getMeta(key) {
+      const item = await items.get(prefix + key);
+      if (item === undefined) return null;
+      return { mtime: new Date(item.found.written[0]!.time), size: item.value.length };
     },
-    async setItems(items, shared) {
-      const writes = items.map(({ key, value, options }) => ({
+    setItem: set,
+    async setItems(entries, shared) {
+      const writes = entries.map(({ key, value, options }) => ({
         key: prefix + key,
         value,
         ttlMs: ttlMsFor({ ...shared, ...options }),
       }));
-      await backend.run((db) => db.setMany(writes, { valueEncoding: "utf8" }));
+      await items.setMany(writes, checkedRaw);
     },
-    async setItemRaw(key, value, options) {
-      const [bytes, ttlMs] = [checkedRaw(value), ttlMsFor(options)];
-      await backend.run((db) => db.set(prefix + key, bytes, { valueEncoding: "view", ttlMs }));
-    },
+    setItemRaw: set,
     async removeItem(key) {
-      await backend.run((db) => db.delete(prefix + key));
+      await items.delete(prefix + key);
     },
     async getKeys(start = "") {
-      const options = { prefix: prefix + start, keyEncoding: "utf8" } as const;
-      const keys = await backend.run((db) => db.keys(options).toArray());
-      return keys.map((key) => key.slice(prefix.length));
+      return (await items.keys(prefix + start)).map((key) => key.slice(prefix.length));
     },
-    async clear(start = "") {
-      await backend.run((db) => db.clear({ prefix: prefix + start }));
-    },
+    clear: (start = "") => items.clear(prefix + start),
     async watch(listener) {
-      const watch = await backend.run((db) => {
-        const created = db.watch({ prefix, keyEncoding: "utf8", valueEncoding: "view" });
-        watches.add(created);
-        return created;
-      });
+      const watch = new ItemWatch(backend, prefix);
+      watches.add(watch);
       const unwatch = async (): Promise<void> => {
         watches.delete(watch);
-        await watch.return();
+        await watch.stop();
       };
       try {
         await forwardChanges(watch, (change, key) => listener(change, key.slice(prefix.length)));
@@ -134,7 +131,7 @@ export function everwriteDriver(input: EverwriteDriverOptions | AdapterLocation)
         await backend.close();
       } finally {
         // A database that the caller opened stays open, so its watches must be ended here.
-        await Promise.all(Array.from(watches, (watch) => watch.return()));
+        await Promise.all(Array.from(watches, (watch) => watch.stop()));
         watches.clear();
       }
     },

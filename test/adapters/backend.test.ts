@@ -22,18 +22,18 @@ test("a failed open rejects the waiting calls, and the next call opens again", a
 
 test.each([undefined, "", "other://name"])("the location %j rejects each call", async (uri) => {
   const backend = new Backend({ uri });
-  await expect(backend.readMany(["a"], String)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  await expect(backend.readMany(["a"])).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   await expect(backend.close()).resolves.toBeUndefined();
 });
 
 test("close waits for a batch, closes its own database and rejects later calls", async () => {
   const backend = new Backend({ location: ":memory:" });
   const keys = Array.from({ length: 600 }, (_, i) => `key${i}`);
-  const [database, read] = [backend.run((db) => db), backend.readMany(keys, ({ value }) => value)];
+  const [database, read] = [backend.run((db) => db), backend.readMany(keys)];
   await backend.close();
   expect(await read).toHaveLength(600);
   await expect((await database).has("a")).rejects.toMatchObject({ code: "CLOSED" });
-  await expect(backend.readMany([], String)).rejects.toMatchObject({ code: "CLOSED" });
+  await expect(backend.readMany([])).rejects.toMatchObject({ code: "CLOSED" });
 });
 
 test("the caller's database stays open, and accepts no options of open", async () => {
@@ -43,9 +43,7 @@ test("the caller's database stays open, and accepts no options of open", async (
   await backend.close();
   expect(await db.has("a")).toBe(true);
   const misconfigured = new Backend({ location: db, bucket: "other" });
-  await expect(misconfigured.readMany(["a"], String)).rejects.toThrow(
-    "option bucket has no effect",
-  );
+  await expect(misconfigured.readMany(["a"])).rejects.toThrow("option bucket has no effect");
 });
 
 test("no namespace's prefix starts with that of another", () => {
@@ -56,4 +54,22 @@ test("no namespace's prefix starts with that of another", () => {
 test("TTLs outside the database's range are converted", () => {
   const ttls = [undefined, 0, -5, 250, Number.MAX_SAFE_INTEGER].map(ttlMsOf);
   expect(ttls).toEqual([undefined, undefined, 1, 250, Number.POSITIVE_INFINITY]);
+});
+
+test("calls that fail because the directory was deleted run again, in order", async () => {
+  const location = mkdtempSync(join(tmpdir(), "everwrite-adapter-"));
+  const backend = new Backend({ location });
+  onTestFinished(() => backend.close().finally(() => rmSync(location, { recursive: true })));
+  const first = await backend.run((db) => db);
+  const order: number[] = [];
+  const calls: Promise<number>[] = [1, 2, 3].map((number) =>
+    backend.run(async (db) => {
+      if (db !== first) return order.push(number);
+      if (number !== 3) await calls[2];
+      if (number === 3) rmSync(location, { recursive: true });
+      throw new Error("the WAL is gone");
+    }),
+  );
+  await Promise.all(calls);
+  expect(order).toEqual([1, 2, 3]);
 });

@@ -66,14 +66,131 @@ test("iterator and clear cover only the store's namespace", async () => {
 
 test("failures reject, and a failed get also emits error", async () => {
   const store = storeOf(":memory:");
-  const key = "k".repeat(1_024);
-  const tooLarge = { code: "KEY_TOO_LARGE" };
-  await expect(store.get(key)).rejects.toMatchObject(tooLarge);
+  const key = "\ud800";
+  const invalid = { code: "KEY_ENCODING" };
+  await expect(store.get(key)).rejects.toMatchObject(invalid);
   const errors: unknown[] = [];
   store.on("error", (error) => errors.push(error));
-  await expect(store.get(key)).rejects.toMatchObject(tooLarge);
-  expect(errors).toMatchObject([tooLarge]);
-  await expect(store.setMany([{ key, value: "" }])).rejects.toMatchObject(tooLarge);
-  await expect(store.deleteMany([key])).rejects.toMatchObject(tooLarge);
+  await expect(store.get(key)).rejects.toMatchObject(invalid);
+  expect(errors).toMatchObject([invalid]);
+  await expect(store.setMany([{ key, value: "" }])).rejects.toMatchObject(invalid);
+  await expect(store.deleteMany([key])).rejects.toMatchObject(invalid);
   await expect(store.set("a", {})).rejects.toThrow("the serialized value must be a string");
+});
+
+/** Does to the store what the constructor of Keyv 5 does. */
+function addKeyv5(store: KeyvEverwrite, namespace: string | undefined): void {
+  store.namespace = namespace;
+  expect(store.opts).toHaveProperty("dialect");
+}
+
+/** Does to the store what the constructor of Keyv 6 does. */
+function addKeyv6(store: KeyvEverwrite, namespace: string): void {
+  expect(store.capabilities).toBeUndefined();
+  store.namespace = namespace;
+}
+
+const sharedStore = /different namespaces share one store.*give each Keyv its own/;
+
+test("a second Keyv 6 cannot change the namespace of a store", async () => {
+  const store = storeOf(":memory:");
+  addKeyv6(store, "old");
+  store.namespace = "a";
+  await store.set("key", "1");
+  addKeyv6(store, "a");
+  expect(() => addKeyv6(store, "b")).toThrow(sharedStore);
+  expect([store.namespace, await store.get("key")]).toEqual(["a", "1"]);
+});
+
+test("a store that Keyv 5 instances share keeps each key in its own namespace", async () => {
+  await using db = await open(":memory:");
+  const store = storeOf(db);
+  addKeyv5(store, "a");
+  await store.set("a:early", "1");
+  addKeyv5(store, undefined);
+  addKeyv5(store, "b");
+  await store.setMany(["a:late", "b:key", "plain"].map((key) => ({ key, value: "2" })));
+  expect([await store.get("a:early"), await store.has("a:early")]).toEqual(["1", true]);
+  expect(await db.keys().toArray()).toEqual([
+    "keyv::plain",
+    "keyv:a:a:early",
+    "keyv:a:a:late",
+    "keyv:b:b:key",
+  ]);
+});
+
+test("a store that Keyv 5 instances share refuses calls of an unknown namespace", async () => {
+  const store = storeOf(":memory:");
+  for (const namespace of ["a", "b"]) addKeyv5(store, namespace);
+  await store.set("b:key", "1");
+  await expect(store.clear()).rejects.toThrow(sharedStore);
+  await expect(store.iterator("b").next()).rejects.toThrow(sharedStore);
+  await expect(store.get("key")).rejects.toThrow(sharedStore);
+  expect(await store.get("b:key")).toBe("1");
+});
+
+test("Keyv 5 instances of one namespace can clear their store, also after a rename", async () => {
+  const store = storeOf(":memory:");
+  addKeyv5(store, "keyv");
+  // The setter of Keyv 5 assigns twice.
+  store.namespace = "a";
+  store.namespace = "a";
+  addKeyv5(store, "a");
+  await store.set("a:key", "1");
+  await store.clear();
+  expect(await store.has("a:key")).toBe(false);
+});
+
+test("entries that 0.5.0 wrote through a shared store stay readable until they are replaced", async () => {
+  await using db = await open(":memory:", { valueEncoding: "utf8" });
+  const keys = ["a:1", "a:2", "a:3", "a:4", "a:5", "b:1"];
+  await db.setMany(keys.map((key) => [`keyv:b:${key}`, `old ${key}`]));
+  const store = storeOf(db);
+  for (const namespace of ["a", "b"]) addKeyv5(store, namespace);
+  expect(await store.getMany(keys)).toEqual(keys.map((key) => `old ${key}`));
+  expect([await store.get("a:1"), await store.has("a:1")]).toEqual(["old a:1", true]);
+  await store.set("a:1", "new");
+  await store.setMany([{ key: "a:2", value: "new" }]);
+  expect([await store.delete("a:3"), await store.deleteMany(["a:4"])]).toEqual([true, true]);
+  await expect(store.set("a:5", {})).rejects.toThrow("must be a string");
+  expect(await db.keys().toArray()).toEqual(["keyv:a:a:1", "keyv:a:a:2", "keyv:b:b:1"]);
+});
+
+test("entries of 0.5.0 stay readable in their namespace only, up to its longest key", async () => {
+  await using db = await open(":memory:", { valueEncoding: "utf8" });
+  const longest = "k".repeat(1_024 - "keyv:a:".length);
+  await db.set(`keyv:a:${longest}`, "\ufeffé");
+  const [a, b] = ["a", "b"].map((namespace) => Object.assign(storeOf(db), { namespace }));
+  expect([await a!.get(longest), await b!.get(longest)]).toEqual(["\ufeffé", undefined]);
+});
+
+test("long keys are read, iterated, deleted and cleared", async () => {
+  const store = storeOf(":memory:");
+  const [first, second] = [`${"u".repeat(1_500)}1`, `${"u".repeat(1_500)}2`];
+  await store.set(first, "1");
+  await store.setMany([second, "short"].map((key) => ({ key, value: "2" })));
+  expect(await store.getMany([first, second, "short"])).toEqual(["1", "2", "2"]);
+  expect([await store.delete(second), await store.has(second)]).toEqual([true, false]);
+  const entries: [string, string][] = [];
+  for await (const entry of store.iterator()) entries.push(entry);
+  expect(entries).toEqual([
+    ["short", "2"],
+    [first, "1"],
+  ]);
+  await store.clear();
+  expect(await store.hasMany([first, "short"])).toEqual([false, false]);
+});
+
+test("a refused set or setMany deletes the old value of that key only", async () => {
+  await using db = await open(":memory:");
+  const [store, value] = [storeOf(db), "v".repeat(2_000_000)];
+  await store.setMany([..."abcd"].map((key) => ({ key, value: "old" })));
+  await expect(store.set("a", value)).rejects.toMatchObject({ code: "VALUE_TOO_LARGE" });
+  await expect(store.set("b", {})).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  const batch = [
+    { key: "c", value },
+    { key: "d", value: "new" },
+  ];
+  await expect(store.setMany(batch)).rejects.toMatchObject({ code: "VALUE_TOO_LARGE" });
+  expect(await storeOf(db).getMany([..."abcd"])).toEqual([undefined, undefined, undefined, "new"]);
 });

@@ -19,6 +19,8 @@ import { dirname, join } from "node:path";
 /** The version to install under each package name. */
 const dependencies = {
   "@keyv/test-suite": "2.1.2",
+  "cache-manager": "7",
+  got: "14",
   keyv: "5",
   keyv6: "npm:keyv@6.2.0",
   unstorage: "1",

@@ -2,14 +2,17 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { test } from "node:test";
+import { createCache } from "cache-manager";
 import { open } from "everwrite";
 import KeyvEverwrite from "everwrite/keyv";
 import everwriteDriver from "everwrite/unstorage";
+import got from "got";
 import Keyv5 from "keyv";
 import Keyv6 from "keyv6";
-import { createStorage } from "unstorage";
+import { createStorage, snapshot } from "unstorage";
 
 const keys = Array.from({ length: 5_000 }, (_, i) => `key${i}`);
 const items = keys.map((key, value) => ({ key, value }));
@@ -80,6 +83,68 @@ for (const [version, Keyv] of [
     // The store stays open, and must not keep this process alive.
   });
 }
+
+const sharedStore = { code: "INVALID_ARGUMENT", message: /give each Keyv its own/ };
+
+test("Keyv 5 namespaces on one store keep their keys, and cannot clear or list each other's", async (t) => {
+  const store = new KeyvEverwrite(await openInMemory(t));
+  const a = new Keyv5({ store, namespace: "a", throwOnErrors: true });
+  await a.set("key", "of a");
+  const b = new Keyv5({ store, namespace: "b" });
+  assert.equal(await b.has("key"), false);
+  await b.set("key", "of b");
+  await assert.rejects(a.clear(), sharedStore);
+  await assert.rejects(entriesOf(a), sharedStore);
+  assert.deepEqual([await a.get("key"), await b.get("key")], ["of a", "of b"]);
+});
+
+test("Keyv 6 cannot add a second namespace to a store", async (t) => {
+  const store = new KeyvEverwrite(await openInMemory(t));
+  const a = new Keyv6({ store, namespace: "a" });
+  await a.set("key", "of a");
+  assert.throws(() => new Keyv6({ store, namespace: "b" }), sharedStore);
+  assert.deepEqual(await entriesOf(a), [["key", "of a"]]);
+  assert.equal(await new Keyv6({ store, namespace: "a" }).get("key"), "of a");
+});
+
+test("cache-manager misses after an overwrite that is too large", async (t) => {
+  const cache = createCache({ stores: [new Keyv5(new KeyvEverwrite(await openInMemory(t)))] });
+  const value = "v".repeat(2_000_000);
+  await cache.mset(["a", "b"].map((key) => ({ key, value: "old" })));
+  await cache.set("a", value);
+  await cache.mset([{ key: "b", value }]);
+  assert.deepEqual(await cache.mget(["a", "b"]), [undefined, undefined]);
+});
+
+test("got caches a URL of 1,500 characters, also after the directory is deleted", async (t) => {
+  const server = createServer((_, response) =>
+    response.setHeader("cache-control", "max-age=600").end("body"),
+  );
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const cache = new KeyvEverwrite("got");
+  t.after(() => cache.disconnect().finally(() => server.close()));
+  const url = `http://127.0.0.1:${server.address().port}/${"p".repeat(1_500)}`;
+  // got stores a response after it has returned it.
+  const set = cache.set.bind(cache);
+  const writes = new EventEmitter();
+  cache.set = (...args) => set(...args).finally(() => writes.emit("stored"));
+  for (let round = 0; round < 2; round++) {
+    const [first] = await Promise.all([got(url, { cache }), once(writes, "stored")]);
+    const second = await got(url, { cache });
+    assert.deepEqual([first.isFromCache, second.isFromCache, second.body], [false, true, "body"]);
+    if (round === 0) rmSync("got", { recursive: true });
+  }
+});
+
+test("unstorage takes Nitro's mount options, and a snapshot with a binary item", async () => {
+  const driver = everwriteDriver({ driver: "everwrite/unstorage", location: ":memory:" });
+  const storage = createStorage().mount("db", driver);
+  await storage.setItem("db:count", 1);
+  await storage.setItemRaw("db:logo", Buffer.of(137, 80));
+  assert.deepEqual(await snapshot(storage, "db"), { count: 1, logo: "\ufffdP" });
+  assert.equal((await storage.getMeta("db:logo")).size, 2);
+  await storage.dispose();
+});
 
 test("unstorage runs batches of 5,000 items with 200 pending calls", async () => {
   const storage = createStorage({
