@@ -71,9 +71,13 @@ const lazyPackages = ["ipaddr.js", "piscina", "ws"];
 const packagesWithLoader = [...commonJsPackages, ...lazyPackages];
 const loaderPath = (name) => `cjs/load-${name}.cjs`;
 
-/** Next.js's webpack build replaces ws's optional add-on with an empty module, which ws would call. */
-const withoutBufferUtil =
-  'if (typeof __webpack_require__ === "function") process.env.WS_NO_BUFFER_UTIL ??= "1";\n';
+/**
+ * Next.js's webpack build and Vite replace ws's optional add-on with an empty module, which ws would
+ * call. Vite's bundle is an ES module, so it has no `__filename`.
+ */
+const withoutBufferUtil = `if (typeof __webpack_require__ === "function" || typeof __filename === "undefined")
+  process.env.WS_NO_BUFFER_UTIL ??= "1";
+`;
 
 function loaderExports(name) {
   if (lazyPackages.includes(name)) return "exports.load = load;";

@@ -1,5 +1,5 @@
 /**
- * Builds app/bundled-checks.mjs with each bundler's default settings and runs the output, both in
+ * Builds app/bundled-checks.mjs with each bundler's or framework's default settings and runs the output, both in
  * the project and from a copy that cannot reach the project's node_modules.
  */
 import assert from "node:assert/strict";
@@ -14,6 +14,7 @@ import { waitFor } from "../support/wait-for.mjs";
 
 /** More than the engine's memtables hold, so the writes succeed only if flushes do. */
 const megabytes = 80;
+const checksPath = `/api?megabytes=${megabytes}`;
 const next = "node_modules/next/dist/bin/next";
 
 /**
@@ -60,6 +61,31 @@ export const bundlers = {
         checkExternal(project, { output: "standalone" }),
     },
   },
+  nitro: {
+    packages: ["nitropack@2"],
+    checks: {
+      open: (project) => checkNitro(project, checksPath),
+      unstorage: (project) => checkNitro(project, "/storage"),
+    },
+  },
+  vite: {
+    packages: ["vite@7"],
+    checks: {
+      build: async (project) => {
+        await buildVite(project, {});
+        return expectThreads([await requestChecks(["out/server.mjs"], project)]);
+      },
+      noExternal: async (project) => {
+        await buildVite(project, { ssr: { noExternal: true } });
+        const runIn = (directory) => requestChecks(["server.mjs"], directory);
+        return [await runMoved(project, "out", runIn)];
+      },
+      dev: async (project) => {
+        writeConfig(project, "vite", {});
+        return expectThreads([await requestChecks(["vite/dev-server.mjs"], project)]);
+      },
+    },
+  },
 };
 
 async function checkEsbuild(project, format, script) {
@@ -85,7 +111,7 @@ async function runScript(script, directory) {
 }
 
 async function checkNext(project, config, ...flags) {
-  writeFileSync(join(project, "next.config.mjs"), `export default ${JSON.stringify(config)};\n`);
+  writeConfig(project, "next", config);
   const output = await build(project, "next", "build", ...flags);
   assert.doesNotMatch(output, /warning/i);
   if (config.output !== "standalone") {
@@ -101,15 +127,30 @@ async function checkExternal(project, config) {
   );
 }
 
+async function checkNitro(project, path) {
+  await build(project, "nitro", "build", "nitro");
+  const runIn = (directory) => requestChecks(["server/index.mjs"], directory, path);
+  return expectThreads([await runMoved(project, "nitro/.output", runIn)]);
+}
+
+function buildVite(project, config) {
+  writeConfig(project, "vite", config);
+  return build(project, "vite", "build", "--ssr", "vite/server.mjs", "--outDir", "out");
+}
+
+function writeConfig(project, tool, config) {
+  writeFileSync(join(project, `${tool}.config.mjs`), `export default ${JSON.stringify(config)};\n`);
+}
+
 function expectThreads(results) {
   assert.deepEqual(results, [{ threads: true }]);
   return results;
 }
 
-/** Starts a Next.js server and calls its route. */
-async function requestChecks(args, cwd) {
+/** Starts a framework's server and calls a route. */
+async function requestChecks(args, cwd, path = checksPath) {
   const [port] = await freePorts(1);
-  const env = { ...process.env, HOSTNAME: "127.0.0.1", PORT: String(port) };
+  const env = { ...process.env, HOST: "127.0.0.1", HOSTNAME: "127.0.0.1", PORT: String(port) };
   const server = spawn(process.execPath, args, { cwd, env, stdio: ["ignore", "pipe", "pipe"] });
   const closed = once(server, "close");
   let output = "";
@@ -119,8 +160,11 @@ async function requestChecks(args, cwd) {
     });
   }
   try {
-    await waitFor("Next.js to start", () => output.includes("Ready") || server.exitCode !== null);
-    const response = await fetch(`http://127.0.0.1:${port}/api?megabytes=${megabytes}`);
+    await waitFor(
+      "the server to start",
+      () => /Ready|Listening/.test(output) || server.exitCode !== null,
+    );
+    const response = await fetch(`http://127.0.0.1:${port}${path}`);
     assert.equal(response.status, 200);
     return await response.json();
   } catch (cause) {

@@ -2,7 +2,7 @@
  * Runs the package from bundles. Rolldown is configured to produce the output of esbuild and
  * webpack that breaks packages. `npm run campaign -- runtimes` runs the real bundlers.
  */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -14,6 +14,13 @@ import { sized } from "../support/test-size.ts";
 
 const megabytes = sized({ short: "1", long: "80" });
 const installedUrl = JSON.stringify(pathToFileURL(join(root, "dist/chunks/engine.js")).href);
+
+/** Replaces ws's optional add-on as Vite does. */
+const emptyBufferUtil = {
+  name: "empty-bufferutil",
+  resolveId: (id: string) => (id === "bufferutil" ? "\0bufferutil" : undefined),
+  load: (id: string) => (id === "\0bufferutil" ? "export default {};" : undefined),
+};
 
 test.each([
   {
@@ -34,28 +41,39 @@ test.each([
     define: { "import.meta.url": installedUrl },
     reason: "a worker thread failed to start",
   },
-] as const)("the engine, client and node run from $name", async ({ format, define, reason }) => {
-  // No package can be resolved from this directory.
-  const directory = mkdtempSync(join(tmpdir(), "everwrite-bundle-"));
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  const file = format === "es" ? "main.mjs" : "main.cjs";
-  await build({
-    input: join(import.meta.dirname, "app/bundled.mjs"),
-    platform: "node",
-    logLevel: "silent",
-    transform: { define },
-    output: {
-      dir: directory,
-      entryFileNames: file,
-      chunkFileNames: `[name]-${file}`,
-      format,
-      polyfillRequire: false,
-    },
-  });
-  const { status, stdout, stderr } = spawnSync(process.execPath, [file, megabytes], {
-    cwd: directory,
-    encoding: "utf8",
-  });
-  expect({ status, stdout }, stderr).toEqual({ status: 0, stdout: '{"threads":false}\n' });
-  expect(stderr).toContain(`on the calling thread, because ${reason}`);
+] as const)(
+  "the engine, client, node and `open` run from $name",
+  async ({ format, define, reason }) => {
+    // No package can be resolved from this directory.
+    const directory = mkdtempSync(join(tmpdir(), "everwrite-bundle-"));
+    onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+    const file = format === "es" ? "main.mjs" : "main.cjs";
+    await build({
+      input: join(import.meta.dirname, "app/bundled.mjs"),
+      platform: "node",
+      logLevel: "silent",
+      transform: { define },
+      plugins: format === "es" ? [emptyBufferUtil] : [],
+      output: {
+        dir: directory,
+        entryFileNames: file,
+        chunkFileNames: `[name]-${file}`,
+        format,
+        polyfillRequire: false,
+      },
+    });
+    const { status, stdout, stderr } = spawnSync(process.execPath, [file, megabytes], {
+      cwd: directory,
+      encoding: "utf8",
+    });
+    expect({ status, stdout }, stderr).toEqual({ status: 0, stdout: '{"threads":false}\n' });
+    expect(stderr).toContain(`on the calling thread, because ${reason}`);
+  },
+);
+
+test("no chunk has a `new Worker` or a WebAssembly path, which Turbopack would follow", () => {
+  const directory = join(root, "dist/chunks");
+  const followed = /\bnew Worker\(|\.wasm["`]/;
+  const isFollowed = (name: string) => followed.test(readFileSync(join(directory, name), "utf8"));
+  expect(readdirSync(directory).filter(isFollowed)).toEqual([]);
 });

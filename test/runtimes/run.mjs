@@ -1,8 +1,8 @@
 /**
  * `npm run campaign -- runtimes [22 bun deno]` installs the packed tarball in a temporary project
  * and runs the programs in app/ on each runtime. On Node it also runs them under Jest, Vitest and
- * node:test, with fake timers. `esbuild`, `webpack` and `next` select the checks in bundlers.mjs.
- * Exits 1 if a check fails or a runtime cannot be installed.
+ * node:test, with fake timers. `esbuild`, `webpack`, `next`, `nitro` and `vite` select the checks in
+ * bundlers.mjs, and `next:default` selects one. Exits 1 if a check fails or a runtime cannot be installed.
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -13,10 +13,15 @@ import { bundlers } from "./bundlers.mjs";
 
 const root = join(import.meta.dirname, "../..");
 const known = [...supportedNodeMajors, "bun", "deno", ...Object.keys(bundlers)];
-const runtimes = process.argv.length > 2 ? process.argv.slice(2) : known;
-const unknown = runtimes.find((name) => !known.includes(name));
+const singleChecks = Object.entries(bundlers).flatMap(([bundler, { checks }]) =>
+  Object.keys(checks).map((name) => `${bundler}:${name}`),
+);
+const selected = process.argv.length > 2 ? process.argv.slice(2) : known;
+const runtimes = [...new Set(selected.map((name) => name.split(":")[0]))];
+const choices = [...known, ...singleChecks];
+const unknown = selected.find((name) => !choices.includes(name));
 if (unknown !== undefined) {
-  console.error(`unknown runtime ${unknown}; choose from ${known.join(", ")}`);
+  console.error(`unknown runtime ${unknown}; choose from ${choices.join("; ")}`);
   process.exit(2);
 }
 
@@ -102,9 +107,11 @@ async function commandOf(runtime) {
 }
 
 async function checkBundler(bundler) {
-  const manifest = readFileSync(join(project, "node_modules", bundler, "package.json"), "utf8");
+  const [packageName] = bundlers[bundler].packages[0].split("@");
+  const manifest = readFileSync(join(project, "node_modules", packageName, "package.json"), "utf8");
   console.log(`${bundler} ${JSON.parse(manifest).version}`);
   for (const [name, run] of Object.entries(bundlers[bundler].checks)) {
+    if (!selected.includes(bundler) && !selected.includes(`${bundler}:${name}`)) continue;
     try {
       const modes = (await run(project)).map(({ threads }) => (threads ? "threads" : "inline"));
       report(`${name} (${modes.join(", ")})`, { code: 0 });

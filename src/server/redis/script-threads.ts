@@ -5,7 +5,7 @@
  */
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { Worker } from "node:worker_threads";
+import type { Worker } from "node:worker_threads";
 import {
   clearTimeout,
   performance,
@@ -168,7 +168,9 @@ class ScriptThread {
   #start(): Worker {
     // Keep the application's `--require`, `--import` and NODE_OPTIONS out of the thread.
     const preloads = process.versions["pnp"] === undefined ? { execArgv: [], env: {} } : {};
-    const worker = new Worker(threadScriptPath(), { resourceLimits, ...preloads });
+    // Turbopack follows `new Worker(path)` if it knows the class, and fails on a computed path.
+    const threads = process.getBuiltinModule("node:worker_threads");
+    const worker = new threads.Worker(threadScriptPath(), { resourceLimits, ...preloads });
     const onEnd = (error: unknown): void => {
       if (this.#worker === worker) void this.#stop(error);
     };

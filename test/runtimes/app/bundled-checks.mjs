@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { connect, startNode } from "everwrite";
+import { connect, open, startNode } from "everwrite";
 import { openEngine, verifyEngine } from "everwrite/engine";
 import { EverwriteLevel } from "everwrite/level";
+import { checkStore, nodeSettings } from "./store-checks.mjs";
 
 const valueBytes = 50_000;
 const valueFor = (index) => Buffer.alloc(valueBytes, `${index};`);
@@ -21,6 +22,7 @@ export async function runChecks(megabytes) {
   try {
     const hadThreads = await checkEngine(join(directory, "engine"), megabytes);
     await checkLevel(join(directory, "level"));
+    await checkOpen(join(directory, "open"));
     await checkCluster(join(directory, "node"));
     // A thread that cannot load its code may not have exited yet.
     const threads = hadThreads && threadWarnings === 0;
@@ -54,6 +56,18 @@ async function checkLevel(directory) {
   await db.sublevel("nested").put("key", "value");
   assert.deepEqual(await db.iterator().all(), [["!nested!key", "value"]]);
   await db.close();
+}
+
+async function checkOpen(directory) {
+  const db = await open(directory, { node: nodeSettings });
+  try {
+    await checkStore(directory, {
+      setMany: (pairs) => db.setMany(pairs),
+      get: async (key) => (await db.get(key)).value,
+    });
+  } finally {
+    await db.close();
+  }
 }
 
 async function checkCluster(data) {
