@@ -1,6 +1,6 @@
 /**
  * Bundles the sources into dist/; tsc writes the declarations. Node takes longer to resolve and
- * read 300 modules than to run them, so the output is a few shared chunks. Dependencies stay
+ * read 300 modules than to run them, so the output is a few shared chunks. Most dependencies stay
  * external. Every output file is one folder below dist/, so `new URL("../bin/kvctl.js",
  * import.meta.url)` resolves to the same path from each.
  */
@@ -39,7 +39,7 @@ const entries = [
 const chunkPatterns = {
   // The only library code that kvctl loads at startup, with the bundler's helper for `using`.
   shared:
-    /^src\/(child-processes|errors|node-settings|(settings|terminal)-text|volumes|core\/(base\/(binary|collections|json-syntax|limits)|updates\/counter))\.ts$|^native-free-engine\/base\/location\.ts$|\/usingCtx\.js$/,
+    /^src\/(child-processes|errors|node-settings|(settings|terminal)-text|volumes|core\/(base\/(binary|collections|json-syntax|limits|structured-text)|updates\/counter))\.ts$|^native-free-engine\/base\/location\.ts$|\/usingCtx\.js$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
@@ -125,12 +125,24 @@ function replaceRequirePackage(binding, expression) {
   return { name: "require-package", transform: { filter: { code: call }, handler } };
 }
 
+function licenseComment(name) {
+  const license = readFileSync(join(root, "node_modules", name, "LICENSE"), "utf8");
+  return `/*! Includes ${name}.\n${license}*/`;
+}
+
+/**
+ * devalue is bundled: it has no CommonJS build for Jest, its version determines a stored format, and
+ * a synchronous call may be the first to need it. As a package, it would add 9 modules to each start.
+ */
+const devalueLicense = ({ moduleIds }) =>
+  moduleIds.some((id) => /node_modules[\\/]devalue[\\/]/.test(id)) ? licenseComment("devalue") : "";
+
 const sharedOptions = {
   cwd: root,
   platform: "node",
-  // All packages are external, except the runtime helpers for syntax that Node 20 lacks. The
+  // All packages are external, except devalue and the runtime helpers for syntax that Node 20 lacks. The
   // bundler also asks about resolved paths, which can start with a lower-case drive letter.
-  external: (id) => !isAbsolute(id) && /^(?!@oxc-project\/)[@a-z]/.test(id),
+  external: (id) => !isAbsolute(id) && /^(?!@oxc-project\/|devalue$)[@a-z]/.test(id),
   transform: { target: "es2023" },
   // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },
@@ -152,6 +164,7 @@ const esmBuild = build({
       codegen: { removeWhitespace: false, asciiOnly: true },
     },
     paths: Object.fromEntries(packagesWithLoader.map((name) => [name, `../${loaderPath(name)}`])),
+    postFooter: devalueLicense,
     // Tools that deploy only the imported files, such as Next.js's standalone output, must also
     // copy the worker script.
     intro: ({ fileName }) =>
@@ -180,14 +193,12 @@ const commonJsBuild = build({
     dynamicImportInCjs: false,
     entryFileNames: "cjs/[name].cjs",
     chunkFileNames: "cjs/chunk-[name].cjs",
+    postFooter: devalueLicense,
   },
 });
 
 // The web console runs in a browser, so its bundle includes its dependencies and their licences.
-const consoleLicenses = ["preact", "eventsource-parser"].map((name) => {
-  const license = readFileSync(join(root, "node_modules", name, "LICENSE"), "utf8");
-  return `/*! Includes ${name}.\n${license}*/`;
-});
+const consoleLicenses = ["preact", "eventsource-parser"].map(licenseComment);
 const consoleBuild = build({
   cwd: root,
   input: { "console/console": "src/console/main.tsx" },

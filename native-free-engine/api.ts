@@ -419,7 +419,11 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
     value: ValueInput<DecodedValue<E>>,
     options: PutOptions & { valueEncoding: E },
   ): Promise<void>;
-  put<T>(key: BytesInput, value: T, options: PutOptions & { valueEncoding: "json" }): Promise<void>;
+  put<T>(
+    key: BytesInput,
+    value: T,
+    options: PutOptions & { valueEncoding: "json" | "structured" },
+  ): Promise<void>;
   put<T extends V = V>(
     key: BytesInput,
     value: NoInfer<ValueInput<T>>,
@@ -431,7 +435,11 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
     value: ValueInput<DecodedValue<E>>,
     options: SetOptions & { valueEncoding: E },
   ): Promise<void>;
-  set<T>(key: BytesInput, value: T, options: SetOptions & { valueEncoding: "json" }): Promise<void>;
+  set<T>(
+    key: BytesInput,
+    value: T,
+    options: SetOptions & { valueEncoding: "json" | "structured" },
+  ): Promise<void>;
   set<T extends V = V>(
     key: BytesInput,
     value: NoInfer<ValueInput<T>>,

@@ -29,7 +29,7 @@ import type {
   ValueOf,
 } from "./client/api.ts";
 import { type PathSetting, pathSettings } from "./node-settings.ts";
-import type { Database, OpenOptions } from "./open/api.ts";
+import type { Database, OpenOptions, Scanned } from "./open/api.ts";
 import { locationOf } from "./open/location.ts";
 import type { NodeConfig } from "./server/config/config.ts";
 import type { RunningNode } from "./server/server.ts";
@@ -91,6 +91,7 @@ export type {
   RestoreOptions,
   RunningNode,
   SalvageReport,
+  Scanned,
   VerifyReport,
 };
 

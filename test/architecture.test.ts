@@ -24,6 +24,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "xxhash-wasm": ["native-free-engine/base/hash.ts"],
   "bloom-filters": ["native-free-engine/sstable/bloom-filter.ts"],
   piscina: ["native-free-engine/compaction/thread-workers.ts"],
+  devalue: ["native-free-engine/base/structured.ts"],
   preact: ["src/console/"],
   "eventsource-parser": ["src/console/"],
   commander: ["bin/program.ts"],
@@ -78,7 +79,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/(client|calls)/|^src/(index|open/open|directory-holder|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|json-(limits|syntax)|limits)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls)/|^src/(index|open/open|directory-holder|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|json-(limits|syntax)|limits|structured-text)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
     "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|file-names|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
@@ -217,6 +218,7 @@ describe("imports", () => {
       "src/core/base/json-limits.ts",
       "src/core/base/json-syntax.ts",
       "src/core/base/limits.ts",
+      "src/core/base/structured-text.ts",
       "src/core/crdt/crdt.ts",
       "src/core/crdt/pn-counter.ts",
       "src/core/crdt/prefixes.ts",

@@ -99,9 +99,11 @@ describe("the tarball", () => {
 
   test("declares exactly the dependencies that the source imports", () => {
     const shipped = readSources(["bin", "src", "native-free-engine"]);
-    // The console's dependencies are bundled, and the build script is not shipped.
+    // devalue and the console's dependencies are bundled, and the build script is not shipped.
     const unbundled = shipped.filter(({ path }) => !/^(src\/console\/|bin\/build\.mjs)/.test(path));
-    const imported = unbundled.flatMap(({ packages }) => packages);
+    const imported = unbundled
+      .flatMap(({ packages }) => packages)
+      .filter((name) => name !== "devalue");
     // Only the WebAssembly file of this package is loaded.
     const external = ["wasmoon-lua5.1", ...imported.filter((name) => !name.startsWith("node:"))];
     expect([...new Set(external)].sort()).toEqual(Object.keys(manifest.dependencies).sort());

@@ -26,6 +26,7 @@ import { readDirectory } from "../data/database.ts";
 import { entryObject, withMembers } from "../data/entry-lines.ts";
 import { impliedBucketOf, mainBucket } from "../data/main-bucket.ts";
 import { nodeEntryLine } from "../data/node-directory.ts";
+import { structuredText } from "../data/structured-values.ts";
 
 export const getCommand: CommandSpec = {
   name: "get",
@@ -37,7 +38,7 @@ export const getCommand: CommandSpec = {
     ["--siblings", "cluster only: print all siblings (concurrently written values)"],
     ["--resolve <how>", "cluster only: merge siblings with a resolver: lww, union or counter"],
     ["--number", "print the total of a counter; exit 4 if the value is not a counter"],
-    ["--raw", "print the stored bytes of a Redis collection instead of JSON"],
+    ["--raw", "print the stored bytes of a Redis collection or a structured value"],
     flags.bucket,
     flags.readQuorum,
     flags.strict,
@@ -199,7 +200,8 @@ async function printValue({ options, output }: Invocation, value: Uint8Array): P
   const decodes =
     !wantsStoredBytes(options) && (output.isTerminal || isRedisBucket(options["bucket"]));
   const collection = decodes ? collectionText(value) : undefined;
-  await output.write(collection ?? value);
+  const structured = decodes && output.isTerminal ? structuredText(value) : undefined;
+  await output.write(collection ?? structured ?? value);
   if (output.isTerminal || collection !== undefined) await output.write("\n");
   return exitCodes.ok;
 }

@@ -1,4 +1,4 @@
-/** Formats the entries that `scan` and `watch` print, with counters and Redis collections decoded. */
+/** Formats the entries that `scan` and `watch` print, with counters, Redis collections and structured values decoded. */
 
 import type { NumberVerdict } from "../../src/core/updates/counter.ts";
 import { readNumber } from "../../src/core/updates/counter.ts";
@@ -8,6 +8,7 @@ import { CommandError, exitCodes } from "../cli/exit.ts";
 import { collectionMember, collectionText } from "./collection-fields.ts";
 import { pnCounterTotal } from "./counters.ts";
 import { entryLine, withMembers } from "./entry-lines.ts";
+import { structuredText } from "./structured-values.ts";
 
 /** Returns a function that formats one line. With `keysOnly`, the line has no values. */
 export function entryFormatter(
@@ -19,7 +20,10 @@ export function entryFormatter(
     encoding === "text" ? escapeBytes(bytes) : encode(bytes, encoding);
   const valuesText = (values: readonly Uint8Array[]): string => {
     if (encoding !== "text") return values.map(text).join("\t");
-    const texts = () => values.map((value) => collectionText(value) ?? text(value)).join("\t");
+    const texts = () =>
+      values
+        .map((value) => collectionText(value) ?? structuredText(value) ?? text(value))
+        .join("\t");
     return `${pnCounterTotal(values) ?? texts()}`;
   };
   return (key: Uint8Array, values: readonly Uint8Array[], verdict?: NumberVerdict): string => {

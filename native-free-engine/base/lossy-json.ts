@@ -1,4 +1,4 @@
-/** Finds values whose content `JSON.stringify` drops: a Map becomes "{}", and NaN becomes "null". */
+/** Finds values that JSON does not keep: a Map becomes "{}", NaN "null", and a Date a string. */
 
 import { types } from "node:util";
 import { describeType } from "./text.ts";
@@ -22,11 +22,13 @@ export function rejectLossyJson(value: unknown): void {
   // Saves four native calls for most values.
   if (value.constructor === Object || Array.isArray(value)) return;
   if (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) {
-    throw new Error('JSON cannot represent bytes; pass valueEncoding "view" to this call');
+    throw new Error('JSON cannot represent bytes; pass valueEncoding "view" or "structured"');
   }
   if (types.isPromise(value)) throw new Error("JSON cannot represent Promise; await it first");
   if ((types.isMap(value) || types.isSet(value)) && !("toJSON" in value)) {
-    throw new Error(`JSON cannot represent ${describeType(value)}; convert it to an array`);
+    throw new Error(
+      `JSON cannot represent ${describeType(value)}; convert it to an array, or use valueEncoding "structured"`,
+    );
   }
 }
 
@@ -56,7 +58,10 @@ function visit(value: unknown): void {
 
 function visitObject(value: Record<string, unknown>): void {
   if (typeof value["toJSON"] === "function") {
-    if (value instanceof Date && Number.isNaN(value.getTime())) warn("an invalid Date");
+    // Any other `toJSON` is the program's own conversion.
+    if (types.isDate(value)) warn(Number.isNaN(value.getTime()) ? "an invalid Date" : "Date");
+    else if (types.isUint8Array(value)) warn("Buffer");
+    else if (value instanceof URL) warn("URL");
   } else if (Array.isArray(value)) {
     for (let i = 0; i < value.length; i++) visit(value[i]);
   } else if (value.constructor === Object) {
@@ -73,8 +78,8 @@ function hasHiddenContent(value: object): boolean {
 }
 
 function warn(type: string): void {
-  const problem = `a JSON value contains ${type}, which JSON cannot represent, so reads will not return it`;
+  const problem = `a JSON value contains ${type}, which JSON cannot represent, so reads will return another type`;
   const remedy =
-    "convert it, or use valueEncoding { encode: v8.serialize, decode: v8.deserialize }";
+    'convert it, or use valueEncoding "structured" (in the Level adapter, a custom encoding)';
   warnOnce("EVERWRITE_LOSSY_JSON", `${problem}; ${remedy}`, type);
 }

@@ -6,6 +6,7 @@ import { argumentError, errorMessage } from "../errors.ts";
 import { asBuffer } from "./bytes.ts";
 import { copyForCaller } from "./copy-out.ts";
 import { rejectLossyJson, warnAboutLossyJson } from "./lossy-json.ts";
+import { decodeStructured, encodeStructured } from "./structured.ts";
 import { describeType, findLoneSurrogate } from "./text.ts";
 
 /** A user-defined value encoding. Both functions must be synchronous. */
@@ -16,8 +17,17 @@ export interface CustomEncoding<V> {
   decode(bytes: Uint8Array): V;
 }
 
-/** How values are read: as a Uint8Array (`view`), a Buffer, a string, JSON or a custom type. */
-export type ValueEncoding<V = unknown> = "view" | "buffer" | "utf8" | "json" | CustomEncoding<V>;
+/**
+ * How values are read: as a Uint8Array (`view`), a Buffer, a string, JSON or a custom type.
+ * `structured` is JSON that also keeps a Date, Map, Set, BigInt or bytes.
+ */
+export type ValueEncoding<V = unknown> =
+  | "view"
+  | "buffer"
+  | "utf8"
+  | "json"
+  | "structured"
+  | CustomEncoding<V>;
 
 /** How scans return keys: as a Uint8Array (`view`) or as a string. */
 export type KeyEncoding = "view" | "utf8";
@@ -48,8 +58,9 @@ type ErrorClass = new (
 
 /** Converts values to and from their stored form. `key` is used only in error messages. */
 export interface ValueCodec {
-  /** True for "utf8" and "json". */
+  /** True for "utf8", "json" and "structured". */
   readonly isText?: boolean;
+  readonly isStructured?: boolean;
   encode(value: unknown, key: string | Uint8Array): string | Uint8Array;
   decode(bytes: Uint8Array, key: string | Uint8Array): unknown;
 }
@@ -78,8 +89,14 @@ const jsonEncoding: CustomEncoding<unknown> = {
   decode: (bytes) => JSON.parse(decodeUtf8(bytes)),
 };
 
+const structuredEncoding: CustomEncoding<unknown> = {
+  encode: encodeStructured,
+  decode: (bytes) => decodeStructured(decodeUtf8(bytes)),
+};
+
 /** Describes the valid values of `valueEncoding`, for error messages. */
-export const valueEncodingRule = 'must be "view", "buffer", "utf8", "json" or { encode, decode }';
+export const valueEncodingRule =
+  'must be "view", "buffer", "utf8", "json", "structured" or { encode, decode }';
 
 /**
  * Returns the codec for a `valueEncoding` option, or undefined if the option is invalid. The codec
@@ -92,6 +109,10 @@ export function findValueCodec(encoding: unknown, errorClass: ErrorClass): Value
     return { ...checkedCodec(utf8Encoding, 'valueEncoding "utf8"', errorClass), isText: true };
   if (encoding === "json")
     return { ...checkedCodec(jsonEncoding, 'valueEncoding "json"', errorClass), isText: true };
+  if (encoding === "structured") {
+    const codec = checkedCodec(structuredEncoding, 'valueEncoding "structured"', errorClass);
+    return { ...codec, isText: true, isStructured: true };
+  }
   if (!isCustomEncoding(encoding)) return undefined;
   const { encode, decode } = checkedCodec(encoding, "the custom valueEncoding", errorClass);
   // Scans return unaligned views, but a custom decoder may create a typed array over its input.

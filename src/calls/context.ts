@@ -37,6 +37,11 @@ export class Context {
   }
 }
 
+// The bytes would fill most of the output of `console.log(await db.get(key))`.
+Object.defineProperty(Context.prototype, Symbol.for("nodejs.util.inspect.custom"), {
+  value: () => "[Context]",
+});
+
 /** The context of an entry that a node before release 0.4.0 listed. */
 export const missingScanContext: Context = new Context(new Uint8Array(0));
 

@@ -41,8 +41,8 @@ export type Endpoint = string | URL | { readonly host: string; readonly port?: n
 /** An option of `connect`, `bucket` and every call that reads or writes values. */
 export interface EncodingOption<E = ValueEncoding> {
   /**
-   * `view` (Uint8Array), `buffer`, `utf8`, `json` or `{ encode, decode }`. Default: the encoding of
-   * the bucket handle or client, or else `view`. A failed conversion causes VALUE_ENCODING.
+   * `view` (Uint8Array), `buffer`, `utf8`, `json`, `structured` or `{ encode, decode }`. Default: the
+   * encoding of the bucket handle or client, or else `view`. A failed conversion causes VALUE_ENCODING.
    */
   readonly valueEncoding: E;
 }
@@ -77,13 +77,14 @@ export interface BucketOptions {
 /** The encodings that can produce values of type `T`. */
 export type EncodingFor<T> =
   | "json"
+  | "structured"
   | CustomEncoding<T>
   | (string extends T ? "utf8" : never)
   | (Uint8Array extends T ? "view" : never)
   | (Buffer extends T ? "buffer" : never);
 
-/** The value type under encoding `E`. For JSON it is the caller's `T`, which is not verified. */
-export type ValueOf<T, E> = E extends "json" ? T : DecodedValue<E>;
+/** The value type under encoding `E`. For `json` and `structured` it is the caller's `T`, which is not verified. */
+export type ValueOf<T, E> = E extends "json" | "structured" ? T : DecodedValue<E>;
 
 /** The key type that a scan yields under key encoding `K`. */
 export type KeyOf<K> = K extends "utf8" ? string : Uint8Array;
@@ -470,6 +471,16 @@ export type AtomicOperation<V = Uint8Array> = { readonly key: BytesInput } & (
     >)
 );
 
+/**
+ * A `get` or `set` of `atomic` with its own `valueEncoding`. Its value need not have the type of the
+ * bucket's values, so one transaction can write a record and its index entry.
+ */
+export type EncodedAtomicOperation =
+  | (Extract<AtomicOperation, { type: "get" }> & EncodingOption)
+  | (Extract<AtomicOperation, { type: "set" }> & EncodingOption<"view" | "buffer" | "utf8">)
+  | (Extract<AtomicOperation<unknown>, { type: "set" }> &
+      EncodingOption<"json" | "structured" | CustomEncoding<unknown>>);
+
 /** The result of each type of operation. `value` and `version` are undefined for an absent key. */
 export interface AtomicResultByType<V = Uint8Array> {
   readonly get: { readonly value: V | undefined; readonly version: string | undefined };
@@ -481,7 +492,9 @@ export interface AtomicResultByType<V = Uint8Array> {
 
 /** One result for each operation in `O`. */
 export type AtomicResults<O extends readonly Pick<AtomicOperation, "type">[], V = Uint8Array> = {
-  -readonly [I in keyof O]: AtomicResultByType<V>[O[I]["type"]];
+  -readonly [I in keyof O]: AtomicResultByType<
+    O[I] extends EncodingOption<infer E> ? DecodedValue<E> : V
+  >[O[I]["type"]];
 };
 
 export interface ExportOptions extends OrderedScanOptions {
@@ -702,21 +715,22 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    */
   increment(key: BytesInput, by?: number, options?: IncrementOptions): Promise<number>;
   /**
-   * Changes top-level fields of the key's JSON object at its owner, whatever the `valueEncoding`. `null`
-   * removes a field, and any other value replaces it, also a nested object. An absent key starts as `{}`.
+   * Changes top-level fields of the key's JSON object at its owner. `null` removes a field, and any other
+   * value replaces it, also a nested object. An absent key starts as `{}`. The fields are encoded as
+   * `structured` if that is the `valueEncoding`, and as `json` otherwise.
    * The fields of one call apply together, and one client's calls apply in order.
    *
    * In an ordinary bucket, concurrent patches merge by field: the latest value wins, and a write wins
    * over a removal that did not see it.
    *
    * Rejects with WRONG_TYPE if the value is no JSON object, with VALUE_TOO_LARGE beyond 1,000 fields or
-   * 1 MiB, with VALUE_ENCODING for a field such as `undefined` or `NaN`, and with INVALID_ARGUMENT if the
+   * 1 MiB, with VALUE_ENCODING for a field that cannot be encoded, and with INVALID_ARGUMENT if the
    * bucket uses `lww`. Needs cluster protocol 6.
    */
   patch(
     key: BytesInput,
     fields: Readonly<Record<string, unknown>>,
-    options?: PatchOptions,
+    options?: PatchOptions & Partial<EncodingOption>,
   ): Promise<Stored>;
   /**
    * Reads a counter or a decimal integer, whatever the `valueEncoding`. Returns undefined if the key
@@ -724,7 +738,10 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * for any other value.
    */
   getNumber(key: BytesInput, options?: ReadOptions): Promise<number | undefined>;
-  atomic<const O extends readonly AtomicOperation<ValueOf<unknown, E>>[], E extends ValueEncoding>(
+  atomic<
+    const O extends readonly (AtomicOperation<ValueOf<unknown, E>> | EncodedAtomicOperation)[],
+    E extends ValueEncoding,
+  >(
     operations: O,
     options: AtomicOptions & EncodingOption<E>,
   ): Promise<AtomicResults<O, ValueOf<unknown, E>>>;
@@ -737,7 +754,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * transactions hold the keys until the timeout. After `applied: "maybe"`, all of it takes effect or
    * none; the client does not repeat it.
    */
-  atomic<const O extends readonly AtomicOperation<V>[]>(
+  atomic<const O extends readonly (AtomicOperation<V> | EncodedAtomicOperation)[]>(
     operations: O,
     options?: AtomicOptions,
   ): Promise<AtomicResults<O, V>>;

@@ -13,20 +13,26 @@ import {
   valueBytesIn,
 } from "../core/updates/atomic.ts";
 import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
-import type { AtomicOperation, AtomicOptions, Conditions } from "./api.ts";
+import type { AtomicOperation, AtomicOptions, Conditions, EncodingOption } from "./api.ts";
 import type { ClientDeps } from "./client-deps.ts";
-import { checkedCondition, checkedValue, checkIncrement, isOptionsObject } from "./input.ts";
+import {
+  checkedCodec,
+  checkedCondition,
+  checkedValue,
+  checkIncrement,
+  isOptionsObject,
+} from "./input.ts";
 import { requireFeature } from "./key-requests.ts";
 import { laneOf } from "./lane.ts";
 import { callOverheadBytes } from "./queue-memory.ts";
 import { TransactionTask } from "./transaction-task.ts";
 
-type Input = AtomicOperation<unknown>;
+type Input = AtomicOperation<unknown> & Partial<EncodingOption>;
 
 const fieldsByType: Readonly<Record<Input["type"], readonly string[]>> = {
-  get: [],
+  get: ["valueEncoding"],
   check: ["ifVersion", "ifAbsent"],
-  set: ["value", "ttlMs", "expiresAt", "ifVersion", "ifAbsent"],
+  set: ["value", "ttlMs", "expiresAt", "ifVersion", "ifAbsent", "valueEncoding"],
   delete: ["ifVersion"],
   increment: ["by", "initialTtlMs", "ttlMs", "expiresAt"],
 };
@@ -44,7 +50,11 @@ export async function runAtomic(
   const operations = Array.from(inputs, (input, index) =>
     atIndex(index, () => encodeOperation(bucket, input, codec)),
   );
-  const sent = inputs.map(({ type, key }) => ({ type, key }));
+  const sent = inputs.map(({ type, key, valueEncoding }, index) => ({
+    type,
+    key,
+    codec: atIndex(index, () => checkedCodec(valueEncoding, codec)),
+  }));
   throwIfFailed(checkTransactionSize(operations));
   requireFeature(deps.ring(), "transactions", "a transaction");
   const keys = new Map<string, boolean>();
@@ -65,7 +75,7 @@ export async function runAtomic(
   );
   return results.map((result, index) => {
     try {
-      return decodeResult(sent[index]!, result, codec);
+      return decodeResult(sent[index]!, result);
     } catch (cause) {
       const message = `operation ${index}: ${(cause as Error).message}`;
       const code = isClusterError(cause) ? cause.code : "VALUE_ENCODING";
@@ -89,7 +99,9 @@ function encodeOperation(bucket: string, input: Input, codec: ValueCodec): KeyOp
   const key = checkedKey(bucket, input.key);
   const condition = checkedCondition(input as Conditions);
   if (input.type === "set") {
-    const value = checkedValue(codec.encode(input.value, input.key));
+    const value = checkedValue(
+      checkedCodec(input.valueEncoding, codec).encode(input.value, input.key),
+    );
     const { ttlMs, expiresAt } = input;
     return toKeyOperation(key, { type: "set", value, ttlMs, expiresAt, condition });
   }
@@ -100,9 +112,8 @@ function encodeOperation(bucket: string, input: Input, codec: ValueCodec): KeyOp
 }
 
 function decodeResult(
-  { type, key }: Pick<Input, "type" | "key">,
+  { type, key, codec }: Pick<Input, "type" | "key"> & { readonly codec: ValueCodec },
   { value, version, count }: OperationResult,
-  codec: ValueCodec,
 ): object {
   if (type === "get") return { value: value && codec.decode(copyForCaller(value), key), version };
   if (type === "increment") return { value: count, version };

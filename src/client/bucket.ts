@@ -89,6 +89,7 @@ import { type ConvertRead, ReadTask } from "./read-task.ts";
 import { isFromConsistentKey } from "./read-then-write.ts";
 import {
   applyResolver,
+  counterTotalFor,
   decodeFound,
   foundFromScan,
   mergedValues,
@@ -252,8 +253,14 @@ export class ClusterBucket
       written = isDelete ? undefined : checkedValue(codec.encode(value, key));
       return written;
     };
-    const change = (found: Found) =>
-      encodeResult(merge(mergedValues(found).map((bytes) => codec.decode(bytes, key))), encode);
+    const change = (found: Found) => {
+      const total = counterTotalFor(codec, found);
+      if (total !== undefined) return encodeResult(merge([total]), encode);
+      return encodeResult(
+        merge(mergedValues(found).map((bytes) => codec.decode(bytes, key))),
+        encode,
+      );
+    };
     const stored = await this.#runUpdate(
       key,
       "update",
@@ -281,12 +288,16 @@ export class ClusterBucket
     });
   }
 
-  patch(key: BytesInput, fields: unknown, options: PatchOptions = noOptions): Promise<Stored> {
+  patch(
+    key: BytesInput,
+    fields: unknown,
+    options: WithEncoding<PatchOptions> = noOptions,
+  ): Promise<Stored> {
     return rejecting(() => {
       const name = this.#nameOf(key);
       checkOptions("patch", options);
       checkOwnerUpdate(options);
-      const patch = checkedPatch(key, fields);
+      const patch = checkedPatch(key, fields, this.#codecOf(options));
       requireFeature(this.#deps.ring(), "patches", "patch");
       const task = new CombinableTask(this.#target, patchCombiner, patch, copyOf(options));
       // A patch holds its fields as text and as bytes.

@@ -116,7 +116,7 @@ const optionNamesByMethod = {
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
   modify: { ...getOptionNames, w: true, ...valueOptionNames },
   increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true },
-  patch: { ...readWriteOptionNames, ttlMs: true, expiresAt: true, initialTtlMs: true },
+  patch: { ...readWriteOptionNames, ...valueOptionNames, initialTtlMs: true },
   atomic: { timeoutMs: true, signal: true, valueEncoding: true },
   scan: { ...keysOptionNames, values: true, valueEncoding: true, as: true },
   keys: keysOptionNames,

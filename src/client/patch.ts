@@ -1,7 +1,8 @@
 /** The client's part of `patch`: encodes the caller's fields, and combines waiting calls. */
 import { rejectLossyJson, warnAboutLossyJson } from "../../native-free-engine/base/lossy-json.ts";
+import { encodeStructured } from "../../native-free-engine/base/structured.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
-import { describeKey } from "../../native-free-engine/base/value-encoding.ts";
+import { describeKey, type ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { exceededJsonLimit, valueJsonLimits } from "../core/base/json-limits.ts";
 import { fieldsMax, valueBytesMax } from "../core/base/limits.ts";
 import type { Fields } from "../core/updates/patch.ts";
@@ -46,7 +47,7 @@ export interface Patch {
 }
 
 /** Encodes the fields at once, so that the caller may change its object after the call. */
-export function checkedPatch(key: BytesInput, input: unknown): Patch {
+export function checkedPatch(key: BytesInput, input: unknown, codec: ValueCodec): Patch {
   if (!isOptionsObject(input) || typeof Reflect.get(input, "toJSON") === "function") {
     const problem = `patch takes a plain object of fields, got ${describeType(input)}`;
     throw invalidType(`${problem}; ${remedyFor(input)}`);
@@ -54,7 +55,7 @@ export function checkedPatch(key: BytesInput, input: unknown): Patch {
   const fields = new Map<string, string>();
   for (const [name, value] of Object.entries(input)) {
     try {
-      fields.set(name, encodeField(value));
+      fields.set(name, encodeField(value, codec));
     } catch (cause) {
       const message = `cannot encode the field ${describeKey(name)}: ${messageOf(cause)}`;
       throw new ClusterError("VALUE_ENCODING", withKey(key, message), { cause });
@@ -74,9 +75,10 @@ function remedyFor(input: unknown): string {
 }
 
 /** `JSON.stringify` would omit some values and turn others into null, which removes the field. */
-function encodeField(value: unknown): string {
+function encodeField(value: unknown, codec: ValueCodec): string {
   if (value instanceof JsonText) return value.text;
   if (value === undefined) throw new Error("it is undefined; pass null to remove it, or omit it");
+  if (codec.isStructured) return encodeStructured(value);
   if (typeof value === "bigint" || ArrayBuffer.isView(value))
     throw new Error(`JSON cannot represent ${describeType(value)}; convert it to a string`);
   rejectLossyJson(value);

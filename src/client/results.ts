@@ -75,10 +75,20 @@ function withMergedValue(found: Found, merged: Uint8Array): Found {
 
 /** Decodes the siblings and the resolved value. `key` is used in error messages. */
 export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): Found<unknown> {
+  const total = counterTotalFor(codec, found);
+  if (total !== undefined) return new FoundValues(found, [total], found.context, total, undefined);
   const values = found.values.map((value) => codec.decode(value, key));
   const merged: Uint8Array | undefined = found instanceof FoundValues ? found.merged : undefined;
   const decoded = merged && codec.decode(merged, key);
   return new FoundValues(found, values, found.context, decoded, conflictOf(key, found.values));
+}
+
+/** Returns the total of an ordinary bucket's counter, if `codec` reads counters as numbers. */
+export function counterTotalFor(codec: ValueCodec, found: Found): number | undefined {
+  if (codec.isStructured !== true) return undefined;
+  const values = mergedValues(found);
+  const total = values.some(isPnCounter) ? readNumber(values, verdictOf(found)) : undefined;
+  return typeof total === "number" ? total : undefined;
 }
 
 /** Returns the total of the key's counter, or undefined if the key is absent. */

@@ -1,7 +1,25 @@
 /** Public types of `open`. */
 import type { WithFileUrls } from "../../native-free-engine/base/absolute-path.ts";
-import type { KeyEncoding, ValueEncoding } from "../../native-free-engine/base/value-encoding.ts";
-import type { Bucket, Client, ConnectOptions } from "../client/api.ts";
+import type {
+  KeyEncoding,
+  KeyEncodingFor,
+  ValueEncoding,
+} from "../../native-free-engine/base/value-encoding.ts";
+import type {
+  Bucket,
+  Client,
+  ConnectOptions,
+  EncodingFor,
+  EncodingOption,
+  EntryScanOptions,
+  Found,
+  KeyEncodingOption,
+  KeyOf,
+  KeyScanOptions,
+  NumberOption,
+  ResumableScan,
+  ValueOf,
+} from "../client/api.ts";
 import type { PathSetting } from "../node-settings.ts";
 import type { NodeConfig } from "../server/config/config.ts";
 
@@ -25,13 +43,44 @@ export interface OpenOptions extends ConnectOptions {
   readonly node?: WithFileUrls<Omit<NodeConfig, "data">, PathSetting> | undefined;
 }
 
+/** The result for a key in a scan of a `Database`. A scan yields no absent key, so `value` is defined. */
+export interface Scanned<V = unknown> extends Found<V> {
+  readonly value: V;
+}
+
 /**
  * A consistent bucket at any location. Its calls are the client's, except that `setMany` and
  * `deleteMany` reject if any key failed. The error's `results` then has each key's outcome.
  */
 export interface Database<V = unknown, K = string>
-  extends Omit<Bucket<V, K>, "put" | "putMany" | "putSiblings" | "update" | "del">,
+  extends Omit<Bucket<V, K>, "put" | "putMany" | "putSiblings" | "update" | "del" | "scan">,
     AsyncDisposable {
+  scan<F extends KeyEncoding = KeyEncodingFor<K>>(
+    options: KeyScanOptions<F> & { readonly values: false },
+  ): ResumableScan<[key: KeyOf<F>, found: undefined]>;
+  scan<F extends KeyEncoding = KeyEncodingFor<K>>(
+    options: EntryScanOptions<F> & NumberOption,
+  ): ResumableScan<[key: KeyOf<F>, found: Scanned<number>]>;
+  scan<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: EntryScanOptions<"utf8"> & KeyEncodingOption<"utf8"> & EncodingOption<E>,
+  ): ResumableScan<[key: string, found: Scanned<ValueOf<T, E>>]>;
+  scan<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: EntryScanOptions & KeyEncodingOption<"view"> & EncodingOption<E>,
+  ): ResumableScan<[key: Uint8Array, found: Scanned<ValueOf<T, E>>]>;
+  scan<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    options: EntryScanOptions<KeyEncodingFor<K>> & EncodingOption<E>,
+  ): ResumableScan<[key: K, found: Scanned<ValueOf<T, E>>]>;
+  scan<T extends V = V>(
+    options: EntryScanOptions<"utf8"> & KeyEncodingOption<"utf8">,
+  ): ResumableScan<[key: string, found: Scanned<NoInfer<T>>]>;
+  scan<T extends V = V>(
+    options: EntryScanOptions & KeyEncodingOption<"view">,
+  ): ResumableScan<[key: Uint8Array, found: Scanned<NoInfer<T>>]>;
+  scan<T extends V = V>(
+    options?: EntryScanOptions<KeyEncodingFor<K>>,
+  ): ResumableScan<[key: K, found: Scanned<NoInfer<T>>]>;
+  /** As `Bucket.scan`, but the type of each result's `value` excludes undefined. */
+  scan(options?: EntryScanOptions<KeyEncodingFor<K>>): ResumableScan<[key: K, found: Scanned<V>]>;
   /** For other buckets and administration. It closes with the database. */
   readonly client: Client<V, K>;
   /**

@@ -46,6 +46,19 @@ test("scan and table exports print the totals of counters", async () => {
   expect((await scanJson("--number")).map(({ value }) => value)).toEqual([42, 7, 5]);
 });
 
+test("scan shows a structured value, and get and an export keep its stored text", async () => {
+  const options = { valueEncoding: "structured" } as const;
+  const value = { at: new Date(0), tags: new Set(["a\u202e\n"]) };
+  await client.bucket("typed", options).set("k", value);
+  expect((await run("scan", "--bucket", "typed")).stdout).toBe(
+    'k\t{"at":Date("1970-01-01T00:00:00.000Z"),"tags":Set("a\\u202e\\n")}\n',
+  );
+  const stored = await client.bucket("typed", { valueEncoding: "utf8" }).get("k");
+  expect((await run("get", "k", "--bucket", "typed")).stdout).toBe(stored.value);
+  await load((await run("export", "--bucket", "typed")).stdout, "--bucket", "typed-copy");
+  expect((await client.bucket("typed-copy", options).get("k")).value).toEqual(value);
+});
+
 test("scan --number names a key that is not a counter", async () => {
   const database = newDatabase();
   await database.run("put", "name", "Ada");

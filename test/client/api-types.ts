@@ -4,10 +4,12 @@ import {
   type Bucket,
   type Client,
   connect,
+  type Database,
   DELETE,
   type Engine,
   type Found,
   type NamedBucket,
+  open,
   openEngine,
   resolvers,
 } from "../../src/index.ts";
@@ -181,3 +183,35 @@ expectTypeOf(asText.value).toEqualTypeOf<string | undefined>();
 await bytes.atomic([{ type: "set", key: "a", value: { any: 1 } }], { valueEncoding: "json" });
 // @ts-expect-error The value must be a Cart.
 await accounts.atomic([{ type: "set", key: "a", value: 1 }]);
+
+const shop = await open<Cart>(":memory:");
+const [record, indexed, owner, anyValue] = await shop.atomic([
+  { type: "get", key: "cart/1" },
+  { type: "set", key: "owner/ada", value: "cart/1", valueEncoding: "utf8", ifAbsent: true },
+  { type: "get", key: "owner/ada", valueEncoding: "utf8" },
+  { type: "get", key: "size/1", valueEncoding: "json" },
+  { type: "set", key: "size/1", value: 0, valueEncoding: "json" },
+  { type: "set", key: "cart/1", value: { items: [] } },
+]);
+expectTypeOf(record.value).toEqualTypeOf<Cart | undefined>();
+expectTypeOf(indexed.version).toBeString();
+expectTypeOf(owner.value).toEqualTypeOf<string | undefined>();
+expectTypeOf(anyValue.value).toBeUnknown();
+// @ts-expect-error Text must be a string.
+await shop.atomic([{ type: "set", key: "a", value: 1, valueEncoding: "utf8" }]);
+
+for await (const [, found] of shop.scan()) {
+  expectTypeOf(found.value).toEqualTypeOf<Cart>();
+  expectTypeOf(found).toExtend<Found<Cart>>();
+}
+for await (const [, { value }] of shop.scan({ as: "number" })) expectTypeOf(value).toBeNumber();
+for await (const [, { value }] of shop.scan({ valueEncoding: "utf8" }))
+  expectTypeOf(value).toBeString();
+expectTypeOf(shop).toExtend<Pick<Bucket<Cart, string>, "scan">>();
+expectTypeOf((await shop.get("k")).value).toEqualTypeOf<Cart | undefined>();
+
+const structured = { valueEncoding: "structured" } as const;
+expectTypeOf(await open<Date>(":memory:", structured)).toEqualTypeOf<Database<Date>>();
+expectTypeOf(await connect<Date>("localhost", structured)).toEqualTypeOf<Client<Date>>();
+expectTypeOf(await openEngine<Date>("data", structured)).toEqualTypeOf<Engine<Date>>();
+expectTypeOf(await bytes.get<Date>("k", structured)).toEqualTypeOf<Found<Date>>();

@@ -199,7 +199,7 @@ test.each([
   expect(await client.has("bad")).toBe(false);
 });
 
-test.each([{ valueEncoding: "json" }, { ifAbsent: true }, { ttlMs: 1, initialTtlMs: 1 }])(
+test.each([{ valueEncoding: "text" }, { ifAbsent: true }, { ttlMs: 1, initialTtlMs: 1 }])(
   "the options %j are refused",
   async (bad) => {
     expect(await codeOf(client.patch("bad", { a: 1 }, bad))).toBe("INVALID_ARGUMENT");

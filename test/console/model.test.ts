@@ -99,6 +99,11 @@ test.each([
   expect(relativeName(key, prefix)).toBe(name);
 });
 
+test("a preview shows the types of a structured value", () => {
+  const stored = new TextEncoder().encode('{"tags":["$devalue",[["Set",1],"tea"]]}');
+  expect(previewOf(stored)).toBe('{"tags":Set("tea")}');
+});
+
 test("a preview is one line, and is not cut within a character", () => {
   const preview = (text: string) => previewOf(new TextEncoder().encode(text));
   expect(preview('{\r\n  "a":\t"b  c"\n}')).toBe('{ "a": "b  c" }');

@@ -3,7 +3,7 @@
 const names = (text) => text.trim().split(/\s+/);
 
 export const clientTopics = [
-  ["Opening a database", names("open OpenOptions Database")],
+  ["Opening a database", names("open OpenOptions Database Scanned")],
   [
     "Connecting",
     names("connect Endpoint ConnectOptions TlsOptions EncodingOption KeyEncodingOption"),
@@ -20,7 +20,10 @@ export const clientTopics = [
       "ResumableScan ScanOptions KeyBounds OrderedScanOptions KeyScanOptions EntryScanOptions CountOptions",
     ),
   ],
-  ["Transactions", names("AtomicOperation AtomicOptions AtomicResults AtomicResultByType")],
+  [
+    "Transactions",
+    names("AtomicOperation EncodedAtomicOperation AtomicOptions AtomicResults AtomicResultByType"),
+  ],
   ["Watches", names("Watch WatchOptions WatchEvent")],
   [
     "Buckets and sessions",

@@ -57,6 +57,9 @@ test.each([
   ["Promise", Promise.resolve(1)],
   ["NaN", Number.NaN],
   ["Infinity", Infinity],
+  ["Date", new Date(0)],
+  ["Buffer", Buffer.from("a")],
+  ["URL", new URL("file:///a")],
   ["an invalid Date", new Date(Number.NaN)],
 ])("a JSON value that contains %s is stored with a warning", async (type, nested) => {
   await using db = await open();
@@ -67,23 +70,23 @@ test.each([
   }
 });
 
+test("a Date as the whole JSON value is stored with a warning", async () => {
+  await using db = await open();
+  await db.set("k", new Date(0));
+  expectWarning('LOSSY_JSON .* contains Date,.* "structured"');
+});
+
 test("calls that lose nothing cause no warning", async () => {
   await using db = await open();
   const tags = Object.assign(new Set([1]), { toJSON: () => [1] });
-  await db.set("k", [
-    {},
-    null,
-    new Date(),
-    new Box("\ud800"),
-    Object.create(null),
-    { tags, a: undefined },
-  ]);
+  await db.set("k", [{}, null, new Box("\ud800"), Object.create(null), { tags, a: undefined }]);
   await db.batch([{ type: "put", key: "k", value: 1, ...{ ifAbsent: false } }]);
   await db.clear({ prefix: "k", sync: undefined });
   const valueEncoding = { encode: serialize, decode: deserialize };
   const value = { tags: new Set([1]), at: new Date() };
   await db.set("k", value, { valueEncoding });
   expect(await db.get("k", { valueEncoding })).toEqual(value);
+  await db.set("k", value, { valueEncoding: "structured" });
   expect([...warnings]).toEqual([]);
 });
 

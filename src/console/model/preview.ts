@@ -1,4 +1,5 @@
 /** One-line previews of the text and JSON values in the key list. */
+import { formatStructured } from "../../core/base/structured-text.ts";
 import { decodeText } from "../../core/updates/value-type.ts";
 import { type ListedKey, readBatch } from "./api.ts";
 import type { Bytes } from "./bytes.ts";
@@ -22,8 +23,9 @@ export function isPreviewable(key: ListedKey): boolean {
 
 /** Replaces each line break or tab, with the indentation that follows it, by one space. */
 export function previewOf(value: Bytes | undefined): string | undefined {
-  const line = value && decodeText(value)?.replace(/(?:\r?\n|\t)(?:\r?\n|[\t ])*/g, " ");
-  if (line === undefined) return undefined;
+  const text = value && decodeText(value);
+  if (text === undefined) return undefined;
+  const line = formatStructured(text) ?? text.replace(/(?:\r?\n|\t)(?:\r?\n|[\t ])*/g, " ");
   // A character takes at most two UTF-16 code units.
   const start = [...line.slice(0, 2 * previewCharactersMax)]
     .slice(0, previewCharactersMax)

@@ -23,6 +23,20 @@ export const contract = {
     assert.equal((await db.delete("task/1")).existed, false);
   },
 
+  async "structured values keep their types, beside counters and JSON"(db) {
+    const options = { valueEncoding: "structured" };
+    const value = { at: new Date(1), stock: new Map([["tea", 2n]]), raw: Uint8Array.of(1) };
+    await db.set("a", value, options);
+    await db.patch("a", { tags: new Set(["x"]) }, options);
+    await db.set("b", 5, options);
+    await db.increment("b");
+    await db.set("c", { json: true });
+    assert.deepEqual(
+      (await db.scan(options).toArray()).map(([, found]) => found.value),
+      [{ ...value, tags: new Set(["x"]) }, 6, { json: true }],
+    );
+  },
+
   async "conditions hold among concurrent calls"(db) {
     const claims = [1, 2, 3].map((id) => db.set("name", id, { ifAbsent: true }));
     const results = await Promise.allSettled(claims);

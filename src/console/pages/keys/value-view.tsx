@@ -1,7 +1,8 @@
-/** Displays one value as text, JSON or hex, or a Redis collection by its type. */
+/** Displays one value as text, JSON, a structured value or hex, or a Redis collection by its type. */
 
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { formatStructured } from "../../../core/base/structured-text.ts";
 import { isPnCounter } from "../../../core/updates/counter.ts";
 import { decodeCollection, decodeText } from "../../../core/updates/value-type.ts";
 import { Button, FormatPicker } from "../../components/controls.tsx";
@@ -31,17 +32,20 @@ export function ValueView({
     () => (collection ? formatCollection(collection) : indentJson(text ?? "")),
     [collection, text],
   );
+  const structured = useMemo(() => formatStructured(text ?? ""), [text]);
   const formats = ["Hex"];
   if (text !== undefined) formats.unshift("Text");
   if (json !== undefined) formats.unshift(typeNames[collection?.type ?? "json"]);
+  if (structured !== undefined) formats.unshift("Structured");
   const [chosen, setFormat] = useState("");
   // A live update may replace the value with one that lacks the chosen format.
   const format = formats.includes(chosen) ? chosen : formats[0]!;
   const [limit, setLimit] = useState(previewLength);
   const content = useMemo(() => {
     if (format === "Hex") return hexDump(value.subarray(0, limit));
+    if (format === "Structured") return structured ?? "";
     return (format === "Text" ? text : json) ?? "";
-  }, [value, text, json, format, limit]);
+  }, [value, text, json, structured, format, limit]);
   return (
     <article class="value" aria-label={title}>
       <header class="row">

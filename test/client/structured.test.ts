@@ -1,0 +1,98 @@
+/** `valueEncoding: "structured"` in the calls of the client. */
+import { inspect } from "node:util";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { type Client, connect } from "../../src/index.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
+
+const fixture = new NodeFixture();
+let client: Client<unknown, string>;
+
+beforeAll(async () => {
+  const { address } = await fixture.start("a", { n: 1, partitions: 4 });
+  client = await connect(address, {
+    valueEncoding: "structured",
+    keyEncoding: "utf8",
+    timeoutMs: 60_000,
+  });
+  await client.createBucket("consistent", { consistent: true });
+});
+afterAll(async () => {
+  await client.close();
+  await fixture.close();
+});
+
+describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
+  test("every read returns a counter as a number", async () => {
+    const db = client.bucket(name);
+    await db.set("a/count", 5);
+    await db.set("a/date", new Date(0));
+    expect(await db.increment("a/count")).toBe(6);
+    const expected = [6, new Date(0)];
+    expect((await db.getMany(["a/count", "a/date"])).map(({ value }) => value)).toEqual(expected);
+    const entries = await db.scan({ prefix: "a/" }).toArray();
+    expect(entries.map(([, { value }]) => value)).toEqual(expected);
+    const watched = new Map<string, unknown>();
+    for await (const event of db.watch({ prefix: "a/" })) {
+      if (event.type === "put") watched.set(event.key, event.value);
+      if (event.type === "ready") break;
+    }
+    expect([watched.get("a/count"), watched.get("a/date")]).toEqual(expected);
+    expect(await db.modify<number>("a/count", (count = 0) => 2 * count)).toBe(12);
+    await db.increment("a/count");
+    expect((await db.update<number>("a/count", ([count]) => count)).value).toBe(13);
+  });
+
+  test("patch and modify keep the types of all fields", async () => {
+    const db = client.bucket<object>(name);
+    await db.set("b", { at: new Date(0), gone: 1n });
+    await db.patch("b", { raw: Buffer.of(1), ratio: Number.NaN, gone: null });
+    await db.modify("b", (value) => ({ ...value, id: 2n }));
+    const expected = { at: new Date(0), raw: Buffer.of(1), ratio: Number.NaN, id: 2n };
+    expect((await db.get("b")).value).toStrictEqual(expected);
+    await expect(db.patch("b", { f() {} })).rejects.toMatchObject({ code: "VALUE_ENCODING" });
+  });
+
+  test("patch refuses a stored Map", async () => {
+    const db = client.bucket(name);
+    await db.set("c", new Map([["a", 1]]));
+    await expect(db.patch("c", { a: 2 })).rejects.toMatchObject({ code: "WRONG_TYPE" });
+  });
+
+  test("an object that looks like a counter stays an object", async () => {
+    const value = { type: "pn-counter", up: { a: 1 }, down: {} };
+    await client.bucket(name).set("d", value);
+    expect((await client.bucket(name).get("d")).value).toEqual(value);
+  });
+});
+
+test("the siblings of a counter read as one total", async () => {
+  const siblings = ["a", "b"].map((writer) => ({
+    value: { type: "pn-counter", up: { [writer]: 2 }, down: {} },
+  }));
+  await client.putSiblings("e", siblings, { valueEncoding: "json" });
+  expect(await client.get("e")).toMatchObject({ value: 4, values: [4] });
+});
+
+test("an operation of atomic may have its own encoding", async () => {
+  const db = client.bucket("consistent");
+  const [, , record, index] = await db.atomic([
+    { type: "set", key: "record", value: new Set([1n]) },
+    { type: "set", key: "index", value: "record", valueEncoding: "utf8" },
+    { type: "get", key: "record" },
+    { type: "get", key: "index", valueEncoding: "buffer" },
+  ]);
+  expect([record.value, index.value]).toEqual([new Set([1n]), Buffer.from("record")]);
+  const invalid = db.atomic([
+    { type: "delete", key: "record" },
+    { type: "get", key: "index", valueEncoding: "text" as "utf8" },
+  ]);
+  await expect(invalid).rejects.toMatchObject({ code: "INVALID_ARGUMENT", index: 1 });
+  expect(await db.has("record")).toBe(true);
+});
+
+test("a printed result omits the bytes of its context, and its JSON has them", async () => {
+  await client.set("f", 1);
+  const found = await client.get("f");
+  expect(inspect(found)).toContain("context: [Context]");
+  expect(JSON.parse(JSON.stringify(found)).context).toBe(found.context.toString());
+});
