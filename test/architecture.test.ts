@@ -81,7 +81,7 @@ const kvctlImports = new RegExp(
   [
     "^bin/|^src/(client|calls)/|^src/(index|open/open|directory-holder|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|json-(limits|syntax)|limits|structured-text)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
-    "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|file-names|location|make-directory|memory|wrong-type))\\.ts",
+    "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|file-names|lazy-package|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
 );
 

@@ -8,7 +8,8 @@ import "reflect-metadata";
 import { type KeyObject, webcrypto } from "node:crypto";
 import { isIP } from "node:net";
 import * as x509 from "@peculiar/x509";
-import ipaddr from "ipaddr.js";
+import type Ipaddr from "ipaddr.js";
+import { lazyPackage, requirePackage } from "../../native-free-engine/base/lazy-package.ts";
 import { usageError } from "../cli/exit.ts";
 
 /** A certificate and its private key, as PEM text or file paths. */
@@ -121,8 +122,10 @@ function usageExtensions({ use, uri, hosts = [] }: CertificateTemplate): x509.Ex
   ];
 }
 
+const loadAddressParser = lazyPackage<typeof Ipaddr>(() => requirePackage("ipaddr.js"));
+
 function toAlternativeName(host: string): x509.JsonGeneralName {
   if (isIP(host) === 0) return { type: "dns", value: host };
   // Expand "::" and any embedded IPv4 address, so that the encoder sees only one IPv6 notation.
-  return { type: "ip", value: ipaddr.parse(host).toNormalizedString() };
+  return { type: "ip", value: loadAddressParser().parse(host).toNormalizedString() };
 }
