@@ -1,8 +1,9 @@
 /**
  * Finds the namespace of a call to a Keyv store. Each Keyv assigns its namespace to the store once, and
  * a call does not identify its Keyv. If Keyv instances with different namespaces share a store, only
- * the prefix that Keyv 5 adds to a key tells them apart. Everything else is refused.
+ * the prefix that Keyv 5 adds to a key tells them apart. Other calls are refused, or warn.
  */
+import { warnOnce } from "../../native-free-engine/base/warnings.ts";
 import { type ClusterError, invalidArgument } from "../errors.ts";
 import { prefixOf } from "./backend.ts";
 
@@ -47,10 +48,24 @@ export class KeyvNamespaces {
     this.#keyvCount++;
   }
 
-  /** Returns the prefix for a call on a whole namespace. */
-  prefixFor(call: "clear" | "iterator", namespace: Namespace): string {
-    if (this.isShared) throw sharedStoreError(`Keyv 5 does not name the namespace of ${call}`);
+  prefixToClear(): string {
+    if (this.isShared) throw sharedStoreError("Keyv 5 does not name the namespace of clear");
+    return prefixOf("keyv", this.#current);
+  }
+
+  /** Only warns, because the result is right for the Keyv that was created last. */
+  prefixToList(namespace: Namespace): string {
+    if (this.isShared) {
+      const { message } = sharedStoreError("iterator lists only the one that was assigned last");
+      warnOnce("EVERWRITE_SHARED_STORE", message);
+    }
     return prefixOf("keyv", namespace);
+  }
+
+  /** True for a key that 0.5.0 put under the last namespace of a shared store, but that is in another. */
+  isOfReplaced(key: string): boolean {
+    const isIn = (namespace: Namespace): boolean => !!namespace && key.startsWith(`${namespace}:`);
+    return this.isShared && !isIn(this.#current) && [...this.#replaced].some(isIn);
   }
 
   /**

@@ -124,7 +124,6 @@ test("a store that Keyv 5 instances share refuses calls of an unknown namespace"
   for (const namespace of ["a", "b"]) addKeyv5(store, namespace);
   await store.set("b:key", "1");
   await expect(store.clear()).rejects.toThrow(sharedStore);
-  await expect(store.iterator("b").next()).rejects.toThrow(sharedStore);
   await expect(store.get("key")).rejects.toThrow(sharedStore);
   expect(await store.get("b:key")).toBe("1");
 });
@@ -149,6 +148,9 @@ test("entries that 0.5.0 wrote through a shared store stay readable until they a
   for (const namespace of ["a", "b"]) addKeyv5(store, namespace);
   expect(await store.getMany(keys)).toEqual(keys.map((key) => `old ${key}`));
   expect([await store.get("a:1"), await store.has("a:1")]).toEqual(["old a:1", true]);
+  const listed: string[] = [];
+  for await (const [key] of store.iterator("b")) listed.push(key);
+  expect(listed).toEqual(["b:1"]);
   await store.set("a:1", "new");
   await store.setMany([{ key: "a:2", value: "new" }]);
   expect([await store.delete("a:3"), await store.deleteMany(["a:4"])]).toEqual([true, true]);

@@ -86,7 +86,7 @@ for (const [version, Keyv] of [
 
 const sharedStore = { code: "INVALID_ARGUMENT", message: /give each Keyv its own/ };
 
-test("Keyv 5 namespaces on one store keep their keys, and cannot clear or list each other's", async (t) => {
+test("Keyv 5 namespaces on one store keep their keys, and cannot clear each other's", async (t) => {
   const store = new KeyvEverwrite(await openInMemory(t));
   const a = new Keyv5({ store, namespace: "a", throwOnErrors: true });
   await a.set("key", "of a");
@@ -94,7 +94,8 @@ test("Keyv 5 namespaces on one store keep their keys, and cannot clear or list e
   assert.equal(await b.has("key"), false);
   await b.set("key", "of b");
   await assert.rejects(a.clear(), sharedStore);
-  await assert.rejects(entriesOf(a), sharedStore);
+  const [[warning], entries] = await Promise.all([once(process, "warning"), entriesOf(b)]);
+  assert.deepEqual([warning.code, entries], ["EVERWRITE_SHARED_STORE", [["key", "of b"]]]);
   assert.deepEqual([await a.get("key"), await b.get("key")], ["of a", "of b"]);
 });
 
