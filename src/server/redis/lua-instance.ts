@@ -68,10 +68,9 @@ export class LuaInstance {
   readonly #breakAddress: number;
 
   constructor() {
-    // Tools that deploy only the used files, such as Nitro, recognize `require.resolve`.
-    const require = createRequire(import.meta.url);
+    const { resolve } = createRequire(import.meta.url);
     luaModule ??= new WebAssembly.Module(
-      readFileSync(require.resolve("wasmoon-lua5.1/dist/liblua5.1.wasm")),
+      readFileSync(resolve("wasmoon-lua5.1/dist/liblua5.1.wasm")),
     );
     const provided = this.#providedImports();
     const imports: Record<string, Record<string, CFunction>> = {};
