@@ -1,5 +1,6 @@
 /** The timeouts of transactions that wait for locks, in fake time. */
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { runAtomic } from "../../src/client/atomic.ts";
 import { CallQueue } from "../../src/client/call-queue.ts";
 import { keysHeldFailure } from "../../src/core/transactions/transaction.ts";
@@ -47,7 +48,7 @@ function start(lockedMs: number, lateMs = -250) {
   const outcomes: Record<string, number> = {};
   const send = async (keys: string[], options = {}) => {
     const operations = keys.map((key) => ({ type: "increment", key }));
-    const outcome = await runAtomic(deps, "b", operations, options).then(
+    const outcome = await runAtomic(deps, "b", operations, options, viewCodec).then(
       () => "ok",
       ({ code, applied }) => `${code} ${applied}`,
     );

@@ -7,6 +7,7 @@ import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Result } from "../../../src/core/commands.ts";
+import { DueExpiries } from "../../../src/core/consistent/due-expiries.ts";
 import { Coordinator } from "../../../src/core/coordinator/coordinator.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import { PeerClocks } from "../../../src/core/failure-detector/peer-clocks.ts";
@@ -108,7 +109,8 @@ export class QuorumNode {
       peerClocks: new PeerClocks(stubContext()),
       tuning: { ...quorumDefaults, ...tuning },
     };
-    this.coordinator = new Coordinator({ stateReporter: { tick() {} }, ...deps });
+    const leader = { dueExpiries: new DueExpiries() };
+    this.coordinator = new Coordinator({ stateReporter: { tick() {} }, leader, ...deps });
     this.replica = new ReplicaHandler(deps);
   }
 }
