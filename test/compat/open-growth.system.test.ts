@@ -1,0 +1,116 @@
+/** Tests that a directory of `open` keeps its data as `kvctl serve` grows it into three nodes. */
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { expect, onTestFinished, test } from "vitest";
+import { hasUnixModes } from "../../native-free-engine/env/platform.ts";
+import { type Database, open } from "../../src/index.ts";
+import { kvctlInProcess } from "../cli/run-kvctl.ts";
+import type { ServeProcess } from "../cli/serve-process.ts";
+import { serve } from "../support/kvctl-process.mjs";
+import { timeouts } from "../support/timeouts.mjs";
+import { releasedCheckout } from "./released.mjs";
+
+const released = await import(
+  pathToFileURL(join(releasedCheckout("0.5.0"), "dist/src/index.js")).href
+);
+const options = { timeoutMs: 60_000 };
+const expiresAt = Date.now() + 86_400_000;
+
+function newDataPath(): string {
+  const parent = mkdtempSync(join(tmpdir(), "everwrite-growth-"));
+  onTestFinished(() => rmSync(parent, { recursive: true, force: true, maxRetries: 5 }));
+  return join(parent, "data");
+}
+
+/** Writes values, counters, TTLs, deletes and transactions under `prefix`. Returns the live values. */
+async function writeSample(db: Database, prefix: string): Promise<Record<string, unknown>> {
+  const items = Array.from({ length: 200 }, (_, n) => ({ key: `${prefix}item/${n}`, value: { n } }));
+  await db.setMany(items);
+  await db.deleteMany(items.splice(0, 50).map(({ key }) => key));
+  await db.set(`${prefix}large`, "x".repeat(100_000));
+  await db.set(`${prefix}session`, "live", { expiresAt });
+  await db.set(`${prefix}expired`, "gone", { ttlMs: 1 });
+  await db.increment(`${prefix}from`, 100);
+  await db.atomic([
+    { type: "increment", key: `${prefix}from`, by: -30 },
+    { type: "increment", key: `${prefix}to`, by: 30 },
+    { type: "delete", key: items.pop()!.key },
+  ]);
+  await db.client.bucket("ordinary").increment("hits", 5);
+  return {
+    ...Object.fromEntries(items.map(({ key, value }) => [key, value])),
+    [`${prefix}large`]: "x".repeat(100_000),
+    [`${prefix}session`]: "live",
+    [`${prefix}from`]: 70,
+    [`${prefix}to`]: 30,
+  };
+}
+
+/** Checks the values by scan and by key, and returns their versions and expiry times. */
+async function checkValues(db: Database, expected: Record<string, unknown>): Promise<unknown[]> {
+  const entries = await db.scan().toArray();
+  expect(Object.fromEntries(entries.map(([key, { value }]) => [key, value]))).toEqual(expected);
+  const found = await db.getMany(Object.keys(expected));
+  expect(found.map(({ value }) => value)).toEqual(Object.values(expected));
+  expect(found.flatMap(({ expiries }) => expiries)).toContain(expiresAt);
+  return found.map(({ version, expiries }) => [version, expiries]);
+}
+
+/** Writes to a directory with one sample, grows it, and stops the first node. */
+async function writeAndGrow(data: string, expected: Record<string, unknown>): Promise<void> {
+  let metadata: unknown[];
+  {
+    await using db = await open(data, options);
+    Object.assign(expected, await writeSample(db, "new/"));
+    expected["old/to"] = await db.increment("old/to");
+    expect(expected["old/to"]).toBe(31);
+    metadata = await checkValues(db, expected);
+  }
+  const nodes: ServeProcess[] = [];
+  onTestFinished(async () => {
+    await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+  });
+  for (const directory of [data, `${data}-2`, `${data}-3`]) {
+    const seeds = nodes.length === 0 ? [] : ["--join", nodes[0]!.address];
+    nodes.push(await serve(["--data", directory, "--listen", "127.0.0.1:0", ...seeds]));
+  }
+  const wait = ["status", "--wait", `${timeouts.waitMs}ms`];
+  expect(await kvctlInProcess(["-e", nodes[0]!.address, ...wait])).toMatchObject({ code: 0 });
+  // The joined nodes must then serve every key from their own replicas.
+  await nodes[0]!.end();
+  await using db = await open(`everwrite://${nodes[1]!.address},${nodes[2]!.address}`, options);
+  expect(await checkValues(db, expected)).toEqual(metadata);
+  expect(await db.count()).toBe(Object.keys(expected).length);
+  expect(await db.client.bucket("ordinary").increment("hits")).toBe(11);
+  const transfer = await db.atomic([
+    { type: "increment", key: "old/from", by: -1 },
+    { type: "increment", key: "new/to", by: 1 },
+  ]);
+  expect(transfer).toMatchObject([{ value: 69 }, { value: 31 }]);
+}
+
+test("a directory of 0.5.0 opens whole, takes writes and grows into three nodes", async () => {
+  const data = newDataPath();
+  const old: Database = await released.open(data, options);
+  const expected = await writeSample(old, "old/");
+  const metadata = await checkValues(old, expected);
+  await old.close();
+  {
+    await using db = await open(data, options);
+    expect(await checkValues(db, expected)).toEqual(metadata);
+  }
+  await writeAndGrow(data, expected);
+});
+
+test("a database beside other files grows into three nodes", async () => {
+  const data = newDataPath();
+  mkdirSync(data, { mode: 0o755 });
+  writeFileSync(join(data, "seed.json"), "{}");
+  const db = await open(data, options);
+  const expected = await writeSample(db, "old/").finally(() => db.close());
+  expect(existsSync(join(data, "everwrite-node"))).toBe(hasUnixModes());
+  await writeAndGrow(data, expected);
+  expect(readFileSync(join(data, "seed.json"), "utf8")).toBe("{}");
+});
