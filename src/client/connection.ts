@@ -260,9 +260,9 @@ export class Connection {
   }
 
   /** Closes immediately after a protocol violation or a cluster ID mismatch. */
-  abort(reason: string): void {
+  abort(reason: string, code?: string): void {
     this.#redialer.close(1002, "protocol error or wrong cluster");
-    this.#onClose(reason);
+    this.#onClose(reason, code);
   }
 
   #closeWhenIdle(): void {

@@ -18,6 +18,8 @@ export interface LocalContext {
 
 type Failure = Pick<ClusterError, "code" | "message" | "applied">;
 
+export const replacedDatabaseMessage = "the database was deleted or replaced; open it again";
+
 /** Matches "the node" and "node 1", but not a part of a path. */
 const nodePattern = /(?<![^\s(])(?:(?:the|this) node(?: \d+)?|node \d+)(?![\w/\\-])/g;
 const storageCodePattern = /\b(IO|LOG_FAILED|CORRUPTION)\b/;

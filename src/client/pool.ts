@@ -20,7 +20,7 @@ import type { ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts
 import { ClockCheck } from "./clock-check.ts";
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
-import { localMessageOf } from "./local-errors.ts";
+import { localMessageOf, replacedDatabaseMessage } from "./local-errors.ts";
 import { DataCentreSelector } from "./node-ranking.ts";
 import { type RoutedEndpoint, type RoutedRequest, Router } from "./router.ts";
 import type { Transport } from "./transport.ts";
@@ -281,10 +281,11 @@ export class ConnectionPool implements ConnectionSource {
 
   #onRingUpdate(endpoint: EndpointState, { state, down, wallTime }: MessageOf<"ring-news">): void {
     if (this.#ring !== undefined && state.clusterId !== this.#ring.clusterId) {
-      endpoint.connection?.abort(
-        `${endpoint.address} belongs to cluster ${state.clusterId.slice(0, 8)}…, ` +
-          `expected ${this.#ring.clusterId.slice(0, 8)}…`,
-      );
+      const { address, connection } = endpoint;
+      const [found, expected] = [state, this.#ring].map(({ clusterId }) => clusterId.slice(0, 8));
+      if (this.#options.transport?.local === undefined)
+        connection?.abort(`${address} belongs to cluster ${found}…, expected ${expected}…`);
+      else connection?.abort(`${address}: ${replacedDatabaseMessage}`, "DATA_DIR_INVALID");
       return;
     }
     // Reset the backoff here, not on open: a failing node may accept connections and drop them.

@@ -14,6 +14,7 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import { warnOnce } from "../../native-free-engine/base/warnings.ts";
 import { hasNamedPipes } from "../../native-free-engine/env/platform.ts";
+import { replacedDatabaseMessage } from "../client/local-errors.ts";
 import type { DirectReader, LocalDatabase, Transport } from "../client/transport.ts";
 import { deadlineMsDefault } from "../core/base/limits.ts";
 import { currentMemberIds, type RingState } from "../core/ring/ring-state.ts";
@@ -283,10 +284,7 @@ async function connectTo(directory: string, { socket }: HolderRecord): Promise<N
 }
 
 function replacedError(): ClusterError {
-  return new ClusterError(
-    "DATA_DIR_INVALID",
-    "the database was deleted or replaced; open it again",
-  );
+  return new ClusterError("DATA_DIR_INVALID", replacedDatabaseMessage);
 }
 
 /** Does not keep the process alive. */

@@ -242,6 +242,17 @@ describe("beside a writer", () => {
     await write(path, { k: 2 });
     await expect(db.get("k")).rejects.toMatchObject({ code: "DATA_DIR_INVALID" });
   });
+
+  test("a reader of a replaced database fails while the new one has a holder", async () => {
+    const path = await write(newPath(), { k: 1 });
+    const db = await reader(path);
+    rmSync(path, { recursive: true });
+    await opened(path);
+    await expect(db.get("k")).rejects.toMatchObject({
+      code: "DATA_DIR_INVALID",
+      message: expect.stringContaining("deleted or replaced; open it again"),
+    });
+  });
 });
 
 test("a damaged value fails every read, and its file stays", async () => {
