@@ -1,11 +1,14 @@
 /** What the adapters share: a database that opens on demand, key prefixes, TTLs and batch reads. */
 import { statSync } from "node:fs";
+import { join } from "node:path";
 import { isUrl } from "../../native-free-engine/base/absolute-path.ts";
+import { currentFileName } from "../../native-free-engine/base/file-names.ts";
 import type { Found } from "../client/api.ts";
 import { ttlMsMax } from "../core/base/limits.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Database, OpenOptions } from "../open/api.ts";
 import { type Location, locationOf } from "../open/location.ts";
+import { findDatabaseDirectory } from "../volumes.ts";
 
 /** The result of `open`, with any encodings. An adapter names the encodings in each call. */
 export type AnyDatabase = { readonly [Name in keyof Database]: unknown };
@@ -37,8 +40,8 @@ export class Backend {
   readonly #isOwner: boolean;
   /** Set if this adapter opens a directory. */
   readonly #directory: string | undefined;
-  /** Set while that directory is open. */
-  #directoryId: string | undefined;
+  /** Set while that directory is open. The database may be in a subdirectory. */
+  #opened: { readonly path: string; readonly id: string } | undefined;
   readonly #keysPerRead: number;
   readonly #pending = new Set<Promise<unknown>>();
   /** The calls that are in their first attempt, in call order. */
@@ -101,7 +104,7 @@ export class Backend {
     try {
       return await opening.then(operation);
     } catch (error) {
-      const isOpen = opening === this.#opening && this.#directoryId !== undefined;
+      const isOpen = opening === this.#opening && this.#opened !== undefined;
       if (isOpen && (isClusterError(error, "DATA_DIR_INVALID") || this.#isDirectoryReplaced()))
         this.#reopen();
       if (call.repeat === undefined) throw error;
@@ -113,14 +116,17 @@ export class Backend {
   }
 
   #isDirectoryReplaced(): boolean {
-    if (this.#directory === undefined || this.#directoryId === undefined) return false;
-    return (idOf(this.#directory) ?? this.#directoryId) !== this.#directoryId;
+    if (this.#opened === undefined) return false;
+    const { path, id } = this.#opened;
+    return (idOf(path) ?? id) !== id;
   }
 
   #startOpening(opening: Promise<Database>): Promise<Database> {
     this.#opening = opening.then(
       (database) => {
-        this.#directoryId = this.#directory && idOf(this.#directory);
+        const path = this.#directory && findDatabaseDirectory(this.#directory);
+        const id = path && idOf(path);
+        this.#opened = path && id ? { path, id } : undefined;
         return database;
       },
       (error: unknown) => {
@@ -133,7 +139,7 @@ export class Backend {
 
   /** Repeats all pending calls at once, so that they keep their order and precede later calls. */
   #reopen(): void {
-    this.#directoryId = undefined;
+    this.#opened = undefined;
     const closed = Promise.resolve(this.#opening)
       .then((database) => database?.close())
       .catch(() => undefined);
@@ -151,6 +157,7 @@ function idOf(path: string): string | undefined {
   try {
     const stats = statSync(path, { bigint: true, throwIfNoEntry: false });
     if (stats === undefined) return "missing";
+    if (!statSync(join(path, currentFileName), { throwIfNoEntry: false })) return "emptied";
     // A new directory often reuses the inode. Without birth times, Node may report the change time.
     const birth = stats.birthtimeNs === stats.ctimeNs ? 0 : stats.birthtimeNs;
     return `${stats.dev}:${stats.ino}:${birth}`;

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -6,6 +6,7 @@ import { Backend, prefixOf, ttlMsOf } from "../../src/adapters/backend.ts";
 import { open } from "../../src/index.ts";
 // Compiles the server before the first test, whose timeout would otherwise include that.
 import "../../src/server/server.ts";
+import { skipOnWindows } from "../support/skips.ts";
 
 test("a failed open rejects the waiting calls, and the next call opens again", async () => {
   const parent = mkdtempSync(join(tmpdir(), "everwrite-adapter-"));
@@ -73,3 +74,23 @@ test("calls that fail because the directory was deleted run again, in order", as
   await Promise.all(calls);
   expect(order).toEqual([1, 2, 3]);
 });
+
+test.each([
+  ["its files", []],
+  ["its subdirectory", ["seed.json"]],
+])(
+  "the next call reopens a database after the deletion of %s",
+  skipOnWindows("open files cannot be deleted"),
+  async (_, otherFiles: string[]) => {
+    const location = mkdtempSync(join(tmpdir(), "everwrite-adapter-"));
+    chmodSync(location, 0o755);
+    for (const name of otherFiles) writeFileSync(join(location, name), "{}");
+    const backend = new Backend({ location, node: { partitions: 2 } });
+    onTestFinished(() => backend.close().finally(() => rmSync(location, { recursive: true })));
+    await backend.run((db) => db.set("before", 1));
+    for (const name of readdirSync(location))
+      if (!otherFiles.includes(name)) rmSync(join(location, name), { recursive: true });
+    await backend.run((db) => db.set("after", 2));
+    expect(await backend.run((db) => db.keys().toArray())).toEqual(["after"]);
+  },
+);
