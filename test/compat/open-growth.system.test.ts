@@ -26,7 +26,10 @@ function newDataPath(): string {
 
 /** Writes values, counters, TTLs, deletes and transactions under `prefix`. Returns the live values. */
 async function writeSample(db: Database, prefix: string): Promise<Record<string, unknown>> {
-  const items = Array.from({ length: 200 }, (_, n) => ({ key: `${prefix}item/${n}`, value: { n } }));
+  const items = Array.from({ length: 200 }, (_, n) => ({
+    key: `${prefix}item/${n}`,
+    value: { n },
+  }));
   await db.setMany(items);
   await db.deleteMany(items.splice(0, 50).map(({ key }) => key));
   await db.set(`${prefix}large`, "x".repeat(100_000));
