@@ -191,6 +191,7 @@ const commonJsBuild = build({
     strict: true,
     exports: "named",
     dynamicImportInCjs: false,
+    comments: { jsdoc: false },
     entryFileNames: "cjs/[name].cjs",
     chunkFileNames: "cjs/chunk-[name].cjs",
     postFooter: devalueLicense,
