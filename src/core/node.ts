@@ -343,6 +343,7 @@ export class Node implements EffectSink {
       w,
       propose,
       force: (lost, done) => this.#epochs.force(lost, done),
+      unsavedRing: () => this.#epochs.unsavedRing,
       isAddressChangePending: () => this.#addressUpdater.isPending,
       certificateExpiry,
       monitor: options.monitor,

@@ -16,7 +16,7 @@ import { fromWireFailure } from "../protocol/failure.ts";
 import { checkSupport, supports } from "../ring/features.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
 import { type BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
-import { bucketSettingsOf, createExistingBucket } from "./buckets.ts";
+import { bucketSettingsOf, createExistingBucket, isBucketCreated } from "./buckets.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
@@ -46,7 +46,7 @@ export type AdminDeps = Omit<
   | "runForPeer"
   | "shareScripts"
   | "createConsistentBucket"
->;
+> & { unsavedRing(): RingState | undefined };
 
 export class Admin {
   readonly #deps: AdminDeps;
@@ -103,10 +103,13 @@ export class Admin {
   /** Applications create their buckets at every start, which must work without a majority of voters. */
   #answerIfBucketExists(command: AdminCommand, send: ResultCallback): boolean {
     const args = tryParseJson(command.arguments);
-    const outcome = isObject(args)
-      ? createExistingBucket(this.#deps.ring().state, args)
-      : undefined;
+    if (!isObject(args)) return false;
+    const outcome = createExistingBucket(this.#deps.ring().state, args);
     if (outcome === undefined) return false;
+    // A drop does not wait for a slow disk, so the installed ring may have a bucket that is gone.
+    const unsaved = this.#deps.unsavedRing();
+    if (unsaved !== undefined && ("kind" in outcome || !isBucketCreated(unsaved, args)))
+      return false;
     if ("kind" in outcome) {
       send(outcome);
       return true;

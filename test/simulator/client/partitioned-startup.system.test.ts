@@ -96,3 +96,23 @@ test("a repeated creation waits until the live nodes have a bucket that was just
     expect(hasBucket(3)).toBe(true);
     await scenario.settle(first);
   }));
+
+test.each([{ consistent: true }, { resolver: "lww" }] as const)(
+  "a node that is still saving a bucket's drop creates it again as %j",
+  (properties) =>
+    runInBucket("consistent", { nodes: 3 }, async (scenario) => {
+      const { cluster, network } = scenario;
+      const [fast, slow] = [
+        await network.connect({ routing: "any" }, [1]),
+        await network.connect({ routing: "any" }, [3]),
+      ];
+      cluster.hostOf(3)!.diskState.syncDelayMs = 2_000;
+      await scenario.settle(fast.dropBucket("consistent"));
+      expect(cluster.ringOf(3).buckets).toHaveLength(1);
+      const created = slow.createBucket("consistent", properties, { timeoutMs: 20_000 });
+      await cluster.run(100);
+      cluster.hostOf(3)!.diskState.syncDelayMs = 0;
+      await scenario.settle(created);
+      expect(await scenario.settle(fast.buckets())).toMatchObject([properties]);
+    }),
+);
