@@ -13,7 +13,7 @@ export function databaseOf(client: Client, name: string, isLocal: boolean): Data
   let closing: Promise<void> | undefined;
   const bound = (call: Call | "scan" | "keys" | "watch"): ((...args: unknown[]) => unknown) => {
     const method = (bucket[call] as Method).bind(bucket);
-    return isLocal ? withLocalOptions(method) : method;
+    return isLocal ? withLocalOptions(method, optionsIndexOf(call)) : method;
   };
   const forward = (call: Call, finish?: (results: WriteResult[]) => WriteResult[]): Method => {
     const method = bound(call) as Method;
@@ -59,10 +59,18 @@ export function databaseOf(client: Client, name: string, isLocal: boolean): Data
   return database as unknown as Database;
 }
 
-function withLocalOptions(method: (...args: unknown[]) => unknown): typeof method {
+function optionsIndexOf(call: string): number {
+  if (["set", "expire", "modify", "increment", "patch"].includes(call)) return 2;
+  return ["count", "clear", "scan", "keys", "watch"].includes(call) ? 0 : 1;
+}
+
+function withLocalOptions(
+  method: (...args: unknown[]) => unknown,
+  optionsIndex: number,
+): typeof method {
   return (...args) => {
-    // A call with only a key has no options, and needs no further promise.
-    if (args.length === 1 && typeof args[0] === "string") return method(args[0]);
+    // A call without options needs no further promise, which each call of a burst would hold.
+    if (args[optionsIndex] === undefined) return method(...args);
     try {
       const result = method(...args);
       return result instanceof Promise ? result.catch(rethrowWithLocalOptions) : result;
