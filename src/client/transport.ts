@@ -17,7 +17,7 @@ export interface DirectReader {
   readonly hasTimeLeft: boolean;
   /** Returns undefined if the read needs a request. */
   get(key: Key): NodeReply | undefined;
-  /** Resolves in the next turn if the last read left no time, so that a loop of reads lets timers run. */
+  /** Resolves in a later turn if the last read left no time, so that a loop of reads lets timers run. */
   resolve<T>(value: T): Promise<T>;
 }
 

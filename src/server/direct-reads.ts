@@ -21,13 +21,19 @@ export interface DirectReadsDeps {
 
 /** The memory of a result, besides its value. */
 const resultOverheadBytes = 512;
-/** The results that wait for the next turn may take this share of the heap limit. Further reads queue. */
+/** The results that wait for a later turn may take this share of the heap limit. Further reads queue. */
 const heapFraction = 1 / 16;
+/** The callbacks of a whole burst would block the event loop. Must be even. */
+const resultsPerTurn = 4_096;
 
 export class DirectReads {
   readonly #deps: DirectReadsDeps;
   readonly #budget: EventLoopBudget;
   #isTurnUsedUp = false;
+  /** Each waiting result follows the function that resolves it. Closures would take more memory. */
+  #waiting: unknown[] = [];
+  #oldestAt = 0;
+  /** Includes released results, until none is left. */
   #waitingBytes = 0;
   #waitingBytesMax: number | undefined;
 
@@ -51,26 +57,36 @@ export class DirectReads {
     const signedContext = sealContext(requests.node, result, key, protocolVersionMax);
     const bytes = result.values[0]?.length ?? 0;
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
-    if (this.#isTurnUsedUp) this.#addWaiting(resultOverheadBytes + bytes);
+    if (this.#isTurnUsedUp) this.#waitingBytes += resultOverheadBytes + bytes;
     stats.record("OK", performance.now() - startedAt);
     return { result, signedContext };
   }
 
   resolve<T>(value: T): Promise<T> {
-    return this.#isTurnUsedUp ? this.#budget.resolveNextTurn(value) : Promise.resolve(value);
+    if (!this.#isTurnUsedUp) return Promise.resolve(value);
+    return new Promise<T>((resolve) => {
+      if (this.#waiting.push(resolve, value) === 2) setImmediate(this.#release);
+    });
   }
 
   get #isFull(): boolean {
+    if (this.#waiting.length === 0) this.#waitingBytes = 0;
     if (this.#waitingBytes < 1 << 20) return false;
     this.#waitingBytesMax ??= heapFraction * heapLimitBytes();
     return this.#waitingBytes >= this.#waitingBytesMax;
   }
 
-  #addWaiting(bytes: number): void {
-    if (this.#waitingBytes === 0)
-      this.#budget.onNextTurn(() => {
-        this.#waitingBytes = 0;
-      });
-    this.#waitingBytes += bytes;
-  }
+  /** The oldest and the newest results share a turn, so that a later read passes a burst. */
+  readonly #release = (): void => {
+    const waiting = this.#waiting;
+    const oldestEnd = Math.min(waiting.length, this.#oldestAt + resultsPerTurn);
+    const newestAt = Math.max(oldestEnd, waiting.length - resultsPerTurn);
+    const released = waiting.slice(this.#oldestAt, oldestEnd).concat(waiting.splice(newestAt));
+    waiting.fill(undefined, this.#oldestAt, oldestEnd);
+    this.#oldestAt = oldestEnd;
+    if (oldestEnd < waiting.length) setImmediate(this.#release);
+    else [this.#waiting, this.#oldestAt] = [[], 0];
+    for (let i = 0; i < released.length; i += 2)
+      (released[i] as (value: unknown) => void)(released[i + 1]);
+  };
 }

@@ -58,6 +58,18 @@ test("a loop of reads lets other callbacks run", async () => {
   expect(hasRun).toBe(true);
 });
 
+test("a read passes the results of a burst, and each result reaches its own call", async () => {
+  const db = await opened(":memory:");
+  await db.setMany([0, 1, 2].map((n) => [`k${n}`, n]));
+  let endedCount = 0;
+  const burst = Array.from({ length: 12_000 }, (_, i) =>
+    db.getNumber(`k${i % 3}`).finally(() => ++endedCount),
+  );
+  await db.get("other");
+  expect(endedCount).toBeLessThan(burst.length);
+  expect(await Promise.all(burst)).toEqual(burst.map((_, i) => i % 3));
+});
+
 test("a large getMany does not read all its keys in one turn", async () => {
   const db = await opened();
   await db.set("k", 1);
