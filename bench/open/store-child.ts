@@ -19,8 +19,7 @@ export type Workload = keyof typeof workloads;
 const keyCount = 20_000;
 const keysPerFillWrite = 100;
 const scanLength = 20;
-/** 100 bytes of JSON. */
-const value = { name: "Ada", visits: 12, note: "v".repeat(64) };
+const note = "v".repeat(57);
 /** A prime, so that multiples of it reach each key once, out of order. */
 const stride = 7_919;
 
@@ -28,11 +27,14 @@ const task = JSON.parse(process.argv[2] ?? "null") as StoreTask;
 const keys = Array.from({ length: keyCount }, (_, i) => `key${String(i).padStart(8, "0")}`);
 const anyKey = (): string => keys[Math.floor(Math.random() * (keyCount - scanLength))]!;
 let store: LocalStore;
+let writeCount = 0;
+/** 100 bytes of JSON. Each value differs, because SQLite skips a write that changes nothing. */
+const newValue = () => ({ name: "Ada", visits: 1e8 + ++writeCount, note });
 
 const workloads = {
   get: () => checkedGet(anyKey()),
-  set: () => store.set(anyKey(), value),
-  atomic: () => store.setAtomically([anyKey(), anyKey(), anyKey()], value),
+  set: () => store.set(anyKey(), newValue()),
+  atomic: () => store.setAtomically([anyKey(), anyKey(), anyKey()], newValue()),
   async scan() {
     const { length } = await store.scan(anyKey(), scanLength);
     if (length !== scanLength) throw new Error(`a scan returned ${length} of ${scanLength} values`);
@@ -47,7 +49,7 @@ const calls = {
 
   async fill() {
     for (let i = 0; i < keyCount; i += keysPerFillWrite)
-      await store.setAtomically(keys.slice(i, i + keysPerFillWrite), value);
+      await store.setAtomically(keys.slice(i, i + keysPerFillWrite), newValue());
   },
 
   run(load: { workload: Workload; callers: number; seconds: number }) {
@@ -65,8 +67,8 @@ const calls = {
 };
 
 async function checkedGet(key: string): Promise<void> {
-  const found = (await store.get(key)) as typeof value | undefined;
-  if (found?.note !== value.note) throw new Error(`the value of ${key} is missing or wrong`);
+  const found = (await store.get(key)) as { note: string } | undefined;
+  if (found?.note !== note) throw new Error(`the value of ${key} is missing or wrong`);
 }
 
 /** Returns calls per second. */
