@@ -152,7 +152,7 @@ export const faultExemptions = {
 export const failureExemptions = {
   "full-disk": {
     page,
-    sentence: "Below the reserve, puts fail with `DISK_FULL` until 1.5 times the reserve is free.",
+    sentence: "Below the reserve, puts fail with `DISK_FULL` until 1.5 times the reserve is free",
     applies: (at) => {
       const [{ access, via }, full] = [at.call, at.spansOf("full", "out-of-space")];
       if (full.length === 0 || access === "read" || access === "delete") return false;
