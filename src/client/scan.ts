@@ -1,7 +1,6 @@
 /** Implements `scan`, `keys` and exports: checks their options and selects the order of the scan. */
 
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
-import { toArray } from "../../native-free-engine/base/to-array.ts";
 import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/value-encoding.ts";
 import {
   checkedListingQuorum,
@@ -67,31 +66,69 @@ export function scanBucket<T>(
   const keysOnly = content === "keys";
   const scan = { ...toScanSpec(deps, bucket, options), bucket, keysOnly, wantsContexts: !keysOnly };
   const position = parseCursor(scan, options.cursor);
-  let isComplete = false;
-  async function* run(): AsyncGenerator<T> {
-    if (scan.limit === 0) return;
-    await waitForEarlierWrites(deps, scan, bucket);
-    let count = 0;
-    // One more key shows whether the scan ends at its limit, and so needs no cursor.
-    const withNextKey = { ...scan, limit: scan.limit + 1 };
-    for await (const { entries } of bucketPages(deps, withNextKey, bucket, position)) {
-      for (const entry of entries) {
-        if (count === scan.limit) return;
-        const { bytes } = entry.key;
-        const key =
-          keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
-        const item = convert(key, entry);
-        position.after = entry.key;
-        count += 1;
-        yield item;
-      }
-    }
-    isComplete = true;
-  }
-  const items = run();
-  const get = () => (isComplete ? undefined : formatCursor(scan, position));
-  const members = { cursor: { get }, toArray: { value: () => toArray(items) } };
+  const progress: ScanProgress<T> = { scan, position, isComplete: false, collected: undefined };
+  const items = scanItems(deps, bucket, progress, keyEncoding, convert);
+  const members = {
+    [progressKey]: { value: progress },
+    cursor: { get: cursorOf },
+    toArray: { value: () => collect(items, progress) },
+  };
   return Object.defineProperties(items, members) as typeof items & ResumableScan<T>;
+}
+
+interface ScanProgress<T> {
+  readonly scan: ScanSpec & { readonly bucket: string };
+  readonly position: ScanPosition;
+  isComplete: boolean;
+  /** Set by `toArray`. The remaining items go here, which saves three promises for each. */
+  collected: T[] | undefined;
+}
+
+const progressKey = Symbol("progress");
+
+// This and `scanItems` are not closures, because V8 would create a hidden class for each scan.
+function cursorOf(this: { readonly [progressKey]: ScanProgress<unknown> }): string | undefined {
+  const { isComplete, scan, position } = this[progressKey];
+  return isComplete ? undefined : formatCursor(scan, position);
+}
+
+async function* scanItems<T>(
+  deps: ClientDeps,
+  bucket: string,
+  progress: ScanProgress<T>,
+  keyEncoding: KeyEncoding,
+  convert: (key: BytesInput, entry: PageEntry) => T,
+): AsyncGenerator<T> {
+  const { scan, position } = progress;
+  if (scan.limit === 0) return;
+  await waitForEarlierWrites(deps, scan, bucket);
+  let count = 0;
+  // One more key shows whether the scan ends at its limit, and so needs no cursor.
+  const withNextKey = { ...scan, limit: scan.limit + 1 };
+  for await (const { entries } of bucketPages(deps, withNextKey, bucket, position)) {
+    for (const entry of entries) {
+      if (count === scan.limit) return;
+      const { bytes } = entry.key;
+      const key =
+        keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
+      const item = convert(key, entry);
+      position.after = entry.key;
+      count += 1;
+      if (progress.collected === undefined) yield item;
+      else progress.collected.push(item);
+    }
+  }
+  progress.isComplete = true;
+}
+
+async function collect<T>(items: AsyncGenerator<T>, progress: ScanProgress<T>): Promise<T[]> {
+  // Pending calls of `next` get their items first.
+  const first = await items.next();
+  if (first.done) return [];
+  const collected = [first.value];
+  progress.collected = collected;
+  await items.next();
+  return collected;
 }
 
 /** A listing shows the writes that its client called before it, even if they were not awaited. */

@@ -1,6 +1,6 @@
 /**
- * Connects a client to a node in the same thread. Frames are passed on without a copy. Requests of keys
- * and their results are not even encoded, because each end copies or validates what it keeps.
+ * Connects a client to a node in the same thread. Frames are passed on without a copy. Requests of keys,
+ * their results and pages are not even encoded, because each end copies or validates what it keeps.
  */
 import { queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";

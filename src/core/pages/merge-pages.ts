@@ -29,6 +29,8 @@ export interface MergePagesOptions {
   isWanted?(key: Key): boolean;
   /** Omits the keys of `consistentBuckets`. */
   readonly ordinaryOnly?: boolean | undefined;
+  /** The replicas have computed each token from its key, so none needs a check. */
+  readonly isFromKeyIndex?: boolean;
   readonly limit: number;
   readonly keysOnly?: boolean | undefined;
   /** Also lists the keys that are deleted or have expired. Default: false. */
@@ -57,7 +59,10 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       isEnd ? [] : (scannedTo ?? entries.at(-1)?.key ?? []),
     )
     .sort(order);
-  const all = pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
+  const all =
+    pages.length === 1
+      ? pages[0]!.entries
+      : pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
   const merged: PageEntry[] = [];
   const lockedAt: number[] = [];
   let at = 0;
@@ -81,7 +86,8 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const isLocked = isConsistent && lockSiblingOf(versions) !== undefined;
     const view = viewOf(withoutLock(versions).siblings, { now, resolver });
     const isListed = view.values.length > 0 || options.withDeleted === true || isLocked;
-    if (!isListed || options.isWanted?.(key) === false || !hasOwnToken(key)) continue;
+    if (!isListed || options.isWanted?.(key) === false) continue;
+    if (!options.isFromKeyIndex && !hasOwnToken(key)) continue;
     if (isLocked && options.isSnapshot) {
       merged.push({ key, versions });
       continue;

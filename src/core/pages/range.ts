@@ -117,6 +117,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
       limit,
       keysOnly,
       withDeleted,
+      isFromKeyIndex: true,
       now: snapshot?.time ?? now,
       isSnapshot: snapshot !== undefined,
       resolverOf,

@@ -42,7 +42,12 @@ export interface ClientConnectionDeps {
 }
 
 const drainCheckIntervalMs = 10;
-const passedResultKinds: ReadonlySet<Result["kind"]> = new Set(["found", "stored", "atomic"]);
+const passedResultKinds: ReadonlySet<Result["kind"]> = new Set([
+  "found",
+  "stored",
+  "atomic",
+  "page",
+]);
 
 export class ClientConnection {
   readonly #deps: ClientConnectionDeps;
