@@ -17,8 +17,8 @@ const windowMin = 4;
 const bytesPerRequest = 8 << 10;
 /** A transaction counts once per key, but one that waits for a lock must not fill a window alone. */
 const keyCostMax = initialWindow - windowMin;
-/** A faster reply always lets the window grow. */
-const targetMsMin = 60;
+/** A faster reply always lets the window grow. Keep it low: a new call waits behind the queue that it permits. */
+const targetMsMin = 15;
 /** After a refusal, the window grows at this fraction of its usual rate, for `recoveryMs`. */
 const recoveryRate = 1 / 8;
 const recoveryMs = 2_000;
