@@ -38,8 +38,8 @@ Options of overload:
 --duration 10          seconds of an open loop
 --factor 10            its rate, as a multiple of capacity
 --clients 20           its clients
---sync-ms 100          its delay of each fdatasync
---timeout-ms 2000      its timeout of each write; the Redis protocol has none`;
+--sync-ms 300          its delay of each fdatasync
+--timeout-ms 3000      its timeout of each write; the Redis protocol has none`;
 
 type Flag = keyof typeof overloadFlags | "n" | "duration";
 
@@ -61,8 +61,8 @@ export function parseOverloadOptions(values: Partial<Record<Flag, string>>): Ove
     seconds: integer("duration", 10, 1, 3600),
     factor: integer("factor", 10, 1, 1000),
     clients: integer("clients", 20, 1, 100),
-    syncMs: integer("sync-ms", 100, 0, 1000),
-    timeoutMs: integer("timeout-ms", 2000, 10, 60_000),
+    syncMs: integer("sync-ms", 300, 0, 1000),
+    timeoutMs: integer("timeout-ms", 3000, 10, 60_000),
   };
 }
 
