@@ -87,6 +87,8 @@ function planDataCentre(
   moves: readonly Move[],
   mayRegroup: boolean,
 ): Owners {
+  // This saves the search for a placement at each first start of a local database.
+  if (staying.length === 1) return present.map(() => [staying[0]!.id]);
   const indexOf = new Map(staying.map(({ id }, index) => [id, index]));
   const indexesOf = (nodes: readonly NodeId[]): number[] =>
     nodes.map((node) => indexOf.get(node)).filter((index) => index !== undefined);
