@@ -23,8 +23,10 @@ export interface DirectReadsDeps {
 const resultOverheadBytes = 512;
 /** The results that wait for a later turn may take this share of the heap limit. Further reads queue. */
 const heapFraction = 1 / 16;
-/** The callbacks of a whole burst would block the event loop. Must be even. */
-const resultsPerTurn = 4_096;
+/** Each end of the queue releases this many results in a turn. A whole burst would block the event loop. */
+const resultsPerTurn = 2_048;
+const slotsPerResult = 2;
+const slotsPerTurn = slotsPerResult * resultsPerTurn;
 
 export class DirectReads {
   readonly #deps: DirectReadsDeps;
@@ -65,7 +67,7 @@ export class DirectReads {
   resolve<T>(value: T): Promise<T> {
     if (!this.#isTurnUsedUp) return Promise.resolve(value);
     return new Promise<T>((resolve) => {
-      if (this.#waiting.push(resolve, value) === 2) setImmediate(this.#release);
+      if (this.#waiting.push(resolve, value) === slotsPerResult) setImmediate(this.#release);
     });
   }
 
@@ -79,14 +81,14 @@ export class DirectReads {
   /** The oldest and the newest results share a turn, so that a later read passes a burst. */
   readonly #release = (): void => {
     const waiting = this.#waiting;
-    const oldestEnd = Math.min(waiting.length, this.#oldestAt + resultsPerTurn);
-    const newestAt = Math.max(oldestEnd, waiting.length - resultsPerTurn);
+    const oldestEnd = Math.min(waiting.length, this.#oldestAt + slotsPerTurn);
+    const newestAt = Math.max(oldestEnd, waiting.length - slotsPerTurn);
     const released = waiting.slice(this.#oldestAt, oldestEnd).concat(waiting.splice(newestAt));
     waiting.fill(undefined, this.#oldestAt, oldestEnd);
     this.#oldestAt = oldestEnd;
     if (oldestEnd < waiting.length) setImmediate(this.#release);
     else [this.#waiting, this.#oldestAt] = [[], 0];
-    for (let i = 0; i < released.length; i += 2)
+    for (let i = 0; i < released.length; i += slotsPerResult)
       (released[i] as (value: unknown) => void)(released[i + 1]);
   };
 }
