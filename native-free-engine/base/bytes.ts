@@ -191,7 +191,9 @@ export function copySharedBytes(source: Uint8Array, target: Buffer, at: number):
 export function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
   const last = prefix.findLastIndex((byte) => byte !== 0xff);
   if (last === -1) return undefined;
-  const end = new Uint8Array(prefix.subarray(0, last + 1));
+  // `subarray` would move a short array's bytes off the heap, which takes longer than this loop.
+  const end = new Uint8Array(last + 1);
+  for (let i = 0; i < last; i++) end[i] = prefix[i]!;
   end[last] = prefix[last]! + 1;
   return end;
 }

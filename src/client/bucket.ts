@@ -409,7 +409,7 @@ export class ClusterBucket
       (key, entry) => {
         if (!values) return [key, undefined];
         const resolver = findBucketResolver(this.#deps.ring(), this.#name);
-        const found = applyResolver(foundFromScan(entry), resolver);
+        const found = applyResolver(foundFromScan(entry, codec), resolver);
         if (asNumbers) return [key, numberFound(found, key)];
         return [key, codec === viewCodec ? found : decodeFound(found, codec, key)];
       },
@@ -475,7 +475,7 @@ export class ClusterBucket
     const reader = this.#target.session ? undefined : directReaderFor(this.#deps, name, options);
     // Unlike a caller's own loop, one batch must not block the event loop.
     const mayRead = reader !== undefined && (origin === undefined || reader.hasTimeLeft);
-    const found = mayRead ? readDirectly(reader, this.#name, name) : undefined;
+    const found = mayRead ? readDirectly(reader, this.#name, name, codec) : undefined;
     if (found !== undefined) return rejecting(() => reader!.resolve(convert(found, key, codec)));
     const task = new ReadTask(this.#target, key, options, codec, convert);
     return this.#queue(name, "read", 0, options, task, origin);

@@ -2,6 +2,7 @@
  * Reads a key from a node in this thread, without a request. That skips the queue, the codec, the
  * coordinator and three event-loop turns.
  */
+import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
 import type { Found, GetOptions } from "./api.ts";
 import type { ClientDeps } from "./client-deps.ts";
 import { checkedOptionalTimeout, checkedSignal } from "./input.ts";
@@ -29,8 +30,9 @@ export function readDirectly(
   reader: DirectReader,
   bucket: string,
   name: string,
+  codec: ValueCodec,
 ): Found | undefined {
   const key = keyOfName(bucket, name);
   const reply = reader.get(key);
-  return reply && foundFromReply(reply, key.bytes);
+  return reply && foundFromReply(reply, key.bytes, codec);
 }

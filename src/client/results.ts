@@ -18,27 +18,40 @@ import { counterError, withKey } from "./key-errors.ts";
 
 const noBytes = new Uint8Array(0);
 
-export function foundFromReply({ result, signedContext }: NodeReply, key: BytesInput): Found {
+/** `codec` is given if the caller will see only what `decodeFound` makes of the result. */
+export function foundFromReply(
+  { result, signedContext }: NodeReply,
+  key: BytesInput,
+  codec?: ValueCodec,
+): Found {
   if (result.kind !== "found") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
-  // Copy the values, because they are unaligned views of a buffer that other replies share.
   return new FoundValues(
     result,
-    result.values.map(copyForCaller),
+    valuesFor(codec, result.values),
     context,
     undefined,
     conflictOf(key, result.values),
   );
 }
 
-/** Converts a scanned key to a read result. */
-export function foundFromScan({
-  key,
-  versions: { siblings },
-  signedContext,
-  number,
-}: PageEntry): Found {
-  const values = siblings.map(({ value }) => copyForCaller(value));
+/** The values are unaligned views of a buffer that other replies share. Decoded text is a copy already. */
+function valuesFor(
+  codec: ValueCodec | undefined,
+  values: readonly Uint8Array[],
+): readonly Uint8Array[] {
+  return codec?.isText ? values : values.map(copyForCaller);
+}
+
+/** Like `foundFromReply`, for a scanned key. */
+export function foundFromScan(
+  { key, versions: { siblings }, signedContext, number }: PageEntry,
+  codec?: ValueCodec,
+): Found {
+  const values = valuesFor(
+    codec,
+    siblings.map(({ value }) => value),
+  );
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
   const context = signedContext ? new Context(copyForCaller(signedContext)) : missingScanContext;
@@ -185,7 +198,7 @@ class FoundValues<V> implements Found<V> {
     this.trace = fields.trace;
     this.context = context;
     if (fields.version !== undefined) this.version = fields.version;
-    this.#expiries = fields.expiries;
+    this.#expiries = #expiries in fields ? fields.#expiries : fields.expiries;
     this.#mergedValue = merged;
     this.#number = fields.number;
     if (merged !== undefined) this.value = merged;

@@ -64,7 +64,9 @@ export function scanBucket<T>(
   convert: (key: BytesInput, entry: PageEntry) => T,
 ): ResumableScan<T> {
   const keysOnly = content === "keys";
-  const scan = { ...toScanSpec(deps, bucket, options), bucket, keysOnly, wantsContexts: !keysOnly };
+  // A spread that adds properties makes V8 create a hidden class for each scan, and for each copy.
+  const fields = { bucket, keysOnly, wantsContexts: !keysOnly, after: undefined };
+  const scan = Object.assign(toScanSpec(deps, bucket, options), fields);
   const position = parseCursor(scan, options.cursor);
   const progress: ScanProgress<T> = { scan, position, isComplete: false, collected: undefined };
   const items = scanItems(deps, bucket, progress, keyEncoding, convert);
@@ -249,11 +251,12 @@ export function toScanSpec(
     gte: checkedBound(options.gte, "gte"),
     lt: checkedBound(options.lt, "lt"),
     lte: checkedBound(options.lte, "lte"),
+    prefix,
   };
   return {
     bucket,
     prefix,
-    range: keyRangeOf({ ...bounds, prefix }),
+    range: keyRangeOf(bounds),
     reverse,
     needsKeyOrder: requiresKeyOrder(bounds, reverse),
     limit: checkedLimit(options.limit),

@@ -73,11 +73,11 @@ export function encodeIndexKey(key: Key): Uint8Array {
   return indexScratchViews[length];
 }
 
-/** Returns the bytes that precede the key in every index entry of the bucket. */
-export function indexPrefixOf(bucket: string): Uint8Array {
+/** Returns the bytes that precede the key in every index entry of the bucket. Callers share them. */
+export const indexPrefixOf: (bucket: string) => Uint8Array = memoize((bucket) => {
   const name = encodeBucketName(bucket);
   return Uint8Array.of(kindIndex, name.length, ...name);
-}
+});
 
 export function metaKey(name: string): Uint8Array {
   return Uint8Array.of(kindMeta, ...encoder.encode(name));
