@@ -28,7 +28,8 @@ export const requestsPerBatchMax = 128;
 const batchBytesTarget = 256 << 10;
 /**
  * An update of one key takes one round. A transaction on shared keys takes four, and waits four for the
- * previous group. So short pipelines are faster without locks.
+ * previous group. So short pipelines are faster without locks: sharing a commit saves rounds from two
+ * writing transactions on several keys, or from nine on different single keys.
  */
 const roundsPerTransaction = 8;
 
