@@ -4,12 +4,12 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { root } from "../support/root.ts";
 
-const mayNameReleases = new Set(["upgrading.md", "testing.md"]);
+const mayNameReleases = new Set(["upgrading.md", "upgrading-older.md", "testing.md"]);
 const pages = readdirSync(join(root, "docs"))
   .filter((name) => name.endsWith(".md") && !mayNameReleases.has(name))
   .map((name) => `docs/${name}`);
 
-test("caveats about earlier releases are on the upgrade page", () => {
+test("caveats about earlier releases are on the upgrade pages", () => {
   const lines = ["README.md", ...pages].flatMap((path) =>
     readFileSync(join(root, path), "utf8")
       .split("\n")
