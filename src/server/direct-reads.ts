@@ -1,6 +1,11 @@
 /**
  * Answers the gets of an opener in this thread at once, while the node is a sole member. Every other
- * case, including each error, is left to an ordinary request.
+ * case, including each error, is left to an ordinary request:
+ * - The client has a pending call of the key or a `clear`, which must keep their order.
+ * - The key is being written. The engine shows a write before its sync.
+ * - The record has a lock, whose transaction may have committed.
+ * - The value has expired. An expiry is written before it is revealed.
+ * - The read must wait for a slow disk, and so needs a timeout.
  */
 import { heapLimitBytes } from "../../native-free-engine/base/memory.ts";
 import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";

@@ -1,4 +1,4 @@
-/** `npm run campaign -- NAME [FLAG…]` runs a campaign. docs/testing.md describes them. */
+/** `npm run campaign -- NAME [FLAG…]` runs a campaign. README.md in this folder describes them. */
 import { execSync } from "node:child_process";
 
 /** Campaigns that run the built package, with the path of each script. */

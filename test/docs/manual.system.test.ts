@@ -26,6 +26,7 @@ const docs = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8"
 const pages = [
   ...readdirSync(root),
   "examples/README.md",
+  "test/campaigns/README.md",
   ...docs.map((name) => join("docs", name)),
 ].filter((path) => path.endsWith(".md"));
 const read = (page: string) => readFileSync(join(root, page), "utf8");

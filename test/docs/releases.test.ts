@@ -4,8 +4,9 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { root } from "../support/root.ts";
 
-const mayNameReleases = new Set(["upgrading.md", "upgrading-older.md", "testing.md"]);
-const pages = readdirSync(join(root, "docs"))
+const mayNameReleases = new Set(["upgrading.md", "upgrading-older.md"]);
+const internals = readdirSync(join(root, "docs/internals")).map((name) => `internals/${name}`);
+const pages = [...readdirSync(join(root, "docs")), ...internals]
   .filter((name) => name.endsWith(".md") && !mayNameReleases.has(name))
   .map((name) => `docs/${name}`);
 

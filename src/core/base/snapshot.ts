@@ -1,4 +1,4 @@
-/** What a client knows about a snapshot of consistent buckets. docs/architecture.md has the protocol. */
+/** What a client knows about a snapshot. docs/internals/consistent-buckets.md has the protocol. */
 import type { Millis, NodeId, Partition } from "./ids.ts";
 
 export const snapshotLimits = {

@@ -1,4 +1,4 @@
-/** Connects the state machines of consistent buckets. docs/architecture.md describes the protocol. */
+/** Connects the state machines of consistent buckets. See docs/internals/consistent-buckets.md. */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { frameBytesTarget } from "../base/limits.ts";
