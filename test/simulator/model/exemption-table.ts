@@ -1,6 +1,6 @@
 /**
- * The table of every case in which a check does not apply. Each entry quotes the sentence of the
- * manual that permits it, and a campaign prints how often each applied.
+ * The table of every case in which a check does not apply. Each entry names the promise or the
+ * known limit that permits it, and a campaign prints how often each applied.
  */
 import type { Exemption } from "./exemptions.ts";
 import { progressExemptions } from "./progress-exemptions.ts";

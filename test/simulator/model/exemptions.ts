@@ -1,12 +1,16 @@
 /** Applies and counts the entries of exemption-table.ts. */
 import { valueExemptions } from "./value-exemptions.ts";
 
-export interface Exemption<Args extends unknown[] = never> {
-  /** A file in docs/. */
-  readonly page: string;
-  readonly sentence: string;
+/** The part of the manual that permits an exemption. */
+type Basis =
+  /** A heading of docs/guarantees.md. The exemption is a condition of that promise. */
+  | { readonly promise: string }
+  /** The name of a row of docs/known-limits.md. */
+  | { readonly knownLimit: string };
+
+export type Exemption<Args extends unknown[] = never> = Basis & {
   readonly applies: (...args: Args) => boolean;
-}
+};
 
 type Table = typeof valueExemptions;
 

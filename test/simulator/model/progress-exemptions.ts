@@ -14,8 +14,6 @@ export const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } 
 /** Twice the latency bound of an idle cluster. */
 const admittedTimeoutMsMin = 600;
 const holdDownMs = 10_000;
-const page = "guarantees.md";
-const majoritySentence = "While a healthy majority of a key's owners is connected";
 
 /** The nodes and links that do not count towards a majority. A disk below its reserve still counts. */
 function unhealthyIn(at: Circumstances): Span[] {
@@ -58,19 +56,15 @@ function isBusy(at: Circumstances): boolean {
 /** These apply to every promise. */
 export const faultExemptions = {
   "lossy-network": {
-    page,
-    sentence: majoritySentence,
+    knownLimit: "lossy-network",
     applies: ({ faults }) => faults.some(({ fault }) => fault === "lost-frames"),
   },
   "no-majority": {
-    page,
-    sentence: majoritySentence,
+    promise: "Availability",
     applies: (at) => !at.hasMajority(unhealthyIn(at)),
   },
   "rollback-check": {
-    page,
-    sentence:
-      "A restarted node counts for consistent buckets once it has reached a majority of the voters",
+    knownLimit: "rollback-check",
     applies: (at) => {
       const { call, conditions, faults } = at;
       if (call.bucket?.isConsistent === false || at.hasVoterMajority(faults)) return false;
@@ -80,8 +74,7 @@ export const faultExemptions = {
     },
   },
   "unhealthy-endpoint": {
-    page,
-    sentence: "calls that can reach it succeed",
+    promise: "Availability",
     applies: (at) => {
       const { via } = at.call;
       const unavailable = at.spansOf("unavailable");
@@ -92,9 +85,7 @@ export const faultExemptions = {
     },
   },
   failover: {
-    page,
-    sentence:
-      "succeed from 5 s after a fault began. From 10 s, they take at most 300 ms longer than without the fault.",
+    promise: "Availability",
     applies: (at) => {
       const { call, promise } = at;
       const faults = at.atOwnNodes(at.faults);
@@ -115,9 +106,7 @@ export const faultExemptions = {
     },
   },
   "flap-after-restarts": {
-    page,
-    sentence:
-      "If all other owners have just crashed or were paused since the flapping began, the next outage of a flapping node is a new fault.",
+    knownLimit: "several-faults",
     // Each owner has then failed, and for one hold-down nothing shows which will fail again.
     applies: (at) => {
       const { faults, conditions, call } = at;
@@ -132,16 +121,14 @@ export const faultExemptions = {
     },
   },
   "overload-beside-fault": {
-    page,
-    sentence: "Beside a fault or a change of owners, such load can also fail calls.",
+    knownLimit: "overload",
     // A fault elsewhere only adds load to the call's nodes, which may delay the call but not fail it.
     applies: (at) =>
       at.spansOf("overloaded").length > 0 &&
       (at.atOwnNodes(at.faults).length > 0 || at.meetsOwnerChange),
   },
   "new-backlog": {
-    page,
-    sentence: "A narrow link is a fault from the moment that requests queue on it.",
+    knownLimit: "narrow-link",
     // No node can measure a limit that its traffic does not reach.
     applies: (at) =>
       !at.isSloppy &&
@@ -151,8 +138,7 @@ export const faultExemptions = {
 
 export const failureExemptions = {
   "full-disk": {
-    page,
-    sentence: "Below the reserve, puts fail with `DISK_FULL` until 1.5 times the reserve is free",
+    knownLimit: "full-disk",
     applies: (at) => {
       const [{ access, via }, full] = [at.call, at.spansOf("full", "out-of-space")];
       if (full.length === 0 || access === "read" || access === "delete") return false;
@@ -173,17 +159,13 @@ export const failureExemptions = {
     },
   },
   "backup-needs-all": {
-    page: "backup.md",
-    sentence:
-      "Create therefore waits until no hints, transfers or rebuilds are pending, and then reads every owner.",
+    knownLimit: "degraded-backup",
     applies: (at) =>
       at.call.operation === "backup" &&
       unhealthyIn(at).length + at.spansOf("restarting", "rebuilding").length > 0,
   },
   "bucket-creation": {
-    page,
-    sentence:
-      "The creation fails while w nodes, or as many in a data centre as a key has owners there, are unreachable.",
+    knownLimit: "bucket-creation",
     applies: (at) => {
       if (!["create-bucket", "drop-bucket"].includes(at.call.operation)) return false;
       const silent = new Set(
@@ -203,8 +185,7 @@ export const failureExemptions = {
     },
   },
   "vote-recovery": {
-    page: "backup.md",
-    sentence: "A restored node cannot vote on membership until it has recovered its votes",
+    knownLimit: "vote-recovery",
     applies: (at) => {
       const { error, end } = at.call;
       const [, nodes] = /nodes in vote recovery: ([\d, ]+)/.exec(error?.message ?? "") ?? [];
@@ -225,8 +206,7 @@ export const failureExemptions = {
     },
   },
   "script-holder": {
-    page: "redis.md",
-    sentence: "lacks a script asks the live nodes, for up to 500 ms.",
+    knownLimit: "redis-lost-script",
     // A node that is cut off still accepts a script, and then has its only copy.
     applies: (at) => {
       const isUnhealthy = (id: number): boolean =>
@@ -235,8 +215,7 @@ export const failureExemptions = {
     },
   },
   "lock-queue": {
-    page: "transactions.md",
-    sentence: "Four transactions that do not share a group can then exceed the default timeout",
+    knownLimit: "lock-queue",
     // During a move between data centres, each step needs a majority in both. An earlier
     // group then holds its primary for up to eight round trips, which is 1.7 s. The other commands
     // of a Redis pipeline wait in the same queue, or behind a command that does.
@@ -253,9 +232,7 @@ export const failureExemptions = {
 
 export const degradationExemptions = {
   "catching-up": {
-    page,
-    sentence:
-      "A read is **degraded** if no owner with complete data replied, or if it found no value and fewer than r such owners replied.",
+    knownLimit: "degraded-read",
     applies: (at) => {
       const incomplete = at.conditions.during(["catching-up"], at.call.start, at.call.end);
       if (incomplete.length === 0) return false;
@@ -273,21 +250,16 @@ export const degradationExemptions = {
   },
 } satisfies Entries;
 
-const latencySentence =
-  "The latency bound is for reads and writes that wait for no other call of their keys, and for no change of owners.";
-
 export const latencyExemptions = {
   "many-steps": {
-    page,
-    sentence: latencySentence,
+    knownLimit: "waiting-call",
     applies: ({ call }) =>
       call.bucket === undefined ||
       call.access === "admin" ||
       (!call.keys && call.access === "delete"),
   },
   "busy-key": {
-    page,
-    sentence: latencySentence,
+    knownLimit: "waiting-call",
     // Other rivals only raise the bound. These may have waited for the faulty node, or run on it.
     applies: ({ call, faults }) =>
       blockersOf(call).some((rival) =>
@@ -298,9 +270,7 @@ export const latencyExemptions = {
       ),
   },
   "queued-in-burst": {
-    page,
-    sentence:
-      "Load above the capacity of the nodes or links delays calls until the backlog has drained.",
+    knownLimit: "overload",
     applies: (at) => {
       const { call } = at;
       if (!at.meetsBurst) return false;
@@ -312,8 +282,7 @@ export const latencyExemptions = {
     },
   },
   "owner-change": {
-    page,
-    sentence: latencySentence,
+    knownLimit: "waiting-call",
     // Without a fault, a change of owners only raises the bound.
     applies: (at) => at.faults.length > 0 && at.meetsOwnerChange,
   },
@@ -326,8 +295,7 @@ export const progressExemptions = {
   ...latencyExemptions,
   /** The latency rule still judges such a call. */
   "short-timeout": {
-    page,
-    sentence: "A call with a shorter timeout can time out.",
+    knownLimit: "short-timeout",
     applies: (at) => {
       const { timeoutMs, start, end, error } = at.call;
       if (timeoutMs >= deadlineMsDefault) return false;
@@ -341,8 +309,7 @@ export const progressExemptions = {
     },
   },
   siblings: {
-    page: "siblings.md",
-    sentence: "Without a resolver, `modify` fails with `CONFLICT` on siblings, even on equal ones.",
+    knownLimit: "conflicting-siblings",
     applies: ({ call: { bucket, keys, kind, end, error }, conditions }) => {
       if (bucket?.isConsistent !== false || !["modify", "increment", "list"].includes(kind ?? ""))
         return false;
