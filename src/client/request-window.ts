@@ -19,7 +19,9 @@ const bytesPerRequest = 8 << 10;
 const keyCostMax = initialWindow - windowMin;
 /** A faster reply always lets the window grow. Keep it low: a new call waits behind the queue that it permits. */
 const targetMsMin = 15;
-/** After a refusal, the window grows at this fraction of its usual rate, for `recoveryMs`. */
+/** The growth of a full window in a round trip. It must be small, because replies show a queue a round trip late. */
+const growthRate = 1 / 4;
+/** After a refusal, the window grows at this rate for `recoveryMs`. */
 const recoveryRate = 1 / 8;
 const recoveryMs = 2_000;
 
@@ -70,7 +72,8 @@ export class RequestWindow {
     const isSmall = this.#size <= initialWindow && load - cost < initialWindow;
     this.#baseMs = isSmall ? ms : Math.min(this.#baseMs, ms);
     const isSlow = isLate(ms, timeoutMs) || ms > Math.max(targetMsMin, 2 * this.#baseMs);
-    const growth = sentAt - this.#refusedAt < recoveryMs ? recoveryRate * cost : cost;
+    const usualRate = this.#size < initialWindow ? 1 : growthRate;
+    const growth = cost * (sentAt - this.#refusedAt < recoveryMs ? recoveryRate : usualRate);
     if (this.#size < initialWindow) this.#size = Math.min(initialWindow, this.#size + growth);
     else if (isSlow) this.#size = Math.max(initialWindow, this.#size - cost / 2);
     // A reply under a light load does not show that the node can take more.
