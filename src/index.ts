@@ -28,12 +28,12 @@ import type {
   KeyEncodingOption,
   ValueOf,
 } from "./client/api.ts";
-import { type PathSetting, pathSettings } from "./node-settings.ts";
 import type { Database, OpenOptions, Scanned } from "./open/api.ts";
 import { locationOf } from "./open/location.ts";
 import type { NodeConfig } from "./server/config/config.ts";
 import type { RunningNode } from "./server/server.ts";
 import type { Restored, RestoreOptions } from "./server/storage/restore.ts";
+import { type PathSetting, pathSettings } from "./settings/node-settings.ts";
 
 export {
   DELETE,

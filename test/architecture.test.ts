@@ -32,7 +32,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   pino: ["src/server/logging/log.ts"],
   zod: [
     "bin/backup/file-reader.ts",
-    "src/node-settings.ts",
+    "src/settings/node-settings.ts",
     "src/server/config/config.ts",
     "src/server/http/",
   ],
@@ -68,9 +68,9 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/server/storage/private-directory.ts",
     "src/server/storage/read-only-directory.ts",
     "src/server/storage/restore-staging.ts",
-    "src/directory-holder.ts",
+    "src/files/directory-holder.ts",
     "src/open/blocked-parent.ts",
-    "src/volumes.ts",
+    "src/files/volumes.ts",
   ],
   "csv-parse": ["bin/import/table-rows.ts"],
   "node:zlib": ["bin/backup/", "bin/import/decoding.ts", "native-free-engine/base/lazy-package.ts"],
@@ -79,7 +79,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/(client|calls)/|^src/(index|open/open|directory-holder|server/(serve|clock)|busy-files|child-processes|errors|node-settings|settings-text|terminal-text|volumes|core/base/(binary|collections|json-(limits|syntax)|limits|structured-text)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls|files|process|settings)/|^src/(index|open/open|server/(serve|clock)|errors|core/base/(binary|collections|json-(limits|syntax)|limits|structured-text)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
     "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|file-names|lazy-package|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
@@ -116,7 +116,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
       /^(src\/|native-free-engine\/((errors|env\/(node-disk|platform)|recovery\/own-files)\.ts|base\/))/,
   },
   {
-    files: /^src\/busy-files\.ts$/,
+    files: /^src\/files\/busy-files\.ts$/,
     mayImport: /^(src\/errors|native-free-engine\/(errors|env\/(retries|system-clock)))\.ts/,
   },
   // Listeners reach the core through the request service, which alone uses src/calls.
@@ -143,7 +143,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   {
     files: /^bench\//,
     mayImport:
-      /^(bench\/|src\/(index|child-processes)|native-free-engine\/(index|inspect|level|env\/free-space)\.ts)/,
+      /^(bench\/|src\/(index|process\/child-processes)|native-free-engine\/(index|inspect|level|env\/free-space)\.ts)/,
   },
   // Examples import the package by name, as an application does.
   { files: /^examples\//, mayImport: /^examples\// },
@@ -210,7 +210,6 @@ describe("imports", () => {
       "native-free-engine/base/location.ts",
       "native-free-engine/base/node-markers.ts",
       "native-free-engine/env/platform.ts",
-      "src/child-processes.ts",
       "src/core/base/binary.ts",
       "src/core/base/collections.ts",
       "src/core/base/error-codes.ts",
@@ -224,17 +223,18 @@ describe("imports", () => {
       "src/core/crdt/prefixes.ts",
       "src/core/updates/counter.ts",
       "src/errors.ts",
-      "src/node-settings.ts",
-      "src/settings-text.ts",
-      "src/terminal-text.ts",
+      "src/files/volumes.ts",
+      "src/process/child-processes.ts",
+      "src/process/terminal-text.ts",
+      "src/settings/node-settings.ts",
+      "src/settings/settings-text.ts",
       "src/transport/address.ts",
-      "src/volumes.ts",
     ]);
   });
 
   test("the main entry point loads the engine, client and server lazily", () => {
     const eager =
-      /^src\/((index|errors|node-settings)\.ts|calls\/(context|resolvers)\.ts|open\/location\.ts|client\/endpoints\.ts|client\/crdt\/)/;
+      /^src\/((index|errors|settings\/node-settings)\.ts|calls\/(context|resolvers)\.ts|open\/location\.ts|client\/endpoints\.ts|client\/crdt\/)/;
     const shared =
       /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(base\/error-codes|crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|json-limits|limits))|transport\/address)\.ts)/;
     const loaded = transitiveImports("src/index.ts");
@@ -293,7 +293,7 @@ describe("the engine", () => {
 });
 
 test("only env/ and the module for child processes ask for the operating system", () => {
-  const allowed = /^(native-free-engine\/env\/|src\/child-processes\.ts)/;
+  const allowed = /^(native-free-engine\/env\/|src\/process\/child-processes\.ts)/;
   const others = shipped.filter(({ path }) => !allowed.test(path));
   expect(offendingNames(["process.platform", "os.platform", "platform"], others)).toEqual([]);
 });

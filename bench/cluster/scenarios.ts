@@ -1,6 +1,6 @@
 /** Selects the cluster scenarios, which run only on Everwrite, and estimates their duration. */
 
-import { hasJobControl } from "../../src/child-processes.ts";
+import { hasJobControl } from "../../src/process/child-processes.ts";
 import { withTempDirectory } from "../lib/cleanup.ts";
 import type { BenchMetric } from "../lib/scenario.ts";
 import { measureCosts } from "./costs.ts";

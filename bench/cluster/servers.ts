@@ -3,7 +3,7 @@ import { type ChildProcess, type StdioOptions, spawn } from "node:child_process"
 import { accessSync, constants } from "node:fs";
 import { createServer, connect as dial } from "node:net";
 import { delimiter, join } from "node:path";
-import { executableName, stopChild } from "../../src/child-processes.ts";
+import { executableName, stopChild } from "../../src/process/child-processes.ts";
 import { onExit } from "../lib/cleanup.ts";
 
 export interface ServerProcess {

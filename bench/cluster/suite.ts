@@ -1,7 +1,7 @@
 /** `bench cluster`: runs the selected parts, then prints and saves the results. */
 import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { hasJobControl } from "../../src/child-processes.ts";
+import { hasJobControl } from "../../src/process/child-processes.ts";
 import type { BenchOutput } from "../lib/output.ts";
 import { BenchProgress, formatRoughDuration } from "../lib/output.ts";
 import { installPeers, usePeersDirectory } from "../lib/peers.ts";

@@ -1,7 +1,7 @@
 /** Helpers for running a benchmark in a child process, for both the parent and the child. */
 import { fork, type StdioOptions } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { selfKillStatus } from "../../src/child-processes.ts";
+import { selfKillStatus } from "../../src/process/child-processes.ts";
 import { onExit } from "./cleanup.ts";
 
 export interface ChildOptions<T> {

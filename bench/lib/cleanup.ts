@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { constants } from "node:os";
 import { join } from "node:path";
-import { terminalStopSignals } from "../../src/child-processes.ts";
+import { terminalStopSignals } from "../../src/process/child-processes.ts";
 
 const handlers = new Set<() => void>();
 

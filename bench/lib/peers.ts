@@ -11,7 +11,7 @@ import { createRequire } from "node:module";
 import { homedir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { npmCommand } from "../../src/child-processes.ts";
+import { npmCommand } from "../../src/process/child-processes.ts";
 
 interface PackageJson {
   readonly private?: boolean;

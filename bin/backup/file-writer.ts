@@ -6,7 +6,7 @@ import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { constants, createGzip } from "node:zlib";
 import { nodeDisk } from "../../native-free-engine/env/node-disk.ts";
-import { retryFileCall } from "../../src/busy-files.ts";
+import { retryFileCall } from "../../src/files/busy-files.ts";
 import { replaceFile } from "../cli/replace-file.ts";
 import { checksumAlgorithm, signature } from "./format.ts";
 

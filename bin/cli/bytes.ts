@@ -4,7 +4,7 @@
  */
 
 import { isUtf8 } from "node:buffer";
-import { escapeControls } from "../../src/terminal-text.ts";
+import { escapeControls } from "../../src/process/terminal-text.ts";
 import { usageError } from "./exit.ts";
 
 export { escapeControls };

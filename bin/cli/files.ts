@@ -5,7 +5,7 @@ import { type FileHandle, open, readFile, rm, stat, writeFile } from "node:fs/pr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { messageOf } from "../../src/errors.ts";
-import { hasInsecureMode } from "../../src/volumes.ts";
+import { hasInsecureMode } from "../../src/files/volumes.ts";
 import { CommandError } from "./exit.ts";
 
 const chunkBytes = 1 << 20;
@@ -147,7 +147,7 @@ async function copyAccess(old: Stats, file: FileHandle): Promise<void> {
 
 /** Loads the retries on first use, to keep them out of kvctl's startup. */
 async function retry<T>(call: () => Promise<T>): Promise<T> {
-  return (await import("../../src/busy-files.ts")).retryFileCall(call);
+  return (await import("../../src/files/busy-files.ts")).retryFileCall(call);
 }
 
 export function removeFile(path: string): Promise<void> {

@@ -5,7 +5,7 @@
 
 import { type FileHandle, open } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { stopSignals } from "../../src/child-processes.ts";
+import { stopSignals } from "../../src/process/child-processes.ts";
 import type { CommandSpec, Invocation } from "./command.ts";
 import { exitCodes, usageError } from "./exit.ts";
 import { exists, writeError } from "./files.ts";

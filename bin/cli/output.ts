@@ -6,7 +6,7 @@
  * on a terminal. Files and pipes receive the exact data.
  */
 
-import { isClosedPipe } from "../../src/child-processes.ts";
+import { isClosedPipe } from "../../src/process/child-processes.ts";
 import { escapeForTerminal } from "./bytes.ts";
 import type { CommandFailure } from "./exit.ts";
 

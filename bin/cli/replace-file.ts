@@ -4,7 +4,7 @@ import { rmSync } from "node:fs";
 import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { nodeDisk } from "../../native-free-engine/env/node-disk.ts";
-import { retryFileCall } from "../../src/busy-files.ts";
+import { retryFileCall } from "../../src/files/busy-files.ts";
 import { CommandError } from "./exit.ts";
 import { newPartialPath, removeStalePartials } from "./partial-files.ts";
 

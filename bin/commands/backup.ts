@@ -1,6 +1,6 @@
 /** backup create, verify and restore: all data of a cluster in one file on the client. */
 
-import { stopSignals } from "../../src/child-processes.ts";
+import { stopSignals } from "../../src/process/child-processes.ts";
 import type { Manifest } from "../backup/format.ts";
 import { BackupJob } from "../backup/job.ts";
 import { quote } from "../cli/bytes.ts";

@@ -4,7 +4,7 @@
  */
 
 import { join } from "node:path";
-import { decodePem } from "../../src/settings-text.ts";
+import { decodePem } from "../../src/settings/settings-text.ts";
 import type { CertificateIdentity, CertificateRole } from "../certificates/authority.ts";
 import type { CertificatePair } from "../certificates/certificate.ts";
 import type { CommandSpec, Invocation } from "../cli/command.ts";

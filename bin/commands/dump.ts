@@ -1,7 +1,7 @@
 /** dump: prints the contents of one database file without opening the database. */
 
 import { join } from "node:path";
-import { findDatabaseDirectory } from "../../src/volumes.ts";
+import { findDatabaseDirectory } from "../../src/files/volumes.ts";
 import { parseLimit } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";

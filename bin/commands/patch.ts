@@ -4,7 +4,7 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import type { Fields } from "../../src/core/updates/patch.ts";
 import { clusterCodes, messageOf } from "../../src/errors.ts";
-import { decodeSettings } from "../../src/settings-text.ts";
+import { decodeSettings } from "../../src/settings/settings-text.ts";
 import { parseKeyArgument, parseTtls, readValue } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
 import {

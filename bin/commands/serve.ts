@@ -1,8 +1,8 @@
 /** serve: runs a cluster node until it receives a signal, leaves the cluster or fails. */
 
 import { once } from "node:events";
-import { acceptShutdownMessage, stopSignals } from "../../src/child-processes.ts";
-import { flagOf, settingEntries } from "../../src/node-settings.ts";
+import { acceptShutdownMessage, stopSignals } from "../../src/process/child-processes.ts";
+import { flagOf, settingEntries } from "../../src/settings/node-settings.ts";
 import type { CommandSpec, Invocation, OptionSpec } from "../cli/command.ts";
 import { abortOnSignals } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";

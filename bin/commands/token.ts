@@ -4,7 +4,7 @@
  */
 
 import type { TokenEntry } from "../../src/server/auth/tokens.ts";
-import { decodeSettings } from "../../src/settings-text.ts";
+import { decodeSettings } from "../../src/settings/settings-text.ts";
 import type { CommandSpec, Invocation } from "../cli/command.ts";
 import { CommandError, usageError } from "../cli/exit.ts";
 import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../cli/files.ts";

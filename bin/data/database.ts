@@ -4,8 +4,8 @@
  */
 
 import type { Engine, EngineStats } from "../../native-free-engine/index.ts";
+import { findDatabaseDirectory } from "../../src/files/volumes.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
-import { findDatabaseDirectory } from "../../src/volumes.ts";
 import type { Invocation } from "../cli/command.ts";
 import { CommandError, usageError } from "../cli/exit.ts";
 

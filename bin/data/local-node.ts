@@ -6,7 +6,7 @@
 import { resolve } from "node:path";
 import type { Client } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
-import { findDatabaseDirectory, mayBeNodeDirectory } from "../../src/volumes.ts";
+import { findDatabaseDirectory, mayBeNodeDirectory } from "../../src/files/volumes.ts";
 import { type CommandSpec, hasClusterOptions, type Invocation } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import { opensReadOnly } from "./read-only-node.ts";
@@ -52,7 +52,7 @@ export async function withLocalNode(
 async function holdsNode(data: string): Promise<boolean> {
   if (!mayBeNodeDirectory(data)) return false;
   const directory = findDatabaseDirectory(data);
-  const { readHolderRecord } = await import("../../src/directory-holder.ts");
+  const { readHolderRecord } = await import("../../src/files/directory-holder.ts");
   if (readHolderRecord(directory) !== undefined) return true;
   if (checkpointPath.test(resolve(data))) return false;
   const { openLocalEngine } = await import("../../native-free-engine/open-local.ts");
@@ -73,7 +73,7 @@ export async function requireSyncedWrites(
   data: string,
   bucket: unknown,
 ): Promise<void> {
-  const { readHolderRecord } = await import("../../src/directory-holder.ts");
+  const { readHolderRecord } = await import("../../src/files/directory-holder.ts");
   const holder = readHolderRecord(findDatabaseDirectory(data));
   if (holder === undefined || holder.syncsWrites) return;
   if ((await client.buckets()).some(({ name, consistent }) => name === bucket && consistent))

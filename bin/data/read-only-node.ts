@@ -1,6 +1,6 @@
 /** Decides whether a command opens a node's directory as `readOnly: true` does. */
 
-import { findDatabaseDirectory, isWritable } from "../../src/volumes.ts";
+import { findDatabaseDirectory, isWritable } from "../../src/files/volumes.ts";
 
 /**
  * A command that only reads does so wherever kvctl starts no writing node. Any other command does so
@@ -11,7 +11,7 @@ export async function opensReadOnly(
   { onlyReads, mayStartNode }: { onlyReads: boolean; mayStartNode: boolean },
 ): Promise<boolean> {
   const directory = findDatabaseDirectory(data);
-  const { otherOwnerOf, readHolderRecord } = await import("../../src/directory-holder.ts");
+  const { otherOwnerOf, readHolderRecord } = await import("../../src/files/directory-holder.ts");
   if (isWritable(data)) {
     if (!onlyReads || (mayStartNode && otherOwnerOf(directory) === undefined)) return false;
   } else if (!onlyReads && mayStartNode && readHolderRecord(directory) !== undefined) {

@@ -2,8 +2,8 @@
 
 import { spawnSync } from "node:child_process";
 import { createInterface } from "node:readline";
-import { hasJobControl } from "../../src/child-processes.ts";
 import { clusterCodes } from "../../src/errors.ts";
+import { hasJobControl } from "../../src/process/child-processes.ts";
 import { describeFailure, usageError } from "../cli/exit.ts";
 import { type Output, warn } from "../cli/output.ts";
 import type { DevCluster } from "./dev-cluster.ts";

@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { resolve } from "node:path";
-import { executableName, terminalStopSignals } from "../../src/child-processes.ts";
+import { executableName, terminalStopSignals } from "../../src/process/child-processes.ts";
 import { parseIntegerOption } from "../cli/arguments.ts";
 import type { Invocation } from "../cli/command.ts";
 import { abortOnSignals } from "../cli/command.ts";

@@ -6,9 +6,9 @@ import { currentFileName } from "../../native-free-engine/base/file-names.ts";
 import type { Found } from "../client/api.ts";
 import { ttlMsMax } from "../core/base/limits.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
+import { findDatabaseDirectory } from "../files/volumes.ts";
 import type { Database, OpenOptions } from "../open/api.ts";
 import { type Location, locationOf } from "../open/location.ts";
-import { findDatabaseDirectory } from "../volumes.ts";
 
 /** The result of `open`, with any encodings. An adapter names the encodings in each call. */
 export type AnyDatabase = { readonly [Name in keyof Database]: unknown };

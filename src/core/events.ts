@@ -18,12 +18,12 @@ import type {
 } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
+import type { PubSubCall } from "./base/pubsub-messages.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { KeyName, UnmergedEntry } from "./base/unmerged-keys.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
-import type { PubSubCall } from "./pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";

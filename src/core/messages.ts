@@ -3,10 +3,10 @@
 import type { HealthReport } from "./base/health.ts";
 import type { Actor, CallerId, Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
+import type { PubSubMessage } from "./base/pubsub-messages.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { UnmergedEntry } from "./base/unmerged-keys.ts";
 import type { Command, RangeQuery, Result } from "./commands.ts";
-import type { PubSubMessage } from "./pubsub-messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { Dot, Entry, Versions } from "./versions/versions.ts";

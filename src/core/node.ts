@@ -9,7 +9,7 @@ import { type HealthIssue, knownIssues } from "./admin/health-issues.ts";
 import type { ReportDeps } from "./admin/report.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
-import { BackgroundBudget } from "./background-budget.ts";
+import { BackgroundBudget } from "./base/background-budget.ts";
 import { unknownCaller } from "./base/caller-counts.ts";
 import type { RefillState } from "./base/damage.ts";
 import { EventLoopMonitor } from "./base/event-loop.ts";
@@ -38,15 +38,7 @@ import type {
   StoreOutcome,
   StoreWork,
 } from "./events.ts";
-import { Gossip } from "./failure-detector/gossip.ts";
-import { Incarnations } from "./failure-detector/incarnations.ts";
-import { Liveness } from "./failure-detector/liveness.ts";
-import { StartupContact } from "./failure-detector/startup-contact.ts";
-import { Health } from "./health/health.ts";
-import { withStalledPeersDown } from "./health/stalled-peers.ts";
-import { HeldMessages } from "./held-messages.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
-import { Markers } from "./markers.ts";
 import type {
   Heartbeat,
   Message,
@@ -57,6 +49,15 @@ import type {
 } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { Handovers } from "./owner/handovers.ts";
+import { Gossip } from "./peers/gossip.ts";
+import { Health } from "./peers/health.ts";
+import { HeldMessages } from "./peers/held-messages.ts";
+import { Incarnations } from "./peers/incarnations.ts";
+import { Liveness } from "./peers/liveness.ts";
+import { Markers } from "./peers/markers.ts";
+import { OwnerProbes } from "./peers/owner-probes.ts";
+import { withStalledPeersDown } from "./peers/stalled-peers.ts";
+import { StartupContact } from "./peers/startup-contact.ts";
 import { isInGroup } from "./protocol/kinds.ts";
 import { PubSub, type PubSubPhase } from "./pubsub/pubsub.ts";
 import type { Subscriptions } from "./pubsub/subscriptions.ts";
@@ -67,7 +68,6 @@ import { ReplicaState } from "./rebalance/replica-state.ts";
 import { type RunInThread, redisEvaluator, redisTransactionEvaluator } from "./redis/evaluator.ts";
 import type { RedisOutcome } from "./redis/run.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
-import { OwnerProbes } from "./requests/owner-probes.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { unionOf } from "./ring/check-ring.ts";

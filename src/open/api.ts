@@ -20,8 +20,8 @@ import type {
   ResumableScan,
   ValueOf,
 } from "../client/api.ts";
-import type { PathSetting } from "../node-settings.ts";
 import type { NodeConfig } from "../server/config/config.ts";
+import type { PathSetting } from "../settings/node-settings.ts";
 
 /** A directory or `":memory:"` ignores `routing`, `dc`, `token` and `tls`. */
 export interface OpenOptions extends ConnectOptions {

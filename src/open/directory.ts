@@ -18,6 +18,7 @@ import { replacedDatabaseMessage } from "../client/local-errors.ts";
 import type { DirectReader, LocalDatabase, Transport } from "../client/transport.ts";
 import { deadlineMsDefault } from "../core/base/limits.ts";
 import { currentMemberIds, type RingState } from "../core/ring/ring-state.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
 import {
   type HolderRecord,
   hasDatabase,
@@ -27,16 +28,15 @@ import {
   readHolderRecord,
   socketPathOf,
   touchLockFile,
-} from "../directory-holder.ts";
-import { ClusterError, isClusterError } from "../errors.ts";
-import { pathSettings } from "../node-settings.ts";
+} from "../files/directory-holder.ts";
+import { accessOfOthers, findDatabaseDirectory } from "../files/volumes.ts";
 import type { NodeConfig } from "../server/config/config.ts";
 import type { NodeServer } from "../server/running-node.ts";
+import { pathSettings } from "../settings/node-settings.ts";
 import { proveToHolder } from "../transport/holder-proof.ts";
 import { LocalStream } from "../transport/local-stream.ts";
 import { dialInProcess } from "../transport/pipe.ts";
 import { type DialOptions, dial, type Socket } from "../transport/sockets.ts";
-import { accessOfOthers, findDatabaseDirectory } from "../volumes.ts";
 import type { OpenOptions } from "./api.ts";
 import { onProcessEvent } from "./before-exit.ts";
 import { isBlockedParent } from "./blocked-parent.ts";

@@ -5,6 +5,7 @@
  */
 
 import type { CallerId, Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
+import type { PubSubCall } from "../core/base/pubsub-messages.ts";
 import type { Command, Result } from "../core/commands.ts";
 import type {
   BatchedRequest,
@@ -16,7 +17,6 @@ import type {
   StoreWork,
 } from "../core/events.ts";
 import type { Message } from "../core/messages.ts";
-import type { PubSubCall } from "../core/pubsub-messages.ts";
 import type { RedisJob, RedisOutcome } from "../core/redis/run.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { ClusterLog } from "./logging/cluster-log.ts";

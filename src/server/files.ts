@@ -5,8 +5,8 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isObject } from "../core/admin/handler.ts";
 import { ClusterError, messageOf } from "../errors.ts";
-import { decodeSettings } from "../settings-text.ts";
-import { hasInsecureMode } from "../volumes.ts";
+import { hasInsecureMode } from "../files/volumes.ts";
+import { decodeSettings } from "../settings/settings-text.ts";
 import { invalidConfig, parseSettingsJson } from "./config/config.ts";
 
 /** Secret files must not be world-readable. Group read is allowed for Kubernetes (mode 0440). */

@@ -1,5 +1,5 @@
 /** Starts a node for `kvctl serve` from a configuration file, environment variables and flags. */
-import { retryFileCall } from "../busy-files.ts";
+import { retryFileCall } from "../files/busy-files.ts";
 import type { Dial } from "../transport/sockets.ts";
 import { mergeConfigSources, type NodeConfig } from "./config/config.ts";
 import { readConfigFile } from "./files.ts";

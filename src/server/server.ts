@@ -5,13 +5,13 @@ import {
   withAbsolutePaths,
 } from "../../native-free-engine/base/absolute-path.ts";
 import { PrivateView, syncTimesOf } from "../../native-free-engine/online-repair.ts";
-import { retryFileCall } from "../busy-files.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
-import { type PathSetting, pathSettings } from "../node-settings.ts";
+import { retryFileCall } from "../files/busy-files.ts";
+import { findDatabaseDirectory } from "../files/volumes.ts";
+import { type PathSetting, pathSettings } from "../settings/node-settings.ts";
 import { Healer } from "../store/healing/healer.ts";
 import { type Address, formatAddress, isWildcard, parseAddress } from "../transport/address.ts";
 import type { Dial } from "../transport/sockets.ts";
-import { findDatabaseDirectory } from "../volumes.ts";
 import type { RunningNode } from "./api.ts";
 import { Authenticator } from "./auth/authenticator.ts";
 import { NodeClock } from "./clock.ts";

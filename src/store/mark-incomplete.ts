@@ -6,7 +6,7 @@
 
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import { allVotesLostRecord, voteRecoveryRecordName } from "../core/consensus/vote-recovery.ts";
-import { ownIncarnationsRecordName } from "../core/failure-detector/incarnations.ts";
+import { ownIncarnationsRecordName } from "../core/peers/incarnations.ts";
 import { replicaStateRecordName } from "../core/rebalance/replica-state.ts";
 import { invalidateKeyIndex } from "./key-index.ts";
 import { metaKey } from "./keyspace.ts";

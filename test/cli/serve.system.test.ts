@@ -2,7 +2,7 @@
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
-import { stopChild } from "../../src/child-processes.ts";
+import { stopChild } from "../../src/process/child-processes.ts";
 import { closedAddress } from "../support/closed-address.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { sized } from "../support/test-size.ts";

@@ -6,7 +6,7 @@ import { code, page, table } from "./markdown.mjs";
 
 /** Compiles the table, because dist/ does not export it and Node 20 cannot import TypeScript. */
 async function loadSettings() {
-  const input = fileURLToPath(new URL("../../src/node-settings.ts", import.meta.url));
+  const input = fileURLToPath(new URL("../../src/settings/node-settings.ts", import.meta.url));
   const { output } = await build({ input, write: false });
   return import(`data:text/javascript,${encodeURIComponent(output[0].code)}`);
 }

@@ -5,11 +5,11 @@
 import fc from "fast-check";
 import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
 import { voteRecord } from "../../src/core/consensus/vote.ts";
+import type { Message } from "../../src/core/messages.ts";
 import {
   ownIncarnationsRecord,
   peerIncarnationsRecord,
-} from "../../src/core/failure-detector/incarnations.ts";
-import type { Message } from "../../src/core/messages.ts";
+} from "../../src/core/peers/incarnations.ts";
 import { decodeFrame, type FrameHeader, FrameWriter } from "../../src/core/protocol/codec.ts";
 import { versionRequiredBy } from "../../src/core/protocol/extensions.ts";
 import { WireReader } from "../../src/core/protocol/reader.ts";

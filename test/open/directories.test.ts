@@ -5,7 +5,7 @@ import { createServer } from "node:net";
 import { join, resolve } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { localMessageOf } from "../../src/client/local-errors.ts";
-import { readHolderRecord } from "../../src/directory-holder.ts";
+import { readHolderRecord } from "../../src/files/directory-holder.ts";
 import { open, openEngine, startNode } from "../../src/index.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 import { needsUnixModes, skipOnWindows } from "../support/skips.ts";

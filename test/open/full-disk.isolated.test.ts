@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { readHolderRecord } from "../../src/directory-holder.ts";
+import { readHolderRecord } from "../../src/files/directory-holder.ts";
 import { open } from "../../src/index.ts";
 // Compile the server before the test starts its clock.
 import "../../src/server/server.ts";

@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import { isAbsolute, join } from "node:path";
 import { expect, test, vi } from "vitest";
-import { readHolderRecord } from "../../src/directory-holder.ts";
+import { readHolderRecord } from "../../src/files/directory-holder.ts";
 import { open } from "../../src/index.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 import { skipOnWindows } from "../support/skips.ts";

@@ -13,7 +13,7 @@ import {
   readHolderRecord,
   socketCandidates,
   socketPathOf,
-} from "../../src/directory-holder.ts";
+} from "../../src/files/directory-holder.ts";
 import { type OpenOptions, open, openEngine } from "../../src/index.ts";
 import { locationOf } from "../../src/open/location.ts";
 import { startNode } from "../../src/server/server.ts";

@@ -15,7 +15,11 @@ import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { readHolderRecord, socketCandidates, socketPathOf } from "../../src/directory-holder.ts";
+import {
+  readHolderRecord,
+  socketCandidates,
+  socketPathOf,
+} from "../../src/files/directory-holder.ts";
 import { open, restoreNode } from "../../src/index.ts";
 import { runSharing } from "../campaigns/sharing/run.mjs";
 import { kvctl, scratch } from "../cli/run-kvctl.ts";

@@ -18,7 +18,7 @@ import { checkConfig } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
 import { readConfigFile } from "../../src/server/files.ts";
 import type { RunningNode } from "../../src/server/server.ts";
-import { secretLines } from "../../src/settings-text.ts";
+import { secretLines } from "../../src/settings/settings-text.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";

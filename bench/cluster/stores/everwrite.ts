@@ -1,7 +1,6 @@
 /** Adapter for Everwrite: three `kvctl serve` processes with n = 3, r = 2 and w = 2. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { serveStdio } from "../../../src/child-processes.ts";
 import {
   type Bucket,
   type Client,
@@ -10,6 +9,7 @@ import {
   type Found,
   type SetOptions,
 } from "../../../src/index.ts";
+import { serveStdio } from "../../../src/process/child-processes.ts";
 import { fetchNodeStats, sumCounters } from "../node-stats.ts";
 import { transactionWorkloads } from "../plan.ts";
 import { type ServerProcess, startServer, stopAll } from "../servers.ts";

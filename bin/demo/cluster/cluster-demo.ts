@@ -8,10 +8,10 @@
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { terminalStopSignals } from "../../../src/child-processes.ts";
 import type { Bucket, Client } from "../../../src/client/api.ts";
 import { connect } from "../../../src/client/client.ts";
 import type { RingState, Status } from "../../../src/index.ts";
+import { terminalStopSignals } from "../../../src/process/child-processes.ts";
 import { parseIntegerOption } from "../../cli/arguments.ts";
 import type { Invocation } from "../../cli/command.ts";
 import { exitCodes } from "../../cli/exit.ts";

@@ -1,7 +1,7 @@
 /** A demo node, running as a `kvctl serve` child process. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { serveStdio, stopChild, withoutTerminal } from "../../../src/child-processes.ts";
+import { serveStdio, stopChild, withoutTerminal } from "../../../src/process/child-processes.ts";
 import { CommandError } from "../../cli/exit.ts";
 
 export const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));

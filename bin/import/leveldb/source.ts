@@ -8,8 +8,8 @@ import { constants } from "node:fs";
 import { access, copyFile, mkdir, readdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { openLocalEngine } from "../../../native-free-engine/open-local.ts";
-import { retryFileCall } from "../../../src/busy-files.ts";
 import { messageOf } from "../../../src/errors.ts";
+import { retryFileCall } from "../../../src/files/busy-files.ts";
 import { CommandError } from "../../cli/exit.ts";
 import { makeTempDirectory } from "../../cli/files.ts";
 import {

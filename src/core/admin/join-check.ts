@@ -3,8 +3,8 @@
  * Such a join would not finish while one of them is down, stalled or full.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
-import { withStalledPeersDown } from "../health/stalled-peers.ts";
 import type { NodeContext } from "../node-context.ts";
+import { withStalledPeersDown } from "../peers/stalled-peers.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMembers } from "../ring/ring-state.ts";
 import type { ForceDeps } from "./force.ts";

@@ -11,7 +11,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { errorCodeOf } from "../pages/page-replica.ts";
-import type { OwnerProbes } from "../requests/owner-probes.ts";
+import type { OwnerProbes } from "../peers/owner-probes.ts";
 import type { LocalSnapshots } from "../snapshots/local-snapshots.ts";
 import { type Ballot, fenceAbove, leaderOf, noBallot } from "../versions/ballots.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";

@@ -15,7 +15,7 @@ import { type HealthView, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { peerTimeoutMs, retryMs } from "../base/timeouts.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { OwnerProbes } from "../requests/owner-probes.ts";
+import type { OwnerProbes } from "../peers/owner-probes.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { supports } from "../ring/features.ts";
 import { formerLeadersOf, rivalsOf } from "../ring/move-rule.ts";

@@ -26,6 +26,7 @@ import { diskFullMs, recheckIntervalMs, silentMsMax } from "../base/timeouts.ts"
 import { isReadOnly, type ResultOf } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
+import type { OwnerProbes } from "../peers/owner-probes.ts";
 import {
   handOverTasks,
   type KeyQueue,
@@ -34,7 +35,6 @@ import {
   latestDeadlineOf,
 } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
-import type { OwnerProbes } from "../requests/owner-probes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { quorumsOf } from "../ring/move-rule.ts";

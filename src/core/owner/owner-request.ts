@@ -27,9 +27,9 @@ import {
 } from "../commands.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ForwardPath, ReplicaMessage } from "../messages.ts";
+import type { OwnerProbes } from "../peers/owner-probes.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
-import type { OwnerProbes } from "../requests/owner-probes.ts";
 import {
   PendingRequest,
   type RequestDeps,

@@ -1,8 +1,8 @@
 /** The layouts of the messages that are not on the path of a read or a write. */
 import type { NodeId } from "../base/ids.ts";
 import { membersMax, ownIncarnationsMax } from "../base/limits.ts";
+import { querySubjects } from "../base/pubsub-messages.ts";
 import type { Heartbeat, Incarnation, Message, MessageOf } from "../messages.ts";
-import { querySubjects } from "../pubsub-messages.ts";
 import { readCursor, readHash, writeCursor, writeHash } from "./key.ts";
 import type { MessagesByGroup } from "./kinds.ts";
 import {

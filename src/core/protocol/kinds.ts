@@ -1,7 +1,8 @@
 /** The wire code of each message kind, and the connection (lane) that carries it. */
+
+import type { PubSubMessage } from "../base/pubsub-messages.ts";
 import type * as messages from "../messages.ts";
 import type { Lane, Message } from "../messages.ts";
-import type { PubSubMessage } from "../pubsub-messages.ts";
 
 export type MessageKind = Message["kind"];
 

@@ -1,7 +1,7 @@
 /** Encodes and decodes Redis updates, their replies, and the fields of pub/sub messages. */
 import { toBinary, toBytes } from "../base/binary.ts";
 import { transactionLimits } from "../base/limits.ts";
-import type { Publication } from "../pubsub-messages.ts";
+import type { Publication } from "../base/pubsub-messages.ts";
 import type {
   RedisAtomic,
   RedisUpdate,

@@ -3,7 +3,7 @@
  * are unacknowledged at a time, so a large message does not delay the reads and writes on its lane.
  */
 import { valueBytesMax } from "../base/limits.ts";
-import type { Fragment, Publication, PublishCall } from "../pubsub-messages.ts";
+import type { Fragment, Publication, PublishCall } from "../base/pubsub-messages.ts";
 
 export interface Batch {
   readonly body:

@@ -6,10 +6,10 @@
 
 import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { PubSubAnswer, PubSubCall, PubSubMessage } from "../base/pubsub-messages.ts";
 import { connectMsMax, controlRetryMs, pauseMsMin } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { PubSubAnswer, PubSubCall, PubSubMessage } from "../pubsub-messages.ts";
 import { type Batch, PublishQueue } from "./publish-queue.ts";
 import { PubSubReceiver } from "./receiver.ts";
 import type { Subscriptions } from "./subscriptions.ts";

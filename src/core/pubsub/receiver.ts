@@ -1,9 +1,14 @@
 /** Serves pub/sub requests from this node's subscriptions, and detects lost batches. */
 import type { Millis, NodeId } from "../base/ids.ts";
 import { isLaterProcess, type PeerProcess } from "../base/peer-process.ts";
+import type {
+  Fragment,
+  Publication,
+  PubSubAnswer,
+  SubscriptionQuery,
+} from "../base/pubsub-messages.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { Fragment, Publication, PubSubAnswer, SubscriptionQuery } from "../pubsub-messages.ts";
 import { messageBytesMax } from "../redis/publish.ts";
 import { matchesChannel, Subscriptions } from "./subscriptions.ts";
 

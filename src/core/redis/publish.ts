@@ -1,6 +1,6 @@
 /** The limits of `PUBLISH`, and the form in which a leader returns the publications of scripts. */
 import { valueBytesMax } from "../base/limits.ts";
-import type { Publication } from "../pubsub-messages.ts";
+import type { Publication } from "../base/pubsub-messages.ts";
 import { checkSupport } from "../ring/features.ts";
 import { limitError } from "./errors.ts";
 

@@ -10,7 +10,7 @@ import type { ReportedState } from "../commands.ts";
 import { foundResult, storedValueOf } from "../consistent/register.ts";
 import type { ChangedRecord } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { OwnerProbes } from "../requests/owner-probes.ts";
+import type { OwnerProbes } from "../peers/owner-probes.ts";
 import { toFoundResult } from "../requests/visible.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";

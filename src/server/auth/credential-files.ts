@@ -12,7 +12,7 @@ import {
 import type { CertificateExpiry } from "../../core/admin/report.ts";
 import { certificateWarningMs } from "../../core/base/limits.ts";
 import { ClusterError, isError, messageOf } from "../../errors.ts";
-import { decodePem } from "../../settings-text.ts";
+import { decodePem } from "../../settings/settings-text.ts";
 import { invalidConfig, type NodeConfig } from "../config/config.ts";
 import { fingerprintFile, isUnlinked, readSecretFile, readSettingFile } from "../files.ts";
 import type { Log } from "../logging/log.ts";

@@ -7,7 +7,7 @@
  * To tolerate clock skew, a refusal includes the verifier's time. The peer retries with that time.
  */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from "node:crypto";
-import { secretLines } from "../../settings-text.ts";
+import { secretLines } from "../../settings/settings-text.ts";
 import type { Headers } from "../../transport/sockets.ts";
 
 export const nonceHeader = "everwrite-nonce";

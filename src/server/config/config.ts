@@ -7,7 +7,7 @@ import type { ZodError } from "zod";
 import { isObject } from "../../core/admin/handler.ts";
 import { nMax } from "../../core/base/limits.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
-import { nodeSettings, settingEntries, variableOf } from "../../node-settings.ts";
+import { nodeSettings, settingEntries, variableOf } from "../../settings/node-settings.ts";
 import { isWildcard, parseAddress } from "../../transport/address.ts";
 import type { LogLevel } from "../logging/log.ts";
 import { enforceBindPolicy } from "./bind-policy.ts";

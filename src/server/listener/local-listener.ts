@@ -16,7 +16,7 @@ import {
   socketCandidates,
   socketPathOf,
   writeHolderRecord,
-} from "../../directory-holder.ts";
+} from "../../files/directory-holder.ts";
 import { verifyOpener } from "../../transport/holder-proof.ts";
 import { sendRefusal } from "../../transport/refusal.ts";
 import {

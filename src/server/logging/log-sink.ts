@@ -5,7 +5,7 @@
 import { constants, fstatSync, openSync, writeSync } from "node:fs";
 import { isatty } from "node:tty";
 import { setTimeout } from "../../../native-free-engine/base/real-timers.ts";
-import { escapeControls } from "../../terminal-text.ts";
+import { escapeControls } from "../../process/terminal-text.ts";
 
 const bufferBytesMax = 1 << 20;
 const retryMs = 50;

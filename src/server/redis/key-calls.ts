@@ -1,6 +1,6 @@
 /** Runs commands that name keys: as one transaction, or key by key with their replies combined. */
 import { keyBytesMax, transactionLimits } from "../../core/base/limits.ts";
-import type { Publication } from "../../core/pubsub-messages.ts";
+import type { Publication } from "../../core/base/pubsub-messages.ts";
 import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.ts";
 import { protocol4Names } from "../../core/redis/commands/table.ts";
 import {

@@ -15,6 +15,7 @@ import type { CallerId, Millis, NodeId, RequestId } from "../../core/base/ids.ts
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
+import type { PubSubCall } from "../../core/base/pubsub-messages.ts";
 import {
   type Command,
   type CommandOf,
@@ -32,7 +33,6 @@ import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
 import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
-import type { PubSubCall } from "../../core/pubsub-messages.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { protocolSupports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";

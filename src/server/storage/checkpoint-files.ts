@@ -5,13 +5,13 @@ import { dirname, join, resolve } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
-import { retryFileCall } from "../../busy-files.ts";
+import { retryFileCall } from "../../files/busy-files.ts";
 import {
   checkpointsDirectoryName,
   findDatabaseDirectory,
   hasFsGroupMode,
   isVolumeRoot,
-} from "../../volumes.ts";
+} from "../../files/volumes.ts";
 import { tryMakePrivate } from "./private-directory.ts";
 
 const disk = nodeDisk();

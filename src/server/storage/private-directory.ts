@@ -18,7 +18,7 @@ import {
   hasFsGroupMode,
   isVolumeRoot,
   privateDirectoryName,
-} from "../../volumes.ts";
+} from "../../files/volumes.ts";
 
 /** The subdirectory in which a restore builds the database. */
 export const stagingName = "restore.partial";

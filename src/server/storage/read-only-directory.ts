@@ -3,7 +3,7 @@ import { accessSync, constants } from "node:fs";
 import { join } from "node:path";
 import { currentFileName } from "../../../native-free-engine/base/file-names.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
-import { findDatabaseDirectory } from "../../volumes.ts";
+import { findDatabaseDirectory } from "../../files/volumes.ts";
 
 /** Returns the directory of the database. Throws DATA_DIR_INVALID if it has none, or is unreadable. */
 export function findReadableDatabase(data: string): string {

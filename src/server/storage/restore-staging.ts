@@ -12,9 +12,9 @@ import { listUserEntries } from "../../../native-free-engine/base/volume-entries
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { hasCode, selfLockRemedy } from "../../../native-free-engine/errors.ts";
 import { listOwnFiles } from "../../../native-free-engine/recovery/own-files.ts";
-import { retryFileCall } from "../../busy-files.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
-import { checkpointsDirectoryName, findDatabaseDirectory } from "../../volumes.ts";
+import { retryFileCall } from "../../files/busy-files.ts";
+import { checkpointsDirectoryName, findDatabaseDirectory } from "../../files/volumes.ts";
 import { prepareDirectory, stagingName, unusableDirectory } from "./private-directory.ts";
 
 const disk = nodeDisk();

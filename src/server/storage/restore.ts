@@ -23,16 +23,16 @@ import { promisesAfterRestore, promisesRecordName } from "../../core/consistent/
 import {
   ownIncarnationsRecordName,
   peerIncarnationsRecordName,
-} from "../../core/failure-detector/incarnations.ts";
+} from "../../core/peers/incarnations.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
 import { supports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../../errors.ts";
+import { findDatabaseDirectory } from "../../files/volumes.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { markIncomplete } from "../../store/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
-import { findDatabaseDirectory } from "../../volumes.ts";
 import { encodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import type { Membership } from "../membership/startup.ts";
 import {

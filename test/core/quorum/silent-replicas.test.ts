@@ -3,7 +3,7 @@
  * rebuilding.
  */
 import { describe, expect, test } from "vitest";
-import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
+import { Liveness } from "../../../src/core/peers/liveness.ts";
 import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
 
 const cart = keyNamed("cart");

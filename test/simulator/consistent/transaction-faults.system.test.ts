@@ -2,8 +2,8 @@
 import { describe, expect, test, vi } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import { HoldDown } from "../../../src/core/health/hold-down.ts";
 import type { Message } from "../../../src/core/messages.ts";
+import { HoldDown } from "../../../src/core/peers/hold-down.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { randomFrom } from "../../support/random.ts";

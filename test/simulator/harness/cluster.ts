@@ -6,11 +6,11 @@ import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
+import type { PubSubCall } from "../../../src/core/base/pubsub-messages.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Command, KeyCommand, Result } from "../../../src/core/commands.ts";
 import type { Effect, Notice } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import type { PubSubCall } from "../../../src/core/pubsub-messages.ts";
 import {
   currentMemberIds,
   isSoleMember,

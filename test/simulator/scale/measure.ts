@@ -5,7 +5,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { partitionOf } from "../../../src/core/base/key.ts";
 import { partitionsDefault } from "../../../src/core/base/limits.ts";
-import { gossipDefaults } from "../../../src/core/failure-detector/gossip.ts";
+import { gossipDefaults } from "../../../src/core/peers/gossip.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import { keyFrom } from "../harness/workload.ts";
 import { Observer } from "./observer.ts";

@@ -1,12 +1,12 @@
 /** The pub/sub commands. Channels belong to no database. */
 
-import { sumCounts } from "../../../core/pubsub/pubsub.ts";
-import type { SubscriptionKind } from "../../../core/pubsub/subscriptions.ts";
 import type {
   Publication,
   PubSubAnswer,
   SubscriptionQuery,
-} from "../../../core/pubsub-messages.ts";
+} from "../../../core/base/pubsub-messages.ts";
+import { sumCounts } from "../../../core/pubsub/pubsub.ts";
+import type { SubscriptionKind } from "../../../core/pubsub/subscriptions.ts";
 import { commandError, limitError } from "../../../core/redis/errors.ts";
 import { checkChannelSize, checkPublicationSize } from "../../../core/redis/publish.ts";
 import type { Reply } from "../../../core/redis/reply.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Samples } from "../../../src/core/health/samples.ts";
+import { Samples } from "../../../src/core/peers/samples.ts";
 
 test.each([
   ["just below the limit for 10 s", Array(10).fill(70), true],

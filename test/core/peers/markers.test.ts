@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import type { StoreWork } from "../../src/core/events.ts";
-import { Markers } from "../../src/core/markers.ts";
-import type { MarkerMessage } from "../../src/core/messages.ts";
-import { Ring } from "../../src/core/ring/ring.ts";
-import { ringOf } from "../server/network-fixture.ts";
-import { stubEffects } from "./harness/node-context.ts";
+import type { StoreWork } from "../../../src/core/events.ts";
+import type { MarkerMessage } from "../../../src/core/messages.ts";
+import { Markers } from "../../../src/core/peers/markers.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { ringOf } from "../../server/network-fixture.ts";
+import { stubEffects } from "../harness/node-context.ts";
 
 const write: StoreWork = { kind: "replicate", writes: [] };
 const durable = { kind: "durable" } as const;

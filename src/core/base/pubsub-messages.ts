@@ -1,5 +1,5 @@
 /** The calls and peer messages of Redis pub/sub, which need protocol 4. Their strings are binary strings. */
-import type { Millis } from "./base/ids.ts";
+import type { Millis } from "./ids.ts";
 
 export interface Publication {
   readonly channel: string;

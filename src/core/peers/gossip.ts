@@ -5,11 +5,11 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Health } from "../health/health.ts";
 import type { GossipMessage, Heartbeat, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { ClockSkew } from "./clock-skew.ts";
+import type { Health } from "./health.ts";
 import { Heartbeats } from "./heartbeats.ts";
 import type { Liveness } from "./liveness.ts";
 import { PeerClocks } from "./peer-clocks.ts";

@@ -7,12 +7,12 @@
  * arrived before that answer is lost. Reordering costs only a needless resend.
  */
 
-import type { Millis, NodeId } from "./base/ids.ts";
-import { recheckIntervalMs } from "./base/timeouts.ts";
-import type { StoreOutcome, StoreWork } from "./events.ts";
-import type { MarkerMessage, MessageOf } from "./messages.ts";
-import type { LaneStatus, MarkedLane, MarkerView, NodeContext } from "./node-context.ts";
-import { supports } from "./ring/features.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import { recheckIntervalMs } from "../base/timeouts.ts";
+import type { StoreOutcome, StoreWork } from "../events.ts";
+import type { MarkerMessage, MessageOf } from "../messages.ts";
+import type { LaneStatus, MarkedLane, MarkerView, NodeContext } from "../node-context.ts";
+import { supports } from "../ring/features.ts";
 
 /** Once a marker has waited this long for the store, further ones are answered with `isStalled`. */
 const storeWaitMsMax = 6_000;

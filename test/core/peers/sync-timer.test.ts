@@ -1,6 +1,6 @@
 /** Tests the measurement of one sync from the completions of writes. */
 import { expect, test } from "vitest";
-import { SyncTimer } from "../../../src/core/health/sync-timer.ts";
+import { SyncTimer } from "../../../src/core/peers/sync-timer.ts";
 
 test("the wait for a running sync does not count, and a read's completion is ignored", () => {
   const timer = new SyncTimer();

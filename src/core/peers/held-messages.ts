@@ -2,9 +2,9 @@
  * Holds messages from a node that joined in an epoch that this node has not installed yet. If they
  * were dropped, the new node's first requests would wait for their timeouts.
  */
-import type { Millis, NodeId } from "./base/ids.ts";
-import { peerTimeoutMs } from "./base/timeouts.ts";
-import type { Message } from "./messages.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import { peerTimeoutMs } from "../base/timeouts.ts";
+import type { Message } from "../messages.ts";
 
 const messagesMax = 1_024;
 

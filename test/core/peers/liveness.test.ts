@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
+import { Liveness } from "../../../src/core/peers/liveness.ts";
 
 test("a new member is live although its link came up before the ring named it", () => {
   const liveness = new Liveness(1);

@@ -1,6 +1,6 @@
 /** Tests the probes that precede a request to an owner. */
 import { expect, test, vi } from "vitest";
-import { OwnerProbes } from "../../../src/core/requests/owner-probes.ts";
+import { OwnerProbes } from "../../../src/core/peers/owner-probes.ts";
 import { stubContext } from "../harness/node-context.ts";
 
 test.each([false, true])(

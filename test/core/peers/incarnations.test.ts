@@ -7,12 +7,12 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
+import type { IncarnationMessage } from "../../../src/core/messages.ts";
 import {
   Incarnations,
   ownIncarnationsRecord,
   peerIncarnationsRecord,
-} from "../../../src/core/failure-detector/incarnations.ts";
-import type { IncarnationMessage } from "../../../src/core/messages.ts";
+} from "../../../src/core/peers/incarnations.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { MemoryStore } from "../harness/memory-store.ts";
 import { Network } from "../harness/network.ts";

@@ -1,6 +1,6 @@
 /** Tests how long a node waits before it leads again. */
 import { expect, test } from "vitest";
-import { HoldDown } from "../../../src/core/health/hold-down.ts";
+import { HoldDown } from "../../../src/core/peers/hold-down.ts";
 
 /** Returns the hold-down in seconds after each failure. A failure lasts one second. */
 function holdDownsAfter(startSeconds: number[]): number[] {

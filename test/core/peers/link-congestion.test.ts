@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { LinkCongestion, sampleMs } from "../../../src/core/health/link-congestion.ts";
-import { PeerHealth } from "../../../src/core/health/peer-health.ts";
-import { SendDelay } from "../../../src/core/health/send-delay.ts";
+import { LinkCongestion, sampleMs } from "../../../src/core/peers/link-congestion.ts";
+import { PeerHealth } from "../../../src/core/peers/peer-health.ts";
+import { SendDelay } from "../../../src/core/peers/send-delay.ts";
 
 /** Node 1 probes nodes 2 to 5 for 6 s. Nodes 2 and 3 are its neighbours, and only `confirming` reply. */
 function probe(confirming: number[], { isServing = true, beforeSample = (_peers) => {} } = {}) {

@@ -2,8 +2,8 @@
 
 import { accessSync, constants, existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { privateDirectoryName } from "../native-free-engine/base/node-markers.ts";
-import { hasUnixModes } from "../native-free-engine/env/platform.ts";
+import { privateDirectoryName } from "../../native-free-engine/base/node-markers.ts";
+import { hasUnixModes } from "../../native-free-engine/env/platform.ts";
 
 export { privateDirectoryName };
 /** The subdirectory for checkpoints when the data directory is the root of a volume. */

@@ -5,9 +5,9 @@
  */
 
 import type { z as Zod } from "zod";
-import { cacheBytesMax, memtableBytesMax } from "../native-free-engine/base/limits.ts";
-import { deadlineMsMax, nMax } from "./core/base/limits.ts";
-import { parseAddress } from "./transport/address.ts";
+import { cacheBytesMax, memtableBytesMax } from "../../native-free-engine/base/limits.ts";
+import { deadlineMsMax, nMax } from "../core/base/limits.ts";
+import { parseAddress } from "../transport/address.ts";
 
 export interface Setting {
   /** The valid values, as worded in error messages. */

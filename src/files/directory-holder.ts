@@ -6,15 +6,15 @@ import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
-import { fileIdSync } from "../native-free-engine/base/file-id.ts";
-import { currentFileName, lockFileName } from "../native-free-engine/base/file-names.ts";
-import { dateNow } from "../native-free-engine/base/real-timers.ts";
+import { fileIdSync } from "../../native-free-engine/base/file-id.ts";
+import { currentFileName, lockFileName } from "../../native-free-engine/base/file-names.ts";
+import { dateNow } from "../../native-free-engine/base/real-timers.ts";
 import {
   canWatchSockets,
   hasNamedPipes,
   hasProcDescriptors,
-} from "../native-free-engine/env/platform.ts";
-import { parseBoundedJson } from "./core/base/json-limits.ts";
+} from "../../native-free-engine/env/platform.ts";
+import { parseBoundedJson } from "../core/base/json-limits.ts";
 
 export interface HolderRecord {
   readonly pid: number;

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 import type { HealthReport } from "../../../src/core/base/health.ts";
-import { Health } from "../../../src/core/health/health.ts";
+import { Health } from "../../../src/core/peers/health.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { ringOf } from "../../server/network-fixture.ts";
 import { stubContext, stubLiveness } from "../harness/node-context.ts";

@@ -1,8 +1,8 @@
 /** Applies the engine's retries of busy files to the other files of a node and of kvctl. */
-import { TransientRetries } from "../native-free-engine/env/retries.ts";
-import { systemClock } from "../native-free-engine/env/system-clock.ts";
-import { isBusyError } from "../native-free-engine/errors.ts";
-import { isError } from "./errors.ts";
+import { TransientRetries } from "../../native-free-engine/env/retries.ts";
+import { systemClock } from "../../native-free-engine/env/system-clock.ts";
+import { isBusyError } from "../../native-free-engine/errors.ts";
+import { isError } from "../errors.ts";
 
 /**
  * Repeats `call` while its error, or that error's cause, shows that another program holds the file.

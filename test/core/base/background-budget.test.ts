@@ -3,8 +3,8 @@
  * of the tick interval.
  */
 import { expect, test } from "vitest";
-import { BackgroundBudget } from "../../src/core/background-budget.ts";
-import { EventLoopMonitor } from "../../src/core/base/event-loop.ts";
+import { BackgroundBudget } from "../../../src/core/base/background-budget.ts";
+import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 
 function shareAfter(
   ticks: readonly (readonly [now: number, everyMs: number])[],

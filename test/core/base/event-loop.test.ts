@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { EventLoopMonitor } from "../../src/core/base/event-loop.ts";
-import { idleTickMs } from "../../src/core/base/timeouts.ts";
+import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
+import { idleTickMs } from "../../../src/core/base/timeouts.ts";
 
 function loopAfter(ticks: readonly number[], everyMs: number): EventLoopMonitor {
   const loop = new EventLoopMonitor();

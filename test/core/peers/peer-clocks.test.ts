@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import type { Command, UpdateCommand } from "../../../src/core/commands.ts";
-import { PeerClocks } from "../../../src/core/failure-detector/peer-clocks.ts";
+import { PeerClocks } from "../../../src/core/peers/peer-clocks.ts";
 
 function sentAt(at: number): UpdateCommand {
   return {
