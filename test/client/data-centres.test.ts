@@ -1,16 +1,18 @@
 /** Tests the client's data centre selection and failover. */
 
 import { afterEach, describe, expect, test } from "vitest";
+import { clientHostId, linksBetween, perfectQuality } from "../../bench/cluster/injection/links.ts";
+import { LoopbackNetwork } from "../../bench/cluster/injection/network.ts";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { chooseDataCentre } from "../../src/client/node-ranking.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { ringOf, until } from "../server/network-fixture.ts";
 import { closedAddress } from "../support/closed-address.ts";
-import { WanProxy } from "../support/wan-proxy.ts";
 import { FakeNode, refusal } from "./fake-node.ts";
 
 const closers: (() => unknown)[] = [];
+let network: LoopbackNetwork;
 
 afterEach(async () => {
   for (const close of closers.splice(0).reverse()) await close();
@@ -18,7 +20,8 @@ afterEach(async () => {
 
 interface LinkedNode {
   readonly node: FakeNode;
-  readonly link: WanProxy;
+  /** The address of the node's proxy. */
+  readonly address: string;
 }
 
 /**
@@ -30,14 +33,17 @@ async function startNodes(delays: {
   readonly east: number;
 }): Promise<LinkedNode[]> {
   const opened: LinkedNode[] = [];
+  network = new LoopbackNetwork();
+  closers.push(() => network.close());
   for (const delayMs of [delays.west, delays.west, delays.east, delays.east]) {
     const node = await FakeNode.open();
-    const link = await WanProxy.open(node.address, delayMs);
     closers.push(() => node.close());
-    closers.push(() => link.close());
-    opened.push({ node, link });
+    const id = opened.length + 1;
+    const port = Number(node.address.split(":")[1]);
+    opened.push({ node, address: await network.addProxy(id, port, { clientsOnly: true }) });
+    network.links.setQuality(clientLinks([id]), { ...perfectQuality, delayMs });
   }
-  const baseRing = ringOf(opened.map(({ link }) => link.address));
+  const baseRing = ringOf(opened.map(({ address }) => address));
   const ring: RingState = {
     ...baseRing,
     members: baseRing.members.map((member) => ({ ...member, dc: member.id < 3 ? "west" : "east" })),
@@ -47,9 +53,13 @@ async function startNodes(delays: {
   return opened;
 }
 
+function clientLinks(ids: readonly number[]) {
+  return [...linksBetween([clientHostId], ids), ...linksBetween(ids, [clientHostId])];
+}
+
 async function open(to: readonly LinkedNode[], options?: ConnectOptions): Promise<Client> {
   const client = await connect(
-    to.map(({ link }) => link.address),
+    to.map(({ address }) => address),
     // Disable hedging: on a busy machine, hedged requests would inflate the request counts.
     { hedge: false, ...options },
   );
@@ -120,9 +130,11 @@ describe("a client", () => {
     const all = await startNodes({ west: 0, east: 0 });
     const client = await open(all, { dc: "east" });
     await until(allConnected(all));
-    for (const { link } of all.slice(2)) link.cut();
+    const eastLinks = clientLinks([3, 4]);
+    network.links.cut(eastLinks);
+    network.links.reset(eastLinks);
     expect(await requestsPerDc(client, all)).toEqual({ west: keys.length, east: 0 });
-    for (const { link } of all.slice(2)) link.heal();
+    network.links.healAll();
     await until(allConnected(all), 5_000);
     const back = { west: 0, east: keys.length };
     await expect.poll(() => requestsPerDc(client, all)).toEqual(back);

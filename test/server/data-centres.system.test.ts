@@ -1,51 +1,71 @@
 /** Tests two data centres of three real nodes each, with an 80 ms round trip between them. */
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { type HostId, LinkTable, perfectQuality } from "../../bench/cluster/injection/links.ts";
+import { NodeProxy } from "../../bench/cluster/injection/proxy.ts";
+import { Xorshift32 } from "../../bench/lib/keys.ts";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import type { Status } from "../../src/index.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 import { text } from "../client/fake-node.ts";
-import { WanProxy } from "../support/wan-proxy.ts";
 import { waitUntilSettled } from "./cluster-fixture.ts";
 import { openPort } from "./network-fixture.ts";
 
 const oneWayMs = 40;
 const dcByNode = ["west", "west", "west", "east", "east", "east"] as const;
+/** In the link table, each data centre is one host. */
+const hostOf = (dc: string): HostId => (dc === "west" ? 1 : 2);
+const wanLinks = [
+  { from: 1, to: 2 },
+  { from: 2, to: 1 },
+];
 
 let base = "";
 const nodes: RunningNode[] = [];
-const links: WanProxy[] = [];
+const links = new LinkTable();
+const proxies: NodeProxy[] = [];
 let west: Client;
 let east: Client;
 
 /**
- * Returns a predicate that is true for connections from outside data centre `dc`. The predicate
- * identifies the caller by the node ID or bearer token in the HTTP headers.
+ * Returns the data centre that opened a connection, from the node ID or bearer token in its HTTP
+ * headers. The first chunk holds all of them.
  */
-function isRemoteTo(dc: string): (head: string) => boolean {
-  return (head) => {
-    const node = /everwrite-node: (\d+)/i.exec(head)?.[1];
-    const client = /bearer (\w+)/i.exec(head)?.[1];
-    const from = node === undefined ? client : dcByNode[Number(node) - 1];
-    return from !== undefined && from !== dc;
-  };
+async function peekDc(socket: Socket): Promise<string | undefined> {
+  await once(socket, "readable");
+  const head: Buffer | null = socket.read();
+  if (head === null) return undefined;
+  socket.unshift(head);
+  const node = /everwrite-node: (\d+)/i.exec(head.toString())?.[1];
+  const client = /bearer (\w+)/i.exec(head.toString())?.[1];
+  return node === undefined ? client : dcByNode[Number(node) - 1];
 }
 
 async function start(number: number): Promise<void> {
   const dc = dcByNode[number - 1] ?? "";
   const { listener, address } = await openPort();
   await listener.close();
-  const link = await WanProxy.open(address, oneWayMs, isRemoteTo(dc));
-  links.push(link);
+  const [host = "", port] = address.split(":");
+  const proxy = await NodeProxy.open({
+    hostId: hostOf(dc),
+    host,
+    target: { host, port: Number(port) },
+    links,
+    random: new Xorshift32(number),
+    resolveSource: async (_remote, _local, socket) => hostOf((await peekDc(socket)) ?? dc),
+  });
+  proxies.push(proxy);
   const first = nodes[0]?.address;
   nodes.push(
     await startNode({
       data: join(base, `n${number}`),
       listen: address,
-      advertise: link.address,
+      advertise: proxy.address,
       durability: "os",
       memtableBytes: 1 << 20,
       cacheBytes: 1 << 20,
@@ -64,7 +84,7 @@ const statusOf = async (client: Client): Promise<Status> =>
  */
 async function clientOf(dc: string): Promise<Client> {
   const from = dcByNode.indexOf(dc as "west");
-  const endpoints = links.slice(from, from + 3).map(({ address }) => address);
+  const endpoints = proxies.slice(from, from + 3).map(({ address }) => address);
   return connect(endpoints, { dc, token: dc });
 }
 
@@ -84,6 +104,7 @@ async function minLatencyMs(count: number, act: (i: number) => Promise<unknown>)
 
 beforeAll(async () => {
   base = mkdtempSync(join(tmpdir(), "everwrite-far-"));
+  links.setQuality(wanLinks, { ...perfectQuality, delayMs: oneWayMs });
   for (const number of dcByNode.keys()) await start(number + 1);
   west = await clientOf("west");
   east = await clientOf("east");
@@ -93,7 +114,7 @@ beforeAll(async () => {
 afterAll(async () => {
   await Promise.all([west?.close(), east?.close()]);
   await Promise.all(nodes.map((node) => node.close().catch(() => undefined)));
-  await Promise.all(links.map((link) => link.close()));
+  for (const proxy of proxies) proxy.close();
   rmSync(base, { recursive: true, force: true });
 });
 
@@ -112,7 +133,8 @@ test("requests do not wait for the remote data centre, and writes reach it later
 
 test("both data centres accept writes during a partition and converge afterwards", async () => {
   const keys = Array.from({ length: 20 }, (_, i) => `apart ${i}`);
-  for (const link of links) link.cut();
+  links.cut(wanLinks);
+  links.reset(wanLinks);
   for (const [client, dc] of [
     [west, "west"],
     [east, "east"],
@@ -120,7 +142,7 @@ test("both data centres accept writes during a partition and converge afterwards
     for (const key of keys) expect((await client.put(key, dc)).acks).toBeGreaterThanOrEqual(2);
     for (const key of keys) expect((await client.get(key)).values.map(text)).toEqual([dc]);
   }
-  for (const link of links) link.heal();
+  links.heal(wanLinks, { reset: true });
   for (const client of [west, east]) {
     const values = async (): Promise<string[]> => {
       const found = await client.getMany(keys);

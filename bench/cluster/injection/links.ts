@@ -82,11 +82,14 @@ export class LinkTable {
    * its state.
    */
   heal(links: readonly DirectedLink[], { reset }: { readonly reset: boolean }): void {
-    for (const link of links) {
-      this.#cuts.delete(linkKey(link));
-      if (reset) for (const connection of this.#connectionsOn(link)) connection.reset();
-    }
+    for (const link of links) this.#cuts.delete(linkKey(link));
+    if (reset) this.reset(links);
     this.#notifyConnections();
+  }
+
+  /** Resets the open TCP connections of the links. */
+  reset(links: readonly DirectedLink[]): void {
+    for (const link of links) for (const connection of this.#connectionsOn(link)) connection.reset();
   }
 
   setQuality(links: readonly DirectedLink[], quality: LinkQuality): void {

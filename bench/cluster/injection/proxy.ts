@@ -16,8 +16,12 @@ export interface Endpoint {
   readonly port: number;
 }
 
-/** Identifies the host that opened an accepted connection. */
-export type SourceResolver = (remote: Endpoint, local: Endpoint) => HostId | Promise<HostId>;
+/** Identifies the host that opened an accepted connection. It must put back any bytes that it reads. */
+export type SourceResolver = (
+  remote: Endpoint,
+  local: Endpoint,
+  socket: Socket,
+) => HostId | Promise<HostId>;
 
 export interface NodeProxyOptions {
   readonly hostId: HostId;
@@ -74,6 +78,7 @@ export class NodeProxy {
     const from = await resolveSource(
       { host: remoteAddress, port: remotePort },
       { host: localAddress, port: localPort },
+      downstream,
     );
     if (downstream.destroyed || !this.#server.listening) {
       downstream.destroy();
