@@ -2,14 +2,17 @@
  * Bundles the sources into dist/; tsc writes the declarations. Node takes longer to resolve and
  * read 300 modules than to run them, so the output is a few shared chunks. Most dependencies stay
  * external. Every output file is one folder below dist/, so `new URL("../bin/kvctl.js",
- * import.meta.url)` resolves to the same path from each.
+ * import.meta.url)` resolves to the same path from each. Does nothing if dist/ is current.
  */
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { basename, isAbsolute, join, relative } from "node:path";
-import { build } from "rolldown";
+import { BuildStamp } from "./build-stamp.mjs";
 
 const root = join(import.meta.dirname, "..");
+const stamp = new BuildStamp(root);
+if (stamp.isCurrent()) process.exit();
+const { build } = await import("rolldown");
 
 /** The package's entry points, by the name of their CommonJS build. */
 const libraryEntries = {
@@ -230,6 +233,7 @@ for (const path of stale) rmSync(join(dist, path));
 // tsc's incremental cache still lists the deleted .d.ts files as built. Clear the cache, so that
 // tsc regenerates them if their sources are restored.
 if (stale.some(isDeclaration)) rmSync(join(dist, "tsconfig.tsbuildinfo"), { force: true });
+stamp.write();
 
 function isStale(path) {
   if (isDeclaration(path)) return !existsSync(join(root, path.replace(/\.d\.ts$/, ".ts")));
