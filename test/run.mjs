@@ -1,7 +1,8 @@
 /**
  * Runs a tier of tests and prints "N passed, N failed" last, also after a deadline or Ctrl-C.
- * - No flag (`npm test`): the static checks and the tests that need only Node
- * - `--system` (`npm run test:system`): the tests that spawn programs or are slow
+ * - No flag (`npm test`): lint, types and the product's tests that need only Node
+ * - `--system` (`npm run test:system`): knip, publint, the tests that spawn programs or are slow,
+ *   and the tests of the benchmarks and test tools
  * - `--long` (`npm run test:long`): both tiers at full size, then the mutation tests
  * - Paths (`npm test -- test/client`): the test files under those paths, except `*.system.test.ts`
  */
@@ -20,13 +21,13 @@ if (values.long) process.env.TEST_LONG = "1";
 const steps = await import("./runner/steps.mjs");
 
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-test-"));
-const selected = paths.length > 0 ? ["--project=simulated", ...paths] : [];
+const selected = paths.length > 0 ? ["--project=shared-system", ...paths] : [];
 const selection = ["--project=isolated", "--project=shared", ...selected].join(" ");
 const tests = steps.vitestStep("tests", selection, {
   minutes: 10,
   logPath: join(scratch, "tests.jsonl"),
 });
-const systemTests = steps.vitestStep("system tests", "--project=system --project=simulated", {
+const systemTests = steps.vitestStep("system tests", "--project=system --project=shared-system", {
   minutes: 45,
   logPath: join(scratch, "system.jsonl"),
 });
@@ -41,7 +42,7 @@ process.stdout.on("error", () => testRun.interrupt("the output was closed"));
 if (values.system) await testRun.run(steps.declarations, steps.build);
 else if (paths.length > 0) await testRun.run(tests);
 else await runDefaultTier();
-if (values.system || values.long) await testRun.run(steps.releases, systemTests);
+if (values.system || values.long) await runSystemTier();
 if (values.long) await testRun.run(steps.mutants);
 rmSync(scratch, { recursive: true, force: true });
 process.exitCode = testRun.finish();
@@ -50,10 +51,13 @@ async function runDefaultTier() {
   // These checks need no build, so they use the core that the build leaves idle.
   const sourceChecks = testRun.run(steps.lint, steps.consoleTypes);
   await testRun.run(steps.declarations, steps.build);
+  await Promise.all([testRun.run(tests), sourceChecks.then(() => testRun.run(steps.levelSuite))]);
+}
+
+async function runSystemTier() {
   await Promise.all([
-    testRun.run(tests),
-    sourceChecks.then(() => testRun.run(steps.unusedCode, steps.levelSuite)),
+    testRun.run(steps.releases),
+    testRun.run(steps.unusedCode, steps.packageLint),
   ]);
-  // This check runs `npm pack`. In npm 10 that always rebuilds dist/, which the tests load.
-  await testRun.run(steps.packageLint);
+  await testRun.run(systemTests);
 }

@@ -1,6 +1,6 @@
 /**
  * Unit tests run from the TypeScript sources. Tests that need threads or child processes use the
- * built package, which the global setup rebuilds.
+ * built package, which the global setup keeps current.
  */
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -15,8 +15,11 @@ const system = ["test/**/*.system.test.ts"];
  * process. The remaining files share worker processes, which load the sources only once.
  */
 const isolated = ["test/**/*.isolated.test.ts"];
-/** Simulated clusters and disks need much CPU time, but no particular platform. */
-const simulated = ["test/{simulator,crash}/**/*.test.ts"];
+/**
+ * Test files of the system tier that share worker processes. Simulated clusters and disks need much
+ * CPU time, but no particular platform. The other folders test the benchmarks and test tools.
+ */
+const sharedSystem = ["test/{simulator,crash,bench,nemesis,mutants}/**/*.test.ts"];
 
 const sharedWorkers = {
   isolate: false,
@@ -120,11 +123,11 @@ export default defineConfig({
       project("isolated", "default", { include: isolated }),
       project("shared", "default", {
         include: ["test/**/*.test.ts"],
-        exclude: [...system, ...isolated, ...simulated],
+        exclude: [...system, ...isolated, ...sharedSystem],
         ...sharedWorkers,
       }),
-      project("simulated", "default", {
-        include: simulated,
+      project("shared-system", "default", {
+        include: sharedSystem,
         exclude: [...system, ...isolated],
         ...sharedWorkers,
       }),
