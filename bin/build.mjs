@@ -30,7 +30,7 @@ const entries = [
   ...["src/adapters/keyv", "src/adapters/unstorage"],
   ...["native-free-engine/compaction/thread-entry", "src/server/redis/script-thread"],
   ...["bench/main", "bench/engine/child", "bench/engine/scene-child"],
-  ...["bench/engine/micro/micro-child", "bench/open/store-child"],
+  ...["bench/engine/micro/micro-child", "bench/open/store-child", "bench/sizing/metrics-child"],
   ...["bench/cluster/client-child", "bench/cluster/echo-server", "bench/cluster/watch/watch-child"],
   "bench/cluster/overload/overload-child",
 ];

@@ -19,3 +19,7 @@ export async function cpuMicros(calls: number, call: () => unknown): Promise<num
   const { user, system } = process.cpuUsage(before);
   return (user + system) / calls;
 }
+
+export function toMiB(bytes: number): number {
+  return Math.round(bytes / 2 ** 20);
+}
