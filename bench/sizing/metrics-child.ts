@@ -28,7 +28,11 @@ const calls = {
     // The first `startNode` loads the node's code.
     register(`data:text/javascript,${encodeURIComponent(countingSwitch)}`);
     const settings = { listen: "127.0.0.1:0", durability: "os" } as const;
-    const { address } = await startNode({ ...settings, data: join(directory, "1"), partitions: 16 });
+    const { address } = await startNode({
+      ...settings,
+      data: join(directory, "1"),
+      partitions: 16,
+    });
     for (const name of ["2", "3"])
       await startNode({ ...settings, data: join(directory, name), join: [address] });
     return address;

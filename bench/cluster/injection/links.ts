@@ -89,7 +89,8 @@ export class LinkTable {
 
   /** Resets the open TCP connections of the links. */
   reset(links: readonly DirectedLink[]): void {
-    for (const link of links) for (const connection of this.#connectionsOn(link)) connection.reset();
+    for (const link of links)
+      for (const connection of this.#connectionsOn(link)) connection.reset();
   }
 
   setQuality(links: readonly DirectedLink[], quality: LinkQuality): void {
