@@ -6,6 +6,7 @@ import { mayBeConverted } from "../../bin/data/spreadsheet-cells.ts";
 import { parseInputOptions } from "../../bin/import/options.ts";
 import { readRecords } from "../../bin/import/reader.ts";
 import { newDatabase } from "./run-kvctl.ts";
+import { sized } from "../support/test-size.ts";
 
 const lines = (...entries: [string, string][]) =>
   entries.map(([key, value]) => `${JSON.stringify({ key, value })}\n`).join("");
@@ -56,7 +57,7 @@ test("import reads back every row that the CSV export accepts, and no cell is a 
       ).toEqual([]);
     },
   );
-  await fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: sized({ short: 150, long: 500 }) });
 });
 
 test("export --format csv escapes formulas, and import removes the escapes", async () => {

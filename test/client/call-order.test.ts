@@ -5,6 +5,7 @@ import { type Client, connect } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
+import { sized } from "../support/test-size.ts";
 
 const fixture = new NodeFixture();
 const range = (length: number) => Array.from({ length }, (_, i) => i);
@@ -66,7 +67,8 @@ describe.each(["ordinary", "consistent"])("in a bucket that is %s", (name) => {
         [model.get(a), add(b)],
       ]);
     const key = () => `random${pick(random, 4)}`;
-    const all = range(200).map((n) => calls[pick(random, calls.length)](key(), key(), n));
+    const count = sized({ short: 80, long: 200 });
+    const all = range(count).map((n) => calls[pick(random, calls.length)](key(), key(), n));
     expect(await Promise.all(all.map(([result]) => result))).toEqual(all.map(([, value]) => value));
   });
 

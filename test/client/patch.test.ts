@@ -6,6 +6,7 @@ import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { eventsUntil, nextEvent } from "../support/watch-events.ts";
 import { FakeNode, stored } from "./fake-node.ts";
+import { sized } from "../support/test-size.ts";
 
 const fixture = new NodeFixture();
 const options = { valueEncoding: "json", keyEncoding: "utf8", timeoutMs: 60_000 } as const;
@@ -92,10 +93,11 @@ describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
     expect(await read("full")).toEqual(Object.fromEntries(kept.map((i) => [`f${i}`, i])));
   });
 
-  test("1,000 concurrent patches of different keys all apply", async () => {
-    await Promise.all(range(1_000).map((i) => bucket().patch(`many/${i}`, { i })));
-    const found = await bucket().getMany(range(1_000).map((i) => `many/${i}`));
-    expect(found.map(({ value }) => value)).toEqual(range(1_000).map((i) => ({ i })));
+  test("concurrent patches of different keys all apply", async () => {
+    const indexes = range(sized({ short: 200, long: 1_000 }));
+    await Promise.all(indexes.map((i) => bucket().patch(`many/${i}`, { i })));
+    const found = await bucket().getMany(indexes.map((i) => `many/${i}`));
+    expect(found.map(({ value }) => value)).toEqual(indexes.map((i) => ({ i })));
   });
 
   test("an add and a removal leave the same value together as one at a time", async () => {

@@ -11,7 +11,7 @@ import { sized } from "../support/test-size.ts";
 import { CostModel, valueBytesMax } from "./cost-model.ts";
 import { modelPartitions, modelTargets, StoreModel } from "./store-model.ts";
 
-const seeds = Number(process.env["SEEDS"] ?? sized({ short: 2, long: 6 }));
+const seeds = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 6 }));
 const steps = 250;
 const timeoutMs = 10_000 + seeds * 2_000;
 

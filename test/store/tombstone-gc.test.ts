@@ -26,6 +26,7 @@ import {
   valuesIn,
   writeDurably,
 } from "./store-fixture.ts";
+import { sized } from "../support/test-size.ts";
 
 const cart = keyFrom("cart");
 const partition = partitionOf(cart, partitions);
@@ -140,11 +141,12 @@ describe("GC sweep", () => {
     await closeStore(opened);
   });
 
-  test("leaves at most 12 bytes of overhead per record across 10,000 keys", async () => {
+  test("leaves at most 12 bytes of overhead per record", async () => {
     const opened = await openStore();
     const { store, engine } = opened;
     await store.ready();
-    const keys = Array.from({ length: 10_000 }, (_, i) => keyFrom(`key ${i}`));
+    const count = sized({ short: 2_000, long: 10_000 });
+    const keys = Array.from({ length: count }, (_, i) => keyFrom(`key ${i}`));
     for (let i = 0; i < keys.length; i += 500) {
       await Promise.all(keys.slice(i, i + 500).map((key) => writeDurably(store, key, change("v"))));
     }

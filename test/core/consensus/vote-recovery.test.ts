@@ -10,8 +10,9 @@ import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { ConsensusCluster, isDecided, weightChange } from "../harness/consensus-cluster.ts";
 import { seed } from "../harness/network.ts";
 import { candidateOf } from "../harness/rings.ts";
+import { sized } from "../../support/test-size.ts";
 
-const seeds = Number(process.env["SEEDS"] ?? 20);
+const seeds = Number(process.env["SEEDS"] ?? sized({ short: 6, long: 20 }));
 
 function force(cluster: ConsensusCluster, node: number, lost: readonly number[]) {
   const proposal: { outcome?: RingState | Failed } = {};

@@ -53,7 +53,7 @@ test("replicas match an observed-remove map, whatever the order of their merges"
     const [a, b, c] = replicas.map(({ versions }) => versions);
     expect(isEqual(merge(merge(a, b), c), merge(b, merge(c, a)))).toBe(true);
   };
-  fc.assert(fc.property(steps, check), { seed, numRuns: sized({ short: 40, long: 2_000 }) });
+  fc.assert(fc.property(steps, check), { seed, numRuns: sized({ short: 15, long: 2_000 }) });
 });
 
 describe("a patch that two owners have applied", () => {

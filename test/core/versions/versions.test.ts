@@ -89,7 +89,7 @@ describe("siblings match the model", () => {
         expect(least).toEqual(most);
         expect(siblingsOf(all.versions)).toEqual(least);
       }),
-      { seed, numRuns: sized({ short: 300, long: 1500 }) },
+      { seed, numRuns: sized({ short: 100, long: 1500 }) },
     );
   };
 
@@ -120,7 +120,7 @@ describe("merge", () => {
       expect(bytesOf(merge(merge(a, b), b))).toBe(bytesOf(merge(a, b)));
       expect(bytesOf(merge(a, a))).toBe(bytesOf(a));
     });
-    fc.assert(property, { seed, numRuns: sized({ short: 600, long: 3000 }) });
+    fc.assert(property, { seed, numRuns: sized({ short: 200, long: 3000 }) });
   });
 
   test("merging an input again changes nothing", () => {

@@ -12,6 +12,7 @@ import {
   VersionRetention,
 } from "../../../native-free-engine/iterator/visibility.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
 
 /** A version of the key; `id` stands for its value. */
 interface Version {
@@ -181,8 +182,8 @@ describe("retention over all short histories and small snapshot sets", () => {
   });
 });
 
-test("all reads match the model throughout 300 random histories", () => {
-  for (let start = seed; start < seed + 300; start++) {
+test("all reads match the model throughout random histories", () => {
+  for (let start = seed; start < seed + sized({ short: 100, long: 300 }); start++) {
     const model = new SingleKeyModel(randomFrom(start));
     for (let step = 0; step < 120; step++) {
       model.step();

@@ -262,7 +262,7 @@ describe("corruption", () => {
       const entries = randomEntries(seededIntegers(9), { count: 14, versions: true });
       const built = buildTable(disk, entries, { compression, blockBytes: 300 });
       const good = disk.bytesOf(path).slice();
-      const stride = compression === "deflate" ? 1 : sized({ short: 5, long: 1 });
+      const stride = sized({ short: compression === "deflate" ? 3 : 7, long: 1 });
       for (let at = 0; at < good.length; at += stride) {
         const bad = good.slice();
         bad[at] = (bad[at] ?? 0) ^ (1 << (at % 8));
@@ -276,7 +276,7 @@ describe("corruption", () => {
     const disk = newDisk();
     const built = buildTable(disk, randomEntries(seededIntegers(9), { count: 14, versions: true }));
     const good = disk.bytesOf(path).slice();
-    for (let length = 0; length < good.length; length++) {
+    for (let length = 0; length < good.length; length += sized({ short: 7, long: 1 })) {
       disk.replace(path, good.slice(0, length));
       expectCorruption(() => readAll(disk, built), `length ${length}`);
     }

@@ -10,10 +10,12 @@ import { filesOf } from "../../support/corruption-samples.ts";
 import { directory, frozenClock, newIdentity, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
 
 test("contents survive the loss of every manifest, as long as no order was inferred", async () => {
+  const runs = sized({ short: 24, long: 60 });
   let checkedRuns = 0;
-  for (let run = 0; run < 60; run++) {
+  for (let run = 0; run < runs; run++) {
     const random = randomFrom(seed + run);
     const disk = new MemoryDisk();
     disk.makeDirectorySync(directory);
@@ -29,7 +31,7 @@ test("contents survive the loss of every manifest, as long as no order was infer
     checkedRuns += 1;
     expect(await contentsOf(copy), `SEED=${seed + run}`).toEqual(contents);
   }
-  expect(checkedRuns).toBeGreaterThan(20);
+  expect(checkedRuns).toBeGreaterThan(sized({ short: 3, long: 20 }));
 });
 
 test("the table with higher sequence numbers is newer, regardless of level", () => {
