@@ -1,8 +1,8 @@
 /**
  * Runs a tier of tests and prints "N passed, N failed" last, also after a deadline or Ctrl-C.
  * - No flag (`npm test`): lint, types and the product's tests that need only Node
- * - `--system` (`npm run test:system`): knip, publint, the tests that spawn programs or are slow,
- *   and the tests of the benchmarks and test tools
+ * - `--system` (`npm run test:system`): the slow static checks, the tests that spawn programs or are
+ *   slow, and the tests of the benchmarks and test tools
  * - `--long` (`npm run test:long`): both tiers at full size, then the mutation tests
  * - Paths (`npm test -- test/client`): the test files under those paths, except `*.system.test.ts`
  */
@@ -48,16 +48,15 @@ rmSync(scratch, { recursive: true, force: true });
 process.exitCode = testRun.finish();
 
 async function runDefaultTier() {
-  // These checks need no build, so they use the core that the build leaves idle.
-  const sourceChecks = testRun.run(steps.lint, steps.consoleTypes);
-  await testRun.run(steps.declarations, steps.build);
-  await Promise.all([testRun.run(tests), sourceChecks.then(() => testRun.run(steps.levelSuite))]);
+  // Linting needs no build, so it uses the core that the build leaves idle.
+  await Promise.all([testRun.run(steps.lint), testRun.run(steps.declarations, steps.build)]);
+  await Promise.all([testRun.run(tests), testRun.run(steps.levelSuite)]);
 }
 
 async function runSystemTier() {
   await Promise.all([
     testRun.run(steps.releases),
-    testRun.run(steps.unusedCode, steps.packageLint),
+    testRun.run(steps.consoleTypes, steps.unusedCode, steps.packageLint),
   ]);
   await testRun.run(systemTests);
 }
