@@ -5,8 +5,8 @@ import { csvHeader, csvRow, exportDelimiters } from "../../bin/data/csv-export.t
 import { mayBeConverted } from "../../bin/data/spreadsheet-cells.ts";
 import { parseInputOptions } from "../../bin/import/options.ts";
 import { readRecords } from "../../bin/import/reader.ts";
-import { newDatabase } from "./run-kvctl.ts";
 import { sized } from "../support/test-size.ts";
+import { newDatabase } from "./run-kvctl.ts";
 
 const lines = (...entries: [string, string][]) =>
   entries.map(([key, value]) => `${JSON.stringify({ key, value })}\n`).join("");

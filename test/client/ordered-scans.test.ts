@@ -9,8 +9,8 @@ import type { Client, RunningNode } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
-import { FakeNode, refusal } from "./fake-node.ts";
 import { sized } from "../support/test-size.ts";
+import { FakeNode, refusal } from "./fake-node.ts";
 
 const fixture = new NodeFixture();
 const utf8 = { keyEncoding: "utf8" } as const;
@@ -64,7 +64,9 @@ test("any bounds select the same keys as in the engine", async () => {
     const { reverse: _, ...counted } = range;
     expect(await bucket.count(counted)).toBe((await hex(engine.keys(range))).length);
   });
-  await fc.assert(property, { numRuns: sized({ short: 40, long: 150 }) }).finally(() => engine.close());
+  await fc
+    .assert(property, { numRuns: sized({ short: 40, long: 150 }) })
+    .finally(() => engine.close());
 });
 
 test("a scan spans pages, and its cursor resumes it in both directions", async () => {

@@ -4,9 +4,9 @@ import { type Client, connect, type RunningNode } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
+import { sized } from "../support/test-size.ts";
 import { eventsUntil, nextEvent } from "../support/watch-events.ts";
 import { FakeNode, stored } from "./fake-node.ts";
-import { sized } from "../support/test-size.ts";
 
 const fixture = new NodeFixture();
 const options = { valueEncoding: "json", keyEncoding: "utf8", timeoutMs: 60_000 } as const;

@@ -4,8 +4,8 @@ import { type Client, connect, pnCounter, type RunningNode } from "../../src/ind
 import { startCluster } from "../server/cluster-fixture.ts";
 import { send } from "../server/http/http-client.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
-import { eventsUntil, nextEvent } from "../support/watch-events.ts";
 import { sized } from "../support/test-size.ts";
+import { eventsUntil, nextEvent } from "../support/watch-events.ts";
 
 const fixture = new NodeFixture();
 const options = { valueEncoding: "json", keyEncoding: "utf8", timeoutMs: 60_000 } as const;
@@ -66,7 +66,10 @@ describe.each(["Körbe", "consistent"])("in the bucket %s", (name) => {
 
   test("a listing of several pages omits deleted keys", async () => {
     const db = client.bucket(name);
-    const keys = Array.from({ length: sized({ short: 1_250, long: 1_500 }) }, (_, i) => `many/${i}`);
+    const keys = Array.from(
+      { length: sized({ short: 1_250, long: 1_500 }) },
+      (_, i) => `many/${i}`,
+    );
     await db.setMany(keys.map((key) => [key, 0]));
     await db.deleteMany(keys.slice(0, 200));
     await using watch = db.watch({ prefix: "many/" });

@@ -13,6 +13,7 @@ import { NodeDirectory } from "../../src/store/node-directory.ts";
 import type { Store } from "../../src/store/store.ts";
 import { membersOf, ringOf } from "../core/harness/rings.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
+import { sized } from "../support/test-size.ts";
 import {
   change,
   closeStore,
@@ -26,7 +27,6 @@ import {
   valuesIn,
   writeDurably,
 } from "./store-fixture.ts";
-import { sized } from "../support/test-size.ts";
 
 const cart = keyFrom("cart");
 const partition = partitionOf(cart, partitions);

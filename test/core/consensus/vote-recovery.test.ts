@@ -7,10 +7,10 @@ import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { admitNode } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import { sized } from "../../support/test-size.ts";
 import { ConsensusCluster, isDecided, weightChange } from "../harness/consensus-cluster.ts";
 import { seed } from "../harness/network.ts";
 import { candidateOf } from "../harness/rings.ts";
-import { sized } from "../../support/test-size.ts";
 
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 6, long: 20 }));
 
