@@ -94,7 +94,7 @@ export function serveSeeds(): void {
     ].join(", ");
     process.send!({
       options,
-      violations: [...result.violations, ...rejections.splice(0)],
+      violations: [...new Set([...result.violations, ...rejections.splice(0)])],
       summary,
       details: [report, ...cluster.trace.lines].join("\n"),
       cpuSeconds,

@@ -70,7 +70,11 @@ export async function runSeed(options: RunOptions): Promise<SimResult> {
   cluster.trace.keepsLines = options.eventsMax !== undefined;
   await cluster.prepare();
   const run = new Run(new ClientNetwork(cluster, options.seed), situation, options);
-  return withDeterminismGuard(() => run.run());
+  const fail = (error: unknown): void => cluster.timeline.fail(error);
+  process.on("unhandledRejection", fail);
+  return withDeterminismGuard(() => run.run()).finally(() =>
+    process.off("unhandledRejection", fail),
+  );
 }
 
 class Run {
@@ -110,6 +114,7 @@ class Run {
 
   async run(): Promise<SimResult> {
     const cluster = this.#cluster;
+    const errors: unknown[] = [];
     try {
       await this.#network.run(async () => {
         await this.#start();
@@ -126,21 +131,16 @@ class Run {
       for (const violation of restored ? this.#check(restored) : [])
         this.#violations.push(`after a restore, ${violation}`);
     } catch (error) {
-      const isRequested = error instanceof EventLimit && this.#options.eventsMax !== undefined;
-      if (!isRequested) this.#violations.push(formatError(error));
+      errors.push(error);
     }
-    const violations = [
-      ...this.#check(this.#model),
-      ...this.#violations,
-      ...cluster.monitor.violations,
-      ...this.#contextClients.flatMap((client) => client.violations),
-      ...new Set(
-        this.#clients.violations
-          .filter(({ target }) => this.#keepsWritesOf(...target))
-          .map(({ violation }) => violation),
-      ),
-      ...(this.#keepsWrites(true) ? new Set(this.#clients.consistentViolations) : []),
-    ];
+    const { failure } = cluster.timeline;
+    const isRequested = (error: unknown): boolean =>
+      error instanceof EventLimit && this.#options.eventsMax !== undefined;
+    // The history of a stopped timeline lacks its pending calls, so the model would misjudge it.
+    const violations =
+      failure === undefined || isRequested(failure.error)
+        ? [...errors.filter((one) => !isRequested(one)).map(formatError), ...this.#checkRun()]
+        : [formatError(failure.error), ...cluster.monitor.violations];
     const report = [describeSituation(this.#situation), ...this.#faultLog, describeRing(cluster)];
     return {
       situation: this.#situation,
@@ -151,6 +151,25 @@ class Run {
       report: report.join("\n"),
       violations,
     };
+  }
+
+  #checkRun(): string[] {
+    try {
+      return [
+        ...this.#check(this.#model),
+        ...this.#violations,
+        ...this.#cluster.monitor.violations,
+        ...this.#contextClients.flatMap((client) => client.violations),
+        ...new Set(
+          this.#clients.violations
+            .filter(({ target }) => this.#keepsWritesOf(...target))
+            .map(({ violation }) => violation),
+        ),
+        ...(this.#keepsWrites(true) ? new Set(this.#clients.consistentViolations) : []),
+      ];
+    } catch (error) {
+      return [formatError(error)];
+    }
   }
 
   /** `kvctl restore` verifies a checkpoint, and refuses a damaged one. */
@@ -402,7 +421,7 @@ class Run {
           await cluster.pause(5 + random.below(400 * this.#situation.pauseFactor));
         }
       };
-      this.#contextLoops.push(loop().catch((error) => this.#violations.push(formatError(error))));
+      this.#contextLoops.push(loop().catch((error) => cluster.timeline.fail(error)));
       this.#contextClients.push(client);
     }
   }

@@ -285,11 +285,10 @@ export class RealClients {
     return operations[name]!(caller, name);
   }
 
-  /** An unexpected error is a violation, and does not stop the run. */
+  /** An unexpected error stops the run, because the call may be missing from the history. */
   #track(call: Promise<unknown> | undefined): Promise<unknown> {
-    const tracked = Promise.resolve(call).catch((error: Error) =>
-      this.#model.violations.push(error.stack ?? String(error)),
-    );
+    const { timeline } = this.#network.cluster;
+    const tracked = Promise.resolve(call).catch((error) => timeline.fail(error));
     this.#pending.push(tracked);
     return tracked;
   }

@@ -86,7 +86,12 @@ export class SimDriver {
         run: (work, done) => {
           if (eventLoop.hasCosts) eventLoop.charge(costOfStoreWork(work));
           store.run(work, (outcome) => {
-            if (host.incarnation === incarnation) monitor.onStoreResult(host.id, work, outcome);
+            // The store would treat a checker's exception as its own failure.
+            try {
+              if (host.incarnation === incarnation) monitor.onStoreResult(host.id, work, outcome);
+            } catch (error) {
+              timeline.fail(error);
+            }
             this.#runCallback(host, incarnation, () => done(outcome));
           });
         },

@@ -58,12 +58,13 @@ describe.each(modes)("virtual time $name", ({ timeline }) => {
     expect(seen).toEqual([1, 2, 3]);
   });
 
-  test("an exception in an event rejects runUntil", async () => {
+  test("an exception in an event rejects runUntil, and every later call", async () => {
     const time = timeline();
     time.after(1, () => {
       throw new Error("a bug");
     });
     await expect(time.runUntil(2)).rejects.toThrow("a bug");
+    await expect(time.runUntil(3)).rejects.toThrow("a bug");
   });
 });
 

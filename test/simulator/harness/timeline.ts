@@ -33,6 +33,8 @@ export class Timeline {
   now: number;
   eventCount = 0;
   eventsMax = Number.POSITIVE_INFINITY;
+  /** The first unexpected error. Every later `runUntil` rejects with it, so no caller can hide it. */
+  failure: { readonly error: unknown } | undefined;
   #sequence = 0;
   #hasAsyncWork = false;
   /** Pending events, as a binary min-heap ordered by time and then by insertion order. */
@@ -66,6 +68,11 @@ export class Timeline {
     this.#hasAsyncWork = true;
   }
 
+  /** Stops the timeline before its next event. */
+  fail(error: unknown): void {
+    this.failure ??= { error };
+  }
+
   /** Runs events until time `end`, or until `isDone` returns true. */
   runUntil(end: number, isDone: () => boolean = () => false): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -81,6 +88,7 @@ export class Timeline {
         if (this.#advance(run)) run.resolve();
         else this.#resume(run);
       } catch (error) {
+        this.fail(error);
         run.reject(error);
       }
     });
@@ -97,6 +105,7 @@ export class Timeline {
         this.#drainMicrotasks();
         this.#endTurn();
       }
+      if (this.failure !== undefined) throw this.failure.error;
       if (isDone()) return true;
       const next = this.#heap[0];
       if (next === undefined || next.at > end) {
