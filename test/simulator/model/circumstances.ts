@@ -23,6 +23,29 @@ interface Quorum {
   readonly size: number;
 }
 
+/** A node's first hold-down, and its catch-up beside another fault, end this long after its fault. */
+const aftermathMs = 10_000;
+
+/** A burst is load, and repeated frames excuse nothing. A lost disk has another span, which names its node. */
+function isFault({ fault }: Span): boolean {
+  return fault !== "repeated-frames" && fault !== "lost-disk" && fault !== "burst";
+}
+
+/** One fault is the faults of one node, the cut links of one node, or equal spans that begin together. */
+function isOneFault(spans: readonly Span[]): boolean {
+  const first = spans[0]!;
+  const isLinkOf = (id: NodeId | undefined, { node, peer }: Span): boolean =>
+    peer !== undefined && (node === id || peer === id);
+  return (
+    spans.every(({ node, peer }) => node === first.node && peer === undefined) ||
+    [first.node, first.peer].some((id) => spans.every((span) => isLinkOf(id, span))) ||
+    spans.every(
+      ({ condition, fault, from }) =>
+        condition === first.condition && fault === first.fault && from === first.from,
+    )
+  );
+}
+
 export class Circumstances {
   readonly call: FinishedCall;
   /** What the call is excused from. */
@@ -34,19 +57,20 @@ export class Circumstances {
     this.call = call;
     this.promise = promise;
     this.conditions = conditions;
-    this.faults = this.spansOf(...faultConditions).filter(
-      ({ fault }) => fault !== "repeated-frames" && fault !== "lost-disk" && fault !== "burst",
-    );
+    this.faults = this.spansOf(...faultConditions).filter(isFault);
   }
 
-  /** Spans that begin together, such as the cut links of a partition, are one fault. A burst is none. */
-  get faultCount(): number {
-    const active = this.conditions.during(
-      [...faultConditions, "impaired"],
-      this.call.start,
-      this.call.end,
-    );
-    return new Set(active.filter(({ fault }) => fault !== "burst").map((span) => span.from)).size;
+  /** Whether the call meets a fault, and a second one that lasts or has ended within `aftermathMs`. */
+  get hasSeveralFaults(): boolean {
+    if (this.faults.length === 0) return false;
+    const { start, end } = this.call;
+    const recent = this.conditions.during(faultConditions, start - aftermathMs, end);
+    // A new member is down from its admission until its process starts.
+    const isJoin = ({ condition, node, from }: Span): boolean =>
+      condition === "down" &&
+      this.conditions.ringsDuring(from, from).some((ring) => !currentMemberIds(ring).includes(node));
+    const spans = recent.filter((span) => isFault(span) && !isJoin(span));
+    return spans.length > 1 && !isOneFault(spans);
   }
 
   /** Includes the spans whose end the nodes may not have noticed yet. */
@@ -126,17 +150,6 @@ export class Circumstances {
     return this.conditions
       .ringsDuring(this.#from, this.call.end)
       .some((ring) => this.#partitionsIn(ring).some((one) => ring.owners[one]!.every(isNamed)));
-  }
-
-  /** Like `coversAllOwners`, but a consistent key has only the owners that can lead it. */
-  coversServingOwners(spans: readonly Span[]): boolean {
-    const isNamed = (id: NodeId): boolean => spans.some(({ node }) => node === id);
-    return this.conditions.ringsDuring(this.#from, this.call.end).some((ring) => {
-      const home = this.#homeIn(ring);
-      const ownersOf = (one: number): readonly NodeId[] =>
-        home === undefined ? ring.owners[one]! : homeOwnersOf(new Ring(ring, 0), one, home);
-      return this.#partitionsIn(ring).some((one) => ownersOf(one).every(isNamed));
-    });
   }
 
   /** Like `coversAllOwners`, for the owners in the data centre of each node that the call may use. */

@@ -93,7 +93,7 @@ export const replicationDelays: readonly Condition[] = [
 export const settleMs = 2_000;
 /** `kvctl status --wait` returns once a restarted node has caught up, which takes at most this long. */
 export const catchUpMs = 4_000;
-/** Beside a fault, a node must also detect it, and then waits 5 s for the faulty node's hints. */
+/** A node that joins or restarts beside a fault must detect it, and then waits 5 s for that node's hints. */
 const catchUpBesideFaultMs = 10_000;
 const sampleMs = 50;
 const backlogMsMin = 100;

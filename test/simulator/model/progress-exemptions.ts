@@ -13,7 +13,6 @@ type Entries = Record<string, Exemption<[Circumstances]>>;
 export const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
 /** Twice the latency bound of an idle cluster. */
 const admittedTimeoutMsMin = 600;
-const holdDownMs = 10_000;
 
 /** The nodes and links that do not count towards a majority. A disk below its reserve still counts. */
 function unhealthyIn(at: Circumstances): Span[] {
@@ -58,6 +57,10 @@ export const faultExemptions = {
   "lossy-network": {
     knownLimit: "lossy-network",
     applies: ({ faults }) => faults.some(({ fault }) => fault === "lost-frames"),
+  },
+  "several-faults": {
+    knownLimit: "several-faults",
+    applies: (at) => at.hasSeveralFaults,
   },
   "no-majority": {
     promise: "Availability",
@@ -105,21 +108,6 @@ export const faultExemptions = {
       });
     },
   },
-  "flap-after-restarts": {
-    knownLimit: "several-faults",
-    // Each owner has then failed, and for one hold-down nothing shows which will fail again.
-    applies: (at) => {
-      const { faults, conditions, call } = at;
-      const flap = faults.find(({ fault }) => fault === "flapping-node");
-      if (flap === undefined || at.isSloppy) return false;
-      const since = Math.max(flap.from, call.start - holdDownMs);
-      // An owner that was paused from the start has counted no outage, like one that has restarted.
-      const failed = conditions
-        .during(["down", "paused"], since, call.end)
-        .filter(({ condition, from }) => condition === "down" || from <= flap.from);
-      return at.coversServingOwners([flap, ...failed]);
-    },
-  },
   "overload-beside-fault": {
     knownLimit: "overload",
     // A fault elsewhere only adds load to the call's nodes, which may delay the call but not fail it.
@@ -143,17 +131,13 @@ export const failureExemptions = {
       const [{ access, via }, full] = [at.call, at.spansOf("full", "out-of-space")];
       if (full.length === 0 || access === "read" || access === "delete") return false;
       // Fallback nodes keep hints for a full owner, but do not coordinate a write that all owners refuse.
-      // A hedged call reports its last attempt, which may have met a cut link instead.
-      const codes = at.faults.some(({ peer }) => peer) ? /DISK_FULL|TIMEOUT/ : /DISK_FULL/;
       if (
-        codes.test(at.call.error?.code ?? "") &&
+        at.call.error?.code === "DISK_FULL" &&
         (at.isSloppy ? at.coversLocalOwners(full) : at.coversAllOwners(full))
       )
         return true;
-      // After DISK_FULL, the client tries other nodes. The last one may be behind a cut link.
-      const isCutOff = at.faults.some(({ peer }) => peer) && at.mayHaveCode(/QUORUM_UNAVAILABLE/);
       return (
-        (access === "admin" || isCutOff || at.mayHaveCode(/DISK_FULL/)) &&
+        (access === "admin" || at.mayHaveCode(/DISK_FULL/)) &&
         !at.hasMajority([...unhealthyIn(at), ...full], via)
       );
     },
@@ -236,7 +220,7 @@ export const degradationExemptions = {
     applies: (at) => {
       const incomplete = at.conditions.during(["catching-up"], at.call.start, at.call.end);
       if (incomplete.length === 0) return false;
-      // As a coordinator, such a node can count neither itself nor the other end of its cut link.
+      // After a rolling restart behind a cut link, a coordinator counts neither itself nor the other end.
       const cutOff = at.faults.flatMap(({ node, peer }) =>
         peer === undefined ? [] : [node, peer],
       );

@@ -44,7 +44,11 @@ const ordinary = new ModelBucket("b", "siblings");
 test.each<[string, Fault[], Call]>([
   ["failover", [slow(1)], timedOut({ start: 4_900 })],
   ["failover", [slow(1)], { start: 9_900, end: 11_000 }],
-  ["no-majority", [slow(1), cut(2, 3)], timedOut()],
+  ["no-majority", [slow(1), slow(2)], timedOut()],
+  ["several-faults", [slow(1), cut(1, 2)], timedOut()],
+  ["several-faults", [slow(1), cut(2, 3)], { end: 30_000 }],
+  ["several-faults", [...full, cut(1, 2)], timedOut()],
+  ["several-faults", [slow(1), { condition: "down", node: 2, to: 10_000 }], timedOut()],
   ["unhealthy-endpoint", [cut(1, 2), cut(3, 1)], timedOut({ via: [1] })],
   ["full-disk", full, failed("DISK_FULL")],
   ["queued-in-burst", [burst], { end: 30_000 }],
@@ -67,6 +71,27 @@ test.each<[string, Fault[], Call]>([
   ],
   ["a slow read beside a burst", [burst], { kind: "get", access: "read", end: 20_400 }],
   ["a failure 5 s after a fault began", [slow(1)], timedOut({ start: 5_000 })],
+  ["a failure over 10 s after a second fault", [slow(1), { ...slow(2), to: 9_999 }], timedOut()],
+  [
+    "a failure over 2 s after the last of several faults",
+    [slow(1), cut(2, 3)].map((fault) => ({ ...fault, to: 17_999 })),
+    timedOut(),
+  ],
+  [
+    "a failure after a disk error has stopped its node",
+    [
+      { fault: "failing-disk", node: 1, to: 15_000 },
+      { condition: "down", node: 1, from: 15_000 },
+    ],
+    timedOut(),
+  ],
+  [
+    "a failure beside a node whose links were cut one by one",
+    [cut(1, 2), { ...cut(3, 1), from: 1_000 }],
+    timedOut(),
+  ],
+  ["a failure beside one fault and a join", [slow(1), { condition: "down", node: 4 }], timedOut()],
+  ["a failure beside one fault and a burst", [slow(1), burst], timedOut()],
   ["a failure at the end of a fault", [{ ...slow(1), to: 20_005 }], timedOut()],
   ["a failure at an end of one cut link", [cut(1, 2)], timedOut({ via: [1] })],
   [
@@ -119,16 +144,6 @@ test.each([
   conditions.add("full", 0, { node });
   const call = callWith(failed("DISK_FULL", { bucket: ordinary, dc }));
   expect(checkProgress(call, conditions, 5) === undefined).toBe(isAllowed);
-});
-
-test.each([
-  [0, true],
-  [9_000, false],
-])("an owner that was paused from %i ms has missed a flap: %s", (from, hasMissed) => {
-  const conditions = conditionsWith([{ fault: "flapping-node", node: 3 }]);
-  conditions.add("down", 11_000, { node: 1, to: 12_000 });
-  conditions.add("paused", from, { node: 2, to: 12_000 });
-  expect(checkProgress(callWith(timedOut()), conditions, 5) === undefined).toBe(hasMissed);
 });
 
 test.each<[string, number, Condition[]]>([

@@ -2,7 +2,7 @@
 
 import type { FinishedCall } from "./attempt.ts";
 import { Circumstances } from "./circumstances.ts";
-import type { Conditions } from "./conditions.ts";
+import { type Conditions, faultConditions } from "./conditions.ts";
 import {
   degradationExemptions,
   failureExemptions,
@@ -87,9 +87,8 @@ export function countDemand(
     const mayTimeOut =
       progressExemptions["short-timeout"].applies(success) &&
       (call.timeoutMs / 2 <= latencyLimitOf(call, conditions, roundMs) || !isBounded);
-    const size = success.faultCount;
     const isRequired = !mayTimeOut && !isExempt(success);
-    const group = demand[size === 0 ? "none" : size === 1 ? "single" : "several"];
+    const group = demand[groupOf(success)];
     for (const count of call.isFixedRate ? [group.all] : Object.values(group)) {
       count.calls += 1;
       count.required += Number(isRequired);
@@ -97,6 +96,13 @@ export function countDemand(
     }
   }
   return demand;
+}
+
+function groupOf(at: Circumstances): keyof Demand {
+  if (at.hasSeveralFaults) return "several";
+  const { start, end } = at.call;
+  const active = at.conditions.during([...faultConditions, "impaired"], start, end);
+  return active.some(({ fault }) => fault !== "burst") ? "single" : "none";
 }
 
 /**
