@@ -57,8 +57,8 @@ export class CallBurst implements Workload {
       conditions.add("overloaded", span.from);
     conditions.sample();
     const causes = [...faultConditions, "impaired", "moving", "restarting"] as const;
-    if (conditions.during(causes, span.from - settleMs, span.to).length === 1)
-      this.#checkOutcomes();
+    const isAlone = conditions.during(causes, span.from - settleMs, span.to).length === 1;
+    if (isAlone && this.#deps.checksProgress) this.#checkOutcomes();
   }
 
   async verify(client: Client): Promise<void> {

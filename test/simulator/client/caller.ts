@@ -2,7 +2,9 @@
 import type { Bucket, Client } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import { protocolSupports } from "../../../src/core/ring/features.ts";
 import type { Attempt } from "../model/attempt.ts";
 import {
   type BucketKind,
@@ -20,7 +22,7 @@ export type Target = readonly [ModelBucket, ModelKey];
 
 /** The part of a run's situation that shapes its calls. */
 export interface CallMix {
-  readonly cluster?: { readonly changeLogBytes?: number | undefined };
+  readonly cluster?: { readonly changeLogBytes?: number | undefined; readonly protocol?: number };
   /** The percentage of calls that go to a new key, which few later calls touch. */
   readonly newKeyPercent: number;
   /** The percentage of writes that have a TTL. */
@@ -82,6 +84,16 @@ export class Caller {
 
   chance(percent: number): boolean {
     return this.random.below(100) < percent;
+  }
+
+  /** False if the run started before the key index. A listing may then be in token order. */
+  get hasKeyOrder(): boolean {
+    return protocolSupports(this.situation.cluster?.protocol ?? protocolVersionMax, "keyOrderScans");
+  }
+
+  /** Below protocol 6, an increment or `modify` of an ordinary key has the limits in upgrading.md. */
+  mayUpdate({ isConsistent }: ModelBucket): boolean {
+    return isConsistent || this.network.cluster.supports("siblingRoles");
   }
 
   pickBucket(accepts: (bucket: ModelBucket) => boolean = () => true): ModelBucket | undefined {

@@ -21,7 +21,11 @@ const utf8 = { keyEncoding: "utf8" } as const;
 function pickRange(caller: Caller): Range {
   const bound = `k${caller.random.below(10)}`;
   const limit = 1 + caller.random.below(8);
-  return caller.pick([{}, {}, { prefix: bound }, { gte: bound, limit }, { reverse: true, limit }])!;
+  const ordered: Range[] = [
+    { gte: bound, limit },
+    { reverse: true, limit },
+  ];
+  return caller.pick<Range>([{}, {}, { prefix: bound }, ...(caller.hasKeyOrder ? ordered : [])])!;
 }
 
 function isInRange(name: string, { prefix = "", gte = "" }: Range): boolean {
@@ -44,7 +48,7 @@ async function collect<T>(
 
 /** Runs a listing in key order, and records a read of each key that it covered. */
 export async function list(
-  { model }: Caller,
+  { model, hasKeyOrder }: Caller,
   attempt: Attempt,
   bucket: ModelBucket,
   range: Range,
@@ -57,7 +61,7 @@ export async function list(
     ),
   );
   if (result === undefined) return;
-  const names = [...result.keys()];
+  const names = hasKeyOrder ? [...result.keys()] : [...result.keys()].sort();
   const sorted = names.filter((name) => isInRange(name, range)).sort();
   if (range.reverse) sorted.reverse();
   if (`${sorted.slice(0, range.limit)}` !== `${names}`)

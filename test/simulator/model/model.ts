@@ -60,6 +60,8 @@ export class Model {
   readonly clients: Client[] = [];
   /** Whether faults may destroy every copy of an acknowledged write. */
   mayLoseDisks = false;
+  /** False in a run that starts at an older protocol, which has only the checks of safety. */
+  checksProgress = true;
   /** Set once the replicas have converged. Every later call must succeed. */
   isFinal = false;
   /** The longest time, without a fault, for a round trip between two nodes and a synced write. */
@@ -80,7 +82,7 @@ export class Model {
   }
 
   get demand(): Demand {
-    const calls = this.#finished.filter(({ isWorkload }) => !isWorkload);
+    const calls = this.#finished.filter(({ isWorkload }) => this.checksProgress && !isWorkload);
     return countDemand(calls, this.conditions, this.roundMs);
   }
 
@@ -187,14 +189,7 @@ export class Model {
 
   check(contextOf: (bucket: ModelBucket) => Omit<RuleContext, "conditions">): string[] {
     const { conditions } = this;
-    const problems = this.#finished.flatMap(
-      (call) => checkProgress(call, conditions, this.roundMs) ?? [],
-    );
-    const violations = [
-      ...this.violations,
-      ...problems.slice(0, 3),
-      ...checkRebuildTimes(conditions, this.#timeline.now),
-    ];
+    const violations = [...this.violations, ...(this.checksProgress ? this.#checkProgress() : [])];
     for (const bucket of this.buckets) {
       const context = { conditions, ...contextOf(bucket) };
       for (const key of bucket.keys)
@@ -217,6 +212,12 @@ export class Model {
       }
     }
     return violations;
+  }
+
+  #checkProgress(): string[] {
+    const { conditions, roundMs } = this;
+    const problems = this.#finished.flatMap((call) => checkProgress(call, conditions, roundMs) ?? []);
+    return [...problems.slice(0, 3), ...checkRebuildTimes(conditions, this.#timeline.now)];
   }
 }
 
