@@ -171,6 +171,7 @@ function printExemptions(reports: readonly SeedReport[]): number {
   };
   printShare("none", "no fault");
   printShare("several", "several faults");
+  printShare("essential", "a fault of a node that every quorum needs");
   return printShare("single", "a single fault");
 }
 

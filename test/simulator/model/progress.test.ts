@@ -9,9 +9,9 @@ import { checkProgress, countDemand } from "./progress.ts";
 type Fault = Partial<Span>;
 type Call = Partial<FinishedCall>;
 
-/** Three nodes. Each fault begins at time 0. */
-function conditionsWith(faults: Fault[]): Conditions {
-  const conditions = new Conditions(new SimCluster({ seed: 1, nodes: 3 }), () => false);
+/** Each fault begins at time 0. */
+function conditionsWith(faults: Fault[], nodes = 3): Conditions {
+  const conditions = new Conditions(new SimCluster({ seed: 1, nodes }), () => false);
   for (const fault of faults) conditions.add("disturbed", 0, fault);
   return conditions;
 }
@@ -118,6 +118,17 @@ test("a call that succeeded counts as required only if its failure would be a vi
     all: { calls: 4, required: 1, bounded: 2 },
     withoutFixedRate: { calls: 3, required: 0, bounded: 1 },
   });
+});
+
+test.each([
+  ["a sole member", 1, [slow(1)], "essential"],
+  ["one of two owners", 2, [slow(1)], "essential"],
+  ["one of three owners", 3, [slow(1)], "single"],
+  ["two of three owners at once", 3, [slow(1), slow(2)], "single"],
+  ["an owner and a link", 3, [slow(1), cut(2, 3)], "several"],
+])("a call under a fault of %s is counted in its own group", (_, nodes, faults, group) => {
+  const demand = countDemand([callWith({})], conditionsWith(faults, nodes), 5);
+  expect(Object.keys(demand).filter((name) => demand[name].all.calls > 0)).toEqual([group]);
 });
 
 test("a full owner excuses an ordinary write only in its own data centre", () => {

@@ -14,9 +14,9 @@ import { blockersOf } from "./rivals.ts";
 
 /** The number of calls, of those that had to succeed, and of those with a latency bound. */
 export type CallCounts = Record<"calls" | "required" | "bounded", number>;
-/** The counts under no fault, one fault and several. */
+/** The counts under no fault, one fault and several. A fault of an `essential` node leaves no quorum. */
 export type Demand = Record<
-  "none" | "single" | "several",
+  "none" | "single" | "essential" | "several",
   Record<"all" | "withoutFixedRate", CallCounts>
 >;
 
@@ -68,7 +68,7 @@ export function checkProgress(
 export function emptyDemand(): Demand {
   const zero = { calls: 0, required: 0, bounded: 0 };
   const group = () => ({ all: { ...zero }, withoutFixedRate: { ...zero } });
-  return { none: group(), single: group(), several: group() };
+  return { none: group(), single: group(), essential: group(), several: group() };
 }
 
 /** Counts the calls for which no error, other than that for siblings, would have been accepted. */
@@ -100,6 +100,9 @@ export function countDemand(
 
 function groupOf(at: Circumstances): keyof Demand {
   if (at.hasSeveralFaults) return "several";
+  // A sole member, or one of two owners, has no substitute, so no fault of it can be tolerated.
+  if (at.faults.some((span) => span.peer === undefined && !at.hasMajority([span])))
+    return "essential";
   const { start, end } = at.call;
   const active = at.conditions.during([...faultConditions, "impaired"], start, end);
   return active.some(({ fault }) => fault !== "burst") ? "single" : "none";
