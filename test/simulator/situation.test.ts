@@ -57,7 +57,9 @@ test("about one seed in ten starts at an older protocol, and some of those upgra
 
 test("a run with a given lasting fault starts at the newest protocol, which has its bounds", () => {
   for (const seed of situations.keys())
-    expect(chooseSituation({ seed, lasting: "link-cut" }).cluster.protocol).toBe(protocolVersionMax);
+    expect(chooseSituation({ seed, lasting: "link-cut" }).cluster.protocol).toBe(
+      protocolVersionMax,
+    );
 });
 
 test("enabling or disabling one name changes nothing else", () => {

@@ -88,7 +88,10 @@ export class Caller {
 
   /** False if the run started before the key index. A listing may then be in token order. */
   get hasKeyOrder(): boolean {
-    return protocolSupports(this.situation.cluster?.protocol ?? protocolVersionMax, "keyOrderScans");
+    return protocolSupports(
+      this.situation.cluster?.protocol ?? protocolVersionMax,
+      "keyOrderScans",
+    );
   }
 
   /** Below protocol 6, an increment or `modify` of an ordinary key has the limits in upgrading.md. */

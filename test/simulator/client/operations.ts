@@ -14,13 +14,17 @@ import { workloads } from "./workloads.ts";
 
 /** The feature without which an operation or workload is refused, or has a weaker guarantee. */
 const requiredFeatures: Readonly<Record<string, Feature>> = {
-  contexts: "readFirst",
+  ...requiring("readFirst", ["contexts", "http"]),
   import: "explicitTimes",
   "drop-bucket": "bucketDrops",
   watch: "watches",
   "redis-pubsub": "redisPubSub",
   "redis-script": "sharedScripts",
-  ...requiring("transactions", [...Object.keys(transactionOperations), "aborted-atomic", "transfer"]),
+  ...requiring("transactions", [
+    ...Object.keys(transactionOperations),
+    "aborted-atomic",
+    "transfer",
+  ]),
   ...requiring("lockFreeReads", Object.keys(redisTransactionOperations)),
   snapshot: "snapshots",
   ...requiring("patches", ["patch", "map-model"]),

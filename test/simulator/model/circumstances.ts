@@ -68,7 +68,9 @@ export class Circumstances {
     // A new member is down from its admission until its process starts.
     const isJoin = ({ condition, node, from }: Span): boolean =>
       condition === "down" &&
-      this.conditions.ringsDuring(from, from).some((ring) => !currentMemberIds(ring).includes(node));
+      this.conditions
+        .ringsDuring(from, from)
+        .some((ring) => !currentMemberIds(ring).includes(node));
     const spans = recent.filter((span) => isFault(span) && !isJoin(span));
     return spans.length > 1 && !isOneFault(spans);
   }

@@ -216,7 +216,9 @@ export class Model {
 
   #checkProgress(): string[] {
     const { conditions, roundMs } = this;
-    const problems = this.#finished.flatMap((call) => checkProgress(call, conditions, roundMs) ?? []);
+    const problems = this.#finished.flatMap(
+      (call) => checkProgress(call, conditions, roundMs) ?? [],
+    );
     return [...problems.slice(0, 3), ...checkRebuildTimes(conditions, this.#timeline.now)];
   }
 }
