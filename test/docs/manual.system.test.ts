@@ -25,6 +25,7 @@ const root = join(import.meta.dirname, "../..");
 const docs = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8" });
 const pages = [
   ...readdirSync(root),
+  "bench/README.md",
   "examples/README.md",
   "test/campaigns/README.md",
   ...docs.map((name) => join("docs", name)),
