@@ -1,7 +1,7 @@
 /**
  * Per-table Bloom filter. The bloom-filters package sizes and verifies filters, using the engine's
  * key hash because its default hash takes 9 µs per key. The engine sets and probes the bits
- * itself; docs/benchmarks.md gives the measured gain.
+ * itself; bench/README.md gives the measured gain.
  *
  * On disk: u32 bits | u32 probes | u32 keys | bit array. Bit i is `1 << (i & 7)` of byte `i >> 3`.
  */

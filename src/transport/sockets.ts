@@ -160,7 +160,7 @@ export function dial(options: DialOptions): Socket {
     followRedirects: false,
     // RFC 6455 requires random masking keys to protect HTTP proxies, and clients comply. Nodes
     // connect directly and use a zero key, for which `ws` skips its byte-by-byte XOR at both ends.
-    // docs/benchmarks.md gives the measured cost of masking.
+    // bench/README.md gives the measured cost of masking.
     ...(protocol === "peer" ? { generateMask: (mask: Buffer) => void mask.fill(0) } : {}),
   });
   let upgradeResponse: IncomingMessage | undefined;
