@@ -19,7 +19,7 @@ const bytesPerRequest = 8 << 10;
 const keyCostMax = initialWindow - windowMin;
 /** A faster reply always lets the window grow. Keep it low: a new call waits behind the queue that it permits. */
 const targetMsMin = 15;
-/** The growth of a full window in a round trip. It must be small, because replies show a queue a round trip late. */
+/** What a fast reply adds to the window. It must be little, because replies show a queue a round trip late. */
 const growthRate = 1 / 4;
 /** After a refusal, the window grows at this rate for `recoveryMs`. */
 const recoveryRate = 1 / 8;

@@ -4,7 +4,7 @@ import { initialWindow, RequestWindow, windowMax } from "../../src/client/reques
 /** Sends up to `callers` requests in each round trip. Returns the size after each. */
 function runRounds(window: RequestWindow, latencyOf: (count: number) => number, callers = 1e4) {
   let now = 0;
-  return Array.from({ length: 20 }, () => {
+  return Array.from({ length: 40 }, () => {
     const sent = [];
     while (!window.isFull && sent.length < callers)
       sent.push({ sentAt: now, cost: 1, load: window.add(1) });
