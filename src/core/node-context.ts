@@ -2,7 +2,6 @@
 
 import type { EventLoopView } from "./base/event-loop.ts";
 import type { Failed } from "./base/failure.ts";
-import type { HealthView } from "./base/health.ts";
 import type { Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Random } from "./base/random.ts";
 import type { EffectSink } from "./events.ts";
@@ -17,9 +16,9 @@ export interface NodeContext {
   readonly started: Millis;
   readonly effects: EffectSink;
   readonly random: Random;
-  readonly liveness: LivenessView;
+  readonly peers: PeerView;
   readonly markers: MarkerView;
-  readonly health: HealthView;
+  readonly load: LoadView;
   /**
    * Converts an event's monotonic time to wall-clock time, which may step in either direction. Use
    * it for expiry and for any time that is stored.
@@ -52,26 +51,80 @@ export type Propose = (
   timeoutMs: Millis,
 ) => void;
 
-/** The local failure detector. A node always considers itself live. */
-export interface LivenessView {
-  isLive(node: NodeId): boolean;
+/**
+ * - `read`: this node, and then the peers that are up, the fastest of the healthy ones first.
+ * - `lead`: the owners that have a route, by rank. The first applies the key's updates.
+ * - `relay`: the nodes that are up, those without any health issue first.
+ */
+export type Purpose = "read" | "lead" | "relay";
+
+/**
+ * - `reply`: any reply, however slow.
+ * - `memory`, `disk`: a timely reply, without or with a sync.
+ * - `watch`: like `disk`, from a node that is not flapping.
+ * - `handover`: the end of the writes of a node that may have been the first owner.
+ * - `hints`, `more-hints`: the node's hints, before they arrive or while they do.
+ */
+export type Need = "reply" | "memory" | "disk" | "watch" | "handover" | "hints" | "more-hints";
+
+/** This node's view of its peers and itself (peers/questions.ts). It routes requests; safety never depends on it. */
+export interface PeerView {
+  /** With `disk`, a peer whose disk has stalled is down too: it can save neither a ring nor data. */
+  isUp(node: NodeId, need?: "disk"): boolean;
+  /** Returns the suitable nodes, best first. `rotation` chooses among equally fast ones for a read. */
+  order(nodes: readonly NodeId[], purpose: Purpose, rotation?: number): NodeId[];
+  /** A request from `askedAt` may be lost if the node has been unresponsive since. */
+  isWorthWaiting(node: NodeId, need: Need, askedAt?: Millis): boolean;
+  /** Returns the node, a peer that relays to it, or undefined if it is unreachable or stopping. */
+  routeTo(node: NodeId): NodeId | undefined;
+
+  /** The first owner in this node's data centre. */
+  firstOwnerOf(partition: Partition): NodeId | undefined;
+  /** The rank of the node's verdict. It is 0 if the node is healthy, or a member cannot exchange verdicts. */
+  rankOf(node: NodeId): number;
+  /** True if `other` has a fault now, and `node` has a better verdict. */
+  isHealthier(node: NodeId, other: NodeId): boolean;
+  /** The moving average of reply latency. */
+  latencyMs(node: NodeId): Millis;
+  /** False if `from` is known to get no replies from `to`. */
+  reaches(from: NodeId, to: NodeId): boolean;
+  /** True if `from` gets no replies from `to`, and this node has heard from `to` since it learned that. */
+  isRelay(from: NodeId, to: NodeId): boolean;
+  /** True if the node reaches some peer only through a relay. */
+  hasCutLink(node: NodeId): boolean;
+  /** True if the node is up, with working connections in both directions. */
+  isConnected(node: NodeId): boolean;
+  /** True if this node's connections to the peer are open, whether or not the peer replies. */
+  isLinkUp(node: NodeId): boolean;
+  /** Changes whenever `isUp(node)` changes for any node. */
+  readonly version: number;
+  /** Rises whenever another owner may have taken over from this node unnoticed. */
+  readonly contactVersion: number;
+
+  /** Records that a reply is due. Returns how long the node has been silent. */
+  expectReply(now: Millis, node: NodeId): Millis;
+  recordLatency(node: NodeId, tookMs: Millis): void;
+  /** Returns true if the node has sent nothing since `askedAt`. Reads then avoid it until its next message. */
+  recordSlowRequest(node: NodeId, askedAt: Millis): boolean;
+  recordTimeout(node: NodeId): void;
+}
+
+/** What this node has measured of its own disk and event loop. */
+export interface LoadView {
+  /** True if the disk is much slower than those of the peers, or has stalled. */
+  readonly hasSlowDisk: boolean;
+  readonly hasStalledDisk: boolean;
   /**
-   * Returns the moving average of reply latency, or 1 if unknown. For a rebuilding or unhealthy node
-   * the result includes a penalty, so reads query that node last.
+   * How long a reply may take because this node is overloaded, or 0. Timeouts that cause more requests
+   * wait at least this long, or that work would keep the cluster overloaded.
    */
-  latencyMs(node: NodeId): number;
-  /** The same average without a penalty. */
-  meanLatencyMs(node: NodeId): number;
-  /** Records a latency sample, which also shows that the node is live. */
-  recordReply(node: NodeId, now: number, latencyMs: number): void;
-  /**
-   * Records that a request to the node is slow. Returns true if the node has sent nothing since
-   * `askedAt`. Such a node ranks as the slowest until its next message arrives.
-   */
-  recordSlowRequest(node: NodeId, askedAt: number): boolean;
-  recordTimeout(node: NodeId, now: number): void;
-  /** True if the node is rebuilding most of its partitions. */
-  isRebuilding?(node: NodeId): boolean;
+  readonly overloadMs: Millis;
+  /** The latency of a request that round trips and waits for a core explain, and syncs if it needs a disk. */
+  baseLatencyMs(needs: "disk" | "memory"): Millis;
+  /** The time that a write may need on this node's disk: a running sync, and its own. */
+  readonly commitMs: Millis;
+  /** True if this node's last two timed writes were slow, whatever those of its peers were. */
+  readonly hasSlowSyncs: boolean;
 }
 
 export type MarkedLane = "data" | "bulk";

@@ -14,7 +14,6 @@ import { unknownCaller } from "./base/caller-counts.ts";
 import type { RefillState } from "./base/damage.ts";
 import { EventLoopMonitor } from "./base/event-loop.ts";
 import { type Failed, failed } from "./base/failure.ts";
-import type { HealthView } from "./base/health.ts";
 import type { Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import { NumberTable } from "./base/number-table.ts";
@@ -47,16 +46,14 @@ import type {
   ReplicaMessage,
   WriteBatchMessage,
 } from "./messages.ts";
-import type { NodeContext, Propose } from "./node-context.ts";
+import type { NodeContext, PeerView, Propose } from "./node-context.ts";
 import { Handovers } from "./owner/handovers.ts";
 import { Gossip } from "./peers/gossip.ts";
-import { Health } from "./peers/health.ts";
+import type { HealthView } from "./peers/health.ts";
 import { HeldMessages } from "./peers/held-messages.ts";
 import { Incarnations } from "./peers/incarnations.ts";
-import { Liveness } from "./peers/liveness.ts";
 import { Markers } from "./peers/markers.ts";
-import { OwnerProbes } from "./peers/owner-probes.ts";
-import { withStalledPeersDown } from "./peers/stalled-peers.ts";
+import { Peers } from "./peers/peers.ts";
 import { StartupContact } from "./peers/startup-contact.ts";
 import { isInGroup } from "./protocol/kinds.ts";
 import { PubSub, type PubSubPhase } from "./pubsub/pubsub.ts";
@@ -70,7 +67,6 @@ import type { RedisOutcome } from "./redis/run.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
-import { unionOf } from "./ring/check-ring.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, isSoleMember, type RingState } from "./ring/ring-state.ts";
 import type { LocalSnapshots } from "./snapshots/local-snapshots.ts";
@@ -137,9 +133,10 @@ export class Node implements EffectSink {
   #maintenanceAt: Millis = 0;
   readonly #loop = new EventLoopMonitor(() => isSoleMember(this.#ring.state, this.#self));
   #wallOffsetMs: Millis = 0;
-  readonly #liveness: Liveness;
+  readonly #peers: Peers;
+  /** The version of the peers that was last published. */
+  #peersVersion = 0;
   readonly #markers: Markers;
-  readonly #health: Health;
   readonly #gossip: Gossip;
   readonly #startupContact: StartupContact;
   /** Records process runs, to detect that the data directory was replaced by an older copy. */
@@ -151,7 +148,6 @@ export class Node implements EffectSink {
   readonly #replicaState: ReplicaState;
   readonly #handoff: HintedHandoff;
   readonly #antiEntropy: Exchanges;
-  readonly #probes: OwnerProbes;
   readonly #consistentKeys: ConsistentKeys;
   readonly #handovers: Handovers;
   readonly #coordinator: Coordinator;
@@ -166,35 +162,30 @@ export class Node implements EffectSink {
     const { self, started, ring, random, r, w, gcTuning, certificateExpiry } = options;
     this.#self = self;
     this.#ring = new Ring(ring, self);
-    this.#liveness = new Liveness(self);
-    this.#health = new Health({
-      self,
-      started,
-      effects: this,
-      liveness: this.#liveness,
-      ring: () => this.#ring,
-      loop: this.#loop,
-      isServing: (now) => this.#backgroundBudget.isServing(now),
-      isCatchingUp: () => this.#replicaState.isCatchingUp,
-      onChange: () => this.#onHealthChange(),
-    });
     this.#markers = new Markers({ started, effects: this, ring: () => this.#ring });
-    const context = {
+    const common = {
       self,
       started,
       effects: this,
       random,
-      liveness: this.#liveness,
-      health: this.#health,
       markers: this.#markers,
       wallTime: options.wallTime ?? ((now) => now + this.#wallOffsetMs),
-      clockSkewMs: () => this.#gossip.clockSkew.largestMs(),
+      clockSkewMs: (): Millis => this.#peers.pings.clockSkew.largestMs(),
       loop: this.#loop,
       ring: () => this.#ring,
       startedOf: (node) => this.#gossip.heartbeatOf(node)?.started,
       share: () => this.#backgroundBudget.share(),
-    } satisfies NodeContext;
-    const repairContext = withStalledPeersDown(context);
+    } satisfies Partial<NodeContext>;
+    const peers = new Peers({
+      isServing: (now) => this.#backgroundBudget.isServing(now),
+      isCatchingUp: () => this.#replicaState.isCatchingUp,
+      onChange: () => this.#publishDownNodes(),
+      reportedSuspects: () => this.#gossip.reportedSuspects(),
+      ...common,
+    });
+    this.#peers = peers;
+    const { probes } = peers;
+    const context: NodeContext = { peers, load: peers.health, ...common };
     const propose: Propose = (...args) => this.#epochs.propose(...args);
     // `...context` comes last for speed: a leading spread gives each object its own V8 hidden
     // class.
@@ -206,11 +197,10 @@ export class Node implements EffectSink {
         queryCompleteness: (node, partitions) =>
           this.#rebalancer.completeness.query(node, partitions),
       },
-      ...repairContext,
+      ...context,
     });
     this.#replicaState = replicaState;
     this.#gossip = new Gossip({
-      pings: this.#health,
       report: () => ({
         hints: this.#handoff.pendingHintCount(),
         rebuilding: replicaState.rebuildingCount(),
@@ -219,7 +209,7 @@ export class Node implements EffectSink {
       onHeartbeat: (heartbeat, now) => this.#onHeartbeat(heartbeat, now),
       ...context,
     });
-    this.#startupContact = new StartupContact(this.#liveness, this.#gossip);
+    this.#startupContact = new StartupContact(peers, this.#gossip);
     this.#incarnations = new Incarnations({
       heartbeat: () => this.#gossip.heartbeat,
       isRebuilt: () => replicaState.rebuildingCount() === 0 && this.#epochs.recovery.isSaved,
@@ -243,7 +233,7 @@ export class Node implements EffectSink {
       hasNoRequests: () => this.isDrained("coordinator") && this.#pubsub.isDrained,
       hasNoHints: () => this.#handoff.hasNoHints,
       replicaState,
-      ...repairContext,
+      ...context,
     });
     this.#handoff = new HintedHandoff({
       onHints: (now, from) => replicaState.onHintBatch(now, from),
@@ -254,7 +244,7 @@ export class Node implements EffectSink {
       replicaState: this.#rebalancer.rebuildView,
       isRebuilding: (node) => (this.#gossip.heartbeatOf(node)?.rebuilding ?? 0) > 0,
       onRoundMismatch: (now, peer, theirs) => watermarks.reconcile(now, peer, theirs),
-      ...repairContext,
+      ...context,
     });
     this.#tombstoneGc = new TombstoneGc({
       formerOwnerCleanup: this.#rebalancer.formerOwnerCleanup,
@@ -266,8 +256,6 @@ export class Node implements EffectSink {
     });
     const { watermarks } = this.#tombstoneGc;
     const scheduleFlush = (): void => void this.#effects.push({ kind: "schedule-flush" });
-    const probes = new OwnerProbes(context);
-    this.#probes = probes;
     const runInThread: RunInThread = (job, done) => {
       this.#evaluations.add(++this.#lastTicket, done);
       this.#effects.push({ kind: "evaluate", ticket: this.#lastTicket, job });
@@ -294,18 +282,17 @@ export class Node implements EffectSink {
       handovers: this.#handovers,
       checkForward: (command) => this.#checkUnsavedRing(command),
       unsavableRing: () =>
-        this.#epochs.isRingOutdated || this.#health.causeOf(this.#self) === "stalled-disk"
+        this.#epochs.isRingOutdated || context.load.hasStalledDisk
           ? this.#epochs.unsavedRing
           : undefined,
       probes,
-      peerClocks: this.#gossip.peerClocks,
+      peerClocks: this.#peers.pings.peerClocks,
       onForwardedTransaction: (command, answer, caller) => {
         if (!this.#rebalancer.isRetiring) this.#transactions.onForward(command, answer, caller);
         else answer(failed("NOT_READY", `node ${this.#self} is leaving; retry on another node`));
       },
       leader: this.#consistentKeys,
       stateReporter: new StateReporter({
-        probes,
         isReadable: (partition) =>
           context.ring().holds(partition) &&
           replicaState.of(partition) !== "rebuilding" &&
@@ -317,14 +304,14 @@ export class Node implements EffectSink {
       replicaState,
       r,
       w,
-      hasOlderPeers: () => this.#gossip.hasOlderPeers(),
+      hasOlderPeers: () => peers.hasOlderPeers(),
       tuning: { ...quorumDefaults, ...options.quorumTuning },
       ...context,
     });
     this.#transactions = new Transactions({
       now: () => this.#loop.now,
       probes,
-      peerClocks: this.#gossip.peerClocks,
+      peerClocks: this.#peers.pings.peerClocks,
       nextRequestId: () => this.#coordinator.nextRequestId(),
       evaluateRedis: redisTransactionEvaluator(random, runInThread),
       request: (now, command, answer) => this.#coordinator.request(now, command, answer),
@@ -334,7 +321,6 @@ export class Node implements EffectSink {
     this.#pubsub = new PubSub({
       scheduleFlush,
       isRetiring: () => this.isRetiring,
-      links: this.#liveness,
       ...context,
     });
     this.#admin = new Admin({
@@ -349,8 +335,8 @@ export class Node implements EffectSink {
       monitor: options.monitor,
       scriptCache: options.scriptCache,
       redisUrl: options.redisUrl,
-      clockSkews: () => this.#gossip.clockSkew.fromMedian(),
-      isConnected: (node) => this.#liveness.isConnected(node),
+      clockSkews: () => this.#peers.pings.clockSkew.fromMedian(),
+      health: peers.health,
       hasForgottenVotes: () => !this.#epochs.recovery.isDone,
       expectForcedGeneration: (generation) => this.#epochs.recovery.expectGeneration(generation),
       transfers: () => this.#rebalancer.transfers.report(),
@@ -371,8 +357,12 @@ export class Node implements EffectSink {
     return this.#ring;
   }
 
+  get peers(): PeerView {
+    return this.#peers;
+  }
+
   get health(): HealthView {
-    return this.#health;
+    return this.#peers.health;
   }
 
   /** True after a restart, until every reachable peer sees this node as live. */
@@ -424,7 +414,7 @@ export class Node implements EffectSink {
   }
 
   healthIssues(hasSlowSync: boolean): HealthIssue[] {
-    const view = { ring: () => this.#ring, health: this.#health, liveness: this.#liveness };
+    const view = { ring: () => this.#ring, health: this.health, peers: this.#peers };
     return knownIssues(view, hasSlowSync);
   }
 
@@ -434,13 +424,13 @@ export class Node implements EffectSink {
   }
 
   localStatus(): LocalStatus {
-    const isLive = (node: NodeId): boolean => this.#liveness.isLive(node);
+    const isLive = (node: NodeId): boolean => this.#peers.isUp(node);
     return buildLocalStatus(this.#ring.state, isLive, this.pendingHintCount);
   }
 
   /** The largest difference between this node's wall clock and that of a live peer. */
   get clockSkewMs(): Millis {
-    return this.#gossip.clockSkew.largestMs();
+    return this.#peers.pings.clockSkew.largestMs();
   }
 
   refillState(partition: Partition): RefillState {
@@ -459,10 +449,9 @@ export class Node implements EffectSink {
   /** Loads persistent state. Call once, before the first event. */
   start(now: Millis, wallOffsetMs: Millis = 0): readonly Effect[] {
     this.#wallOffsetMs = wallOffsetMs;
-    this.#health.setTime(now);
+    this.#peers.health.setTime(now);
     this.#effects.push({ kind: "ring", state: this.#ring.state });
-    this.#gossip.registerPeers(now);
-    this.#health.onRingChanged();
+    this.#peers.onRingChanged();
     this.#startupContact.update(now, this.#ring);
     this.#epochs.start();
     this.#replicaState.start(now);
@@ -475,7 +464,7 @@ export class Node implements EffectSink {
     const { now } = event;
     const ringBefore = this.#ring;
     this.#loop.onEvent(now);
-    this.#health.setTime(now);
+    this.#peers.health.setTime(now);
     this.#coordinator.flushIfOverdue(now);
     switch (event.kind) {
       case "message":
@@ -505,7 +494,7 @@ export class Node implements EffectSink {
       case "tick":
         this.#setWallOffset(event.wallOffsetMs ?? 0);
         this.#loop.onTick(now, event.everyMs);
-        this.#health.tick(now, event.cpuMs ?? 0);
+        this.#peers.health.tick(now, event.cpuMs ?? 0);
         this.#tick(now);
         break;
       case "damage":
@@ -520,7 +509,7 @@ export class Node implements EffectSink {
         if (event.role === "collector") this.#tombstoneGc.drain();
         else if (event.role === "coordinator") {
           this.#coordinator.drain();
-          this.#probes.drain(now);
+          this.#peers.probes.drain(now);
         } else {
           this.#consistentKeys.drain();
           this.#coordinator.finishBackgroundRequests(now);
@@ -528,11 +517,9 @@ export class Node implements EffectSink {
         }
         break;
       case "link":
-        this.#probes.onLinkChanged(event.peer);
         this.#pubsub.onLinkChanged(event.peer);
         this.#antiEntropy.markActive();
-        this.#liveness.linkChanged(event.peer, event.up, now);
-        this.#health.onLinkChanged(event.peer, event.up);
+        this.#peers.onLinkChanged(now, event.peer, event.up);
         if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);
         else this.#coordinator.watches.onLinkDown(event.peer);
         break;
@@ -545,10 +532,10 @@ export class Node implements EffectSink {
         this.#receive(now, from, message, epoch),
       );
     }
-    this.#health.update(this.#liveness.hasChanged);
+    this.#peers.health.update();
     this.#transactions.advance();
     this.#consistentKeys.sendRequests(now);
-    if (this.#liveness.takeChanged()) this.#onLivenessChange();
+    if (this.#peers.version !== this.#peersVersion) this.#onLivenessChange();
     return this.#takeEffects();
   }
 
@@ -563,7 +550,7 @@ export class Node implements EffectSink {
     const ticket = ++this.#lastTicket;
     this.#storeCallbacks.add(ticket, this.#markers.track(work, callback));
     const skipsSync = work.kind === "replicate" && work.writes.every((one) => one.skipsSync);
-    if (timedWorkKinds.has(work.kind) && !skipsSync) this.#health.onWriteStarted(ticket);
+    if (timedWorkKinds.has(work.kind) && !skipsSync) this.#peers.health.onWriteStarted(ticket);
     this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
   }
 
@@ -616,8 +603,7 @@ export class Node implements EffectSink {
     // A peer that has not saved this node's join answers every message with its ring, and serves none.
     const isRefusal =
       message.kind === "ring" && !message.state.members.some(({ id }) => id === this.#self);
-    if (from !== this.#self && !isRefusal && this.#health.onMessage(now, from, message))
-      this.#liveness.onMessage(from, now);
+    if (from !== this.#self && !isRefusal) this.#peers.onMessage(now, from, message);
     switch (message.kind) {
       case "read":
       case "read-batch":
@@ -658,8 +644,8 @@ export class Node implements EffectSink {
         return;
       case "probe":
       case "probe-reply":
-        if (message.kind === "probe") this.#gossip.peerClocks.onProbe(now, from, message);
-        this.#probes.receive(now, from, message);
+        if (message.kind === "probe") this.#peers.pings.peerClocks.onProbe(now, from, message);
+        this.#peers.probes.receive(now, from, message);
         return;
       case "handover-ask":
       case "handover":
@@ -695,7 +681,9 @@ export class Node implements EffectSink {
     if (message.kind === "context-keys") return;
     if (message.kind === "lives-ask" || message.kind === "lives") {
       this.#incarnations.receive(now, from, message);
-    } else if (isInGroup(message, "gossip")) this.#gossip.receive(now, from, message);
+    } else if (message.kind === "gossip" || message.kind === "gossip-reply")
+      this.#gossip.receive(now, from, message);
+    else if (isInGroup(message, "gossip")) this.#peers.pings.receive(now, from, message);
     else if (isInGroup(message, "hint")) this.#handoff.receive(now, from, message);
     else if (isInGroup(message, "tree")) this.#antiEntropy.receive(now, from, message);
     else if (isInGroup(message, "epoch")) this.#epochs.receive(now, from, message);
@@ -713,9 +701,9 @@ export class Node implements EffectSink {
   #onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
     const isLast = outcome.kind !== "write-results" || outcome.isLast;
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
-    if (isLast) this.#health.delays.onStoreOutcome(now, ticket, outcome);
-    if (outcome.kind === "replicated") this.#health.onWritesRejected(outcome.rejected);
-    else if (outcome.kind === "read-results") this.#health.onReadResults(outcome.results);
+    if (isLast) this.#peers.health.delays.onStoreOutcome(now, ticket, outcome);
+    if (outcome.kind === "replicated") this.#peers.health.onWritesRejected(outcome.rejected);
+    else if (outcome.kind === "read-results") this.#peers.health.onReadResults(outcome.results);
     if (outcome.kind === "replicated" || outcome.kind === "partly-merged")
       for (const key of outcome.newlyTooLarge ?? [])
         this.notice({ kind: "unmerged-key", ...nameOfKey(key) });
@@ -738,7 +726,7 @@ export class Node implements EffectSink {
     this.#antiEntropy.tick(now);
     this.#coordinator.tick(now);
     this.#transactions.tick(now);
-    this.#probes.tick(now);
+    this.#peers.probes.tick(now);
     this.#handovers.tick(now);
     this.#consistentKeys.tick(now);
     this.#pubsub.tick(now);
@@ -747,6 +735,8 @@ export class Node implements EffectSink {
   /** Runs the timers that neither time out a read or write nor pace the copying of data. */
   #tickMaintenance(now: Millis): void {
     this.#maintenanceAt = now + maintenanceIntervalMs;
+    this.#peers.liveness.tick(now);
+    this.#peers.pings.tick(now);
     this.#gossip.tick(now);
     this.#startupContact.update(now, this.#ring);
     this.#incarnations.tick(now);
@@ -760,6 +750,7 @@ export class Node implements EffectSink {
 
   /** Tells peers and clients at once that a node's status changed, so they can reroute requests. */
   #onLivenessChange(): void {
+    this.#peersVersion = this.#peers.version;
     this.#antiEntropy.markActive();
     this.#gossip.gossipNow();
     this.#publishDownNodes();
@@ -767,21 +758,11 @@ export class Node implements EffectSink {
 
   #checkUnsavedRing(command: Command): Failed | undefined {
     const unsaved = this.#epochs.unsavedRing;
-    return unsaved && checkUnsavedRing(command, this.#ring, unsaved, this.#health);
-  }
-
-  #onHealthChange(): void {
-    this.#liveness.passedOver = this.#health.passedOverNodes();
-    this.#publishDownNodes();
+    return unsaved && checkUnsavedRing(command, this.#ring, unsaved, this.#peers.health);
   }
 
   #publishDownNodes(): void {
-    const isMember = (node: NodeId): boolean => this.#ring.isMember(node);
-    const nodes = this.#liveness.suspects().filter(isMember);
-    const isUp = (node: NodeId): boolean => isMember(node) && !nodes.includes(node);
-    const rebuilding = unionOf(this.#liveness.rebuildingNodes(), this.#liveness.passedOver).filter(
-      isUp,
-    );
+    const [nodes, rebuilding] = [this.#peers.liveness.suspects(), this.#peers.avoidedNodes()];
     this.#effects.push({ kind: "down", nodes, rebuilding });
   }
 
@@ -793,7 +774,7 @@ export class Node implements EffectSink {
 
   /** Records how many partitions `node` is rebuilding. Returns true if its routing rank changed. */
   #updateRebuildCount(node: NodeId, count: number): boolean {
-    return this.#liveness.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
+    return this.#peers.updateRebuilding(node, count, () => this.#ring.countHeldBy(node));
   }
 
   /**
@@ -823,9 +804,7 @@ export class Node implements EffectSink {
     const previous = this.#ring;
     const before = new Set(previous.heldPartitions());
     this.#ring = new Ring(state, this.#self);
-    // Mark new members as live now, so that the next write can already use them as replicas.
-    this.#gossip.registerPeers(now);
-    this.#health.onRingChanged();
+    this.#peers.onRingChanged();
     for (const partition of this.#ring.heldPartitions()) {
       if (!before.has(partition)) this.#renewActor(partition);
     }

@@ -23,7 +23,6 @@ test.each([
     self: 2,
     ring: () => ring,
     promises: { isLoaded: true, of: () => ballot, raise: () => true },
-    probes: { firstOwnerOf: () => 1 },
     isComplete: () => true,
     stepDown: (at, _partition, _claimant, done) => done(at),
   } as unknown as AcceptorDeps);

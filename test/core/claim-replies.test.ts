@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { hasAllReplies } from "../../src/core/consistent/elections.ts";
 import { ballotAbove, noBallot } from "../../src/core/versions/ballots.ts";
+import { stubPeers } from "./harness/node-context.ts";
 
 test.each([
   { cause: "recovering", leader: 4, waits: true },
@@ -12,7 +13,7 @@ test.each([
   ({ cause, leader, waits }) => {
     const reply = { status: "ok", promised: ballotAbove(noBallot, 7, leader) };
     const round = { startedAt: 0, spec: { others: [4] }, votes: [{ node: 5, reply }, { node: 4 }] };
-    const health = { isAwaited: () => false, isResponsive: () => true, causeOf: () => cause };
-    expect(hasAllReplies(10, round as never, health as never)).toBe(!waits);
+    const peers = stubPeers((node) => (node === 4 ? { cause } : undefined));
+    expect(hasAllReplies(10, round as never, peers)).toBe(!waits);
   },
 );

@@ -17,7 +17,6 @@ test.each([
     ...stubContext(),
     self: 1,
     ring: () => ring,
-    probes: { firstOwnerOf: () => 1 },
     rounds: { start: () => {}, nextId: () => 1 },
     promises: { of: () => noBallot },
   } as unknown as ElectionsDeps);
@@ -40,7 +39,6 @@ test.each(["epoch", "promise"])(
       ...stubContext(),
       self: 1,
       ring: () => ring,
-      probes: { firstOwnerOf: () => 1 },
       promises: { of: () => promised },
       effects: { notice: () => {} },
       rounds: { start: (_: number, spec: RoundSpec) => started.push(spec), nextId: () => 1 },

@@ -20,8 +20,6 @@ test.each([
       loop,
       ring: () => ring,
       effects: { send },
-      liveness: { isLive: () => true },
-      links: { isConnected: () => true },
       scheduleFlush: () => {},
       isRetiring: () => false,
     } as never);

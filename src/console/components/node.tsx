@@ -1,7 +1,7 @@
 /** A node's colour, name and state, shown the same way on every page. */
 
 import { severityOf } from "../../core/admin/health-issues.ts";
-import { needsRelay } from "../../core/base/health.ts";
+import { needsRelay } from "../../core/peers/causes.ts";
 import type { NodeStatus } from "../model/api.ts";
 import { capitalize, formatDuration } from "../model/format.ts";
 import { severityTones } from "../model/health.ts";

@@ -4,7 +4,6 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
-import { isDiskCause, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { documentJsonLimits, exceededJsonLimit } from "../base/json-limits.ts";
 import { peerTimeoutMs } from "../base/timeouts.ts";
@@ -124,18 +123,18 @@ export class Admin {
 
   /** Returns a live voter if this node is not one, as while it joins, or if its disk would delay a vote. */
   #findOtherVoter(): NodeId | undefined {
-    const { self, health, liveness, ring } = this.#deps;
+    const { self, peers, load, ring } = this.#deps;
     const voters = votersOf(ring().state);
     const isVoter = voters.includes(self);
-    if (isVoter && !isDiskCause(health.causeOf(self))) return undefined;
+    if (isVoter && !load.hasSlowDisk) return undefined;
     if (!supports(ring().state, "passedCommands")) return undefined;
     // A leaving voter may lose its vote first. The voter's data centre is a new bucket's default home.
     const rank = ({ id, state, dc }: Member): number =>
       4 * Number(state === "leaving") +
       2 * Number(dc !== ring().dcOf(self)) +
-      Number(repliesLate(health, id, "disk"));
+      Number(!peers.isWorthWaiting(id, "disk"));
     const live = ring().state.members.filter(
-      (one) => voters.includes(one.id) && liveness.isLive(one.id) && (!isVoter || rank(one) === 0),
+      (one) => voters.includes(one.id) && peers.isUp(one.id) && (!isVoter || rank(one) === 0),
     );
     return live.sort((a, b) => rank(a) - rank(b))[0]?.id;
   }
@@ -201,7 +200,7 @@ export class Admin {
     const send = (awaited: readonly NodeId[], recipients?: readonly NodeId[]): void => {
       const onAnswers = (answers: ReadonlyMap<NodeId, unknown>): void => {
         const silent = awaited.filter((node) => !answers.has(node));
-        const isAnyLive = silent.some((node) => this.#deps.liveness.isLive(node));
+        const isAnyLive = silent.some((node) => this.#deps.peers.isUp(node));
         if (isAnyLive && this.#deps.now() < deadline) send(silent, silent);
         else done(silent);
       };
@@ -238,8 +237,8 @@ export class Admin {
       timeoutMs,
       () => done('run "kvctl status" for the cause'),
       (reports) => {
-        const { liveness } = this.#deps;
-        const isLive = (node: NodeId): boolean => liveness.isLive(node);
+        const { peers } = this.#deps;
+        const isLive = (node: NodeId): boolean => peers.isUp(node);
         const diagnosis = diagnoseQuorumLoss({ state: this.#deps.ring().state, reports, isLive });
         const faults = knownIssues(this.#deps, false).filter(
           ({ severity }) => severity === "fault",

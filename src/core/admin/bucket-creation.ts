@@ -14,7 +14,6 @@
  * an earlier bucket of this name would otherwise replace new writes.
  */
 import { type Failed, failed } from "../base/failure.ts";
-import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsDefault } from "../base/limits.ts";
 import { votersOf } from "../consensus/proposer.ts";
@@ -164,7 +163,7 @@ export class BucketCreations {
 
   /** Checks hints before data, so that it finds a hint that is delivered during the check. */
   #check(bucket: string, epoch: number, done: CheckCallback): void {
-    const { health, ring, surveys } = this.#deps;
+    const { peers, ring, surveys } = this.#deps;
     const { state } = ring();
     const w = findBucket(state, bucket)?.w || this.#deps.w;
     const members = dataBearingMembers(state);
@@ -176,7 +175,7 @@ export class BucketCreations {
     };
     // A slow node receives the ring late, and until then acknowledges writes with w=1 on its own.
     const isSlow = (node: NodeId): boolean =>
-      health.isResponsive(node) && repliesLate(health, node, "memory");
+      peers.isWorthWaiting(node, "reply") && !peers.isWorthWaiting(node, "memory");
     const ask = (
       place: "hints" | "data",
       nodes: readonly NodeId[],

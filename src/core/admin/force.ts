@@ -66,7 +66,7 @@ export function forceRing(
 ): void {
   deps.collectReports(deadlineMs / 2, done, (reports) => {
     const { state } = deps.ring();
-    const isLive = (node: NodeId): boolean => deps.liveness.isLive(node) && !lost.includes(node);
+    const isLive = (node: NodeId): boolean => deps.peers.isUp(node) && !lost.includes(node);
     const refusal = checkPreconditions({ state, reports, isLive }, lost);
     if (refusal !== undefined) {
       done(refusal);

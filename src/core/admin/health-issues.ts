@@ -1,8 +1,10 @@
 /** Describes a node's health. The status, the log, the probes and the metrics share these issues. */
 
-import { type HealthCause, type HealthView, isDiskCause } from "../base/health.ts";
+import type { HealthCause } from "../base/health.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
+import { isDiskCause } from "../peers/causes.ts";
+import type { HealthView } from "../peers/health.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 
 /** A condition of a running node that an operator should know of. */
@@ -84,12 +86,12 @@ export function issuesOf(node: NodeId, health: NodeHealth): HealthIssue[] {
 
 /** Returns the issues that a node knows without a survey: its own, and the verdicts on its live peers. */
 export function knownIssues(
-  { ring, health, liveness }: Pick<NodeContext, "ring" | "health" | "liveness">,
+  { ring, health, peers }: Pick<NodeContext, "ring" | "peers"> & { readonly health: HealthView },
   hasSlowSync: boolean,
 ): HealthIssue[] {
   const { self, state } = ring();
   return currentMemberIds(state).flatMap((node) => {
     if (node === self) return issuesOf(node, ownHealth(self, health, hasSlowSync));
-    return liveness.isLive(node) ? issuesOf(node, { cause: health.causeOf(node) }) : [];
+    return peers.isUp(node) ? issuesOf(node, { cause: health.causeOf(node) }) : [];
   });
 }

@@ -4,7 +4,6 @@
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
-import { withStalledPeersDown } from "../peers/stalled-peers.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMembers } from "../ring/ring-state.ts";
 import type { ForceDeps } from "./force.ts";
@@ -27,9 +26,9 @@ export function canAllOwnersReceive(
   reports: ReadonlyMap<NodeId, StateReport>,
   joinDc?: string,
 ): CanReceive {
-  const { liveness } = withStalledPeersDown(context);
+  const { peers } = context;
   const owners = ownersOfChangingDcs(context.ring(), joinDc);
-  if (owners.some((node) => !liveness.isLive(node) || reports.get(node)?.diskFull)) return "no";
+  if (owners.some((node) => !peers.isUp(node, "disk") || reports.get(node)?.diskFull)) return "no";
   return owners.every((node) => reports.has(node)) ? "yes" : "unknown";
 }
 

@@ -25,7 +25,7 @@ export function locateKey(deps: NodeContext, args: AdminArguments) {
   const describeNode = (id: NodeId) => ({
     id,
     address: ring.state.members.find((member) => member.id === id)?.address ?? "",
-    live: deps.liveness.isLive(id),
+    live: deps.peers.isUp(id),
   });
   const owners = ring.owners(partition);
   const fallbacks = ring.preferenceList(partition).filter((id) => !owners.includes(id));

@@ -84,7 +84,7 @@ export function handleJoin(
     return;
   }
   const { address } = candidate;
-  const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
+  const isLive = (node: NodeId): boolean => deps.peers.isUp(node);
   const { protocol } = args;
   const join = (state: RingState, mayRegroup: boolean): RingState | Failed => {
     // Check the joining node's protocol version on every consensus attempt, because the cluster's
@@ -136,7 +136,7 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
   }
   deps.collectReports(deadlineMs, answer, (reports) => {
     const sizes = estimateSizes(deps.ring(), reports);
-    const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
+    const isLive = (node: NodeId): boolean => deps.peers.isUp(node);
     const mayRegroup = canAllOwnersReceive(deps, reports) === "yes";
     const valid = changes.filter((change) => change.kind !== "failed");
     answer(buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive, mayRegroup }));

@@ -72,10 +72,10 @@ class Attempt {
   }
 
   start(): void {
-    const { liveness, now } = this.#deps;
+    const { peers, now } = this.#deps;
     const groups = this.#quorums.flat().flatMap(({ owners, pending }) => [owners, ...pending]);
     const lacking = groups.find(
-      (group) => group.filter((node) => liveness.isLive(node)).length < majorityOf(group),
+      (group) => group.filter((node) => peers.isUp(node)).length < majorityOf(group),
     );
     const startedAt = now();
     if (groups.length === 0) this.#answer({ id: this.#id, buckets: [], plans: [] });

@@ -11,6 +11,7 @@ import { type KeyName, nameOfKey, reportedKeysMax } from "../base/unmerged-keys.
 import { type HintAddress, rootOf, rootQuery } from "../events.ts";
 import type { ReplicaStatus } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
+import type { HealthView } from "../peers/health.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
@@ -96,7 +97,7 @@ export interface ReportDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
   /** True while this node must not vote because it may have lost its saved Paxos votes. */
   hasForgottenVotes(): boolean;
-  isConnected(node: NodeId): boolean;
+  readonly health: HealthView;
   isAddressChangePending(): boolean;
   readonly certificateExpiry?: (() => CertificateExpiry | undefined) | undefined;
   readonly monitor?: ProcessMonitor | undefined;
@@ -134,7 +135,7 @@ export function reportState(
       protocol: protocolVersionMax,
       epoch: ring.state.epoch,
       addressChangePending: deps.isAddressChangePending(),
-      unreachable: currentMemberIds(ring.state).filter((node) => !deps.isConnected(node)),
+      unreachable: currentMemberIds(ring.state).filter((node) => !deps.peers.isConnected(node)),
       health: ownHealth(deps.self, deps.health, deps.monitor?.hasSlowSync() === true),
       hasForgottenVotes: deps.hasForgottenVotes(),
       hints,

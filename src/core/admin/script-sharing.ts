@@ -34,24 +34,24 @@ export class ScriptSharing {
   }
 
   tick(now: Millis): void {
-    const { self, ring, liveness, isConnected } = this.#deps;
-    const peers = membersSince("sharedScripts", ring().state, self)
+    const { self, ring, peers } = this.#deps;
+    const others = membersSince("sharedScripts", ring().state, self)
       .map(({ id }) => id)
       .filter((id) => id !== self);
     // A peer drops its answer until it has its own connection to this node.
-    const isConnecting = (peer: NodeId): boolean => liveness.isLive(peer) && !isConnected(peer);
+    const isConnecting = (peer: NodeId): boolean => peers.isUp(peer) && !peers.isConnected(peer);
     this.#connectDeadline ??= now + connectMsMax;
-    if (now >= this.#connectDeadline || !peers.some(isConnecting))
-      for (const request of this.#waitingRequests.splice(0)) this.#run(request, peers);
-    for (const peer of peers) {
-      if (!isConnected(peer)) this.#nextOfferAt.delete(peer);
+    if (now >= this.#connectDeadline || !others.some(isConnecting))
+      for (const request of this.#waitingRequests.splice(0)) this.#run(request, others);
+    for (const peer of others) {
+      if (!peers.isConnected(peer)) this.#nextOfferAt.delete(peer);
       else if (now >= (this.#nextOfferAt.get(peer) ?? now)) this.#startOffer(peer);
     }
   }
 
   #run({ args, deadlineMs, answer }: AdminRequest<ScriptsAnswer>, peers: readonly NodeId[]): void {
     const question = parseQuestion("scripts", args);
-    const live = peers.filter((id) => this.#deps.liveness.isLive(id));
+    const live = peers.filter((id) => this.#deps.peers.isUp(id));
     const merge = (answers: ReadonlyMap<NodeId, ScriptsAnswer>): void => {
       if (question?.add.length)
         for (const peer of live) if (!answers.has(peer)) this.#offerLater(peer);

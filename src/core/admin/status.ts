@@ -8,6 +8,7 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
 import { type UnmergedKey, unmergedKeyRemedy } from "../base/unmerged-keys.ts";
 import type { NodeContext } from "../node-context.ts";
+import type { HealthView } from "../peers/health.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
 import { findSingleRackPartitions } from "../ring/planner.ts";
 import {
@@ -130,6 +131,7 @@ export interface Status {
 export type PreviousStatus = Pick<Status, "epoch" | "differing">;
 
 export interface StatusDeps extends NodeContext {
+  readonly health: HealthView;
   /** The node's default read quorum `r` and write quorum `w`. */
   readonly r: number;
   readonly w: number;
@@ -145,7 +147,7 @@ export function buildStatus(
   withUsage: boolean,
 ): Status {
   const { state } = deps.ring();
-  const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
+  const isLive = (node: NodeId): boolean => deps.peers.isUp(node);
   const clockSkews = deps.clockSkews();
   const present = currentMembers(state);
   const owning = present.filter((member) => member.state !== "joining");

@@ -4,7 +4,6 @@
  * answers suffice.
  */
 
-import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { documentJsonLimits, exceededJsonLimit } from "../base/json-limits.ts";
 import type { MessageOf, SurveyMessage } from "../messages.ts";
@@ -73,13 +72,13 @@ export class Surveys {
       acceptsPartialAnswers(question, size),
   ): boolean {
     if (this.#pendingSurveys.size >= surveysMax) return false;
-    const { effects, health, liveness } = this.#deps;
+    const { self, effects, peers, load } = this.#deps;
     const needs = needsDisk(question) ? "disk" : "memory";
-    const live = recipients.filter((id) => liveness.isLive(id));
+    const live = recipients.filter((id) => peers.isUp(id));
     // A stall that begins later may be caused by the requested work.
     const isStalled = (id: NodeId): boolean =>
-      needs === "disk" && health.causeOf(id) === "stalled-disk";
-    const awaitedNodes = new Set(live.filter((id) => !isStalled(id)));
+      id === self ? load.hasStalledDisk : !peers.isUp(id, "disk");
+    const awaitedNodes = new Set(live.filter((id) => needs === "memory" || !isStalled(id)));
     const request = ++this.#lastRequestId;
     const answers = new Map<NodeId, unknown>();
     this.#pendingSurveys.set(request, {
@@ -112,15 +111,15 @@ export class Surveys {
     for (const [request, survey] of this.#pendingSurveys) {
       const { awaitedNodes } = survey;
       for (const node of awaitedNodes)
-        if (!this.#deps.liveness.isLive(node)) awaitedNodes.delete(node);
-        else this.#deps.health.expectReply(now, node);
+        if (!this.#deps.peers.isUp(node)) awaitedNodes.delete(node);
+        else this.#deps.peers.expectReply(now, node);
       if (this.#isComplete(survey) || now >= survey.deadline) this.#finish(request, survey);
     }
   }
 
   #isComplete({ awaitedNodes, needs, hasEnoughAnswers }: PendingSurvey): boolean {
-    const { health, self } = this.#deps;
-    const isLate = (node: NodeId): boolean => node !== self && repliesLate(health, node, needs);
+    const { peers, self } = this.#deps;
+    const isLate = (node: NodeId): boolean => node !== self && !peers.isWorthWaiting(node, needs);
     return awaitedNodes.size === 0 || ([...awaitedNodes].every(isLate) && hasEnoughAnswers());
   }
 

@@ -131,7 +131,7 @@ export class Exchanges {
     const pairs = partitions.flatMap((partition) =>
       ring
         .replicas(partition)
-        .filter((peer) => peer !== ring.self && this.#deps.liveness.isLive(peer))
+        .filter((peer) => peer !== ring.self && this.#deps.peers.isUp(peer, "disk"))
         .map((peer) => ({ partition, peer })),
     );
     const counts = { partitions: 0, sent: 0, received: 0, failed: 0 };
@@ -183,7 +183,7 @@ export class Exchanges {
   #shouldContinue({ partition, peer, isPushOnly }: TreeComparisonDeps): boolean {
     const ring = this.#deps.ring();
     if (partition >= ring.partitions || !ring.isMember(peer)) return false;
-    return ring.holds(partition) !== isPushOnly && this.#deps.liveness.isLive(peer);
+    return ring.holds(partition) !== isPushOnly && this.#deps.peers.isUp(peer, "disk");
   }
 
   #startRebuilds(now: Millis): void {
@@ -204,15 +204,15 @@ export class Exchanges {
   #startQueued(now: Millis): void {
     if (this.#queuedExchanges.length === 0) return;
     for (const queued of this.#queuedExchanges.splice(0)) {
-      if (!this.#deps.liveness.isLive(queued.pair.peer)) queued.options.done?.();
+      if (!this.#deps.peers.isUp(queued.pair.peer, "disk")) queued.options.done?.();
       else if (!this.#tryStart(now, queued.pair, queued.options))
         this.#queuedExchanges.push(queued);
     }
   }
 
   #startPeriodic(now: Millis, ring: RingView): void {
-    const { replicaState, liveness } = this.#deps;
-    const isLive = (node: NodeId): boolean => liveness.isLive(node);
+    const { replicaState, peers } = this.#deps;
+    const isLive = (node: NodeId): boolean => peers.isUp(node, "disk");
     if (this.#wasActive) this.#activeAt = now;
     this.#wasActive = false;
     const isIdle = now - this.#activeAt >= tuning.idleAfterMs;
@@ -226,10 +226,14 @@ export class Exchanges {
 
   /** Returns false if the exchange cannot start now. */
   #tryStart(now: Millis, pair: ExchangePair, options: ExchangeOptions): boolean {
-    const { effects, markers, random, liveness } = this.#deps;
+    const { effects, markers, random, peers } = this.#deps;
     const { partition, peer } = pair;
     const name = pairKey(pair);
-    if (!liveness.isLive(peer) || this.#runningByPair.has(name) || this.#backoffUntil.has(name)) {
+    if (
+      !peers.isUp(peer, "disk") ||
+      this.#runningByPair.has(name) ||
+      this.#backoffUntil.has(name)
+    ) {
       return false;
     }
     if (this.#countExchangesWith(peer) >= tuning.exchangesPerPeerMax) return false;
@@ -283,7 +287,7 @@ export class Exchanges {
     if (end.kind === "failed") {
       const { retryMs } = tuning;
       this.#backoffUntil.set(name, now + retryMs / 2 + this.#deps.random.below(retryMs));
-      if (end.why === "timeout") this.#deps.liveness.recordTimeout(peer, now);
+      if (end.why === "timeout") this.#deps.peers.recordTimeout(peer);
     } else if (end.kind === "equal" || options.isExhaustive) {
       this.#deps.replicaState.recordExchange(partition, peer, comparison.startedAt);
     }

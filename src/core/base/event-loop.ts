@@ -81,6 +81,7 @@ export class EventLoopMonitor {
 
   /** The clock for a peer's silence. It stops in a pause or a long turn, which leaves replies unread. */
   listeningMs(now: Millis): Millis {
-    return this.#listeningMs + Math.min(idleTickMs, now - (this.#tickedAt ?? now));
+    if (this.#tickedAt === undefined) return 0;
+    return this.#listeningMs + Math.min(idleTickMs, now - this.#tickedAt);
   }
 }

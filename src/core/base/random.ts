@@ -17,3 +17,8 @@ export function seededRandom(seed: number): Random {
     },
   };
 }
+
+/** Removes a random item from a list that is not empty. */
+export function takeRandom<T>(random: Random, items: T[]): T {
+  return items.splice(random.below(items.length), 1)[0]!;
+}

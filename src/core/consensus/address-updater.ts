@@ -39,7 +39,7 @@ export class AddressUpdater {
   }
 
   tick(now: Millis): void {
-    const { self, ring, liveness } = this.#context;
+    const { self, ring, peers } = this.#context;
     const { state } = ring();
     if (this.#isProposing || state === this.#upToDateRing) return;
     const change = (current: RingState): RingState => withAddresses(current, this.#addresses);
@@ -49,7 +49,7 @@ export class AddressUpdater {
       this.#proposeAt = undefined;
       return;
     }
-    const rank = voters.filter((id) => id < self && liveness.isLive(id)).length;
+    const rank = voters.filter((id) => id < self && peers.isUp(id)).length;
     this.#proposeAt ??= now + rank * staggerMs;
     if (now < this.#proposeAt) return;
     this.#proposeAt = now + backgroundRetryMs;

@@ -13,7 +13,6 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { failed } from "../base/failure.ts";
-import { needsRelay } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { resendMs } from "../base/timeouts.ts";
 import type { EpochMessage } from "../messages.ts";
@@ -254,7 +253,7 @@ export class Epochs {
     this.#ringRequestedAt.clear();
     // The deciding node may not reach a peer with a cut link. Others that miss the ring get it by gossip.
     for (const node of currentMemberIds(state))
-      if (origin === "decided" || needsRelay(this.#deps.health.causeOf(node)))
+      if (origin === "decided" || this.#deps.peers.hasCutLink(node))
         this.#sendCurrentRing(now, node);
     this.#proposer.onInstalled(now, before);
     const early = [...this.#earlyRequests];

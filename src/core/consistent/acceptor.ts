@@ -11,7 +11,6 @@ import type { StoreOutcome } from "../events.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { errorCodeOf } from "../pages/page-replica.ts";
-import type { OwnerProbes } from "../peers/owner-probes.ts";
 import type { LocalSnapshots } from "../snapshots/local-snapshots.ts";
 import { type Ballot, fenceAbove, leaderOf, noBallot } from "../versions/ballots.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
@@ -19,7 +18,6 @@ import type { Promises } from "./promises.ts";
 
 export interface AcceptorDeps extends NodeContext {
   readonly promises: Promises;
-  readonly probes: OwnerProbes;
   readonly snapshots: Pick<LocalSnapshots, "withheld">;
   /** True if this node has every write and promise that it acknowledged for the partition. */
   isComplete(partition: Partition): boolean;
@@ -129,9 +127,9 @@ export class BallotAcceptor {
   }
 
   get #isOverrun(): boolean {
-    const { health, self } = this.#deps;
+    const { load } = this.#deps;
     const batchCount = this.#waitingBatches + this.#pendingStoreOps;
-    return batchCount >= stalledBatchesMax && health.causeOf(self) === "stalled-disk";
+    return batchCount >= stalledBatchesMax && load.hasStalledDisk;
   }
 
   /** Keeps an owner that has lost contact with the leader from deposing it. */
@@ -143,7 +141,7 @@ export class BallotAcceptor {
       // During a move between data centres, each has a leader for its own buckets.
       this.#deps.ring().dcOf(claimant) === this.#deps.ring().dcOf(leader) &&
       now - (this.#lastRequestAt.get(leader) ?? Number.NEGATIVE_INFINITY) < leaseMs &&
-      leader === this.#deps.probes.firstOwnerOf(partition)
+      leader === this.#deps.peers.firstOwnerOf(partition)
     );
   }
 

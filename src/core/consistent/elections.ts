@@ -11,11 +11,9 @@
  *    owner that loses its disk can learn from the others every ballot that it has served.
  */
 
-import { type HealthView, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { peerTimeoutMs, retryMs } from "../base/timeouts.ts";
-import type { NodeContext } from "../node-context.ts";
-import type { OwnerProbes } from "../peers/owner-probes.ts";
+import type { NodeContext, PeerView } from "../node-context.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { supports } from "../ring/features.ts";
 import { formerLeadersOf, rivalsOf } from "../ring/move-rule.ts";
@@ -38,7 +36,6 @@ import type { Rounds } from "./rounds.ts";
 export interface ElectionsDeps extends NodeContext {
   readonly rounds: Rounds;
   readonly promises: Promises;
-  readonly probes: OwnerProbes;
   onElected(): void;
 }
 
@@ -137,7 +134,7 @@ export class Elections {
     // A waiting claimant goes first. Otherwise each candidate could delay its reply to the other.
     this.answerClaims(now);
     if (now < state.notBefore) return;
-    const { rounds, ring, self, effects, probes, health } = this.#deps;
+    const { rounds, ring, self, effects, load, peers } = this.#deps;
     const election: Leadership["election"] = { phase: "claim", hasYielded: state.hasYielded };
     state.hasYielded = false;
     const deadlineAt = now + tuning.electionMs;
@@ -150,7 +147,7 @@ export class Elections {
         request: { kind: "promise", id: rounds.nextId(), partition, ballot },
         // A promise may wait for a running save, and then for its own. These may be the first slow syncs.
         get deadlineAt() {
-          return deadlineAt + Math.min(tuning.electionMs, 2 * health.commitMs);
+          return deadlineAt + Math.min(tuning.electionMs, 2 * load.commitMs);
         },
         // This node's own promise keeps it from using the ballot again after a restart.
         isDone: (_, round) =>
@@ -168,7 +165,7 @@ export class Elections {
         },
       });
     const others = [...rivalsOf(ring(), partition), ...this.formerOwnersOf(now, partition)];
-    const isFirst = (): boolean => probes.firstOwnerOf(partition) === self;
+    const isFirst = (): boolean => peers.firstOwnerOf(partition) === self;
     // A node that is not first runs for requests that the first owner has failed.
     const isRefusable =
       isFirst() && others.length === 0 && !state.wasRefused && supports(ring().state, "nodeHealth");
@@ -180,7 +177,7 @@ export class Elections {
       state.term?.isEnded === false && others.length === 0 ? state.term.ballot : undefined;
     const hasNoRival = (at: Millis, round: Round): boolean =>
       (promisedIn(round) === lastBallot && round.replyOf(ring(), self) !== undefined) ||
-      hasAllReplies(at, round, health);
+      hasAllReplies(at, round, peers);
     rounds.start(now, {
       request: {
         kind: "claim",
@@ -270,12 +267,13 @@ export class Elections {
 
   /** Waits for a leader that the claimant cannot reach. Otherwise its writes in flight would be fenced. */
   #relayClaim(now: Millis, partition: Partition, claimant: NodeId, done: Claim["done"]): void {
-    const { rounds, promises, health } = this.#deps;
+    const { rounds, promises, peers } = this.#deps;
     const leader = leaderOf(promises.of(partition));
     const isFormerOwner = this.formerOwnersOf(now, partition).includes(leader);
     const isLate = (): boolean =>
-      repliesLate(health, leader, "disk") || !(health.isAwaited(leader) || isFormerOwner);
-    if (!health.isRelay(claimant, leader) || isLate()) done(now);
+      !peers.isWorthWaiting(leader, "disk") ||
+      !(peers.isWorthWaiting(leader, "handover") || isFormerOwner);
+    if (!peers.isRelay(claimant, leader) || isLate()) done(now);
     else
       rounds.start(now, {
         request: { kind: "claim", id: rounds.nextId(), partition, ballot: noBallot },
@@ -328,17 +326,17 @@ export class Elections {
 }
 
 /** True once every awaited owner has accepted a claim, or has had enough time. */
-export function hasAllReplies(now: Millis, round: Round, health: HealthView): boolean {
+export function hasAllReplies(now: Millis, round: Round, peers: PeerView): boolean {
   if (now - round.startedAt >= peerTimeoutMs) return true;
   // After a move, a node in its hold-down may have led until now, because no other owner could.
   const isFormerLeader = (node: NodeId): boolean =>
     round.spec.others?.includes(node) === true &&
     node === leaderOf(promisedIn(round)) &&
-    !repliesLate(health, node, "disk");
+    peers.isWorthWaiting(node, "disk");
   return round.votes.every(
     ({ node, reply }) =>
       (reply !== undefined && reply.failure !== hasLeader) ||
-      !(health.isAwaited(node) || isFormerLeader(node)),
+      !(peers.isWorthWaiting(node, "handover") || isFormerLeader(node)),
   );
 }
 

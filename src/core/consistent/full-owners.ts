@@ -5,8 +5,7 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import { refusalWaitMs } from "../base/timeouts.ts";
 import type { BallotRequest } from "../messages.ts";
-import type { LivenessView } from "../node-context.ts";
-import { liveByLatency } from "../requests/placement.ts";
+import type { PeerView } from "../node-context.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isRestamped } from "../versions/ballots.ts";
@@ -28,22 +27,13 @@ export class FullOwners {
   }
 
   /** Returns the only owners that the round should ask for now, or undefined to ask all. */
-  askedFirstIn(
-    now: Millis,
-    round: Round,
-    ring: RingView,
-    liveness: LivenessView,
-  ): NodeId[] | undefined {
+  askedFirstIn(now: Millis, round: Round, ring: RingView, peers: PeerView): NodeId[] | undefined {
     if (this.#refusedAt.size === 0 || !needsSpace(round.spec.request)) return undefined;
     if (round.votes.some(({ reply }) => reply?.status === "ok")) return undefined;
     const quorums = round.quorumsIn(ring);
-    if (hasJointMajority(quorums, (node) => liveness.isLive(node) && !this.#refusedAt.has(node)))
+    if (hasJointMajority(quorums, (node) => peers.isUp(node) && !this.#refusedAt.has(node)))
       return undefined;
-    const owners = liveByLatency(
-      quorums.pending.reduce(unionOf, quorums.owners),
-      ring.self,
-      liveness,
-    );
+    const owners = peers.order(quorums.pending.reduce(unionOf, quorums.owners), "read");
     // Ask only enough of them to rule out a majority. A slow refusal leaves the outcome unknown.
     // Keep those already asked, because the order of latencies can change during the round.
     const asked = owners.filter((node) => this.#refusedAt.has(node) && round.voteOf(node));

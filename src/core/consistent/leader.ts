@@ -18,7 +18,6 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault } from "../base/limits.ts";
@@ -26,7 +25,6 @@ import { diskFullMs, recheckIntervalMs, silentMsMax } from "../base/timeouts.ts"
 import { isReadOnly, type ResultOf } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { OwnerProbes } from "../peers/owner-probes.ts";
 import {
   handOverTasks,
   type KeyQueue,
@@ -77,7 +75,6 @@ export interface LeaderDeps extends NodeContext {
   readonly remoteCopies: RemoteCopies;
   readonly elections: Elections;
   readonly promises: Promises;
-  readonly probes: OwnerProbes;
   isComplete(partition: Partition): boolean;
   /** True if this node could not save a newer ring, as on a disk without any space. */
   isRingOutdated(): boolean;
@@ -153,11 +150,10 @@ export class Leader {
 
   /** Starts the election that a request will need after its wait for admission. Elections then share syncs. */
   prepare(now: Millis, key: Key): void {
-    const { self, elections, probes, promises } = this.#deps;
+    const { self, elections, peers, promises } = this.#deps;
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
-    if (elections.termOf(partition) !== undefined || probes.firstOwnerOf(partition) !== self)
-      return;
+    if (elections.termOf(partition) !== undefined || peers.firstOwnerOf(partition) !== self) return;
     const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
     if (home === undefined || promises.saveFailure !== undefined) return;
     if (this.#refusalFor(partition, home) === undefined) elections.campaign(now, partition);
@@ -260,10 +256,10 @@ export class Leader {
   }
 
   #takeBatch(now: Millis, queue: KeyQueue): Batch | undefined {
-    const { self, elections, probes } = this.#deps;
+    const { self, elections, peers } = this.#deps;
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(queue.key);
-    if (probes.firstOwnerOf(partition) !== self) {
+    if (peers.firstOwnerOf(partition) !== self) {
       // An election waits for this node's disk, and would keep the new leader out meanwhile.
       if (this.#hasSlowDisk) this.#abandonWrite(now, queue);
       // Across a cut link, this node may learn of its successor only from a fenced round.
@@ -303,7 +299,7 @@ export class Leader {
   }
 
   get #hasSlowDisk(): boolean {
-    return isDiskCause(this.#deps.health.causeOf(this.#deps.self));
+    return this.#deps.load.hasSlowDisk;
   }
 
   /**
@@ -354,7 +350,7 @@ export class Leader {
   }
 
   #refusalFor(partition: Partition, home: string): Failed | undefined {
-    const { self, liveness, isComplete } = this.#deps;
+    const { self, peers, isComplete } = this.#deps;
     const ring = this.#deps.ring();
     if (!ring.owners(partition).includes(self) || !isComplete(partition))
       return failed("NOT_READY", `node ${self} has no complete replica of the key; retry`);
@@ -363,7 +359,7 @@ export class Leader {
       return failed("NOT_READY", `node ${self} cannot save the latest ring; check its disk`);
     if (!homeOwnersOf(ring, partition, home).includes(self))
       return failed("NOT_READY", `another data centre than node ${self}'s serves the key; retry`);
-    const isLive = (node: NodeId): boolean => liveness.isLive(node);
+    const isLive = (node: NodeId): boolean => peers.isUp(node);
     const { owners, pending } = quorumsOf(ring, partition);
     if (hasJointMajority({ owners, pending }, isLive)) return undefined;
     const downOf = (nodes: readonly NodeId[]): string =>
@@ -392,7 +388,7 @@ export class Leader {
     const { rounds, ring, self, onGcRoundMismatch } = this.#deps;
     const { partition, term, queue } = batch;
     const digest = digestOf(local.versions);
-    const { contactVersion } = this.#deps.health;
+    const { contactVersion } = this.#deps.peers;
     let isBehind = false;
     rounds.start(now, {
       request: {
@@ -594,7 +590,7 @@ export class Leader {
     versions: Versions,
     gcRound: number,
   ): void {
-    const { rounds, elections, ring, self, liveness } = this.#deps;
+    const { rounds, elections, ring, self, peers } = this.#deps;
     const { partition, term, queue, tasks } = batch;
     if (term.ballot === noBallot) {
       this.#needingTerm.add(queue);
@@ -627,7 +623,7 @@ export class Leader {
       // A write that times out ends the term, so one short timeout must not cause an election.
       deadlineAt: Math.max(latestDeadlineOf(tasks), now + silentMsMax),
       isDone: (at, round) => {
-        if (mayBeRefusedByAll(at, round, (node) => liveness.isLive(node))) return undefined;
+        if (mayBeRefusedByAll(at, round, (node) => peers.isUp(node))) return undefined;
         if (!isCommitted && hasMajority(round)) {
           isCommitted = true;
           this.dueExpiries.delete(queue.key);
@@ -736,7 +732,7 @@ export class Leader {
   #isUpToDate({ term, queue }: Batch, local: Versions): boolean {
     // Another leader may have been elected meanwhile. A fenced read is repeated, but a fenced write
     // would have an unknown outcome.
-    if (term.confirmedIn !== this.#deps.health.contactVersion) return false;
+    if (term.confirmedIn !== this.#deps.peers.contactVersion) return false;
     return isSettled(local, term.ballot) && !this.#staleKeys.get(term)?.has(toMapKey(queue.key));
   }
 

@@ -41,7 +41,7 @@ export class RebuildFence {
   }
 
   #claim(now: Millis, rebuild: UnfencedRebuild): void {
-    const { rounds, elections, health, ring, self } = this.#deps;
+    const { rounds, elections, peers, ring, self } = this.#deps;
     const { partition } = rebuild;
     const { epoch } = ring().state;
     this.#running.add(partition);
@@ -50,7 +50,7 @@ export class RebuildFence {
       others: [self, ...rebuild.sources, ...elections.formerOwnersOf(now, partition)],
       deadlineAt: now + backgroundTimeoutMs,
       isDone: (at, round) =>
-        (this.#meetsEveryMajority(round) && hasAllReplies(at, round, health)) || undefined,
+        (this.#meetsEveryMajority(round) && hasAllReplies(at, round, peers)) || undefined,
       onEnd: (at, round, isMet) => {
         if (isMet) this.#promise(at, rebuild, fenceAbove(promisedIn(round)), epoch);
         else this.#running.delete(partition);
@@ -69,7 +69,7 @@ export class RebuildFence {
   }
 
   #promise(now: Millis, rebuild: UnfencedRebuild, ballot: Ballot, epoch: number): void {
-    const { rounds, self, liveness } = this.#deps;
+    const { rounds, self, peers } = this.#deps;
     const { partition } = rebuild;
     // An owner with an older ring could still accept a write that does not wait for this node.
     const hasPromised = (round: Round, node: NodeId): boolean => {
@@ -82,8 +82,7 @@ export class RebuildFence {
       others: [self, ...rebuild.sources],
       deadlineAt: now + backgroundTimeoutMs,
       isDone: (_, { votes }) =>
-        votes.every(({ node, reply }) => reply !== undefined || !liveness.isLive(node)) ||
-        undefined,
+        votes.every(({ node, reply }) => reply !== undefined || !peers.isUp(node)) || undefined,
       onEnd: (at, round) => {
         this.#running.delete(partition);
         if (!hasPromised(round, self)) return;

@@ -42,9 +42,9 @@ export class RemoteCopies {
 
   /** Sends the copies of a failed relay through another, so that the other owners still get them. */
   tick(now: Millis): void {
-    const { liveness, markers } = this.#deps;
+    const { peers, markers } = this.#deps;
     for (const [relay, copies] of this.#unconfirmed) {
-      const isLive = liveness.isLive(relay);
+      const isLive = peers.isUp(relay);
       const isPending = ({ sentAt }: UnconfirmedCopy): boolean =>
         isLive && markers.poll(now, relay, "data", sentAt + confirmAfterMs) === "pending";
       const end = copies.findIndex(isPending);
@@ -57,9 +57,9 @@ export class RemoteCopies {
   }
 
   #sendToDataCentre(now: Millis, owners: readonly NodeId[], write: ReplicatedWrite): void {
-    const { liveness, health, ring } = this.#deps;
-    const live = owners.filter((node) => liveness.isLive(node));
-    const relay = live.find((node) => health.causeOf(node) === undefined) ?? live[0];
+    const { peers, ring } = this.#deps;
+    const live = owners.filter((node) => peers.isUp(node));
+    const [relay] = peers.order(owners, "relay");
     if (relay === undefined || !supports(ring().state, "relayedCopies")) {
       for (const node of live) this.#sendCopy(node, noNodes, write);
       return;

@@ -1,13 +1,11 @@
 /** Runs rounds: sends their requests in one batch per owner, resends them, and counts the replies. */
 
-import { isDiskCause } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { ballotRequestsMax, frameBytesTarget } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
 import { notReadyRetryMs, roundResendMs } from "../base/timeouts.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { liveByLatency } from "../requests/placement.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
@@ -113,45 +111,45 @@ export class Rounds {
         return round.replyOf(ring, node) !== undefined || this.#awaitsRing(round);
       if (status === "fenced" || status === "failed") return false;
       // A joining node can seem down while it starts. Giving up would leave the outcome unknown.
-      return (!isCurrentOwner && spec.request.kind === "write") || this.#deps.liveness.isLive(node);
+      return (!isCurrentOwner && spec.request.kind === "write") || this.#deps.peers.isUp(node);
     };
     return hasJointMajority(round.quorumsIn(ring), mayAccept);
   }
 
   /** A reply from a newer ring counts once this node has saved that ring. Only a write waits for a slow disk. */
   #awaitsRing({ spec }: Round): boolean {
-    const { health, self } = this.#deps;
-    return spec.request.kind === "write" || !isDiskCause(health.causeOf(self));
+    const { load } = this.#deps;
+    return spec.request.kind === "write" || !load.hasSlowDisk;
   }
 
   #sendToNewOwners(now: Millis, round: Round): void {
     const ring = this.#deps.ring();
-    const { self, liveness } = this.#deps;
+    const { peers } = this.#deps;
     const { request, asksMajorityFirst, others, only } = round.spec;
     const { owners, pending } = round.quorumsIn(ring);
     let asked = pending.reduce(unionOf, others ? [...owners, ...others] : owners);
     if (only !== undefined) asked = [only];
     else if (asksMajorityFirst && pending.length === 0) {
       if (now - round.startedAt < askAllAfterMs)
-        asked = liveByLatency(owners, self, liveness).slice(0, majorityOf(owners));
+        asked = peers.order(owners, "read").slice(0, majorityOf(owners));
       else
         for (const { node, reply, sentAt } of round.votes)
-          if (reply === undefined) liveness.recordSlowRequest(node, sentAt);
+          if (reply === undefined) peers.recordSlowRequest(node, sentAt);
     }
-    const full = this.#fullOwners.askedFirstIn(now, round, ring, liveness);
+    const full = this.#fullOwners.askedFirstIn(now, round, ring, peers);
     round.asksOnlyFullOwners = full !== undefined;
     for (const node of full ?? asked) {
-      if (round.voteOf(node) !== undefined || !liveness.isLive(node)) continue;
+      if (round.voteOf(node) !== undefined || !peers.isUp(node)) continue;
       round.votes.push({ node, sentAt: now, isInFlight: true, reply: undefined, epoch: 0 });
       this.#send(node, request);
     }
   }
 
   #resendIfDue(now: Millis, round: Round, vote: Vote): void {
-    const { self, liveness, health, markers } = this.#deps;
+    const { self, peers, markers } = this.#deps;
     const { node, reply, sentAt } = vote;
-    if (now - sentAt < notReadyRetryMs || !liveness.isLive(node)) return;
-    if (reply === undefined && node !== self) health.expectReply(now, node);
+    if (now - sentAt < notReadyRetryMs || !peers.isUp(node)) return;
+    if (reply === undefined && node !== self) peers.expectReply(now, node);
     // Only a current owner needs a complete replica.
     const { owners } = round.quorumsIn(this.#deps.ring());
     const isIncomplete = reply?.status === "ok" && !reply.isComplete && owners.includes(node);

@@ -89,7 +89,7 @@ export function taskWaiter(context: NodeContext, task: KeyTask, start: () => voi
     start,
     refuse: (now, failure) => task.finish(now, failure),
     checkLate: (now) => checkLate(context, now, task.command),
-    handOver: (now) => context.health.rankOf(context.self) > 0 && task.handOver(now, false),
+    handOver: (now) => context.peers.rankOf(context.self) > 0 && task.handOver(now, false),
   };
 }
 

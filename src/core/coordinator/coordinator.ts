@@ -7,7 +7,6 @@
 
 import { unknownCaller } from "../base/caller-counts.ts";
 import { failed } from "../base/failure.ts";
-import { isDiskCause, repliesLate } from "../base/health.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
@@ -134,8 +133,8 @@ export class Coordinator {
       hedgeBudget: new HedgeBudget(tuning.hedgeOneIn),
       ...deps,
       tuning,
-      replicaGroups: new ReplicaGroups(deps.liveness),
-      backlogs: new ReplicaBacklogs(tuning, deps.health),
+      replicaGroups: new ReplicaGroups(deps.peers),
+      backlogs: new ReplicaBacklogs(tuning, deps.peers),
       table: {
         onAnswered: (request) => this.#onAnswered(request),
         remove: ({ id, size }) => {
@@ -162,9 +161,9 @@ export class Coordinator {
     const shedderFor = (needs: "disk" | "memory"): LoadShedder =>
       new LoadShedder({
         requestsMax: tuning.requestsMax,
-        baseLatencyMs: () => deps.health.baseLatencyMs(needs),
-        commitMs: () => deps.health.commitMs,
-        hasSlowSyncs: () => needs === "disk" && deps.health.hasSlowSyncs,
+        baseLatencyMs: () => deps.load.baseLatencyMs(needs),
+        commitMs: () => deps.load.commitMs,
+        hasSlowSyncs: () => needs === "disk" && deps.load.hasSlowSyncs,
         ...deps,
       });
     this.#readShedder = shedderFor("memory");
@@ -451,10 +450,10 @@ export class Coordinator {
     { key }: OwnerCommand | PutCommand,
     consistency: Consistency | undefined,
   ): boolean {
-    const { self, probes } = this.#deps;
+    const { self, peers } = this.#deps;
     const ring = this.#deps.ring();
     if (consistency !== undefined && consistency.home !== ring.dcOf(self)) return false;
-    return probes.firstOwnerOf(ring.partitionOf(key)) !== self;
+    return peers.firstOwnerOf(ring.partitionOf(key)) !== self;
   }
 
   #routeQuorumCommand(
@@ -509,8 +508,8 @@ export class Coordinator {
     answer: ResultCallback,
     origin: Origin,
   ): void {
-    const { self, probes, ring } = this.#deps;
-    const first = probes.firstOwnerOf(ring().partitionOf(command.key)) ?? self;
+    const { self, peers, ring } = this.#deps;
+    const first = peers.firstOwnerOf(ring().partitionOf(command.key)) ?? self;
     if (origin.mayForward && first !== self)
       this.#forward(now, { ...command, fastest: first }, answer, origin.caller);
     else if (!this.#reservations.affects(command)) this.#routeRequest(now, command, answer, origin);
@@ -681,9 +680,8 @@ export class Coordinator {
   #mayCoordinate({ key }: PutCommand): boolean {
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
-    const { health, probes } = this.#deps;
-    if (isDiskCause(health.causeOf(ring.self)) && probes.firstOwnerOf(partition) !== ring.self)
-      return false;
+    const { peers, load } = this.#deps;
+    if (load.hasSlowDisk && peers.firstOwnerOf(partition) !== ring.self) return false;
     const isOwner = ring.owners(partition).includes(ring.self);
     return isOwner && this.#deps.replicaState.of(partition) !== "rebuilding";
   }
@@ -693,12 +691,12 @@ export class Coordinator {
    * read knows them, and this one may not have received them yet (store/counter-history.ts).
    */
   #needsReplicaOfRead({ key, value, fastest, operation, hasExactBase }: PutCommand): boolean {
-    const { self, health } = this.#deps;
+    const { self, peers } = this.#deps;
     if (hasExactBase || !fastest || fastest === self || operation.retried) return false;
     if (value === undefined || parseDecimal(value) === undefined) return false;
     const ring = this.#deps.ring();
     const isLocalOwner = ring.localOwners(ring.partitionOf(key)).includes(fastest);
-    return isLocalOwner && !repliesLate(health, fastest, "disk");
+    return isLocalOwner && peers.isWorthWaiting(fastest, "disk");
   }
 
   backPressureWaits(node: NodeId): number {
@@ -755,7 +753,7 @@ export class Coordinator {
       request > this.#lastRequestId - startTimeHistorySize && request <= this.#lastRequestId;
     const startedAt = this.#startTimes[request % startTimeHistorySize];
     if (!isRemembered || startedAt === undefined || from === this.#deps.self) return;
-    this.#deps.liveness.recordReply(from, now, now - startedAt);
+    this.#deps.peers.recordLatency(from, now - startedAt);
   }
 }
 

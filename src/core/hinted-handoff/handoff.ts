@@ -146,7 +146,7 @@ export class HintedHandoff {
 
   constructor(deps: HintedHandoffDeps) {
     this.#deps = deps;
-    this.#receiver = new HintReceiver(deps, (node) => this.#isStalled(node));
+    this.#receiver = new HintReceiver(deps);
     // Start at a random ID, so that a reply from before a restart cannot match a new batch.
     this.#lastRequestId = deps.random.below(2 ** 30);
   }
@@ -195,13 +195,13 @@ export class HintedHandoff {
     target: HintTargetState,
     { to, sentAt, isForFallback }: HintBatch,
   ): void {
-    const { liveness, markers, ring } = this.#deps;
+    const { peers, markers, ring } = this.#deps;
     // A marker proves a loss, so it need not wait for the timeout.
     const waitMs = supports(ring().state, "markers") ? quickReplyMs : tuning.timeoutMs;
     const status = markers.poll(now, to, "bulk", sentAt + waitMs);
     // A stalled recipient still holds the batch. Only a fallback node can be replaced by another.
     const hasFailed = status === "cleared" || (status === "stalled" && isForFallback);
-    if (hasFailed) liveness.recordTimeout(to, now);
+    if (hasFailed) peers.recordTimeout(to);
     if (hasFailed || !this.#mayReceive(to)) this.#backOff(now, target);
   }
 
@@ -219,7 +219,7 @@ export class HintedHandoff {
   /** Resets the hint delivery state for a member that has become reachable or has restarted. */
   #trackLiveness(now: Millis, node: NodeId): void {
     const target = this.#getOrAddTarget(node);
-    const isLive = this.#deps.liveness.isLive(node);
+    const isLive = this.#deps.peers.isUp(node);
     const started = this.#deps.startedOf(node);
     if (isLive === target.isLive && started === target.processStartedAt) return;
     if (isLive) {
@@ -237,21 +237,17 @@ export class HintedHandoff {
 
   /** A leaving node does not wait for a stalled disk, and passes its hints to a fallback node. */
   #mayReceive(node: NodeId): boolean {
-    const { liveness, ring } = this.#deps;
-    return liveness.isLive(node) && (canStoreHints(ring()) || !this.#isStalled(node));
-  }
-
-  #isStalled(node: NodeId): boolean {
-    return this.#deps.health.causeOf(node) === "stalled-disk";
+    const { peers, ring } = this.#deps;
+    return peers.isUp(node, canStoreHints(ring()) ? undefined : "disk");
   }
 
   #mayAttemptDelivery(node: NodeId): boolean {
-    const { liveness } = this.#deps;
+    const { peers } = this.#deps;
     const ring = this.#deps.ring();
-    if (!ring.isMember(node) || liveness.isLive(node) || !canStoreHints(ring)) return true;
+    if (!ring.isMember(node) || peers.isUp(node) || !canStoreHints(ring)) return true;
     if (!isInRemoteDc(ring, node)) return false;
     const dc = ring.dcOf(node);
-    return ring.state.members.some(({ id }) => ring.dcOf(id) === dc && liveness.isLive(id));
+    return ring.state.members.some(({ id }) => ring.dcOf(id) === dc && peers.isUp(id));
   }
 
   #countHints(now: Millis): void {
@@ -371,7 +367,7 @@ export class HintedHandoff {
     const [node, target] = found ?? [];
     const sent = target?.batchInFlight;
     if (node === undefined || target === undefined || sent?.to !== from) return;
-    this.#deps.liveness.recordReply(from, now, now - sent.sentAt);
+    this.#deps.peers.recordLatency(from, now - sent.sentAt);
     target.batchInFlight = undefined;
     const failures = new Map(unmerged.map((one) => [one.index, one]));
     const delivered: Entry[] = [];

@@ -21,14 +21,12 @@ type BatchCallback = (stored: boolean, unmerged?: readonly UnmergedEntry[]) => v
 
 export class HintReceiver {
   readonly #deps: NodeContext;
-  readonly #isStalled: (node: NodeId) => boolean;
   #inboundBatchCount = 0;
   /** True while a leaving node's batch is checked or stored. Two such batches could share a key. */
   #isTakingOver = false;
 
-  constructor(deps: NodeContext, isStalled: (node: NodeId) => boolean) {
+  constructor(deps: NodeContext) {
     this.#deps = deps;
-    this.#isStalled = isStalled;
   }
 
   /**
@@ -36,16 +34,14 @@ export class HintReceiver {
    * batch from another data centre is also stored as hints for this data centre's other owners.
    */
   receive(from: NodeId, message: MessageOf<"hints">): void {
-    const { liveness, effects } = this.#deps;
+    const { peers, effects } = this.#deps;
     const { request, entries, keepFor } = message;
     const ring = this.#deps.ring();
     // Reject keys that the local node does not replicate: one of the two nodes has an old ring.
     const isValidRecipient =
       keepFor === undefined
         ? entries.every(({ key }) => ring.holds(ring.partitionOf(key)))
-        : canStoreHints(ring) &&
-          ring.isMember(keepFor) &&
-          (!liveness.isLive(keepFor) || this.#isStalled(keepFor));
+        : canStoreHints(ring) && ring.isMember(keepFor) && !peers.isUp(keepFor, "disk");
     const isBusy =
       this.#inboundBatchCount >= inboundBatchesMax || (keepFor !== undefined && this.#isTakingOver);
     const isAccepted = isValidRecipient && !isBusy;

@@ -32,13 +32,13 @@ export class ContendedKeys {
 
   /** Adds the key on every live node of this data centre. */
   announce(now: Millis, key: Key): void {
-    const { self, effects, liveness } = this.#deps;
+    const { self, effects, peers } = this.#deps;
     const ring = this.#deps.ring();
     if (!supports(ring.state, "reservations")) return;
     if ((this.#expiries.get(toMapKey(key)) ?? now) - now > contendedMs / 2) return;
     this.add(now, key);
     for (const { id } of ring.state.members)
-      if (id !== self && ring.dcOf(id) === ring.dcOf(self) && liveness.isLive(id))
+      if (id !== self && ring.dcOf(id) === ring.dcOf(self) && peers.isUp(id))
         effects.send(id, { kind: "key-contended", request: 0, key });
   }
 

@@ -91,7 +91,7 @@ export class Handovers {
   }
 
   tick(now: Millis): void {
-    const { health, markers } = this.#deps;
+    const { peers, markers } = this.#deps;
     for (const partition of this.#asking) {
       const { ask } = this.#stateOf(partition);
       if (ask === undefined) {
@@ -99,7 +99,7 @@ export class Handovers {
         continue;
       }
       for (const [node, sentAt] of ask.unanswered) {
-        health.expectReply(now, node);
+        peers.expectReply(now, node);
         if (markers.poll(now, node, "data", sentAt + pingIntervalMs) === "cleared")
           this.#send(now, node, partition, ask);
       }
@@ -109,11 +109,11 @@ export class Handovers {
 
   /** Rises when the owners may have changed, or one may have gone ahead without this node. */
   get #view(): number {
-    return this.#deps.health.contactVersion + this.#deps.ring().state.epoch;
+    return this.#deps.peers.contactVersion + this.#deps.ring().state.epoch;
   }
 
   #advance(now: Millis, partition: Partition): void {
-    const { effects, health } = this.#deps;
+    const { effects, peers } = this.#deps;
     const state = this.#stateOf(partition);
     if (state.ask === undefined) {
       if (state.askers.size > 0) {
@@ -125,7 +125,8 @@ export class Handovers {
       if (state.waiters.size === 0) return;
       state.ask = this.#ask(now, partition);
     }
-    for (const node of state.ask.unanswered.keys()) if (health.isAwaited(node)) return;
+    for (const node of state.ask.unanswered.keys())
+      if (peers.isWorthWaiting(node, "handover")) return;
     state.heldIn = state.askers.size === 0 ? state.ask.view : undefined;
     state.ask = undefined;
     const { waiters } = state;
@@ -135,7 +136,7 @@ export class Handovers {
   }
 
   #ask(now: Millis, partition: Partition): Ask {
-    const { self, liveness, formerOwnersOf } = this.#deps;
+    const { self, peers, formerOwnersOf } = this.#deps;
     const ring = this.#deps.ring();
     const ask: Ask = {
       id: ++this.#lastId,
@@ -145,7 +146,7 @@ export class Handovers {
     };
     const owners = unionOf(ring.owners(partition), ring.pendingOwners(partition) ?? []);
     for (const node of unionOf(owners, formerOwnersOf(now, partition))) {
-      if (node !== self && ring.dcOf(node) === ring.dcOf(self) && liveness.isLive(node))
+      if (node !== self && ring.dcOf(node) === ring.dcOf(self) && peers.isUp(node))
         this.#send(now, node, partition, ask);
     }
     this.#asking.add(partition);

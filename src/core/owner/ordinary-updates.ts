@@ -4,7 +4,6 @@
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { repliesLate } from "../base/health.ts";
 import type { Millis, Partition } from "../base/ids.ts";
 import type { CommandOf, Result, ResultCallback, ResultOf, UpdateCommand } from "../commands.ts";
 import { failedReadPrefix } from "../quorum/set.ts";
@@ -55,12 +54,12 @@ export class OrdinaryUpdates {
 
   /** A slow node may get no reply before the deadline, so it passes on the updates it has not written. */
   tick(now: Millis): void {
-    const { self, health, probes, handovers } = this.#deps;
-    if (!repliesLate(health, self, "memory")) return;
+    const { self, peers, handovers } = this.#deps;
+    if (peers.isWorthWaiting(self, "memory")) return;
     // Cancel the reads last, or the waiting batches would ask for another handover.
     for (const batch of [...this.#unwritten].sort((a, b) => a.tasks.length - b.tasks.length)) {
       const { queue, partition } = batch;
-      if (probes.firstOwnerOf(partition) === self || !this.#unwritten.delete(batch)) continue;
+      if (peers.firstOwnerOf(partition) === self || !this.#unwritten.delete(batch)) continue;
       batch.isCancelled = true;
       queue.tasks = [...batch.tasks, ...queue.tasks];
       handovers.cancelBatch(now, partition, batch.start);
@@ -69,9 +68,9 @@ export class OrdinaryUpdates {
   }
 
   #startBatch(queue: KeyQueue): void {
-    const { self, ring, now, probes, handovers } = this.#deps;
+    const { self, ring, now, peers, handovers } = this.#deps;
     const partition = ring().partitionOf(queue.key);
-    const isFirst = probes.firstOwnerOf(partition) === self;
+    const isFirst = peers.firstOwnerOf(partition) === self;
     if (!isFirst) handOverTasks(now(), queue);
     if (this.#queues.release(queue)) return;
     const start = (): void => this.#read(batch);

@@ -14,7 +14,6 @@ import {
   lockTimeoutProblem,
   overloaded,
 } from "../base/failure.ts";
-import { ranks } from "../base/health.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
@@ -186,9 +185,9 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   #checkTarget(now: Millis): void {
     const { probes } = this.#route;
-    const isLive = this.deps.liveness.isLive(this.#target);
+    const isLive = this.deps.peers.isUp(this.#target);
     const silentMs = isLive ? probes.watch(now, this.#target) : silentMsMax;
-    if (this.deps.health.isResponsive(this.#target) && !this.#hasHealthierOwner) return;
+    if (this.deps.peers.isWorthWaiting(this.#target, "reply") && !this.#hasHealthierOwner) return;
     if (this.#state === "probing") this.#retry(now, false);
     else if (this.#isRepeatable) this.#retry(now, true);
     else if (silentMs >= silentMsMax) this.#failWithTimeout(`from node ${this.#target}`);
@@ -196,11 +195,11 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   /** A node that is passed over returns its queued requests, but not those that have yet to reach it. */
   get #hasHealthierOwner(): boolean {
-    const { health } = this.deps;
-    const rank = health.rankOf(this.#triedNodes.at(-1)!);
-    if (rank <= ranks.recovering) return false;
+    const { peers } = this.deps;
+    const tried = this.#triedNodes.at(-1)!;
+    if (peers.rankOf(tried) === 0) return false;
     const next = this.#chooseOwner(this.#triedNodes);
-    return next !== undefined && health.rankOf(next) < rank;
+    return next !== undefined && peers.isHealthier(next, tried);
   }
 
   #retry(now: Millis, mayHaveRun: boolean): void {
@@ -214,13 +213,13 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   #tryNextOwner(now: Millis): void {
-    const { self, health } = this.deps;
+    const { self, peers } = this.deps;
     const target = this.#chooseOwner(this.#triedNodes);
     const failure = this.#lastFailure;
     this.#state = "waiting";
     if (this.deadlineAt - now < deadlineMsMin / 2) return;
     if (target !== undefined) {
-      this.#target = health.relayFor(target) ?? target;
+      this.#target = peers.routeTo(target)!;
       if (this.#sentTo.includes(this.#target)) return;
       this.#triedNodes = [...this.#triedNodes, target];
       if (target === self) this.#runLocally(now);
@@ -247,22 +246,22 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   #chooseOwner(excluded: readonly NodeId[]): NodeId | undefined {
-    const { home, probes } = this.#route;
+    const { home } = this.#route;
+    const { peers } = this.deps;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(this.command.key);
     const owners =
       home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
-    const next = probes.firstUsable(owners, excluded);
+    const ordered = peers.order(owners, "lead");
+    const next = ordered.find((node) => !excluded.includes(node));
     if (home === undefined || next === undefined || this.#refusedBy.length === 0) return next;
     // The first owner still leads for other requests, and only a claim makes it finish their writes.
     // It then runs again at once, and its claim would miss a candidate that it cannot reach.
-    const { health } = this.deps;
-    const first = probes.firstUsable(owners)!;
-    if (!this.#refusedBy.includes(first) || health.reaches(next, first)) return next;
-    const connected = owners.filter(
-      (node) => health.reaches(node, first) && health.rankOf(node) <= health.rankOf(next),
-    );
-    return probes.firstUsable(connected, [...excluded, first]) ?? next;
+    const first = ordered[0]!;
+    if (!this.#refusedBy.includes(first) || peers.reaches(next, first)) return next;
+    const isConnected = (node: NodeId): boolean =>
+      peers.reaches(node, first) && peers.rankOf(node) <= peers.rankOf(next);
+    return ordered.slice(1).find((node) => !excluded.includes(node) && isConnected(node)) ?? next;
   }
 
   #runLocally(now: Millis): void {
@@ -279,7 +278,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       this.#state = "probing";
       probes.probe(now, target, (later) => {
         if (this.isAnswered || this.#state !== "probing" || this.#target !== target) return;
-        if (probes.isUsable(target)) this.#forward(later);
+        if (this.deps.peers.routeTo(target) !== undefined) this.#forward(later);
         else this.#retry(later, false);
       });
       return;

@@ -277,12 +277,12 @@ export class UpdatePlanner {
 
   /** Whether the key may have writes that the read could not reach. */
   #mayMissWrites(key: Key, { degraded }: Found): boolean {
-    const { ring, liveness } = this.#deps;
+    const { ring, peers } = this.#deps;
     return (
       degraded ||
       ring()
         .replicas(ring().partitionOf(key))
-        .some((node) => !liveness.isLive(node))
+        .some((node) => !peers.isUp(node))
     );
   }
 

@@ -9,7 +9,6 @@
 
 import type { ClusterCode } from "../base/error-codes.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import { isDiskCause, repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { notReadyRetryMs } from "../base/timeouts.ts";
@@ -186,9 +185,9 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
 
   #checkTimeout(now: Millis, query: Query): void {
     const { deadlineMs } = this.command;
-    const { liveness, markers } = this.deps;
+    const { peers, markers } = this.deps;
     const waitedMs = now - query.sentAt;
-    const isLive = liveness.isLive(query.node);
+    const isLive = peers.isUp(query.node);
     if (query.reply !== undefined) {
       if (query.reply.isStarting && waitedMs >= notReadyRetryMs) this.#send(now, query);
     } else if (query.isUnresponsive) {
@@ -197,7 +196,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       if (isLive && markers.poll(now, query.node, "bulk", dueAt) === "cleared")
         this.#send(now, query);
     } else if (!isLive || waitedMs >= replicaTimeoutOf(this.deps, deadlineMs)) {
-      if (isLive) liveness.recordTimeout(query.node, now);
+      if (isLive) peers.recordTimeout(query.node);
       query.isUnresponsive = true;
     }
   }
@@ -214,7 +213,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       return;
     }
     const isWaiting = this.#queries.some(
-      ({ reply, node }) => (reply?.isStarting ?? true) && this.deps.liveness.isLive(node),
+      ({ reply, node }) => (reply?.isStarting ?? true) && this.deps.peers.isUp(node),
     );
     const failure = this.earlyFailure?.(replies, now - this.startedAt);
     if (failure !== undefined) this.reply(failure);
@@ -238,9 +237,9 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
 
   /** Queries owners until the replies that are expected would complete every quorum. */
   #queryMoreOwners(now: Millis, missing: number[]): void {
-    const { health, self } = this.deps;
+    const { peers, load, self } = this.deps;
     const isLate = (node: NodeId): boolean =>
-      node === self ? isDiskCause(health.causeOf(node)) : repliesLate(health, node, "disk");
+      node === self ? load.hasSlowDisk : !peers.isWorthWaiting(node, "disk");
     for (const { node, reply, isUnresponsive, partitions } of this.#queries)
       if (reply === undefined && !isUnresponsive && !isLate(node)) subtract(missing, partitions);
     for (const { node, partitions } of this.#plan.sources) {

@@ -13,7 +13,6 @@ import type { SnapshotPlan } from "../base/snapshot.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
-import { liveByLatency } from "../requests/placement.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
@@ -65,17 +64,15 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const r = isForWatch ? "majority" : (this.command.r ?? bucketR);
     const home = consistentBucketsOf(ring.state).get(this.command.bucket)?.home;
     const { quorums, owned } = ownershipIn(ring, r, home);
-    const nodes = liveByLatency([...owned.keys()], ring.self, this.deps.liveness);
+    const nodes = this.deps.peers.order([...owned.keys()], "read");
     return { sources: nodes.map((node) => ({ node, partitions: owned.get(node)! })), quorums };
   }
 
   #planSnapshot({ sources, quorums }: SnapshotPlan): PagePlan {
-    const { ring, self, liveness } = this.deps;
+    const { ring, peers } = this.deps;
     const owners = sources.map(({ node }) => node).filter((node) => ring().isMember(node));
     return {
-      sources: liveByLatency(owners, self, liveness).map(
-        (id) => sources.find(({ node }) => node === id)!,
-      ),
+      sources: peers.order(owners, "read").map((id) => sources.find(({ node }) => node === id)!),
       quorums: quorums.map((size) => ({ owners, size })),
     };
   }
@@ -139,7 +136,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
 
   #reachesCurrentOwners(): boolean {
     return this.#planCurrent().quorums.every(
-      ({ owners, size }) => owners.filter((node) => this.deps.liveness.isLive(node)).length >= size,
+      ({ owners, size }) => owners.filter((node) => this.deps.peers.isUp(node)).length >= size,
     );
   }
 

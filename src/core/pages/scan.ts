@@ -6,7 +6,6 @@ import { matchesFilter, type ScanFilter } from "../base/scan-filter.ts";
 import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
-import { liveByLatency } from "../requests/placement.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import { compareKeys, type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
@@ -35,7 +34,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
   protected plan(): PagePlan {
     const quorums = this.#quorums();
     const owners = [...new Set(quorums.flatMap((quorum) => quorum.owners))];
-    const sources = liveByLatency(owners, this.deps.self, this.deps.liveness).map((node) => ({
+    const sources = this.deps.peers.order(owners, "read").map((node) => ({
       node,
       partitions: quorums.flatMap((quorum, index) => (quorum.owners.includes(node) ? index : [])),
     }));

@@ -70,6 +70,6 @@ export class ClockSkew {
   }
 
   #isLiveMember(node: NodeId): boolean {
-    return this.#context.ring().isMember(node) && this.#context.liveness.isLive(node);
+    return this.#context.ring().isMember(node) && this.#context.peers.isUp(node);
   }
 }

@@ -6,29 +6,25 @@
  * Verdicts choose where requests go. Safety never depends on them.
  */
 
-import {
-  type HealthCause,
-  type HealthReport,
-  type HealthView,
-  rankOfCause,
-  ranks,
-} from "../base/health.ts";
+import type { HealthCause, HealthReport } from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
 import { connectMsMax, diskFullMs, unresponsiveMs } from "../base/timeouts.ts";
 import type { RejectedWrite, StoreOutcome } from "../events.ts";
 import type { Message } from "../messages.ts";
-import type { NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
-import { currentMemberIds } from "../ring/ring-state.ts";
-import { firstHoldDownMs, HoldDown } from "./hold-down.ts";
+import type { LoadView, NodeContext } from "../node-context.ts";
+import { isDiskCause, rankOfCause, ranks } from "./causes.ts";
+import { firstHoldDownMs } from "./hold-down.ts";
 import { LinkCongestion, type LinkCongestionDeps, sampleMs } from "./link-congestion.ts";
+import type { Liveness } from "./liveness.ts";
 import { LocalDelays } from "./local-delays.ts";
-import { isWorking, PeerHealth } from "./peer-health.ts";
+import { isWorking, type Peer } from "./peer.ts";
+import type { PeerTable } from "./peer-table.ts";
+import { rankOf } from "./questions.ts";
 import { SendDelay } from "./send-delay.ts";
 
-export interface HealthDeps
-  extends LinkCongestionDeps,
-    Pick<NodeContext, "self" | "liveness" | "loop"> {
+export interface HealthDeps extends LinkCongestionDeps, Pick<NodeContext, "self" | "loop"> {
+  readonly table: PeerTable;
+  readonly liveness: Pick<Liveness, "version">;
   /** True while the node waits for the hints from before its start. */
   isCatchingUp(): boolean;
   /** Called when a verdict or the contact with a peer has changed. */
@@ -36,10 +32,6 @@ export interface HealthDeps
 }
 
 const tuning = {
-  /** A node compares itself with this many of its data centre's nodes. */
-  neighbours: 4,
-  /** A node that is passed over has this long to finish its writes. Then calls stop waiting for it. */
-  handoverMs: 3_000,
   /** A gap of this length between two events is an outage, if a peer has noticed it. */
   pauseMs: 2_000,
   /** Damage that outlasts this time has not been quarantined, as on a full disk. */
@@ -48,18 +40,21 @@ const tuning = {
   damageMs: 10_000,
 } as const;
 
-export class Health implements HealthView {
+/** The verdicts and measurements for operators. */
+export type HealthView = Pick<
+  Health,
+  "causeOf" | "relayFor" | "roundTripMs" | "sendDelayMs" | "congestedPeers" | "unreachablePeers"
+>;
+
+export class Health implements LoadView {
   readonly delays: LocalDelays;
   contactVersion = 0;
   readonly #deps: HealthDeps;
-  readonly #peers = new Map<NodeId, PeerHealth>();
-  /** The peers that owe a reply. */
-  readonly #due = new Set<PeerHealth>();
-  readonly #holdDown = new HoldDown();
+  readonly #table: PeerTable;
+  readonly #own: Peer;
+  readonly #peers: ReadonlyMap<NodeId, Peer>;
   readonly #links: LinkCongestion;
-  #neighbours: readonly PeerHealth[] = [];
-  #missing: readonly NodeId[] = [];
-  #isShared = false;
+  #livenessVersion = 0;
   #isOutdated = false;
   #now: Millis = 0;
   #resumedAt: Millis = Number.NEGATIVE_INFINITY;
@@ -68,8 +63,6 @@ export class Health implements HealthView {
   #roundTripMs: Millis = 0;
   #peerDiskMs: Millis = 0;
   #sequence = 0;
-  #cause: HealthCause | undefined;
-  #rankChangedAt: Millis = Number.NEGATIVE_INFINITY;
   /** The hold-down that peers have asked for, or that damage or a pause has caused. */
   #heldUntil: Millis = 0;
   #flappingUntil: Millis = 0;
@@ -79,8 +72,19 @@ export class Health implements HealthView {
 
   constructor(deps: HealthDeps) {
     this.#deps = deps;
+    this.#table = deps.table;
+    this.#own = deps.table.own;
+    this.#peers = deps.table.members;
     this.delays = new LocalDelays(deps.loop);
     this.#links = new LinkCongestion(deps, this.#peers);
+  }
+
+  get hasSlowDisk(): boolean {
+    return isDiskCause(this.#own.cause);
+  }
+
+  get hasStalledDisk(): boolean {
+    return this.#own.cause === "stalled-disk";
   }
 
   get overloadMs(): Millis {
@@ -107,109 +111,43 @@ export class Health implements HealthView {
     );
   }
 
+  /** Undefined for a healthy node. */
   causeOf(node: NodeId): HealthCause | undefined {
-    return node === this.#deps.self ? this.#cause : this.#peers.get(node)?.cause;
+    return this.#table.of(node).cause;
   }
 
-  rankOf(node: NodeId): number {
-    return this.#isShared ? rankOfCause(this.causeOf(node)) : 0;
-  }
-
-  isResponsive(node: NodeId): boolean {
-    return node === this.#deps.self || this.#peers.get(node)?.hasContact === true;
-  }
-
-  isAwaited(node: NodeId): boolean {
-    if (!this.isResponsive(node)) return false;
-    const rank = this.rankOf(node);
-    if (rank === 0) return true;
-    const peer = this.#peers.get(node);
-    const since = peer?.passedOverAt ?? this.#rankChangedAt;
-    if (this.#now - since < tuning.handoverMs) return true;
-    return peer === undefined ? !this.#isPassedOver(node) : rank <= this.rankOf(this.#deps.self);
-  }
-
+  /** Returns a peer that reaches the node, if this one does not. */
   relayFor(node: NodeId): NodeId | undefined {
     return this.#peers.get(node)?.relay;
   }
 
-  isRelay(from: NodeId, to: NodeId): boolean {
-    const peer = this.#peers.get(from);
-    return peer !== undefined && this.#reachedFor(peer).some(({ node }) => node === to);
-  }
-
-  reaches(from: NodeId, to: NodeId): boolean {
-    const missingAt = (node: NodeId): readonly NodeId[] | undefined => {
-      if (node === this.#deps.self) return this.#missing;
-      return this.isResponsive(node) ? this.#peers.get(node)?.report?.missing : undefined;
-    };
-    // A link that is cut in one direction is missed at both ends.
-    return !(missingAt(from)?.includes(to) ?? missingAt(to)?.includes(from));
-  }
-
+  /** The round trip of the latest ping. */
   roundTripMs(node: NodeId): Millis | undefined {
     return this.#peers.get(node)?.roundTripMs;
   }
 
+  /** How long requests queue on the way to a peer in this data centre. */
   sendDelayMs(node: NodeId): Millis {
     return this.#peers.get(node)?.sendDelay.ms ?? 0;
   }
 
+  /** The peers to which requests have queued for several seconds. */
   congestedPeers(): readonly NodeId[] {
     return [...this.#peers.values()]
       .filter((peer) => peer.sendDelay.isCongested)
       .map(({ id }) => id);
   }
 
+  /** The peers that this node reaches only through a relay. */
   unreachablePeers(): readonly NodeId[] {
-    return this.#missing.filter((node) => this.relayFor(node) !== undefined);
+    return this.#table.missing.filter((node) => this.relayFor(node) !== undefined);
   }
 
-  /** The nodes that clients should avoid, because their data centre has a healthier one. Best first. */
-  passedOverNodes(): readonly NodeId[] {
-    return [this.#deps.self, ...this.#peers.keys()]
-      .filter((node) => this.#isPassedOver(node))
-      .sort((a, b) => this.rankOf(a) - this.rankOf(b));
-  }
-
-  /** The peers to ping each second: the neighbours, and those whose reports this node depends on. */
-  watchedPeers(): readonly NodeId[] {
-    const watched = this.#neighbours.map(({ id }) => id);
-    for (const { id, cause, relay, report } of this.#peers.values()) {
-      if (cause !== undefined || report?.isCongested) watched.push(id);
-      if (relay !== undefined) watched.push(relay);
-    }
-    return watched;
-  }
-
-  expectReply(now: Millis, node: NodeId): Millis {
-    const peer = this.#peers.get(node);
-    if (peer === undefined) return 0;
-    peer.awaitedAt = now;
-    this.onPingSent(node);
-    return peer.isOneWay ? unresponsiveMs + now - peer.contactChangedAt : peer.silence.silentMs;
-  }
-
-  onPingSent(node: NodeId): void {
-    const peer = this.#peers.get(node);
-    if (peer === undefined || peer.isReplyDue) return;
-    peer.isReplyDue = true;
-    peer.silence.check(this.#deps.loop.listeningMs(this.#now));
-    this.#due.add(peer);
-  }
-
-  onPong(now: Millis, node: NodeId, sentAt: Millis): void {
-    const peer = this.#peers.get(node);
-    if (peer?.hasContact && sentAt >= peer.contactChangedAt) peer.roundTripMs = now - sentAt;
-  }
-
-  /** Call for every message of a peer. Returns false if the peer does not get this node's messages. */
-  onMessage(now: Millis, from: NodeId, message: Message): boolean {
-    const peer = this.#peers.get(from);
-    // Without reports, only a pong shows that the link works in both directions.
-    if (peer === undefined || (!this.#isShared && message.kind !== "pong")) return true;
+  /** Call for each message that ends a member's silence. */
+  onMessage(now: Millis, peer: Peer, message: Message): void {
+    const from = peer.id;
     this.#isOutdated ||= peer.isMissing;
-    peer.onMessage(now);
+    peer.endSilence();
     if (message.kind === "ping" || message.kind === "pong") {
       if (message.health !== undefined) this.#onReport(now, peer, message.health);
     } else if (message.kind === "probe") {
@@ -218,7 +156,6 @@ export class Health implements HealthView {
       peer.probeClock = message.clock ?? 0;
       this.#deps.effects.send(from, { kind: "pong", sequence: 0, health: this.reportFor(from) });
     }
-    return !peer.isOneWay;
   }
 
   onWriteStarted(ticket: Ticket): void {
@@ -252,32 +189,7 @@ export class Health implements HealthView {
     this.#heldUntil = Math.max(this.#heldUntil, until);
   }
 
-  onLinkChanged(node: NodeId, isUp: boolean): void {
-    const peer = this.#peers.get(node);
-    peer?.onLinkChanged();
-    if (peer !== undefined && isUp) this.#ping(peer);
-  }
-
-  /** Call at the start, too. */
   onRingChanged(): void {
-    const { self, ring } = this.#deps;
-    const ids = currentMemberIds(ring().state).filter((id) => id !== self);
-    for (const id of this.#peers.keys()) if (!ring().isMember(id)) this.#peers.delete(id);
-    for (const id of ids) {
-      if (this.#peers.has(id)) continue;
-      const peer: PeerHealth = new PeerHealth(id, () => {
-        // Gossip pings a suspect once a second.
-        if (this.#deps.liveness.isLive(id)) this.#ping(peer);
-      });
-      this.#peers.set(id, peer);
-    }
-    const local = [...this.#peers.values()].filter(({ id }) => this.#isLocal(id));
-    const successors = [
-      ...local.filter(({ id }) => id > self),
-      ...local.filter(({ id }) => id < self),
-    ];
-    this.#neighbours = successors.slice(0, tuning.neighbours);
-    this.#isShared = supports(ring().state, "nodeHealth");
     this.#isOutdated = true;
   }
 
@@ -294,12 +206,14 @@ export class Health implements HealthView {
     this.delays.tick(now, cpuMs);
     this.#isOutdated ||= this.delays.cause !== cause;
     // One ping a second can miss every short outage of a node that gets no requests during its hold-down.
-    for (const { id, cause } of this.#neighbours)
-      if (cause === "recovering" || cause === "flapping") this.onPingSent(id);
-    for (const peer of this.#due) {
-      if (!peer.isReplyDue || !this.#peers.has(peer.id)) this.#due.delete(peer);
+    for (const peer of this.#table.neighbours)
+      if ((peer.cause === "recovering" || peer.cause === "flapping") && this.#isLocal(peer.id))
+        this.#table.expectReply(peer);
+    const { due } = this.#table;
+    for (const peer of due) {
+      if (!peer.isReplyDue) due.delete(peer);
       else {
-        peer.silence.check(this.#deps.loop.listeningMs(now));
+        peer.silence.check(this.#table.listeningMs);
         this.#isOutdated ||= peer.hasContact && peer.isMissing;
       }
     }
@@ -308,33 +222,36 @@ export class Health implements HealthView {
   }
 
   /** Derives the verdicts again if their inputs have changed, and tells the peers what is new. */
-  update(hasLivenessChanged: boolean): void {
-    if (!this.#isOutdated && !hasLivenessChanged) return;
+  update(): void {
+    const { version } = this.#deps.liveness;
+    if (!this.#isOutdated && version === this.#livenessVersion) return;
+    this.#livenessVersion = version;
     this.#isOutdated = false;
     const peers = [...this.#peers.values()];
     let hasChanged = false;
     for (const peer of peers) if (this.#updateContact(peer)) hasChanged = true;
-    this.#missing = peers.filter(({ isMissing }) => isMissing).map(({ id }) => id);
+    this.#table.missing = peers.filter(({ isMissing }) => isMissing).map(({ id }) => id);
     for (const peer of peers) if (this.#judgePeer(peer, peers)) hasChanged = true;
     if (this.#judgeSelf()) hasChanged = true;
-    if (this.#isShared)
+    for (const peer of [this.#own, ...peers]) peer.isPassedOver = this.#isPassedOver(peer);
+    if (this.#table.isShared)
       for (const peer of peers)
-        if (peer.hasContact && peer.announced !== this.#newsFor(peer)) this.#ping(peer);
+        if (peer.hasContact && peer.announced !== this.#newsFor(peer)) this.ping(peer);
     if (hasChanged) this.#deps.onChange();
   }
 
   /** Returns the report for a ping or pong that is about to be sent. */
   reportFor(node: NodeId): HealthReport | undefined {
     const peer = this.#peers.get(node);
-    if (peer === undefined || !this.#isShared) return undefined;
+    if (peer === undefined || !this.#table.isShared) return undefined;
     peer.announced = this.#newsFor(peer);
     return {
       started: this.#deps.started,
       sequence: ++this.#sequence,
-      cause: this.#cause,
+      cause: this.#own.cause,
       latencyMs: this.delays.totalLatency.reported,
       diskMs: this.delays.disk.reported,
-      missing: this.#missing,
+      missing: this.#table.missing,
       reached: this.#reachedFor(peer),
       isSilent: peer.silence.isUnresponsive,
       contactLosses: peer.contactLosses,
@@ -346,26 +263,25 @@ export class Health implements HealthView {
   }
 
   /** Only neighbours learn of a missing peer at once, so that a failure costs each node a few pings. */
-  #newsFor(peer: PeerHealth): string {
-    const missing = this.#neighbours.includes(peer) ? this.#missing : [];
+  #newsFor(peer: Peer): string {
+    const missing = this.#neighbours.includes(peer) ? this.#table.missing : [];
     const reached = this.#reachedFor(peer);
     const losses = peer.contactLosses;
     const congested = Number(this.#links.isCongested(peer));
-    if (this.#cause === undefined && missing.length + reached.length + losses + congested === 0)
+    if (this.#own.cause === undefined && missing.length + reached.length + losses + congested === 0)
       return "";
-    return JSON.stringify([this.#cause, missing, reached, losses, congested]);
+    return JSON.stringify([this.#own.cause, missing, reached, losses, congested]);
   }
 
-  /** A message from before the peer's report does not show that the missing node still runs. */
-  #reachedFor({ missingSince }: PeerHealth): HealthReport["reached"] {
-    if (missingSince.size === 0) return [];
-    return [...missingSince].flatMap(([node, since]) => {
-      const peer = this.#peers.get(node);
-      return peer && !peer.isMissing && peer.heardAt > since ? { node, cause: peer.cause } : [];
+  #reachedFor(peer: Peer): HealthReport["reached"] {
+    if (peer.missingSince.size === 0) return [];
+    return [...peer.missingSince.keys()].flatMap((node) => {
+      const other = this.#peers.get(node);
+      return other && peer.needsRelayTo(other) ? { node, cause: other.cause } : [];
     });
   }
 
-  #onReport(now: Millis, peer: PeerHealth, report: HealthReport): void {
+  #onReport(now: Millis, peer: Peer, report: HealthReport): void {
     const previous = peer.report;
     if (!peer.accept(now, report)) return;
     if (report.contactLosses !== (previous?.contactLosses ?? 0)) this.contactVersion += 1;
@@ -378,22 +294,22 @@ export class Health implements HealthView {
     }
     for (const node of report.missing) {
       const missing = this.#peers.get(node);
-      if (missing?.hasContact && !previous?.missing.includes(node)) this.#ping(missing);
+      if (missing?.hasContact && !previous?.missing.includes(node)) this.ping(missing);
     }
     // The pong of a peer that another node misses makes this node a relay.
-    const isMissed = (other: PeerHealth): boolean => other.missingSince.has(peer.id);
+    const isMissed = (other: Peer): boolean => other.missingSince.has(peer.id);
     this.#isOutdated ||=
       !isQuiet(report) || !isQuiet(previous ?? report) || [...this.#peers.values()].some(isMissed);
   }
 
-  #ping({ id }: PeerHealth): void {
-    this.onPingSent(id);
+  ping(peer: Peer): void {
+    const { id } = peer;
+    this.#table.expectReply(peer);
     this.#deps.effects.send(id, { kind: "ping", sequence: 0, health: this.reportFor(id) });
   }
 
-  #updateContact(peer: PeerHealth): boolean {
-    const hasContact =
-      this.#deps.liveness.isLive(peer.id) && !peer.silence.isUnresponsive && !peer.isOneWay;
+  #updateContact(peer: Peer): boolean {
+    const hasContact = peer.isUp && !peer.silence.isUnresponsive && !peer.isOneWay;
     if (hasContact === peer.hasContact) return false;
     peer.hasContact = hasContact;
     peer.contactChangedAt = this.#now;
@@ -406,10 +322,10 @@ export class Health implements HealthView {
     return true;
   }
 
-  #judgePeer(peer: PeerHealth, all: readonly PeerHealth[]): boolean {
+  #judgePeer(peer: Peer, all: readonly Peer[]): boolean {
     const { id, holdDown } = peer;
     const witnesses = peer.hasContact ? [] : all.filter(({ isMissing }) => !isMissing);
-    const entryOf = (one?: PeerHealth) => one?.report?.reached.find(({ node }) => node === id);
+    const entryOf = (one?: Peer) => one?.report?.reached.find(({ node }) => node === id);
     const [relay] = witnesses
       .filter(entryOf)
       .sort((a, b) => this.#distanceOf(a) - this.#distanceOf(b));
@@ -425,7 +341,7 @@ export class Health implements HealthView {
       if (witnesses.some(({ missingSince }) => missingSince.has(id))) holdDown.onFailure(this.#now);
     }
     if (cause === peer.cause) return false;
-    if (rankOfCause(peer.cause) <= rankOfCause(this.#cause)) peer.passedOverAt = this.#now;
+    if (rankOfCause(peer.cause) <= rankOfCause(this.#own.cause)) peer.passedOverAt = this.#now;
     peer.cause = cause;
     this.#deps.effects.notice({ kind: "health", node: id, cause });
     return true;
@@ -435,7 +351,7 @@ export class Health implements HealthView {
    * Orders relays: healthy ones first, and of those the local ones. A leaving node ranks just before
    * the slow ones, because its replies are ignored from the moment that it has left.
    */
-  #distanceOf({ id, cause }: PeerHealth): number {
+  #distanceOf({ id, cause }: Peer): number {
     const { members } = this.#deps.ring().state;
     const isLeaving = members.some((member) => member.id === id && member.state === "leaving");
     const rank = Math.max(rankOfCause(cause), isLeaving ? ranks.recovering : 0);
@@ -445,26 +361,26 @@ export class Health implements HealthView {
   #judgeSelf(): boolean {
     const hasSlowLink = !this.delays.isBusy && this.#links.isOwnLinkSlow;
     const fault = this.delays.cause ?? (hasSlowLink ? "slow-link" : undefined);
-    if (fault === undefined) this.#holdDown.onRecovery(this.#now);
-    else this.#holdDown.onFailure(this.#now);
+    if (fault === undefined) this.#own.holdDown.onRecovery(this.#now);
+    else this.#own.holdDown.onFailure(this.#now);
     const cause = fault ?? this.#causeWithoutFault(this.#now);
-    if (cause === this.#cause) return false;
-    if (rankOfCause(cause) !== rankOfCause(this.#cause)) {
-      this.#rankChangedAt = this.#now;
+    if (cause === this.#own.cause) return false;
+    if (rankOfCause(cause) !== rankOfCause(this.#own.cause)) {
+      this.#own.passedOverAt = this.#now;
       for (const peer of this.#peers.values())
-        if (rankOfCause(peer.cause) <= rankOfCause(this.#cause)) peer.passedOverAt = this.#now;
+        if (rankOfCause(peer.cause) <= rankOfCause(this.#own.cause)) peer.passedOverAt = this.#now;
       this.contactVersion += 1;
     }
-    this.#cause = cause;
+    this.#own.cause = cause;
     this.#deps.effects.notice({ kind: "health", node: this.#deps.self, cause });
     return true;
   }
 
   #causeWithoutFault(now: Millis): HealthCause | undefined {
     const relayed = this.unreachablePeers().map((node) => this.#peers.get(node)!);
-    const isCutOff = (peer: PeerHealth): boolean => now - peer.relayedSince >= connectMsMax;
+    const isCutOff = (peer: Peer): boolean => now - peer.relayedSince >= connectMsMax;
     // After a partition, a node that finds a relay has stale data, and cannot read the other owners.
-    const isLost = ({ contactLosses, hasContact, contactChangedAt }: PeerHealth): boolean =>
+    const isLost = ({ contactLosses, hasContact, contactChangedAt }: Peer): boolean =>
       contactLosses > 0 && !hasContact && now - contactChangedAt >= connectMsMax;
     if (relayed.filter((one) => this.#isLocal(one.id) && (isCutOff(one) || isLost(one))).length > 1)
       return "poorly-connected";
@@ -473,7 +389,7 @@ export class Health implements HealthView {
       this.#isLocal(node) && this.causeOf(node) !== "stalled-disk";
     if (now < this.#fullUntil && this.unreachablePeers().some(isNeeded)) return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
-    if (now < this.#heldUntil || this.#holdDown.remainingMs(now) > 0) return "recovering";
+    if (now < this.#heldUntil || this.#own.holdDown.remainingMs(now) > 0) return "recovering";
     // Its own replica cannot prove that a key is absent yet, so its updates need every other owner.
     if (this.#deps.isCatchingUp() && this.unreachablePeers().some(isNeeded)) return "recovering";
     return relayed.some(isCutOff) ? "partly-connected" : undefined;
@@ -492,16 +408,21 @@ export class Health implements HealthView {
       const bytes = new Uint8Array(1);
       this.#deps.effects.store({ kind: "save-meta", name: "disk-probe", bytes }, () => {});
     }
-    if (this.#isShared) this.#links.sample(now, near);
+    if (this.#table.isShared) this.#links.sample(now, near);
   }
 
-  #isPassedOver(node: NodeId): boolean {
-    const rank = this.rankOf(node);
+  #isPassedOver(peer: Peer): boolean {
+    const rank = rankOf(this.#table, peer);
     if (rank === 0) return false;
     const ring = this.#deps.ring();
-    const isBetter = (other: NodeId): boolean =>
-      this.rankOf(other) < rank && ring.dcOf(other) === ring.dcOf(node);
-    return [ring.self, ...this.#peers.keys()].some(isBetter);
+    const isBetter = (other: Peer): boolean =>
+      rankOf(this.#table, other) < rank && ring.dcOf(other.id) === ring.dcOf(peer.id);
+    return [this.#own, ...this.#peers.values()].some(isBetter);
+  }
+
+  /** A node compares itself only with the neighbours in its data centre. */
+  get #neighbours(): readonly Peer[] {
+    return this.#table.neighbours.filter(({ id }) => this.#isLocal(id));
   }
 
   #isLocal(node: NodeId): boolean {

@@ -135,9 +135,8 @@ export class Incarnations {
   }
 
   #queryPeers(): void {
-    const { self, started, effects, liveness } = this.#deps;
-    const isDue = (id: NodeId) =>
-      id !== self && !this.#answeredPeers.has(id) && liveness.isLive(id);
+    const { self, started, effects, peers } = this.#deps;
+    const isDue = (id: NodeId) => id !== self && !this.#answeredPeers.has(id) && peers.isUp(id);
     for (const id of currentMemberIds(this.#deps.ring().state)
       .filter(isDue)
       .slice(0, rollbackQueriesMax)) {

@@ -2,7 +2,7 @@
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
-import { isWorking, type PeerHealth } from "./peer-health.ts";
+import { isWorking, type Peer } from "./peer.ts";
 
 export interface LinkCongestionDeps extends Pick<NodeContext, "started" | "effects" | "ring"> {
   /** True if the node has recently served a client, also as a replica. */
@@ -13,17 +13,17 @@ export const sampleMs = 1_000;
 
 export class LinkCongestion {
   readonly #deps: LinkCongestionDeps;
-  readonly #peers: ReadonlyMap<NodeId, PeerHealth>;
+  readonly #peers: ReadonlyMap<NodeId, Peer>;
   #sendsSlowly = false;
   #hasFreeLink = false;
 
-  constructor(deps: LinkCongestionDeps, peers: ReadonlyMap<NodeId, PeerHealth>) {
+  constructor(deps: LinkCongestionDeps, peers: ReadonlyMap<NodeId, Peer>) {
     this.#deps = deps;
     this.#peers = peers;
   }
 
   /** `near` are the neighbours that this node has contact with. */
-  sample(now: Millis, near: readonly PeerHealth[]): void {
+  sample(now: Millis, near: readonly Peer[]): void {
     const { effects, started, isServing } = this.#deps;
     const ring = this.#deps.ring();
     const clock = Math.floor(now);
@@ -46,13 +46,13 @@ export class LinkCongestion {
 
   /** True if the fault is at this node's end. */
   get isOwnLinkSlow(): boolean {
-    const reports = (peer: PeerHealth): boolean =>
+    const reports = (peer: Peer): boolean =>
       peer.report?.isCongested === true && peer.hasContact && isWorking(peer);
     return this.#sendsSlowly || [...this.#peers.values()].some(reports);
   }
 
   /** True if the fault is at the peer's end. */
-  isCongested({ sendDelay }: PeerHealth): boolean {
+  isCongested({ sendDelay }: Peer): boolean {
     return sendDelay.isCongested && this.#hasFreeLink;
   }
 }

@@ -3,10 +3,10 @@
  * so that an orchestrator does not stop the next node while peers still treat this one as down.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { PeerView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 import type { Gossip } from "./gossip.ts";
-import type { Liveness } from "./liveness.ts";
 
 /**
  * Limits the wait, so that a one-way network fault cannot keep the node unready. The limit exceeds
@@ -16,13 +16,13 @@ import type { Liveness } from "./liveness.ts";
 const waitMsMax = 120_000;
 
 export class StartupContact {
-  readonly #liveness: Liveness;
+  readonly #peers: PeerView;
   readonly #gossip: Gossip;
   #deadline: Millis | undefined;
   isDone = false;
 
-  constructor(liveness: Liveness, gossip: Gossip) {
-    this.#liveness = liveness;
+  constructor(peers: PeerView, gossip: Gossip) {
+    this.#peers = peers;
     this.#gossip = gossip;
   }
 
@@ -40,8 +40,8 @@ export class StartupContact {
   #isAwaited(peer: NodeId, self: NodeId): boolean {
     // A silent peer that accepts this node's connections is running. It replies on connections of
     // its own, which it may not have opened yet.
-    if (!this.#liveness.isLive(peer)) return this.#liveness.isLinkUp(peer);
+    if (!this.#peers.isUp(peer)) return this.#peers.isLinkUp(peer);
     const suspects = this.#gossip.heartbeatOf(peer)?.suspects;
-    return !this.#liveness.isConnected(peer) || suspects === undefined || suspects.includes(self);
+    return !this.#peers.isConnected(peer) || suspects === undefined || suspects.includes(self);
   }
 }

@@ -4,7 +4,6 @@
  * numbered and never resent: a node that misses one disconnects its subscribers.
  */
 
-import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { PubSubAnswer, PubSubCall, PubSubMessage } from "../base/pubsub-messages.ts";
 import { connectMsMax, controlRetryMs, pauseMsMin } from "../base/timeouts.ts";
@@ -17,7 +16,6 @@ import type { Subscriptions } from "./subscriptions.ts";
 export interface PubSubDeps extends NodeContext {
   scheduleFlush(): void;
   isRetiring(): boolean;
-  readonly links: { isConnected(peer: NodeId): boolean; isLinkUp(peer: NodeId): boolean };
 }
 
 /** Messages could be lost while the peers have yet to connect, and once they may ignore a leaving node. */
@@ -118,15 +116,15 @@ export class PubSub {
   }
 
   tick(now: Millis): void {
-    const { health, liveness, ring } = this.#deps;
+    const { peers, ring } = this.#deps;
     const { tickGapMs } = this.#deps.loop;
     const pausedMs = tickGapMs > pauseMsMin ? tickGapMs - countedPauseMs : 0;
     for (const [request, pending] of this.#pending) {
       pending.deadlineAt = Math.min(pending.deadlineAt + pausedMs, now + replyTimeoutMs);
       const { awaited, deadlineAt } = pending;
       for (const peer of awaited) {
-        if (now >= deadlineAt || !health.isResponsive(peer)) awaited.delete(peer);
-        else health.expectReply(now, peer);
+        if (now >= deadlineAt || !peers.isWorthWaiting(peer, "reply")) awaited.delete(peer);
+        else peers.expectReply(now, peer);
       }
       this.#settle(request, pending);
     }
@@ -141,7 +139,7 @@ export class PubSub {
     if (this.#lastRequest === 0 || selfState === "left") return;
     // Without an announcement, a peer would notice a lost batch only at the next one.
     const isBehind = (peer: NodeId): boolean => this.#sequence > 0 && !this.#currentPeers.has(peer);
-    const behind = this.#peers().filter((peer) => liveness.isLive(peer) && isBehind(peer));
+    const behind = this.#others().filter((peer) => peers.isUp(peer) && isBehind(peer));
     if (behind.length === 0 || now - this.#publishedAt < controlRetryMs) return;
     const announcement = this.#newBatch(now, { kind: "publish", publications: [] });
     for (const peer of behind) this.#deps.effects.send(peer, announcement);
@@ -149,9 +147,9 @@ export class PubSub {
 
   /** True if each peer is connected in both directions, or is down. */
   #hasPeerContact(): boolean {
-    const { liveness, links } = this.#deps;
-    const isDown = (peer: NodeId): boolean => !liveness.isLive(peer) && !links.isLinkUp(peer);
-    return this.#peers().every((peer) => links.isConnected(peer) || isDown(peer));
+    const { peers } = this.#deps;
+    const isDown = (peer: NodeId): boolean => !peers.isUp(peer) && !peers.isLinkUp(peer);
+    return this.#others().every((peer) => peers.isConnected(peer) || isDown(peer));
   }
 
   /** Includes idle publishers, because some clients fail a command that a close interrupts. */
@@ -189,11 +187,11 @@ export class PubSub {
 
   /** Also sends to suspected peers, so that a node that was only paused misses nothing. */
   #broadcast(now: Millis, message: Request, done: Done): void {
-    const { effects, health, self } = this.#deps;
-    const peers = this.#peers();
-    for (const peer of peers) effects.send(peer, message);
+    const { effects, peers, self } = this.#deps;
+    const others = this.#others();
+    for (const peer of others) effects.send(peer, message);
     const answers = [this.#serve(now, self, message)!];
-    const awaited = new Set(peers.filter((peer) => health.isResponsive(peer)));
+    const awaited = new Set(others.filter((peer) => peers.isWorthWaiting(peer, "reply")));
     const pending = { deadlineAt: now + replyTimeoutMs, awaited, answers, done };
     this.#pending.set(message.request, pending);
     this.#settle(message.request, pending);
@@ -207,12 +205,12 @@ export class PubSub {
   #settle(request: number, pending: PendingBroadcast): void {
     const { awaited, answers, done } = pending;
     if (awaited.size === 0) this.#pending.delete(request);
-    for (const peer of awaited) if (!repliesLate(this.#deps.health, peer, "memory")) return;
+    for (const peer of awaited) if (this.#deps.peers.isWorthWaiting(peer, "memory")) return;
     pending.done = undefined;
     done?.([...answers]);
   }
 
-  #peers(): NodeId[] {
+  #others(): NodeId[] {
     const { ring, self } = this.#deps;
     const members = ring().state.members.filter(({ id, state }) => id !== self && state !== "left");
     return members.map(({ id }) => id);

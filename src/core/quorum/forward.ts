@@ -65,9 +65,9 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
   onTimer(now: Millis): Millis {
     const target = this.#triedNodes.at(-1);
-    const { liveness } = this.deps;
+    const { peers } = this.deps;
     const { deadlineMs } = this.command;
-    const isDead = target !== undefined && !liveness.isLive(target);
+    const isDead = target !== undefined && !peers.isUp(target);
     const timeoutMs = forwardTimeoutOf(this.deps, deadlineMs);
     if (this.deps.loop.hasExpired(now, this.startedAt + deadlineMs))
       this.#failWithTimeout(deadlineMs);
@@ -75,7 +75,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
       target !== undefined &&
       (isDead || this.deps.loop.hasExpired(now, this.#sentAt + timeoutMs))
     ) {
-      if (!isDead) liveness.recordTimeout(target, now);
+      if (!isDead) peers.recordTimeout(target);
       this.#trace?.add(now, target, isDead ? "is down" : "timed out");
       this.#mayBeApplied = true;
       this.#lastFailure = undefined;
@@ -113,11 +113,11 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
   /** Picks an untried owner: the client's preferred node, or else the lowest-latency node. */
   #chooseOwner(): NodeId | undefined {
-    const { liveness, self } = this.deps;
+    const { peers, self } = this.deps;
     const { key, fastest } = this.command;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
-    const { nodes } = readCandidatesOf({ ring, partition, liveness, strict: true });
+    const { nodes } = readCandidatesOf({ ring, partition, peers, strict: true });
     const untried = nodes.filter((node) => node !== self && !this.#triedNodes.includes(node));
     if (fastest !== undefined && untried.includes(fastest)) return fastest;
     return untried[0];
@@ -146,7 +146,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
   /** Full owners count as down, unless they form a read quorum: scans and `clear` would miss the write. */
   #fallbacksOfFullOwners(): readonly NodeId[] {
-    const { liveness } = this.deps;
+    const { peers } = this.deps;
     const defaults = requestDefaultsOf(this.deps, this.command.key.bucket);
     const { key, strict, w = defaults.w } = this.command;
     const ring = this.deps.ring();
@@ -155,9 +155,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
     const isFull = (node: NodeId): boolean => this.#fullNodes.includes(node);
     if (strict || owners.filter(isFull).length >= Math.min(owners.length, defaults.r)) return [];
     // Reads query no other fallback nodes.
-    const fallbacks = liveFallbacksOf({ ring, partition, liveness }).filter(
-      (node) => !isFull(node),
-    );
+    const fallbacks = liveFallbacksOf({ ring, partition, peers }).filter((node) => !isFull(node));
     // With fewer, the write would fail too, and its outcome would be unknown.
     return fallbacks.length >= w ? fallbacks : [];
   }

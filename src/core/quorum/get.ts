@@ -12,7 +12,6 @@
 
 import type { ClusterCode } from "../base/error-codes.ts";
 import { failed } from "../base/failure.ts";
-import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { notReadyRetryMs, peerTimeoutMs } from "../base/timeouts.ts";
@@ -27,7 +26,6 @@ import {
 } from "../requests/pending-request.ts";
 import {
   hasSameQuorums,
-  liveByLatency,
   liveFallbacksOf,
   type ReadCandidates,
   readCandidatesOf,
@@ -46,20 +44,25 @@ import { isEmpty, type Versions } from "../versions/versions.ts";
 import { withWatermark } from "../versions/watermark-context.ts";
 import {
   countReplies,
-  countStrictVotes,
   countVotes,
   emptyDigest,
   isDegradedRead,
   isDigestResolved,
+  isInFlight,
   lacksReplica,
   mergedDigestOf,
   mergeReplies,
   needsReadRepair,
   type ReplicaRead,
-  type VoteCount,
-  voteOf,
   watermarkOf,
 } from "./read-replies.ts";
+import {
+  countQuorumVotes,
+  hasFullDiskReply,
+  lastReadStep,
+  nextReadStep,
+  type ReadQuorum,
+} from "./read-step.ts";
 
 type GetCommand = CommandOf<"get">;
 type ReadReply = MessageOf<"read-reply">;
@@ -80,15 +83,9 @@ export class PendingGet extends PendingBatch {
   private readonly ring: RingView;
   private candidates: ReadCandidates = noCandidates;
   private nextCandidateIndex = 0;
-  private quorumSize = 0;
-  private owners = noNodes;
-  /** The partition's future owners if it is moving and the read is strict; otherwise empty. */
-  private pendingOwners = noNodes;
-  private pendingQuorumSize = 0;
+  private quorum!: ReadQuorum;
   /** The time at which to decide whether to send a hedged read, or 0 after the decision. */
   private hedgeAt: Millis = 0;
-  /** True if the last `#hedge` call found a replica that had sent nothing since it was queried. */
-  private sawSilentReplica = false;
   private fastestOwner: NodeId | undefined = undefined;
   private trace: Trace | undefined = undefined;
   private answeredAt: Millis = 0;
@@ -104,38 +101,40 @@ export class PendingGet extends PendingBatch {
   }
 
   start(now: Millis): Millis {
-    const { liveness, replicaState, tuning, hedgeBudget } = this.deps;
+    const { peers, replicaState, tuning, hedgeBudget } = this.deps;
     const { key, strict, trace } = this.#command;
     const { deadlineMs } = this.group;
     const { ring } = this;
     const partition = ring.partitionOf(key);
     const owners = ring.localOwners(partition);
-    const r = this.#isForWatch ? majorityOf(owners) : this.group.quorum;
-    this.owners = owners;
-    this.quorumSize = Math.min(r, owners.length);
+    const isForWatch = this.#command.watchDc !== undefined;
+    const r = isForWatch ? majorityOf(owners) : this.group.quorum;
+    const pendingOwners = (strict && ring.localPendingOwners(partition)) || noNodes;
+    const size = Math.min(r, owners.length);
+    const pendingSize = Math.min(r, pendingOwners.length);
+    this.quorum = { size, owners, isStrict: strict, pendingOwners, pendingSize, isForWatch };
     this.needsPeerWatermark = readsPeerWatermark(this.deps, this.#command, partition);
     const isSelfLast = replicaState.of(partition) === "rebuilding";
-    const options = { ring, partition, liveness, strict, isSelfLast, rotation: key.low };
+    const options = { ring, partition, peers, strict, isSelfLast, rotation: key.low };
     this.candidates = readCandidatesOf(options);
     if (trace) {
       const location = `partition ${partition}, owners ${owners.join(" ")}`;
       this.trace = new Trace(now);
-      this.trace.add(now, ring.self, `coordinates: ${location}, r=${this.quorumSize}`);
+      this.trace.add(now, ring.self, `coordinates: ${location}, r=${this.quorum.size}`);
     }
-    if (this.candidates.reachable < this.quorumSize) {
+    if (this.candidates.reachable < this.quorum.size) {
       this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", owners);
       return now;
     }
-    const pending = strict ? ring.localPendingOwners(partition) : undefined;
-    if (pending !== undefined) {
-      this.#startJointQuorumRead(now, pending, r);
+    if (pendingOwners !== noNodes) {
+      this.#startJointQuorumRead(now);
       return now + Math.min(deadlineMs, timeoutCheckIntervalMs);
     }
     let slowestMs = 0;
-    const queryCount = this.#isForWatch ? this.candidates.owners : this.quorumSize;
+    const queryCount = isForWatch ? this.candidates.owners : this.quorum.size;
     while (this.nextCandidateIndex < queryCount) {
       const node = this.candidates.nodes[this.nextCandidateIndex] ?? ring.self;
-      slowestMs = Math.max(slowestMs, liveness.meanLatencyMs(node));
+      slowestMs = Math.max(slowestMs, peers.latencyMs(node));
       this.#queryNext(now, this.nextCandidateIndex === 0);
     }
     while (this.#hasFasterOwnerLeft()) this.#queryNext(now, true);
@@ -218,23 +217,20 @@ export class PendingGet extends PendingBatch {
     return this.gets[0]!.command;
   }
 
-  /** A watcher must see the write of whichever owner reported it, so it waits for all healthy ones. */
-  get #isForWatch(): boolean {
-    return this.#command.watchDc !== undefined;
-  }
-
   get #deadlineAt(): Millis {
     return this.group.commands[0]!.admittedAt + this.group.deadlineMs;
   }
 
   /** A slow owner is queried before one with a worse verdict, such as `flapping`, that replies sooner. */
   #hasFasterOwnerLeft(): boolean {
-    const { health, self } = this.deps;
+    const { peers, self } = this.deps;
     const { nodes, owners } = this.candidates;
-    const isFast = (node: NodeId): boolean => node === self || !repliesLate(health, node, "memory");
+    const isFast = (node: NodeId): boolean => node === self || peers.isWorthWaiting(node, "memory");
     let fastCount = 0;
     for (const { node } of this.reads) if (isFast(node)) fastCount += 1;
-    return fastCount < this.quorumSize && nodes.slice(this.nextCandidateIndex, owners).some(isFast);
+    return (
+      fastCount < this.quorum.size && nodes.slice(this.nextCandidateIndex, owners).some(isFast)
+    );
   }
 
   /** Makes `reads` describe the key at `index`. All replies for it agree with the first. */
@@ -260,13 +256,12 @@ export class PendingGet extends PendingBatch {
   /**
    * For a moving partition, queries all live current and future owners: each set needs a quorum.
    */
-  #startJointQuorumRead(now: Millis, pending: readonly NodeId[], r: number): void {
-    const { liveness, self } = this.deps;
-    this.pendingOwners = pending;
-    this.pendingQuorumSize = Math.min(r, pending.length);
+  #startJointQuorumRead(now: Millis): void {
+    const { peers, self } = this.deps;
+    const pending = this.quorum.pendingOwners;
     this.trace?.add(now, self, `joint quorum: pending owners ${pending.join(" ")}`);
-    const live = pending.filter((node) => liveness.isLive(node));
-    if (live.length < this.pendingQuorumSize) {
+    const live = pending.filter((node) => peers.isUp(node));
+    if (live.length < this.quorum.pendingSize) {
       this.#failPendingOwnerQuorum("QUORUM_UNAVAILABLE", "can be reached", live.length);
       return;
     }
@@ -285,13 +280,12 @@ export class PendingGet extends PendingBatch {
     this.split();
     const partition = ring.partitionOf(this.#command.key);
     const others = this.reads.filter(
-      ({ node, isOwner, state }) =>
-        !isOwner || state !== "waiting" || ring.owners(partition).includes(node),
+      (read) => !read.isOwner || !isInFlight(read) || ring.owners(partition).includes(read.node),
     );
     const { strong, expected } = countVotes(others);
-    if (others.length === this.reads.length || strong + expected >= this.quorumSize) return false;
+    if (others.length === this.reads.length || strong + expected >= this.quorum.size) return false;
     const owners = ring.localOwners(partition);
-    const live = owners.filter((node) => this.deps.liveness.isLive(node));
+    const live = owners.filter((node) => this.deps.peers.isUp(node));
     return live.length >= Math.min(this.group.quorum, owners.length);
   }
 
@@ -310,29 +304,15 @@ export class PendingGet extends PendingBatch {
     return true;
   }
 
-  /** Counts the replica replies towards the read quorum. */
-  #countVotes(): VoteCount {
-    return this.isStrict ? countStrictVotes(this.reads, this.owners) : countVotes(this.reads);
-  }
-
-  /**
-   * True if a quorum of the moving partition's future owners has replied. A future owner counts
-   * even if its replica is incomplete, because the current owners supply the earlier writes.
-   */
-  #hasPendingOwnerQuorum(): boolean {
-    if (this.pendingQuorumSize === 0) return true;
-    return countReplies(this.reads, this.pendingOwners) >= this.pendingQuorumSize;
-  }
-
   #failPendingOwnerQuorum(code: ClusterCode, condition: string, got: number): void {
-    const problem = `${got} of ${this.pendingQuorumSize} required pending owners ${condition}`;
-    const move = `the partition is moving to nodes ${this.pendingOwners.join(", ")}`;
+    const problem = `${got} of ${this.quorum.pendingSize} required pending owners ${condition}`;
+    const move = `the partition is moving to nodes ${this.quorum.pendingOwners.join(", ")}`;
     this.#fail(failed(code, `${problem} (${move}); retry, or read without strict`));
   }
 
   #recordReply(now: Millis, read: ReplicaRead, message: ReadReply): void {
     const tookMs = now - read.sentAt;
-    if (read.node !== this.deps.self) this.deps.liveness.recordReply(read.node, now, tookMs);
+    if (read.node !== this.deps.self) this.deps.peers.recordLatency(read.node, tookMs);
     read.failure = message.failure;
     if (message.failure !== undefined) {
       read.state = message.failure === "NOT_READY" ? "starting" : "failed";
@@ -349,93 +329,51 @@ export class PendingGet extends PendingBatch {
     this.trace?.add(now, read.node, describeReply(message));
   }
 
-  #countExpectedFromHealthyNodes(): number {
-    const { health } = this.deps;
-    const isCounted = ({ node, state }: ReplicaRead): boolean =>
-      state !== "waiting" ||
-      !(repliesLate(health, node, "disk") || health.causeOf(node) === "flapping");
-    return countVotes(this.reads.filter(isCounted)).expected;
-  }
-
-  #hasFullDiskReply(): boolean {
-    return !this.isStrict && this.reads.some(({ isDiskFull }) => isDiskFull);
-  }
-
-  /**
-   * Other nodes store the puts of a full replica, so a sloppy read also queries one in its place.
-   * Returns true while the read should wait for such a reply. It succeeds without one.
-   */
-  #queryNodesWithSpace(now: Millis): boolean {
-    if (!this.#hasFullDiskReply()) return false;
-    const { strong } = countVotes(this.reads, (read) => (read.isDiskFull ? "weak" : voteOf(read)));
-    if (strong >= this.quorumSize) return false;
-    while (strong + this.#countExpectedFromHealthyNodes() < this.quorumSize)
-      if (!this.#queryNext(now, true) && !this.#addRemoteOwners()) break;
-    for (const { state, node } of this.reads)
-      if (state === "waiting") this.deps.health.expectReply(now, node);
-    return this.#countExpectedFromHealthyNodes() > 0;
-  }
-
   /** If every live local owner is full, only other data centres have the latest writes. */
   #addRemoteOwners(): boolean {
     const { ring, reads, deps } = this;
     const isFullOrFailed = ({ isOwner, isDiskFull, state }: ReplicaRead): boolean =>
       !isOwner || isDiskFull || state === "failed";
-    if (!this.#hasFullDiskReply() || !reads.every(isFullOrFailed)) return false;
+    if (!hasFullDiskReply(reads, this.quorum) || !reads.every(isFullOrFailed)) return false;
     if (reads.some(({ isRemote }) => isRemote)) return false;
     const remote = ring.remoteReplicas(ring.partitionOf(this.#command.key)).flat();
-    const added = liveByLatency(remote, deps.self, deps.liveness);
+    const added = deps.peers.order(remote, "read");
     const nodes = [...this.candidates.nodes, ...added];
     this.candidates = { ...this.candidates, nodes, remoteOwners: added.length };
     return added.length > 0;
   }
 
   #checkQuorum(now: Millis): void {
+    const { quorum, deps } = this;
     this.#fetchMismatches(now);
-    let count = this.#countVotes();
-    if (count.strong >= this.quorumSize && this.#hasPendingOwnerQuorum()) {
-      if (this.#queryNodesWithSpace(now)) return;
-      // A write that only a skipped owner has is reported again when the other owners store it.
-      if (!this.#isForWatch || this.#countExpectedFromHealthyNodes() === 0) this.#succeed(now);
-      return;
+    let step = nextReadStep(this.reads, quorum, deps.peers, true);
+    const hasFullDisk = step !== "answer" && hasFullDiskReply(this.reads, quorum);
+    while (step === "ask") {
+      const wantsFull = hasFullDisk || !this.#hasFullRead();
+      const mayAsk = this.#queryNext(now, wantsFull) || this.#addRemoteOwners();
+      step = nextReadStep(this.reads, quorum, deps.peers, mayAsk);
     }
-    while (count.strong + count.expected < this.quorumSize) {
-      if (!this.#queryNext(now, !this.#hasFullRead()) && !this.#addRemoteOwners()) break;
-      count = this.#countVotes();
+    if (step === "answer") this.#succeed(now);
+    else if (step === "wait") {
+      // The wait for a node with space ends with a verdict on its health.
+      if (hasFullDisk)
+        for (const { node } of this.reads.filter(isInFlight)) deps.peers.expectReply(now, node);
     }
     // The reply of a node that has just stopped being an owner counts only as a weak vote.
-    if ((count.waiting === 0 || this.#maySkipSlowNodes(count)) && !this.#restartIfMoved(now))
-      this.#finishWithWeakVotes(now, count, "QUORUM_UNAVAILABLE", "answered");
+    else if (!this.#restartIfMoved(now)) this.#finish(now, "QUORUM_UNAVAILABLE", "answered");
   }
 
-  /** Waiting until the deadline for a better reply would leave an update no time for its write. */
-  #maySkipSlowNodes({ strong, weak }: VoteCount): boolean {
-    if (this.isStrict || strong + weak < this.quorumSize) return false;
-    return this.reads.every(
-      ({ state, isOverdue, mayBeLost, node }) =>
-        state !== "starting" &&
-        (state !== "waiting" ||
-          (isOverdue && (mayBeLost || repliesLate(this.deps.health, node, "memory")))),
-    );
-  }
-
-  /**
-   * Ends a read that has too few up-to-date replies. The read succeeds if counting the possibly
-   * stale replies completes the quorum.
-   */
-  #finishWithWeakVotes(now: Millis, count: VoteCount, code: ClusterCode, condition: string): void {
-    if (count.strong + count.weak < this.quorumSize) this.#failQuorum(code, condition, []);
-    else if (this.#hasPendingOwnerQuorum()) this.#succeed(now);
-    else
-      this.#failPendingOwnerQuorum(code, condition, countReplies(this.reads, this.pendingOwners));
+  #finish(now: Millis, code: ClusterCode, condition: string): void {
+    const { reads, quorum } = this;
+    const { strong, weak } = countQuorumVotes(reads, quorum);
+    if (lastReadStep(reads, quorum) !== "fail") this.#succeed(now);
+    else if (strong + weak < quorum.size) this.#failQuorum(code, condition, []);
+    else this.#failPendingOwnerQuorum(code, condition, countReplies(reads, quorum.pendingOwners));
   }
 
   #onDeadline(now: Millis): void {
-    const condition = `answered within ${this.group.deadlineMs} ms`;
-    for (const { state, node } of this.reads) {
-      if (state === "waiting") this.deps.liveness.recordTimeout(node, now);
-    }
-    this.#finishWithWeakVotes(now, this.#countVotes(), "READ_TIMEOUT", condition);
+    for (const { node } of this.reads.filter(isInFlight)) this.deps.peers.recordTimeout(node);
+    this.#finish(now, "READ_TIMEOUT", `answered within ${this.group.deadlineMs} ms`);
   }
 
   /** Requests full data from each replica whose digest matches none of the data received so far. */
@@ -456,8 +394,8 @@ export class PendingGet extends PendingBatch {
   /** True if some replica has sent full data instead of a digest, or is still expected to. */
   #hasFullRead(): boolean {
     return this.reads.some(
-      ({ state, wantsFull, versions, isOverdue }) =>
-        versions !== undefined || (state === "waiting" && wantsFull && !isOverdue),
+      ({ state, wantsFull, versions }) =>
+        versions !== undefined || (wantsFull && (state === "waiting" || state === "silent")),
     );
   }
 
@@ -469,7 +407,7 @@ export class PendingGet extends PendingBatch {
       const node = nodes[this.nextCandidateIndex];
       if (node === undefined) return false;
       this.nextCandidateIndex += 1;
-      if (!this.deps.liveness.isLive(node)) continue;
+      if (!this.deps.peers.isUp(node)) continue;
       const isRemote = this.nextCandidateIndex > nodes.length - remoteOwners;
       const isOwner = isRemote || this.nextCandidateIndex <= owners;
       this.reads.push({
@@ -479,8 +417,6 @@ export class PendingGet extends PendingBatch {
         wantsFull,
         sentAt: now,
         state: "waiting",
-        isOverdue: false,
-        mayBeLost: false,
         replicaState: "current",
         isDiskFull: false,
         digest: emptyDigest,
@@ -500,19 +436,19 @@ export class PendingGet extends PendingBatch {
    */
   #addFallbacks(): void {
     const { ring } = this;
-    const { liveness, health } = this.deps;
+    const { peers } = this.deps;
     const { nodes, owners, remoteOwners } = this.candidates;
     if (this.isStrict) return;
     const fallbacks = nodes.slice(owners, nodes.length - remoteOwners);
-    const areOmitted = fallbacks.length === 0 && owners === this.owners.length;
+    const areOmitted = fallbacks.length === 0 && owners === this.quorum.owners.length;
     const hasFailed = (node: NodeId): boolean =>
-      fallbacks.includes(node) && !health.isResponsive(node);
-    const isLive = (node: NodeId): boolean => liveness.isLive(node) && !hasFailed(node);
+      fallbacks.includes(node) && !peers.isWorthWaiting(node, "reply");
+    const isLive = (node: NodeId): boolean => peers.isUp(node) && !hasFailed(node);
     if (!areOmitted && fallbacks.every(isLive)) return;
     // Each key has its own fallback nodes.
     this.split();
     const partition = ring.partitionOf(this.#command.key);
-    const added = liveFallbacksOf({ ring, partition, liveness: { isLive } }).filter(
+    const added = liveFallbacksOf({ ring, partition, peers: { isUp: isLive } }).filter(
       (node) => !nodes.includes(node),
     );
     // The remote owners have been queried, and are no longer last.
@@ -543,32 +479,27 @@ export class PendingGet extends PendingBatch {
 
   /** Queries another node for each replica that is down or slow. Retries after NOT_READY. */
   #checkTimeouts(now: Millis): void {
-    const { liveness } = this.deps;
+    const { peers } = this.deps;
     const overdueAfterMs = replicaTimeoutOf(this.deps, this.group.deadlineMs);
-    // The wait for a node with space ends with a verdict on its health.
-    let isChanged = this.#hasFullDiskReply();
+    // The verdict on a node can come after its reply is overdue, or while it replaces a full one.
+    let isChanged = hasFullDiskReply(this.reads, this.quorum);
     for (const read of this.reads) {
       if (read.state === "starting" && now - read.sentAt >= notReadyRetryMs) {
+        read.state = "waiting";
         this.#retryRead(now, read, "was starting");
       }
-      if (read.state !== "waiting") continue;
-      if (!read.mayBeLost && !this.deps.health.isResponsive(read.node)) {
-        read.mayBeLost = true;
-        isChanged ||= read.isOverdue;
-      }
-      if (!liveness.isLive(read.node)) {
+      if (!isInFlight(read)) continue;
+      isChanged ||= read.state === "overdue";
+      if (!peers.isUp(read.node)) {
         read.state = "failed";
         read.failure = "down";
-      } else if (!read.isOverdue && now - read.sentAt >= overdueAfterMs) {
-        liveness.recordTimeout(read.node, now);
-        read.isOverdue = true;
+      } else if (read.state !== "overdue" && now - read.sentAt >= overdueAfterMs) {
+        peers.recordTimeout(read.node);
+        read.state = "overdue";
       } else continue;
       this.trace?.add(now, read.node, read.failure ?? "is overdue");
       isChanged = true;
     }
-    // The verdict on a slow node can come after its reply is overdue.
-    isChanged ||=
-      this.reads.some(({ isOverdue }) => isOverdue) && this.#maySkipSlowNodes(this.#countVotes());
     if (isChanged) for (const part of this.split()) part.#checkQuorum(now);
   }
 
@@ -576,8 +507,12 @@ export class PendingGet extends PendingBatch {
   #resendLostReads(now: Millis): void {
     const { self, markers } = this.deps;
     for (const read of this.reads) {
-      if (read.state !== "waiting" || !read.isOverdue || read.node === self) continue;
-      if (this.#countVotes().expected > 0 || !supports(this.ring.state, "markers")) return;
+      if (read.state !== "overdue" || read.node === self) continue;
+      if (
+        countQuorumVotes(this.reads, this.quorum).expected > 0 ||
+        !supports(this.ring.state, "markers")
+      )
+        return;
       const dueAt = read.sentAt + replicaTimeoutOf(this.deps, this.group.deadlineMs);
       if (markers.poll(now, read.node, "data", dueAt) === "cleared")
         this.#retryRead(now, read, "lost a message");
@@ -585,7 +520,6 @@ export class PendingGet extends PendingBatch {
   }
 
   #retryRead(now: Millis, read: ReplicaRead, reason: string): void {
-    read.state = "waiting";
     read.failure = undefined;
     read.sentAt = now;
     this.trace?.add(now, read.node, `${reason}: asked again`);
@@ -599,23 +533,20 @@ export class PendingGet extends PendingBatch {
    * replica last.
    */
   #hedge(now: Millis): void {
-    const wasSilent = this.sawSilentReplica;
-    this.sawSilentReplica = this.#isAnyReplicaSilent();
+    let [isSilent, wasSilent] = [false, false];
+    for (const read of this.reads) {
+      if (!isInFlight(read) || !this.deps.peers.recordSlowRequest(read.node, read.sentAt)) continue;
+      isSilent = true;
+      if (read.state === "waiting") read.state = "silent";
+      else wasSilent = true;
+    }
     this.hedgeAt = 0;
     const node = this.candidates.nodes[this.nextCandidateIndex];
     if (node === undefined || this.nextCandidateIndex >= this.candidates.owners) return;
-    if (this.deps.hedgeBudget.tryAcquire(this.size) || (wasSilent && this.sawSilentReplica)) {
+    if (this.deps.hedgeBudget.tryAcquire(this.size) || wasSilent) {
       if (!this.#queryNext(now, true)) return;
       for (const _ of this.gets) this.deps.effects.notice({ kind: "hedged", node });
-    } else if (this.sawSilentReplica) this.hedgeAt = now + timeoutCheckIntervalMs;
-  }
-
-  #isAnyReplicaSilent(): boolean {
-    let isAny = false;
-    for (const { state, node, sentAt } of this.reads) {
-      if (state === "waiting" && this.deps.liveness.recordSlowRequest(node, sentAt)) isAny = true;
-    }
-    return isAny;
+    } else if (isSilent) this.hedgeAt = now + timeoutCheckIntervalMs;
   }
 
   #succeed(now: Millis): void {
@@ -628,7 +559,7 @@ export class PendingGet extends PendingBatch {
       merged.push(this.#answerKey(now, get, this.id + index));
     });
     if (this.size > 1) this.#selectKey(0);
-    if (!this.reads.some(({ state }) => state === "waiting")) this.end();
+    if (!this.reads.some(isInFlight)) this.end();
   }
 
   /** Sends the result of the selected key, repairs its stale replicas and returns its versions. */
@@ -646,7 +577,7 @@ export class PendingGet extends PendingBatch {
     for (const { node } of stale) this.trace?.add(now, node, "is stale: read repair scheduled");
     this.trace?.add(now, deps.self, `answers: ${merged.siblings.length} values`);
     const fastest = this.#preferredCoordinator(stale);
-    const degraded = isDegradedRead(reads, merged, this.quorumSize);
+    const degraded = isDegradedRead(reads, merged, this.quorum.size);
     const trace = this.trace?.text();
     const { wantsStored } = command;
     const isFromOwner = !degraded || !isDegradedRead(reads, merged, 1);
@@ -672,7 +603,7 @@ export class PendingGet extends PendingBatch {
     const merged = this.merged[0]!;
     if (needsReadRepair(read, mergedDigestOf(this.reads, merged)))
       this.#sendReadRepair(read.node, this.id, this.#command.key, merged);
-    if (!this.reads.some(({ state }) => state === "waiting")) this.end();
+    if (!this.reads.some(isInFlight)) this.end();
   }
 
   #sendReadRepair(node: NodeId, request: RequestId, key: Key, versions: Versions): void {
@@ -692,19 +623,20 @@ export class PendingGet extends PendingBatch {
   }
 
   #failQuorum(code: ClusterCode, condition: string, owners: readonly NodeId[]): void {
-    const isDead = (node: NodeId): boolean => !this.deps.liveness.isLive(node);
+    const isDead = (node: NodeId): boolean => !this.deps.peers.isUp(node);
     const reasons = owners.filter(isDead).map((node) => `node ${node} is down`);
-    for (const { node, state, failure, isOwner, replicaState } of this.reads) {
+    for (const read of this.reads) {
+      const { node, failure, isOwner, replicaState } = read;
       if (failure !== undefined) reasons.push(`node ${node}: ${failure}`);
-      else if (state === "waiting") reasons.push(`node ${node} did not answer`);
+      else if (isInFlight(read)) reasons.push(`node ${node} did not answer`);
       else if (isOwner && replicaState !== "current")
         reasons.push(`node ${node} is ${replicaState}`);
     }
-    const { strong, weak } = this.#countVotes();
+    const { strong, weak } = countQuorumVotes(this.reads, this.quorum);
     const got = owners.length > 0 ? this.candidates.reachable : strong + weak;
     const role = this.isStrict ? "owners" : "replicas";
     const details = reasons.length === 0 ? "" : ` (${reasons.join(", ")})`;
-    const message = `${got} of ${this.quorumSize} required ${role} ${condition}${details}`;
+    const message = `${got} of ${this.quorum.size} required ${role} ${condition}${details}`;
     this.#fail(failed(code, message));
   }
 

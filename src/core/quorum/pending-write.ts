@@ -99,7 +99,7 @@ export abstract class PendingWrite extends PendingBatch {
   /** Sends the writes to a fallback node for each down or slow replica. Late acks still count. */
   protected checkTimeouts(now: Millis, slowAfterMs: Millis): void {
     if (this.writes.length === 0) return;
-    const { liveness, ring } = this.deps;
+    const { peers, ring } = this.deps;
     const isSlow = now - this.sentAt >= slowAfterMs;
     for (const write of this.awaited()) {
       if (this.#isForNewOwner(write))
@@ -111,12 +111,12 @@ export abstract class PendingWrite extends PendingBatch {
         const dueAt = resentAt === undefined ? overdueAt : resentAt + slowAfterMs;
         this.#resendIfCleared(now, write, dueAt);
       }
-      const isDown = !liveness.isLive(write.node);
+      const isDown = !peers.isUp(write.node);
       if (!isDown && (!isSlow || write.isReplaced || this.areFallbacksStopped)) continue;
       // Each key has its own fallback nodes.
       if (!this.areFallbacksStopped) this.split();
       if (!isDown) {
-        liveness.recordTimeout(write.node, now);
+        peers.recordTimeout(write.node);
         // Request hints for every owner that is still awaited. With a hint for this owner only,
         // the fallback node would stop counting if this owner acknowledged late.
         write.isReplaced = this.#sendToFallback([...new Set(this.awaited().flatMap(targetsOf))]);
@@ -150,17 +150,17 @@ export abstract class PendingWrite extends PendingBatch {
 
   /** Waits longer during overload or back-pressure: the replica is slow but alive, and hints add load. */
   protected areHintsDue(now: Millis, hasBackPressure = false): boolean {
-    const { health, tuning } = this.deps;
-    const isLoaded = hasBackPressure || health.overloadMs > tuning.hintAfterMs;
+    const { load, tuning } = this.deps;
+    const isLoaded = hasBackPressure || load.overloadMs > tuning.hintAfterMs;
     return this.waitedMs(now) >= (isLoaded ? tuning.writeStallMsMax : tuning.hintAfterMs);
   }
 
   /** Stops waiting for acks, and stores hints for the replicas that have no fallback node yet. */
-  protected convertPendingToHints(now: Millis): void {
+  protected convertPendingToHints(): void {
     this.areFallbacksStopped = true;
     if (this.writes.length === 0) return;
     for (const write of this.awaited()) {
-      this.deps.liveness.recordTimeout(write.node, now);
+      this.deps.peers.recordTimeout(write.node);
       this.markFailed(write);
     }
   }

@@ -73,7 +73,7 @@ export class PendingPut extends PendingWrite {
     this.ring = ring;
     this.placement =
       placement ??
-      placeWrite({ ring, partition: ring.partitionOf(key), liveness: deps.liveness, strict });
+      placeWrite({ ring, partition: ring.partitionOf(key), peers: deps.peers, strict });
   }
 
   start(now: Millis): Millis {
@@ -100,15 +100,15 @@ export class PendingPut extends PendingWrite {
     if (!this.isAnswered && this.deps.loop.hasExpired(now, this.#deadlineAt))
       this.#failWithTimeout(`within ${deadlineMs} ms`);
     if (this.isAnswered && this.areHintsDue(now, this.#hasBackPressure())) {
-      this.convertPendingToHints(now);
+      this.convertPendingToHints();
       this.checkProgress(now);
     }
     return now + timeoutCheckIntervalMs;
   }
 
-  override finishEarly(now: Millis): void {
+  override finishEarly(): void {
     if (!this.isAnswered || this.isDone) return;
-    this.convertPendingToHints(now);
+    this.convertPendingToHints();
     this.end();
   }
 
@@ -335,8 +335,8 @@ export class PendingPut extends PendingWrite {
 
   #failUnavailable(): void {
     const { currentOwners, pendingOwners, writes } = this.placement;
-    const { liveness } = this.deps;
-    const dead = unionOf(currentOwners, pendingOwners).filter((node) => !liveness.isLive(node));
+    const { peers } = this.deps;
+    const dead = unionOf(currentOwners, pendingOwners).filter((node) => !peers.isUp(node));
     const details =
       dead.length === 0 ? "" : ` (down: ${dead.map((node) => `node ${node}`).join(", ")})`;
     const kind = this.isStrict ? "owners" : "replicas";

@@ -15,12 +15,12 @@ export interface ReplicaRead {
   sentAt: Millis;
   /** The request was for the versions, not just their digest. */
   wantsFull: boolean;
-  /** `starting`: the replica replied NOT_READY and will be retried. */
-  state: "waiting" | "answered" | "starting" | "failed";
-  /** The replica timed out, so the read tries another node. A late reply still counts. */
-  isOverdue: boolean;
-  /** The node was unresponsive during the read, so the request may be lost although it has recovered. */
-  mayBeLost: boolean;
+  /**
+   * - `silent`: the node had sent nothing since the request when a hedge was due.
+   * - `overdue`: the replica timed out, so the read tries another node. A late reply still counts.
+   * - `starting`: the replica replied NOT_READY and will be retried.
+   */
+  state: "waiting" | "silent" | "overdue" | "answered" | "starting" | "failed";
   replicaState: ReplicaStatus;
   isDiskFull: boolean;
   digest: Hash;
@@ -30,6 +30,10 @@ export interface ReplicaRead {
 }
 
 export const emptyDigest = digestOf(noVersions);
+
+export function isInFlight({ state }: ReplicaRead): boolean {
+  return state === "waiting" || state === "silent" || state === "overdue";
+}
 
 /** True for a read reply from a node that is rebuilding the partition, or does not hold it. */
 export function lacksReplica(message: ReplicaMessage): boolean {
@@ -88,9 +92,9 @@ export function countVotes(reads: readonly ReplicaRead[], weigh = voteOf): VoteC
   let expected = 0;
   let waiting = 0;
   for (const read of reads) {
-    if (read.state === "waiting") {
+    if (isInFlight(read)) {
       waiting += 1;
-      if (!read.isOverdue) expected += 1;
+      if (read.state !== "overdue") expected += 1;
     } else if (read.state === "starting") {
       waiting += 1;
     } else if (read.state === "answered") {

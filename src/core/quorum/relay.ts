@@ -30,7 +30,7 @@ export class PendingRelay extends PendingWrite {
     super(deps, id);
     const ring = deps.ring();
     const partition = ring.partitionOf(message.key);
-    this.placement = placeWrite({ ring, partition, liveness: deps.liveness, strict: false });
+    this.placement = placeWrite({ ring, partition, peers: deps.peers, strict: false });
     this.#senderId = from;
     this.#message = message;
   }
@@ -55,13 +55,13 @@ export class PendingRelay extends PendingWrite {
 
   onTimer(now: Millis): Millis {
     this.checkTimeouts(now, replicaTimeoutOf(this.deps, this.deps.tuning.writeStallMsMax));
-    if (this.areHintsDue(now)) this.convertPendingToHints(now);
+    if (this.areHintsDue(now)) this.convertPendingToHints();
     this.checkProgress();
     return now + timeoutCheckIntervalMs;
   }
 
-  override finishEarly(now: Millis): void {
-    this.convertPendingToHints(now);
+  override finishEarly(): void {
+    this.convertPendingToHints();
     this.checkProgress();
   }
 

@@ -49,19 +49,19 @@ export class PendingRemoteWrite extends PendingRequest {
     if (message.kind !== "write-reply" || !this.#triedRelays.includes(from)) return;
     this.#trace?.add(now, from, refusalOf(message) ?? "durable in its data centre");
     if (message.outcome === "stored") {
-      this.deps.liveness.recordReply(from, now, now - this.#sentAt);
+      this.deps.peers.recordLatency(from, now - this.#sentAt);
       this.end();
     } else if (from === this.#triedRelays.at(-1)) this.#tryNextRelay(now);
   }
 
   /** Retries the write through another owner if the relay node is down or the write is lost. */
   onTimer(now: Millis): Millis {
-    const { liveness, markers, tuning } = this.deps;
+    const { peers, markers, tuning } = this.deps;
     const relay = this.#triedRelays.at(-1)!;
-    const isDead = !liveness.isLive(relay);
+    const isDead = !peers.isUp(relay);
     const dueAt = this.#sentAt + tuning.relayTimeoutMs;
     if (isDead || markers.poll(now, relay, "data", dueAt) === "cleared") {
-      if (!isDead) liveness.recordTimeout(relay, now);
+      if (!isDead) peers.recordTimeout(relay);
       this.#trace?.add(now, relay, isDead ? "is down" : "timed out");
       this.#tryNextRelay(now);
     } else if (now >= dueAt + tuning.relayTimeoutMs) this.finishEarly(now);
@@ -96,6 +96,6 @@ export class PendingRemoteWrite extends PendingRequest {
     const replicas = this.#replicas;
     return replicas
       .map((_, i) => replicas[(this.#write.request + i) % replicas.length]!)
-      .find((node) => !this.#triedRelays.includes(node) && this.deps.liveness.isLive(node));
+      .find((node) => !this.#triedRelays.includes(node) && this.deps.peers.isUp(node));
   }
 }

@@ -57,13 +57,8 @@ export class CatchUp {
 
   #mayStillSendHints(now: Millis, node: NodeId | undefined): boolean {
     if (node === undefined || this.#peersWithNoHints.has(node)) return false;
-    const { ring, liveness, health } = this.#context;
     // Reads of absent keys wait for a node that is not catching up, which would be the slow one.
-    const cause = health.causeOf(node);
-    if (cause === "slow-node" || cause === "stalled-disk") return false;
-    // The hints themselves can congest a link, so wait while they keep arriving.
-    const lastBatchAt = this.#lastBatchAt.get(node) ?? this.#startedAt;
-    if (cause === "slow-link" && now - lastBatchAt > batchIntervalMsMax) return false;
-    return ring().isMember(node) && liveness.isLive(node);
+    const isArriving = now - (this.#lastBatchAt.get(node) ?? this.#startedAt) <= batchIntervalMsMax;
+    return this.#context.peers.isWorthWaiting(node, isArriving ? "more-hints" : "hints");
   }
 }

@@ -135,7 +135,7 @@ export class FormerOwnerCleanup {
 
   #pickHandoverTarget(partition: Partition): NodeId | undefined {
     const ring = this.#deps.ring();
-    const live = ring.owners(partition).filter((node) => this.#deps.liveness.isLive(node));
+    const live = ring.owners(partition).filter((node) => this.#deps.peers.isUp(node, "disk"));
     const near = live.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self));
     return near[0] ?? live[0];
   }

@@ -8,7 +8,6 @@
  */
 
 import { groupBy } from "../base/group-by.ts";
-import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { CompletenessView, NodeContext, Propose } from "../node-context.ts";
@@ -68,9 +67,9 @@ export class MoveCoordinator {
   }
 
   #isLowestHealthyVoter(): boolean {
-    const { self, health, liveness } = this.#deps;
-    const live = votersOf(this.#deps.ring().state).filter((node) => liveness.isLive(node));
-    const healthy = live.filter((node) => !repliesLate(health, node, "disk"));
+    const { self, peers } = this.#deps;
+    const live = votersOf(this.#deps.ring().state).filter((node) => peers.isUp(node, "disk"));
+    const healthy = live.filter((node) => peers.isWorthWaiting(node, "disk"));
     return self === Math.min(...(healthy.length > 0 ? healthy : live));
   }
 
@@ -80,7 +79,7 @@ export class MoveCoordinator {
     const byNode = groupBy(allPartitions, (partition) => ring.pendingOwners(partition) ?? []);
     for (const node of idleLeavingNodes(ring.state)) byNode.set(node, allPartitions);
     for (const [node, partitions] of byNode) {
-      if (this.#deps.liveness.isLive(node)) this.#deps.queryCompleteness(node, partitions);
+      if (this.#deps.peers.isUp(node, "disk")) this.#deps.queryCompleteness(node, partitions);
     }
   }
 
@@ -110,10 +109,10 @@ export class MoveCoordinator {
   }
 
   #redirectBlockedMoves(now: Millis): void {
-    const { liveness } = this.#deps;
+    const { peers } = this.#deps;
     const { state } = this.#deps.ring();
     for (const { id } of state.members) {
-      if (liveness.isLive(id)) this.#downSince.delete(id);
+      if (peers.isUp(id, "disk")) this.#downSince.delete(id);
       else if (!this.#downSince.has(id)) this.#downSince.set(id, now);
     }
     if (this.#isProposing || now < this.#nextRedirectAt) return;
@@ -135,7 +134,7 @@ export class MoveCoordinator {
   #replanForReturnedNodes(now: Millis): void {
     const { state } = this.#deps.ring();
     if (this.#isProposing || state.moves.length > 0) return;
-    const returned = [...this.#bypassedNodes].filter((node) => this.#deps.liveness.isLive(node));
+    const returned = [...this.#bypassedNodes].filter((node) => this.#deps.peers.isUp(node, "disk"));
     if (returned.length === 0) return;
     for (const node of returned) this.#bypassedNodes.delete(node);
     this.#proposeChange(now, (current) => reassignOwners(current, current.members));
@@ -152,14 +151,14 @@ export class MoveCoordinator {
    * the move, unless it must sync. This is safe because the new owner has synced with every live owner.
    */
   #blockingNodes(now: Millis, { partition, to }: Move): readonly NodeId[] {
-    const { isReadyToOwn, liveness } = this.#deps;
+    const { isReadyToOwn, peers } = this.#deps;
     const ring = this.#deps.ring();
     // An older release reports a complete replica although the move must wait for the upgrade.
     const mayAwaitUpgrade = !supports(ring.state, "servingDcMoves");
     return to.filter((node) => {
       if (isReadyToOwn(now, node, partition))
         return mayAwaitUpgrade && moveSyncOf(ring, partition, node)?.awaitsUpgrade === true;
-      if (liveness.isLive(node) || !ring.owners(partition).includes(node)) return true;
+      if (peers.isUp(node, "disk") || !ring.owners(partition).includes(node)) return true;
       return moveSyncOf(ring, partition, node) !== undefined;
     });
   }

@@ -159,11 +159,11 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   *unfencedRebuilds(): IterableIterator<UnfencedRebuild> {
-    const { liveness, ring } = this.#deps;
+    const { peers, ring } = this.#deps;
     if (consistentBucketsOf(ring().state).size === 0) return;
     for (const [partition, progress] of this.#rebuilds) {
       const isWaiting = (peer: NodeId): boolean =>
-        liveness.isLive(peer) && !this.#isFenced(partition, progress, peer);
+        peers.isUp(peer, "disk") && !this.#isFenced(partition, progress, peer);
       if (!this.#sourcesOf(partition).some(isWaiting)) continue;
       const { fencedAt } = progress;
       yield {
@@ -199,7 +199,7 @@ export class ReplicaState implements ReplicaStateView {
       this.#isFenced(partition, progress, peer);
     const missing = this.#sourcesOf(partition).filter(isDue);
     const isNear = (peer: NodeId): boolean =>
-      ring.dcOf(peer) === dc && this.#deps.liveness.isLive(peer);
+      ring.dcOf(peer) === dc && this.#deps.peers.isUp(peer, "disk");
     const near = missing.filter(isNear);
     return near.length > 0 ? near : missing;
   }
@@ -373,12 +373,12 @@ export class ReplicaState implements ReplicaStateView {
   #canFinishRebuild(partition: Partition, progress: RebuildProgress): boolean {
     const { syncedPeers, syncedCompletePeers } = progress;
     const others = this.#otherOwners(partition);
-    const { liveness } = this.#deps;
-    if (others.some((peer) => !syncedPeers.has(peer) && liveness.isLive(peer))) return false;
+    const { peers } = this.#deps;
+    if (others.some((peer) => !syncedPeers.has(peer) && peers.isUp(peer, "disk"))) return false;
     const ring = this.#deps.ring();
     // A newer ring may have a consistent bucket, which needs a fence.
     const hasNewerRing = (peer: NodeId): boolean =>
-      liveness.isLive(peer) && (this.#deps.members.epochOf(peer) ?? 0) > ring.state.epoch;
+      peers.isUp(peer, "disk") && (this.#deps.members.epochOf(peer) ?? 0) > ring.state.epoch;
     if (others.some(hasNewerRing)) return false;
     const groupOf = (dc: string | undefined): readonly NodeId[] =>
       ring.owners(partition).filter((owner) => ring.dcOf(owner) === dc);
@@ -399,10 +399,10 @@ export class ReplicaState implements ReplicaStateView {
    * buckets need a majority: after a removal, a write may be on only half of the owners.
    */
   #hasSyncedWith(group: OwnerGroup, progress: RebuildProgress): boolean {
-    const { self, liveness, ring } = this.#deps;
+    const { self, peers, ring } = this.#deps;
     const unsynced = group.filter((peer) => peer !== self && !progress.syncedPeers.has(peer));
     if (unsynced.length === 0) return true;
-    if (unsynced.some((peer) => liveness.isLive(peer))) return false;
+    if (unsynced.some((peer) => peers.isUp(peer, "disk"))) return false;
     const complete = group.filter((one) => one === self || progress.syncedCompletePeers.has(one));
     const isConsistent = consistentBucketsOf(ring().state).size > 0;
     return complete.length >= (isConsistent ? majorityOf(group) : group.length / 2);
@@ -415,10 +415,10 @@ export class ReplicaState implements ReplicaStateView {
   #queryPeerCompleteness(now: Millis): void {
     if (now < this.#nextQueryAt) return;
     this.#nextQueryAt = now + backgroundRetryMs;
-    const { liveness } = this.#deps;
+    const { peers } = this.#deps;
     const byPeer = groupBy(this.#rebuilds.keys(), (partition) => {
       const others = this.#otherOwners(partition);
-      const live = others.filter((peer) => liveness.isLive(peer));
+      const live = others.filter((peer) => peers.isUp(peer, "disk"));
       return live.length === others.length ? [] : live;
     });
     for (const [peer, partitions] of byPeer) this.#deps.members.queryCompleteness(peer, partitions);

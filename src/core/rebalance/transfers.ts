@@ -86,7 +86,7 @@ export class Transfers {
     this.#outbound.tick(now);
     for (const { inbound } of this.#tasks.values()) {
       if (inbound.source === undefined) continue;
-      if (this.#deps.liveness.isLive(inbound.source)) inbound.tick(now);
+      if (this.#deps.peers.isUp(inbound.source, "disk")) inbound.tick(now);
       else inbound.stop();
     }
     if (now >= this.#nextCheckAt) {
@@ -175,7 +175,7 @@ export class Transfers {
     { inbound, refusedBy }: TransferTask,
     streamsBySource: ReadonlyMap<NodeId, number>,
   ): NodeId | undefined {
-    const { self, liveness } = this.#deps;
+    const { self, peers } = this.#deps;
     const { partition } = inbound;
     const ring = this.#deps.ring();
     for (const [node, at] of refusedBy) if (now - at >= peerPollIntervalMs) refusedBy.delete(node);
@@ -184,7 +184,7 @@ export class Transfers {
     const localDc = ring.dcOf(self);
     let best: { readonly node: NodeId; readonly cost: number } | undefined;
     for (const node of [...owners.slice(first), ...owners.slice(0, first)]) {
-      if (!liveness.isLive(node) || now < (this.#backoffUntil.get(node) ?? 0)) continue;
+      if (!peers.isUp(node, "disk") || now < (this.#backoffUntil.get(node) ?? 0)) continue;
       const cost = (streamsBySource.get(node) ?? 0) + (ring.dcOf(node) === localDc ? 0 : 1_000);
       if (best === undefined || cost < best.cost) best = { node, cost };
     }
@@ -220,7 +220,7 @@ export class Transfers {
         break;
       case "timeout":
       case "busy":
-        if (end === "timeout") this.#deps.liveness.recordTimeout(source, now);
+        if (end === "timeout") this.#deps.peers.recordTimeout(source);
         this.#backoffUntil.set(source, now + pause);
         break;
       case "store":

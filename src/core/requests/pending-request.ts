@@ -17,7 +17,7 @@ import type { BucketResolver, RingState } from "../ring/ring-state.ts";
 import type { Versions } from "../versions/versions.ts";
 import type { KeyTask } from "./key-queues.ts";
 import type { ReplicaBacklogs } from "./replica-backlogs.ts";
-import type { ReplicaGroups, VersionedLiveness } from "./replica-groups.ts";
+import type { ReplicaGroups } from "./replica-groups.ts";
 import type { QuorumCommand } from "./validate.ts";
 
 export const quorumDefaults = {
@@ -45,7 +45,6 @@ export const quorumDefaults = {
 export type QuorumTuning = Readonly<typeof quorumDefaults>;
 
 export interface CoordinatorDeps extends NodeContext {
-  readonly liveness: VersionedLiveness;
   readonly replicaState: ReplicaStateView;
   /** Default read and write quorums. */
   readonly r: number;
@@ -105,13 +104,13 @@ export interface RequestTable {
 export const timeoutCheckIntervalMs = 50;
 
 /** After this time, a request also asks another node in place of a silent replica. */
-export function replicaTimeoutOf({ health }: RequestDeps, deadlineMs: Millis): Millis {
-  return Math.min(Math.max(peerTimeoutMs, health.overloadMs), deadlineMs / 2);
+export function replicaTimeoutOf({ load }: RequestDeps, deadlineMs: Millis): Millis {
+  return Math.min(Math.max(peerTimeoutMs, load.overloadMs), deadlineMs / 2);
 }
 
 /** After this time, the node that forwarded a put tries the next owner. */
-export function forwardTimeoutOf({ tuning, health }: RequestDeps, deadlineMs: Millis): Millis {
-  return Math.min(Math.max(tuning.forwardTimeoutMs, 2 * health.overloadMs), deadlineMs * 0.4);
+export function forwardTimeoutOf({ tuning, load }: RequestDeps, deadlineMs: Millis): Millis {
+  return Math.min(Math.max(tuning.forwardTimeoutMs, 2 * load.overloadMs), deadlineMs * 0.4);
 }
 
 /** The state machine of one request in flight (Dynamo, section 5). */

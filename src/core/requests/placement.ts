@@ -7,10 +7,9 @@
  * coordinator stores the hint, which does not count as an extra replica. An owner that acknowledges
  * late and its fallback node count once.
  */
-import { stalledLatencyMs } from "../base/health.ts";
 import type { NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import type { LivenessView } from "../node-context.ts";
+import type { PeerView } from "../node-context.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { QuorumTally } from "./quorum.ts";
@@ -58,7 +57,7 @@ export interface WritePlacement {
 export interface PlacementOptions {
   readonly ring: RingView;
   readonly partition: Partition;
-  readonly liveness: LivenessView;
+  readonly peers: PeerView;
   /** If true, only owners count towards the quorum, and no fallback nodes are used. */
   readonly strict: boolean;
 }
@@ -70,12 +69,8 @@ interface ReadPlacementOptions extends PlacementOptions {
   readonly rotation?: number;
 }
 
-/** Two latencies are similar if they differ by at most this factor or by `similarLatencyMs`. */
-const similarLatencyFactor = 1.5;
-const similarLatencyMs = 1;
-
 export function placeWrite(options: PlacementOptions): WritePlacement {
-  const { ring, partition, liveness, strict } = options;
+  const { ring, partition, peers, strict } = options;
   const { self } = ring;
   const currentOwners = ring.localOwners(partition);
   const pendingOwners = ring.localPendingOwners(partition) ?? [];
@@ -86,7 +81,7 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
     localHintTargets: [],
     localHintSets: 0,
     unusedFallbacks: undefined,
-    isAnyOwnerDown: ring.replicas(partition).some((node) => !liveness.isLive(node)),
+    isAnyOwnerDown: ring.replicas(partition).some((node) => !peers.isUp(node)),
     options,
     currentOwners,
     pendingOwners,
@@ -96,7 +91,7 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
   const dead: NodeId[] = [];
   for (const node of replicas) {
     if (node === self) continue;
-    if (liveness.isLive(node)) placement.writes.push(newReplicaWrite(placement, node, true));
+    if (peers.isUp(node)) placement.writes.push(newReplicaWrite(placement, node, true));
     else dead.push(node);
   }
   if (local.isReplica && dead.length === 0) return placement;
@@ -177,7 +172,7 @@ export function assignFallback(
   for (;;) {
     const node = placement.unusedFallbacks.shift();
     if (node === undefined) return undefined;
-    if (!placement.options.liveness.isLive(node)) continue;
+    if (!placement.options.peers.isUp(node)) continue;
     const write = newReplicaWrite(placement, node, false);
     write.hintFor.push(...owners);
     for (const owner of owners) write.ownerSets |= ownerSetsOf(placement, owner);
@@ -309,11 +304,10 @@ export interface ReadCandidates {
 }
 
 export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates {
-  const { ring, partition, liveness, strict, isSelfLast = false, rotation = 0 } = options;
+  const { ring, partition, peers, strict, isSelfLast = false, rotation = 0 } = options;
   const { self } = ring;
   const owners = ring.localOwners(partition);
-  const nodes = liveByLatency(owners, self, liveness);
-  rotateEquallyFastPeers(nodes, options, rotation);
+  const nodes = peers.order(owners, "read", rotation);
   // Move this node from the front of the list to the end if its replica is rebuilding.
   if (isSelfLast && nodes[0] === self) nodes.push(...nodes.splice(0, 1));
   const live = nodes.length;
@@ -324,8 +318,7 @@ export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates 
   nodes.push(...liveFallbacksOf(options));
   // If no local owner is live, query remote owners too. Fallback nodes have only recent writes, and
   // a slow remote read is better than a false "not found".
-  const remote =
-    live > 0 ? [] : liveByLatency(ring.remoteReplicas(partition).flat(), self, liveness);
+  const remote = live > 0 ? [] : peers.order(ring.remoteReplicas(partition).flat(), "read");
   nodes.push(...remote.slice(0, owners.length));
   const remoteOwners = Math.min(remote.length, owners.length);
   return { nodes, owners: live, remoteOwners, reachable: Math.min(nodes.length, owners.length) };
@@ -334,59 +327,13 @@ export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates 
 /** Returns live fallback nodes in preference order, at most one per owner. */
 export function liveFallbacksOf(
   options: Pick<PlacementOptions, "ring" | "partition"> & {
-    readonly liveness: Pick<LivenessView, "isLive">;
+    readonly peers: Pick<PeerView, "isUp">;
   },
 ): readonly NodeId[] {
-  const { ring, partition, liveness } = options;
+  const { ring, partition, peers } = options;
   const owners = ring.localOwners(partition);
-  const isEligible = (node: NodeId): boolean => liveness.isLive(node) && !owners.includes(node);
+  const isEligible = (node: NodeId): boolean => peers.isUp(node) && !owners.includes(node);
   return ring.preferenceList(partition).filter(isEligible).slice(0, owners.length);
-}
-
-/** Returns the live nodes: this node first, then by ascending latency. */
-export function liveByLatency(
-  nodes: readonly NodeId[],
-  self: NodeId,
-  liveness: LivenessView,
-): NodeId[] {
-  const live: NodeId[] = [];
-  for (const node of nodes) {
-    if (!liveness.isLive(node)) continue;
-    // Insertion sort, because the list is short.
-    let at = live.length;
-    for (; at > 0 && ranksBefore(node, live[at - 1]!, self, liveness); at--)
-      live[at] = live[at - 1]!;
-    live[at] = node;
-  }
-  return live;
-}
-
-/** Rotates the fastest peers, so that no owner serves all reads of a partition. */
-function rotateEquallyFastPeers(
-  nodes: NodeId[],
-  options: PlacementOptions,
-  rotation: number,
-): void {
-  const { ring, liveness } = options;
-  const from = nodes[0] === ring.self ? 1 : 0;
-  const first = nodes[from];
-  if (first === undefined || rotation === 0) return;
-  const fastestMs = liveness.latencyMs(first);
-  const similarMs = Math.max(fastestMs * similarLatencyFactor, fastestMs + similarLatencyMs);
-  // Unhealthy peers keep the order of their verdicts, also behind a peer with an overdue reply.
-  const limitMs = Math.min(similarMs, stalledLatencyMs);
-  let to = from + 1;
-  while (to < nodes.length && liveness.latencyMs(nodes[to]!) <= limitMs) to += 1;
-  for (let steps = rotation % (to - from); steps > 0; steps--) {
-    const head = nodes[from]!;
-    for (let at = from + 1; at < to; at++) nodes[at - 1] = nodes[at]!;
-    nodes[to - 1] = head;
-  }
-}
-
-function ranksBefore(node: NodeId, other: NodeId, self: NodeId, liveness: LivenessView): boolean {
-  if (node === self) return true;
-  return other !== self && liveness.latencyMs(node) < liveness.latencyMs(other);
 }
 
 function newReplicaWrite(

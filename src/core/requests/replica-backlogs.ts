@@ -4,8 +4,8 @@
  * therefore wait while such a replica is far behind, unless it stays slower than its peers.
  */
 
-import type { HealthView } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { PeerView } from "../node-context.ts";
 
 export interface BacklogTuning {
   /** Answered writes that a replica may leave unacknowledged before results wait for it. */
@@ -34,12 +34,12 @@ export function backlogWeightOf(value: { readonly length: number } | undefined):
 
 export class ReplicaBacklogs {
   readonly #tuning: BacklogTuning;
-  readonly #health: HealthView;
+  readonly #peers: PeerView;
   readonly #byNode = new Map<NodeId, Backlog>();
 
-  constructor(tuning: BacklogTuning, health: HealthView) {
+  constructor(tuning: BacklogTuning, peers: PeerView) {
     this.#tuning = tuning;
-    this.#health = health;
+    this.#peers = peers;
   }
 
   get hasHeldResults(): boolean {
@@ -60,7 +60,8 @@ export class ReplicaBacklogs {
 
   isOverrun(node: NodeId): boolean {
     return (
-      this.#backlogOf(node).weight > this.#tuning.replicaBacklogMax && this.#health.isAwaited(node)
+      this.#backlogOf(node).weight > this.#tuning.replicaBacklogMax &&
+      this.#peers.isWorthWaiting(node, "handover")
     );
   }
 
@@ -78,7 +79,7 @@ export class ReplicaBacklogs {
 
   tick(now: Millis): void {
     for (const [node, backlog] of this.#byNode) {
-      if (backlog.weight > this.#tuning.replicaBacklogMax) this.#health.expectReply(now, node);
+      if (backlog.weight > this.#tuning.replicaBacklogMax) this.#peers.expectReply(now, node);
       if (backlog.held.length === 0) continue;
       const { held } = backlog;
       const isOverrun = this.isOverrun(node);

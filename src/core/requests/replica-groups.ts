@@ -4,30 +4,25 @@
  */
 
 import type { Partition } from "../base/ids.ts";
-import type { LivenessView } from "../node-context.ts";
+import type { PeerView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 
-export interface VersionedLiveness extends LivenessView {
-  /** Changes whenever `isLive` changes for any node. */
-  readonly version: number;
-}
-
 export class ReplicaGroups {
-  readonly #liveness: VersionedLiveness;
+  readonly #peers: PeerView;
   #ring: RingView | undefined;
-  #livenessVersion = 0;
+  #peersVersion = 0;
   #groupByPartition: (number | undefined)[] = [];
   readonly #groupByNodes = new Map<string, number>();
 
-  constructor(liveness: VersionedLiveness) {
-    this.#liveness = liveness;
+  constructor(peers: PeerView) {
+    this.#peers = peers;
   }
 
   /** The number is valid until the ring or a node's liveness changes. */
   of(ring: RingView, partition: Partition): number {
-    if (ring !== this.#ring || this.#liveness.version !== this.#livenessVersion) {
+    if (ring !== this.#ring || this.#peers.version !== this.#peersVersion) {
       this.#ring = ring;
-      this.#livenessVersion = this.#liveness.version;
+      this.#peersVersion = this.#peers.version;
       this.#groupByPartition = new Array(ring.partitions);
       this.#groupByNodes.clear();
     }
@@ -39,7 +34,7 @@ export class ReplicaGroups {
     if (ring.pendingOwners(partition) !== undefined) return partition;
     const owners = ring.localOwners(partition);
     let nodes = owners.toSorted().join();
-    if (ring.replicas(partition).some((node) => !this.#liveness.isLive(node))) {
+    if (ring.replicas(partition).some((node) => !this.#peers.isUp(node))) {
       const fallbacks = ring.preferenceList(partition).slice(owners.length);
       nodes += ` ${fallbacks} ${ring.remoteReplicas(partition).flat().sort()}`;
     }

@@ -3,8 +3,8 @@
  * Meanwhile, the node refuses the requests that need the new ring, so that clients try another node.
  */
 import { type Failed, failed } from "../base/failure.ts";
-import type { HealthView } from "../base/health.ts";
 import { type Command, isKeyCommand } from "../commands.ts";
+import type { LoadView } from "../node-context.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -14,7 +14,7 @@ export function checkUnsavedRing(
   command: Command,
   installed: RingView,
   unsaved: RingState,
-  health: HealthView,
+  { hasStalledDisk }: LoadView,
 ): Failed | undefined {
   if (!isKeyCommand(command)) return undefined;
   const { bucket } = command.key;
@@ -22,9 +22,9 @@ export function checkUnsavedRing(
   // After a drop, a put that was forwarded as a consistent set would replace its siblings.
   const hasOtherKind = isConsistent !== consistentBucketsOf(unsaved).has(bucket);
   if (isConsistent && !hasOtherKind) return undefined;
-  const isStalled = health.causeOf(installed.self) === "stalled-disk";
   // A strict read counts no reply from a newer epoch.
-  const wouldTimeOut = isStalled && command.kind === "get" && command.strict && !command.atOwner;
+  const wouldTimeOut =
+    hasStalledDisk && command.kind === "get" && command.strict && !command.atOwner;
   // The bucket may have been dropped and created again. An lww bucket refuses increments and patches.
   const isLwwIn = (ring: RingState): boolean => findBucket(ring, bucket)?.resolver === "lww";
   const wouldRefuse =

@@ -252,11 +252,11 @@ export class TombstoneGc {
    * all members are live.
    */
   #canLeadRound(partition: Partition): boolean {
-    const { self, liveness } = this.#deps;
+    const { self, peers } = this.#deps;
     const ring = this.#deps.ring();
     if (!this.#isPartitionStable(partition)) return false;
     if (Math.min(...ring.owners(partition)) !== self) return false;
-    return dataBearingMembers(ring.state).every((id) => id === self || liveness.isLive(id));
+    return dataBearingMembers(ring.state).every((id) => id === self || peers.isUp(id));
   }
 
   /** True if this node owns the partition, its replica is current, and no move is active. */

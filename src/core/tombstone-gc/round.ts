@@ -156,9 +156,9 @@ export class GcRound {
    * are syncing replicas, so a waiting round keeps waiting.
    */
   tick(now: Millis, hasFreeSlot: boolean): void {
-    const { tuning, liveness, self } = this.#deps;
+    const { tuning, peers, self } = this.#deps;
     if (this.#step === "done") return;
-    const dead = this.#owners.find((owner) => owner !== self && !liveness.isLive(owner));
+    const dead = this.#owners.find((owner) => owner !== self && !peers.isUp(owner));
     if (this.#deps.ring().state !== this.#ring.state) this.#fail(now, "the ring has changed");
     else if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
     else if (this.#step === "await-retries") {
@@ -236,7 +236,7 @@ export class GcRound {
   #tickHandoffCheck(now: Millis): void {
     const { looseAgainMs, looseMsMax } = this.#deps.tuning;
     const dead = [...this.#awaitedNodes].find(
-      (node) => node !== this.#deps.self && !this.#deps.liveness.isLive(node),
+      (node) => node !== this.#deps.self && !this.#deps.peers.isUp(node),
     );
     if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
     else if (now - this.#stepStartedAt >= looseMsMax) {

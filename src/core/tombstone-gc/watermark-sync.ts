@@ -171,7 +171,7 @@ export class WatermarkSync {
     this.#announcedRing = ring;
     for (const { id } of ring.state.members) {
       const isPeer = id !== this.#deps.self && ring.isMember(id);
-      if (!isPeer || !this.#deps.liveness.isLive(id)) this.#notifiedPeers.delete(id);
+      if (!isPeer || !this.#deps.peers.isUp(id)) this.#notifiedPeers.delete(id);
       else if (!this.#notifiedPeers.has(id)) this.#announceRounds(ring, id, this.#isAwaited(id));
     }
   }
@@ -185,7 +185,7 @@ export class WatermarkSync {
     for (const [partition, { deadline, owners }] of this.#pendingChecks) {
       // A node that has given up the partition no longer reports its round.
       const mayReport = (owner: NodeId): boolean =>
-        this.#deps.liveness.isLive(owner) && ring.replicas(partition).includes(owner);
+        this.#deps.peers.isUp(owner) && ring.replicas(partition).includes(owner);
       const isAwaited = [...owners].some(mayReport);
       if (now >= deadline || !isAwaited) this.#pendingChecks.delete(partition);
     }

@@ -8,7 +8,6 @@
 
 import { setBounded } from "../base/bounded-map.ts";
 import { allowsTakeover, type Failed, failed } from "../base/failure.ts";
-import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { keyOf } from "../base/key.ts";
 import { requestsMax } from "../base/limits.ts";
@@ -78,13 +77,13 @@ export class Forwarding {
       : undefined;
     if (leader === undefined) return false;
     if (this.#send(now, transaction, leader)) return true;
-    const { probes } = this.#deps;
+    const { probes, peers } = this.#deps;
     const waits = this.#isSlowOrRemote(transaction);
     if (waits) this.#probing.set(transaction, leader);
     transaction.isForwarded = waits;
     probes.probe(now, leader, (later) => {
       if (!waits || !this.#probing.delete(transaction)) return;
-      if (!probes.isUsable(leader) || !this.#send(later, transaction, leader))
+      if (peers.routeTo(leader) === undefined || !this.#send(later, transaction, leader))
         this.#runLocally(transaction);
     });
     probes.watch(now, leader);
@@ -154,17 +153,17 @@ export class Forwarding {
   }
 
   tick(now: Millis): void {
-    const { liveness, probes, health } = this.#deps;
+    const { peers, probes } = this.#deps;
     for (const [transaction, leader] of this.#probing) {
       probes.watch(now, leader);
-      if (health.isResponsive(leader) && hasTimeToForward(now, transaction)) continue;
+      if (peers.isWorthWaiting(leader, "reply") && hasTimeToForward(now, transaction)) continue;
       this.#probing.delete(transaction);
       this.#runLocally(transaction);
     }
     for (const [name, { endsAt }] of this.#contended)
       if (now >= endsAt) this.#contended.delete(name);
     for (const [request, { transaction, leader }] of this.#pending) {
-      const isSilent = !liveness.isLive(leader) || probes.watch(now, leader) >= silentMsMax;
+      const isSilent = !peers.isUp(leader) || probes.watch(now, leader) >= silentMsMax;
       if (!isSilent && !this.#deps.loop.hasExpired(now, transaction.deadlineAt)) continue;
       this.#pending.delete(request);
       const message = `no answer from node ${leader}; all of the transaction may be applied, or none`;
@@ -187,23 +186,23 @@ export class Forwarding {
   }
 
   #isSlowOrRemote({ command: { key } }: Transaction): boolean {
-    const { self, health } = this.#deps;
+    const { self, peers } = this.#deps;
     const ring = this.#deps.ring();
     const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
     if (home === undefined) return false;
-    if (repliesLate(health, self, "memory")) return true;
+    if (!peers.isWorthWaiting(self, "memory")) return true;
     const dc = ring.dcOf(self);
     return dc !== home && dc !== servingDcOf(ring, ring.owners(ring.partitionOf(key)), home);
   }
 
   #otherLeaderOf({ command: { key } }: Transaction): NodeId | undefined {
-    const { self, probes, health } = this.#deps;
+    const { self, peers } = this.#deps;
     const ring = this.#deps.ring();
     const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
     if (home === undefined) return undefined;
     const partition = ring.partitionOf(keyOf(key.bucket, emptyKey));
-    const leader = probes.firstUsable(homeOwnersOf(ring, partition, home)) ?? self;
-    return leader !== self && health.isResponsive(leader) ? leader : undefined;
+    const leader = peers.order(homeOwnersOf(ring, partition, home), "lead")[0] ?? self;
+    return leader !== self && peers.isWorthWaiting(leader, "reply") ? leader : undefined;
   }
 }
 

@@ -3,14 +3,12 @@
  * (calls/watch-states.ts). Every owner sends a digest, and one also sends what a get would return.
  */
 
-import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { ReportedState } from "../commands.ts";
 import { foundResult, storedValueOf } from "../consistent/register.ts";
 import type { ChangedRecord } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { OwnerProbes } from "../peers/owner-probes.ts";
 import { toFoundResult } from "../requests/visible.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
@@ -19,7 +17,6 @@ import { lockSiblingOf } from "../versions/locks.ts";
 import { isEmpty, isExpired, payloadBytesOf, type Versions } from "../versions/versions.ts";
 
 export interface StateReporterDeps extends NodeContext {
-  readonly probes: Pick<OwnerProbes, "firstOwnerOf">;
   /** True if this node's reply to a read would count towards the quorum. */
   isReadable(partition: Partition): boolean;
   /** Calls `done` with true once this node, as the key's leader, has a majority for the record. */
@@ -49,9 +46,8 @@ export class StateReporter {
 
   /** The members for which a watcher's read would not wait. */
   lateNodes(): NodeId[] {
-    const { self, health, ring } = this.#deps;
-    const isLate = (node: NodeId): boolean =>
-      repliesLate(health, node, "disk") || health.causeOf(node) === "flapping";
+    const { self, peers, ring } = this.#deps;
+    const isLate = (node: NodeId): boolean => !peers.isWorthWaiting(node, "watch");
     return currentMemberIds(ring().state).filter((node) => node !== self && isLate(node));
   }
 
@@ -62,7 +58,7 @@ export class StateReporter {
     records: readonly (ChangedRecord | undefined)[],
     done: (states: States) => void,
   ): void {
-    const { self, ring, wallTime, probes, whenCommitted } = this.#deps;
+    const { self, ring, wallTime, peers, whenCommitted } = this.#deps;
     const { resolver = "siblings", consistency } = findBucket(ring().state, bucket) ?? {};
     const time = wallTime(now);
     const options = { now: time, resolver, fastest: self, degraded: false, trace: undefined };
@@ -78,7 +74,7 @@ export class StateReporter {
       const stamp = stampOf(versions);
       if ((stamp === undefined) !== (consistency === undefined)) return;
       if (stamp === undefined) {
-        const isSender = probes.firstOwnerOf(ring().partitionOf(key)) === self;
+        const isSender = peers.firstOwnerOf(ring().partitionOf(key)) === self;
         const sendsValues = isSender && this.#reserve(now, record);
         const found = sendsValues ? toFoundResult(versions, options) : undefined;
         // A reported state cannot carry `number`, so the watcher reads such a key.

@@ -5,7 +5,6 @@
  */
 
 import { failed } from "../base/failure.ts";
-import { repliesLate } from "../base/health.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { pollIntervalMsMin, pollReplyMs, pollWaitMs, watchesMax } from "../base/watch-poll.ts";
 import type { CommandOf, Result, ResultCallback } from "../commands.ts";
@@ -79,14 +78,14 @@ export class WatchRequests {
 
   /** Forwards a read to the data centre that its watch follows. False if this node must run it. */
   forwardRead(now: Millis, read: CommandOf<"get" | "range">, answer: ResultCallback): boolean {
-    const { self, health, liveness, random } = this.#deps;
+    const { self, peers, random } = this.#deps;
     const ring = this.#deps.ring();
     const dc = read.watchDc;
     if (dc === ring.dcOf(self)) return false;
     const members = ring.state.members.filter((one) => one.dc === dc && storesData(one.state));
     if (members.length === 0) return false;
-    const live = members.filter(({ id }) => liveness.isLive(id));
-    const healthy = live.filter(({ id }) => !repliesLate(health, id, "disk"));
+    const live = members.filter(({ id }) => peers.isUp(id));
+    const healthy = live.filter(({ id }) => peers.isWorthWaiting(id, "disk"));
     const best = healthy.length > 0 ? healthy : live;
     if (best.length > 0) this.#forward(now, best[random.below(best.length)]!.id, read, answer);
     else answer(failed("QUORUM_UNAVAILABLE", `no node in data centre ${JSON.stringify(dc)} is up`));
@@ -109,11 +108,11 @@ export class WatchRequests {
     this.#deps.stateReporter.tick(now);
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = now + checkIntervalMs;
-    const { liveness, startedOf } = this.#deps;
+    const { peers, startedOf } = this.#deps;
     // Thousands of polls go to the same few nodes.
     const receivers = new Map<NodeId, Millis | undefined>();
     this.#failForwarded(({ to, receiver, deadlineAt }) => {
-      if (!receivers.has(to)) receivers.set(to, liveness.isLive(to) ? startedOf(to) : undefined);
+      if (!receivers.has(to)) receivers.set(to, peers.isUp(to) ? startedOf(to) : undefined);
       return now >= deadlineAt || receivers.get(to) !== receiver;
     });
     if (this.#watches.size === 0) return;
@@ -219,9 +218,9 @@ export class WatchRequests {
     command: CommandOf<"changes" | "get" | "range">,
     answer: ResultCallback,
   ): void {
-    const { effects, liveness, started, startedOf } = this.#deps;
+    const { effects, peers, started, startedOf } = this.#deps;
     const receiver = startedOf(to);
-    if (receiver === undefined || !liveness.isLive(to)) answer(unreachableError(to));
+    if (receiver === undefined || !peers.isUp(to)) answer(unreachableError(to));
     else if (this.#forwarded.size >= forwardedMax)
       answer(failed("OVERLOADED", `the node is forwarding ${forwardedMax} polls; use another`));
     else {

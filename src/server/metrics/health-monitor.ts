@@ -1,6 +1,5 @@
 /** Reads the core's health verdicts for the log, the readiness probe and the metrics. */
 import { clearInterval, setInterval } from "../../../native-free-engine/base/real-timers.ts";
-import { repliesLate } from "../../core/base/health.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Node } from "../../core/node.ts";
 import { currentMemberIds } from "../../core/ring/ring-state.ts";
@@ -13,7 +12,7 @@ import type { SyncMonitor } from "./sync-monitor.ts";
 const logIntervalMs = 1_000;
 
 interface HealthMonitorDeps {
-  readonly core: Pick<Node, "ring" | "health" | "healthIssues" | "backPressureWaits">;
+  readonly core: Pick<Node, "ring" | "peers" | "health" | "healthIssues" | "backPressureWaits">;
   readonly syncs: Pick<SyncMonitor, "isSlow" | "checkRunningSync">;
   readonly log: Log;
   sendQueueOf(node: NodeId): { unsentBytes: number; droppedCount: number };
@@ -34,7 +33,9 @@ export class HealthMonitor {
       syncs.checkRunningSync();
       // Peers ignore a node that has left, although they keep running.
       if (core.ring.selfState === "left") return;
-      log.update(core.healthIssues(syncs.isSlow), (node) => core.health.isResponsive(node));
+      log.update(core.healthIssues(syncs.isSlow), (node) =>
+        core.peers.isWorthWaiting(node, "reply"),
+      );
     }, logIntervalMs).unref();
   }
 
@@ -44,13 +45,13 @@ export class HealthMonitor {
 
   readiness(): ReadinessInput {
     const { core, syncs } = this.#deps;
-    const { ring, health } = core;
+    const { ring } = core;
     const peers = ring.state.members.filter(
       ({ id, dc, state }) => id !== ring.self && state === "member" && dc === ring.dcOf(ring.self),
     );
     return {
       issues: core.healthIssues(syncs.isSlow).filter(({ node }) => node === ring.self),
-      hasHealthyPeer: peers.some(({ id }) => !repliesLate(health, id, "disk")),
+      hasHealthyPeer: peers.some(({ id }) => core.peers.isWorthWaiting(id, "disk")),
     };
   }
 

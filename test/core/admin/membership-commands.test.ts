@@ -10,7 +10,7 @@ import type { Failed } from "../../../src/core/base/failure.ts";
 import { finishMoves, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { stubContext } from "../harness/node-context.ts";
+import { stubContext, stubPeersUpIf } from "../harness/node-context.ts";
 import { memberOf, ringOf } from "../harness/rings.ts";
 
 /**
@@ -36,13 +36,7 @@ class AdminHarness {
       now: () => 0,
       effects: { send: () => {}, store: () => {}, notice: () => {} },
       ring: () => new Ring(this.state, self),
-      liveness: {
-        isLive: (node) => node === self || !this.down.has(node),
-        latencyMs: () => 1,
-        recordSlowRequest: () => false,
-        recordReply: () => {},
-        recordTimeout: () => {},
-      },
+      peers: stubPeersUpIf((node) => node === self || !this.down.has(node), self),
       propose: (_now, change, done) => this.#decide(change(this.state), done),
       force: (lost, done) => this.#decide(forceGeneration(this.state, lost), done),
       collectReports: (_timeout, _refused, done) => done(this.#reports()),

@@ -5,7 +5,9 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import type { LivenessView, NodeContext } from "../../../src/core/node-context.ts";
+import type { NodeContext, PeerView } from "../../../src/core/node-context.ts";
+import { Peer } from "../../../src/core/peers/peer.ts";
+import * as questions from "../../../src/core/peers/questions.ts";
 
 export function stubContext(): Omit<NodeContext, "ring"> {
   return {
@@ -13,9 +15,16 @@ export function stubContext(): Omit<NodeContext, "ring"> {
     started: 1,
     random: seededRandom(1),
     effects: stubEffects([]),
-    liveness: stubLiveness(),
+    peers: stubPeers(),
     markers: { poll: (now, _node, _lane, dueAt) => (now < dueAt ? "pending" : "cleared") },
-    health: stubHealth(),
+    load: {
+      hasSlowDisk: false,
+      hasStalledDisk: false,
+      overloadMs: 0,
+      baseLatencyMs: () => 0,
+      commitMs: 0,
+      hasSlowSyncs: false,
+    },
     wallTime: (now) => now,
     clockSkewMs: () => 0,
     loop: new EventLoopMonitor(),
@@ -24,39 +33,48 @@ export function stubContext(): Omit<NodeContext, "ring"> {
   };
 }
 
-export function stubHealth(
-  isResponsive: (node: NodeId) => boolean = () => true,
-): NodeContext["health"] {
+/** Records of healthy nodes, except for the fields that `fieldsOf` returns at each use. */
+export function stubRecords(
+  fieldsOf: (node: NodeId) => Partial<Peer> | undefined = () => undefined,
+  self = 1,
+): questions.Records {
+  const peers: Peer[] = [];
+  const of = (node: NodeId): Peer => {
+    peers[node] ??= Object.assign(new Peer(node, () => {}), { isUp: true, hasContact: true });
+    return Object.assign(peers[node], fieldsOf(node));
+  };
+  return { of, own: of(self), missing: [], isShared: true };
+}
+
+export function stubPeers(...args: Parameters<typeof stubRecords>): PeerView {
+  let cached: questions.Records | undefined;
+  const records = () => (cached ??= stubRecords(...args));
   return {
-    isResponsive,
-    isAwaited: isResponsive,
-    causeOf: () => undefined,
-    rankOf: () => 0,
-    relayFor: () => undefined,
-    isRelay: () => false,
+    isUp: (node, need) => questions.isUp(records(), node, need),
+    order: (nodes, purpose, rotation) => questions.order(records(), nodes, purpose, rotation),
+    isWorthWaiting: (node, need, askedAt) =>
+      questions.isWorthWaiting(records(), 0, node, need, askedAt),
+    routeTo: (node) => questions.routeTo(records(), node),
+    firstOwnerOf: () => 1,
+    rankOf: (node) => questions.rankOf(records(), records().of(node)),
+    isHealthier: () => false,
+    latencyMs: (node) => records().of(node).latencyMs,
     reaches: () => true,
-    expectReply: () => 0,
-    roundTripMs: () => undefined,
-    sendDelayMs: () => 0,
-    congestedPeers: () => [],
-    unreachablePeers: () => [],
-    overloadMs: 0,
-    baseLatencyMs: () => 0,
-    commitMs: 0,
-    hasSlowSyncs: false,
+    isRelay: () => false,
+    hasCutLink: () => false,
+    isConnected: () => true,
+    isLinkUp: () => true,
+    version: 0,
     contactVersion: 0,
+    expectReply: () => 0,
+    recordLatency: () => {},
+    recordSlowRequest: () => false,
+    recordTimeout: () => {},
   };
 }
 
-export function stubLiveness(isLive: (node: NodeId) => boolean = () => true): LivenessView {
-  return {
-    isLive,
-    latencyMs: () => 1,
-    meanLatencyMs: () => 1,
-    recordSlowRequest: () => false,
-    recordReply: () => {},
-    recordTimeout: () => {},
-  };
+export function stubPeersUpIf(isUp: (node: NodeId) => boolean, self = 1): PeerView {
+  return stubPeers((node) => ({ isUp: isUp(node) }), self);
 }
 
 /** Appends messages to `sent`. Store operations complete at once with `answer`, if it is given. */

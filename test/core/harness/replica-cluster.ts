@@ -36,7 +36,7 @@ import {
 } from "../../../src/core/versions/versions.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { Network, type NetworkOptions } from "./network.ts";
-import { stubContext, stubLiveness } from "./node-context.ts";
+import { stubContext, stubPeersUpIf } from "./node-context.ts";
 import { membersOf, ringWith } from "./rings.ts";
 
 export interface ReplicaClusterOptions extends NetworkOptions {
@@ -196,9 +196,16 @@ export class ReplicaCluster extends Network<ClusterNode> {
       },
       notice: (notice) => this.notices.push({ node: id, notice }),
     };
-    const liveness = stubLiveness((node) => node === id || this.#isReachable(id, node));
+    const view = stubPeersUpIf((node) => node === id || this.#isReachable(id, node), id);
     const random = seededRandom(this.seed * 100 + id + this.now);
-    const common = { ...stubContext(), self: id, effects, random, liveness, ring: () => host.ring };
+    const common = {
+      ...stubContext(),
+      self: id,
+      effects,
+      random,
+      peers: view,
+      ring: () => host.ring,
+    };
     const share = (): number => this.share;
     const peers: CompletenessView = {
       isComplete: (now, node, partition) => completeness.isComplete(now, node, partition),

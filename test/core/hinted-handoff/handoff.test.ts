@@ -11,7 +11,7 @@ import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Entry } from "../../../src/core/versions/versions.ts";
 import { seed } from "../harness/network.ts";
-import { stubContext, stubEffects, stubLiveness } from "../harness/node-context.ts";
+import { stubContext, stubEffects, stubPeersUpIf } from "../harness/node-context.ts";
 import { keysIn, ReplicaCluster } from "../harness/replica-cluster.ts";
 import { memberOf } from "../harness/rings.ts";
 
@@ -410,7 +410,7 @@ test("a hint count that began before the target came up does not trigger no-hint
     ...stubContext(),
     self: 4,
     effects: { ...stubEffects(sent), store: (_work, then) => counts.push(then) },
-    liveness: stubLiveness(() => isUp),
+    peers: stubPeersUpIf(() => isUp),
     ring: () => new Ring(cluster.state, 4),
     startedOf: () => 77,
     onNoHints: () => {},

@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { PendingOwnerRequest } from "../../../src/core/owner/owner-request.ts";
-import { stubContext } from "../harness/node-context.ts";
+import { stubContext, stubPeers } from "../harness/node-context.ts";
 import { quorumRingOf } from "../quorum/quorum-cluster.ts";
 
 test.each([
@@ -17,13 +17,14 @@ test.each([
       ...stubContext(),
       self: 1,
       ring: () => ring,
+      peers: { ...stubPeers(), order: () => [leader] },
       effects: { send },
       peerClocks: { toForward: (_now, _to, command) => ({ command }) },
       table: { onAnswered() {}, remove() {} },
     };
     let leader = 1;
     const route = {
-      probes: { firstUsable: () => leader, startedOf: () => 1 },
+      probes: { startedOf: () => 1 },
       home: ring.state.members[0].dc,
       isOrigin: true,
       queues: { submit() {} },

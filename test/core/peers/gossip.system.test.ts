@@ -1,23 +1,24 @@
 /** Tests failure detection and gossip on a simulated network. */
 
 import { describe, expect, test } from "vitest";
-import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
-import type { GossipMessage, Message } from "../../../src/core/messages.ts";
+import type { Message } from "../../../src/core/messages.ts";
 import { Gossip, gossipDefaults } from "../../../src/core/peers/gossip.ts";
-import { Liveness } from "../../../src/core/peers/liveness.ts";
+import type { Peers } from "../../../src/core/peers/peers.ts";
 import { PhiAccrualDetector } from "../../../src/core/peers/phi-accrual.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { sized } from "../../support/test-size.ts";
 import { Network, seed } from "../harness/network.ts";
 import { stubContext, stubEffects } from "../harness/node-context.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
+import { startPeers } from "./peers-fixture.ts";
 
 class GossipCluster extends Network<{
   gossip: Gossip;
-  liveness: Liveness;
-  loop: EventLoopMonitor;
+  peers: Peers;
+  tick(now: number): void;
+  version: number;
   stopped: boolean;
 }> {
   override now = 1_000;
@@ -31,34 +32,39 @@ class GossipCluster extends Network<{
     super();
     const state = ringWith(membersOf(count), [[1]]);
     for (let id = 1; id <= count; id++) {
-      const liveness = new Liveness(id);
       const ring = new Ring(state, id);
-      const loop = new EventLoopMonitor();
-      const gossip = new Gossip({
-        pings: { reportFor: () => undefined, watchedPeers: () => [], onPingSent() {}, onPong() {} },
-        ...stubContext(),
+      const context = {
         self: id,
-        loop,
         effects: { ...stubEffects([]), send: (to, message) => this.#send(id, to, message) },
         random: seededRandom(seed * 1000 + id),
-        liveness,
         ring: () => ring,
+      };
+      const { peers, tick } = startPeers({
+        ...context,
+        reportedSuspects: () => gossip.reportedSuspects(),
+      });
+      const gossip = new Gossip({
+        ...stubContext(),
+        ...context,
+        peers,
         report: () => ({ hints: this.hints[id - 1] ?? 0, rebuilding: 0 }),
         heartbeatMax: () => Number.POSITIVE_INFINITY,
         onHeartbeat: () => {},
       });
-      this.nodes.set(id, { gossip, liveness, loop, stopped: false });
+      this.nodes.set(id, { gossip, peers, tick, version: 0, stopped: false });
     }
   }
 
   tick(): void {
-    for (const { gossip, liveness, loop, stopped } of this.nodes.values()) {
+    for (const node of this.nodes.values()) {
+      const { gossip, peers, tick, stopped } = node;
       if (stopped) continue;
-      loop.onTick(this.now, 10);
+      tick(this.now);
       gossip.tick(this.now);
-      if (!liveness.takeChanged()) continue;
+      if (node.version === peers.version) continue;
+      node.version = peers.version;
       gossip.gossipNow();
-      this.suspicions += liveness.suspects().length;
+      this.suspicions += peers.liveness.suspects().length;
     }
   }
 
@@ -66,15 +72,16 @@ class GossipCluster extends Network<{
     const heartbeats = "heartbeats" in message ? message.heartbeats.length : 0;
     this.heartbeatsPerMessageMax = Math.max(this.heartbeatsPerMessageMax, heartbeats);
     this.transmit(from, to, () => {
-      const { gossip, liveness, stopped } = this.node(to);
+      const { gossip, peers, stopped } = this.node(to);
       if (stopped) return;
-      liveness.onMessage(from, this.now);
-      gossip.receive(this.now, from, message as GossipMessage);
+      peers.onMessage(this.now, from, message);
+      ("heartbeats" in message ? gossip : peers.pings).receive(this.now, from, message as never);
     });
   }
 
   states(of: NodeId): string[] {
-    return [...this.nodes].map(([id, { liveness }]) => (id === of ? "-" : liveness.stateOf(of)));
+    const stateAt = ({ peers }) => (peers.isUp(of) ? "live" : "down");
+    return [...this.nodes].map(([id, node]) => (id === of ? "-" : stateAt(node)));
   }
 }
 
@@ -131,45 +138,37 @@ describe("gossip", () => {
       cluster.run(120_000);
       expect(cluster.suspicions).toBe(0);
       // Latency estimates must be correct even when probes overlap.
-      for (const [id, { liveness }] of cluster.nodes) {
+      for (const [id, { peers }] of cluster.nodes) {
         const [near, far] = id <= 3 ? [1 + (id % 3), 5] : [4 + (id % 3), 2];
-        expect(liveness.latencyMs(near)).toBeLessThan(40);
-        expect(liveness.latencyMs(far)).toBeGreaterThan(2 * delayMs);
-        expect(liveness.latencyMs(far)).toBeLessThan(4 * delayMs);
+        expect(peers.latencyMs(near)).toBeLessThan(40);
+        expect(peers.latencyMs(far)).toBeGreaterThan(2 * delayMs);
+        expect(peers.latencyMs(far)).toBeLessThan(4 * delayMs);
       }
       for (const id of [4, 5, 6]) cluster.node(id).stopped = true;
       cluster.run(9_000);
-      for (const { liveness } of [1, 2, 3].map((id) => cluster.node(id))) {
-        expect([4, 5, 6].map((id) => liveness.stateOf(id))).toEqual(["down", "down", "down"]);
+      for (const { peers } of [1, 2, 3].map((id) => cluster.node(id))) {
+        expect([4, 5, 6].map((id) => peers.isUp(id))).toEqual([false, false, false]);
       }
     });
   }
 
-  test("a broken connection is noticed at once, and agreed on within a second", () => {
+  test("a broken connection is noticed at once", () => {
     const cluster = new GossipCluster(3);
     cluster.run(10_000);
     cluster.node(3).stopped = true;
-    for (const id of [1, 2]) cluster.node(id).liveness.linkChanged(3, false, cluster.now);
-    expect(cluster.node(1).liveness.isLive(3)).toBe(false);
-    cluster.run(900);
+    for (const id of [1, 2]) cluster.node(id).peers.onLinkChanged(cluster.now, 3, false);
     expect(cluster.states(3)).toEqual(["down", "down", "-"]);
   });
 
-  test("a node is not marked down while other peers can reach it", () => {
+  test("only the two ends of a cut link mark each other down", () => {
     const cluster = new GossipCluster(4);
     cluster.run(10_000);
     cluster.isCut = (from, to) => (from === 3 && to === 1) || (from === 1 && to === 3);
-    let wasDown = false;
-    for (let i = 0; i < 200; i++) {
-      cluster.run(100);
-      wasDown ||= cluster.node(1).liveness.stateOf(3) === "down";
-    }
-    expect(cluster.node(1).liveness.isLive(3)).toBe(false);
-    expect(wasDown).toBe(false);
-    expect(cluster.node(2).liveness.stateOf(3)).toBe("live");
+    cluster.run(20_000);
+    expect(cluster.states(3)).toEqual(["down", "live", "-", "live"]);
   });
 
-  test("the survivor of two nodes marks its peer down without confirmation", () => {
+  test("the survivor of two nodes marks its peer down", () => {
     const cluster = new GossipCluster(2);
     cluster.run(10_000);
     cluster.node(2).stopped = true;
@@ -183,8 +182,8 @@ describe("gossip", () => {
     cluster.node(1).stopped = true;
     cluster.run(2_000);
     cluster.node(1).stopped = false;
-    cluster.node(1).gossip.tick(cluster.now);
-    expect(cluster.node(1).liveness.suspects()).toEqual([]);
+    cluster.node(1).tick(cluster.now);
+    expect(cluster.node(1).peers.liveness.suspects()).toEqual([]);
     cluster.run(3_000);
     expect(cluster.states(1)).toEqual(["-", "live", "live"]);
     expect(cluster.states(2)).toEqual(["live", "-", "live"]);

@@ -1,45 +1,33 @@
 /** Tests node 1's verdicts while node 2 restarts. Node 3 is the second observer. */
 import { expect, test } from "vitest";
-import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
 import type { HealthReport } from "../../../src/core/base/health.ts";
-import { Health } from "../../../src/core/peers/health.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { ringOf } from "../../server/network-fixture.ts";
-import { stubContext, stubLiveness } from "../harness/node-context.ts";
+import { startPeers } from "./peers-fixture.ts";
 
 function stopPeer(
   how: "shutdown" | "crash" | "shutdown of a slow node",
   state = ringOf(["a:1", "b:1", "c:1"]),
 ) {
   const ring = new Ring({ ...state, protocol: 5 }, 1);
-  let isLinkUp = true;
-  let sequence = 0;
-  const loop = new EventLoopMonitor();
-  const health = new Health({
-    isCatchingUp: () => false,
-    ...stubContext(),
-    liveness: stubLiveness((node) => node !== 2 || isLinkUp),
-    loop,
-    ring: () => ring,
-    isServing: () => false,
-    onChange: () => {},
-  });
-  health.onRingChanged();
+  let [sequence, time] = [0, 0];
+  const { peers, setTime } = startPeers({ ring: () => ring });
+  const { health } = peers;
   const healthy = health.reportFor(2)!;
   const ping = (now: number, from: number, fields: Partial<HealthReport> = {}): void => {
-    loop.onEvent(now);
-    health.setTime(now);
+    time = now;
+    setTime(now);
     const report = { ...healthy, ...fields, sequence: ++sequence };
-    health.onMessage(now, from, { kind: "ping", sequence: 0, health: report });
-    health.update(false);
+    peers.onMessage(now, from, { kind: "ping", sequence: 0, health: report });
+    health.update();
   };
   const setLink = (isUp: boolean): void => {
-    isLinkUp = isUp;
-    health.onLinkChanged(2, isUp);
-    health.update(true);
+    peers.onLinkChanged(time, 2, isUp);
+    if (isUp) peers.onMessage(time, 2, { kind: "pong", sequence: 0 });
+    health.update();
   };
   ping(0, 2, how === "shutdown of a slow node" ? { cause: "slow-disk" } : {});
-  if (how !== "crash") health.onMessage(0, 2, { kind: "probe", started: 1, isDraining: true });
+  if (how !== "crash") peers.onMessage(0, 2, { kind: "probe", started: 1, isDraining: true });
   setLink(false);
   ping(0, 3, { missing: [2] });
   return { health, ping, setLink };
@@ -77,7 +65,8 @@ test.each([
   ping(now, 2, { started: 2, contactLosses });
   expect(health.causeOf(1)).toBe(cause);
   health.setTime(now + 10_000);
-  health.update(true);
+  health.tick(now + 10_000, 0);
+  health.update();
   expect(health.causeOf(1)).toBeUndefined();
 });
 

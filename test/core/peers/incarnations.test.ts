@@ -16,7 +16,7 @@ import {
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { MemoryStore } from "../harness/memory-store.ts";
 import { Network } from "../harness/network.ts";
-import { stubContext, stubLiveness } from "../harness/node-context.ts";
+import { stubContext, stubPeersUpIf } from "../harness/node-context.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
 
 const seed = Number(process.env["SEED"] ?? 20261121);
@@ -70,7 +70,7 @@ class IncarnationCluster extends Network<Host> {
         self: id,
         started: host.started,
         effects,
-        liveness: stubLiveness((node) => this.node(node).running !== undefined),
+        peers: stubPeersUpIf((node) => this.node(node).running !== undefined),
         ring: () => ring,
         heartbeat: () => running.heartbeat,
         isRebuilt: () => running.isRebuilt,

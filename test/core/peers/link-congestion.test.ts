@@ -1,11 +1,13 @@
 import { expect, test } from "vitest";
 import { LinkCongestion, sampleMs } from "../../../src/core/peers/link-congestion.ts";
-import { PeerHealth } from "../../../src/core/peers/peer-health.ts";
+import { Peer } from "../../../src/core/peers/peer.ts";
 import { SendDelay } from "../../../src/core/peers/send-delay.ts";
 
 /** Node 1 probes nodes 2 to 5 for 6 s. Nodes 2 and 3 are its neighbours, and only `confirming` reply. */
 function probe(confirming: number[], { isServing = true, beforeSample = (_peers) => {} } = {}) {
-  const peers = new Map([2, 3, 4, 5].map((id) => [id, new PeerHealth(id, () => {})]));
+  const peers = new Map(
+    [2, 3, 4, 5].map((id) => [id, Object.assign(new Peer(id, () => {}), { hasContact: true })]),
+  );
   const send = (to, { clock }) => {
     if (confirming.includes(to)) peers.get(to).sendDelay.onConfirmed(clock + 1, clock);
   };

@@ -11,18 +11,18 @@ import { DueExpiries } from "../../../src/core/consistent/due-expiries.ts";
 import { Coordinator } from "../../../src/core/coordinator/coordinator.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import type { Message, ReplicaMessage, ReplicaStatus } from "../../../src/core/messages.ts";
+import type { PeerView } from "../../../src/core/node-context.ts";
 import { PeerClocks } from "../../../src/core/peers/peer-clocks.ts";
 import { ReplicaHandler } from "../../../src/core/quorum/replica.ts";
 import { storedReply } from "../../../src/core/quorum/write-replies.ts";
 import { type QuorumTuning, quorumDefaults } from "../../../src/core/requests/pending-request.ts";
-import type { VersionedLiveness } from "../../../src/core/requests/replica-groups.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { Ring, type RingView } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { CausalContext, Versions } from "../../../src/core/versions/versions.ts";
 import { MemoryStore } from "../harness/memory-store.ts";
 import { Network } from "../harness/network.ts";
-import { stubContext, stubHealth } from "../harness/node-context.ts";
+import { stubContext, stubPeers } from "../harness/node-context.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
 import { forEachOutcome } from "../harness/single-writes.ts";
 
@@ -52,6 +52,7 @@ type Link = "open" | "held" | "lost";
 export class QuorumNode {
   readonly store: MemoryStore;
   readonly dead = new Set<NodeId>();
+  readonly contactChangedAt = new Map<NodeId, number>();
   readonly latencies = new Map<NodeId, number>();
   readonly replies: { node: NodeId; tookMs: number }[] = [];
   readonly timeouts: NodeId[] = [];
@@ -79,14 +80,18 @@ export class QuorumNode {
     this.store = new MemoryStore(1, id);
     this.ring = options.ring ? new Ring(options.ring, id) : quorumRingOf(options, id);
     const { dead } = this;
-    const liveness: VersionedLiveness = {
+    const fieldsOf = (node: NodeId) => ({
+      isUp: node === id || !dead.has(node),
+      hasContact: !this.unresponsivePeers.has(node),
+      contactChangedAt: this.contactChangedAt.get(node) ?? Number.NEGATIVE_INFINITY,
+      latencyMs: this.latencies.get(node) ?? (node === id ? 0 : 1),
+    });
+    const peers: PeerView = {
+      ...stubPeers(fieldsOf, id),
       get version() {
         return [...dead].reduce((bits, node) => bits | (1 << node), 0);
       },
-      isLive: (node) => node === id || !this.dead.has(node),
-      latencyMs: (node) => this.latencies.get(node) ?? (node === id ? 0 : 1),
-      meanLatencyMs: (node) => this.latencies.get(node) ?? (node === id ? 0 : 1),
-      recordReply: (node, _now, tookMs) => this.replies.push({ node, tookMs }),
+      recordLatency: (node, tookMs) => this.replies.push({ node, tookMs }),
       recordSlowRequest: (node) => this.silentPeers.has(node),
       recordTimeout: (node) => this.timeouts.push(node),
     };
@@ -95,10 +100,9 @@ export class QuorumNode {
       self: id,
       effects: cluster.effectSinkFor(id, this),
       ring: () => this.ring,
-      liveness,
+      peers,
       r,
       w,
-      health: stubHealth((node) => !this.unresponsivePeers.has(node)),
       replicaState: { of: () => this.replicaState },
       watermarks: { isCurrent: () => !this.isStarting },
       random: seededRandom(id),

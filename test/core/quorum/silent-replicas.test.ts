@@ -1,9 +1,5 @@
-/**
- * Tests reads and latency estimates for replicas that are connected but unresponsive, or
- * rebuilding.
- */
+/** Tests reads from replicas that are connected but unresponsive. */
 import { describe, expect, test } from "vitest";
-import { Liveness } from "../../../src/core/peers/liveness.ts";
 import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
 
 const cart = keyNamed("cart");
@@ -75,81 +71,4 @@ test("fallback nodes answer a read if its owners fail while it is pending", () =
   for (const owner of [2, 3]) cluster.down(owner);
   cluster.run(100);
   expect(cluster.results.map(({ kind }) => kind)).toEqual(["stored", "found"]);
-});
-
-describe("latency ranking", () => {
-  const [self, other] = [1, 2];
-
-  function createLiveness(): Liveness {
-    const liveness = new Liveness(self);
-    liveness.registerPeers([other], 0);
-    liveness.onMessage(other, 1_000);
-    return liveness;
-  }
-
-  test("an unresponsive peer ranks last until it sends a message", () => {
-    const liveness = createLiveness();
-    expect(liveness.recordSlowRequest(other, 1_010)).toBe(true);
-    expect(liveness.latencyMs(other)).toBe(1_000);
-    expect(liveness.isLive(other)).toBe(true);
-    liveness.onMessage(other, 1_100);
-    expect(liveness.latencyMs(other)).toBe(1);
-  });
-
-  test("a peer that sent any message since the request is not unresponsive", () => {
-    const liveness = createLiveness();
-    expect(liveness.recordSlowRequest(other, 990)).toBe(false);
-    expect(liveness.latencyMs(other)).toBe(1);
-  });
-
-  test("a reconnect or a local stall clears the unresponsive flag", () => {
-    for (const change of ["linkChanged", "resetSilence"] as const) {
-      const liveness = createLiveness();
-      liveness.recordSlowRequest(other, 1_010);
-      if (change === "resetSilence") liveness.resetSilence(2_000);
-      else liveness.linkChanged(other, true, 2_000);
-      expect(liveness.latencyMs(other)).toBe(1);
-    }
-  });
-
-  test("the local node is never marked unresponsive", () => {
-    expect(createLiveness().recordSlowRequest(self, 1_010)).toBe(false);
-  });
-
-  test("a rebuilding peer ranks after complete peers and before unresponsive ones", () => {
-    const liveness = createLiveness();
-    expect(liveness.updateRebuilding(other, 7, () => 8)).toBe(true);
-    expect(liveness.updateRebuilding(other, 1, () => 8)).toBe(false);
-    expect(liveness.rebuildingNodes()).toEqual([other]);
-    const rebuildingMs = liveness.latencyMs(other);
-    expect(rebuildingMs).toBeGreaterThan(100);
-    liveness.recordSlowRequest(other, 1_010);
-    expect(liveness.latencyMs(other)).toBeGreaterThan(rebuildingMs);
-    liveness.onMessage(other, 1_100);
-    expect(liveness.updateRebuilding(other, 0, () => 8)).toBe(true);
-    expect(liveness.latencyMs(other)).toBe(1);
-  });
-
-  test("a peer ranks normally once its rebuild is nearly complete", () => {
-    const liveness = createLiveness();
-    liveness.updateRebuilding(other, 16, () => 16);
-    expect(liveness.updateRebuilding(other, 2, () => 16)).toBe(false);
-    expect(liveness.updateRebuilding(other, 1, () => 16)).toBe(true);
-    expect(liveness.rebuildingNodes()).toEqual([]);
-  });
-
-  test("a peer that rebuilds at most half of its partitions ranks normally", () => {
-    const liveness = createLiveness();
-    expect(liveness.updateRebuilding(other, 4, () => 8)).toBe(false);
-    expect(liveness.rebuildingNodes()).toEqual([]);
-    expect(liveness.latencyMs(other)).toBe(1);
-  });
-
-  test("a rebuild report about an unknown node does not register it as a peer", () => {
-    const liveness = createLiveness();
-    expect(liveness.updateRebuilding(9, 1, () => 1)).toBe(true);
-    expect(liveness.suspects()).toEqual([]);
-    liveness.registerPeers([9], 2_000);
-    expect(liveness.isLive(9)).toBe(true);
-  });
 });

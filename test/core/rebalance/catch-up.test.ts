@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { CatchUp } from "../../../src/core/rebalance/catch-up.ts";
+import { stubPeers } from "../harness/node-context.ts";
 
 function waitForNode3(cause: string | undefined): CatchUp {
   const members = [1, 2, 3].map((id) => ({ id }));
   const catchUp = new CatchUp({
     ring: () => ({ self: 1, state: { members }, isMember: () => true }),
-    liveness: { isLive: () => true },
-    health: { causeOf: (node: number) => (node === 3 ? cause : undefined) },
+    peers: stubPeers((node) => (node === 3 ? { cause } : undefined)),
   } as never);
   catchUp.start(0);
   catchUp.hintsDelivered(2);

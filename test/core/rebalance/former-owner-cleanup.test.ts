@@ -31,7 +31,7 @@ function run(outcome: StoreOutcome, isAccepted: boolean) {
     self: 1,
     tuning: formerOwnerDefaults,
     ring: () => ring,
-    liveness: { isLive: () => true },
+    peers: { isUp: () => true },
     effects: {
       store: (_: unknown, then: (outcome: StoreOutcome, now: number) => void) => {
         counts.treeReads += 1;

@@ -11,7 +11,7 @@ import { MoveCoordinator } from "../../../src/core/rebalance/moves.ts";
 import { admitNode, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { stubContext, stubEffects, stubLiveness } from "../harness/node-context.ts";
+import { stubContext, stubEffects, stubPeersUpIf } from "../harness/node-context.ts";
 import { candidateOf, leave, membersOf, remove, ringOf, unwrap } from "../harness/rings.ts";
 
 const graceMs = 60_000;
@@ -47,7 +47,7 @@ class MoveHarness {
       isComplete: (_now: number, node: number, partition: number) =>
         this.complete.has(node) && !this.incomplete.has(`${node}/${partition}`),
       queryCompleteness: () => {},
-      liveness: stubLiveness((node: number) => !this.down.has(node)),
+      peers: stubPeersUpIf((node: number) => !this.down.has(node)),
       effects: {
         ...stubEffects(
           [],

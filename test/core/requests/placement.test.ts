@@ -11,7 +11,7 @@ import {
 } from "../../../src/core/requests/placement.ts";
 import { sized } from "../../support/test-size.ts";
 import { seed } from "../harness/network.ts";
-import { stubLiveness } from "../harness/node-context.ts";
+import { stubPeers, stubPeersUpIf } from "../harness/node-context.ts";
 import { quorumRingOf } from "../quorum/quorum-cluster.ts";
 
 function placementInput(spec: {
@@ -23,8 +23,8 @@ function placementInput(spec: {
   strict?: boolean;
 }) {
   const { self, dead, strict = false } = spec;
-  const liveness = stubLiveness((node) => !dead.includes(node));
-  return { ring: quorumRingOf(spec, self), partition: 0, liveness, strict };
+  const peers = stubPeersUpIf((node) => !dead.includes(node), self);
+  return { ring: quorumRingOf(spec, self), partition: 0, peers, strict };
 }
 
 describe("placement", () => {
@@ -94,26 +94,26 @@ describe("placement", () => {
   test("reads query the local node, then owners by latency, then fallback nodes clockwise", () => {
     const { ring } = placementInput({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const latencyOf = (node: NodeId): number => [0, 9, 5, 7, 1, 1, 1][node] ?? 1;
-    const liveness = { ...stubLiveness((node) => node !== 1 && node !== 4), latencyMs: latencyOf };
-    const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
+    const peers = stubPeers((id) => ({ isUp: id !== 1 && id !== 4, latencyMs: latencyOf(id) }), 3);
+    const readers = readCandidatesOf({ ring, partition: 0, peers, strict: false });
     expect(readers).toEqual({ nodes: [3, 2, 5, 6], owners: 2, remoteOwners: 0, reachable: 3 });
-    const strictly = readCandidatesOf({ ring, partition: 0, liveness, strict: true });
+    const strictly = readCandidatesOf({ ring, partition: 0, peers, strict: true });
     expect(strictly).toEqual({ nodes: [3, 2], owners: 2, remoteOwners: 0, reachable: 2 });
   });
 
   test("reads compute fallback nodes lazily while all owners are live", () => {
     const { ring } = placementInput({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
-    const liveness = stubLiveness((node) => node !== 4);
-    const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
+    const peers = stubPeersUpIf((node) => node !== 4, 3);
+    const readers = readCandidatesOf({ ring, partition: 0, peers, strict: false });
     expect(readers).toEqual({ nodes: [3, 1, 2], owners: 3, remoteOwners: 0, reachable: 3 });
-    expect(liveFallbacksOf({ ring, partition: 0, liveness })).toEqual([5, 6]);
+    expect(liveFallbacksOf({ ring, partition: 0, peers })).toEqual([5, 6]);
   });
 
   test("reads rotate among owners of similar latency, and query slower owners last", () => {
     const { ring } = placementInput({ self: 3, nodes: 5, owners: [1, 2, 3, 4], dead: [] });
     const readOrders = (latencies: readonly number[]): readonly (readonly NodeId[])[] => {
-      const liveness = { ...stubLiveness(), latencyMs: (node) => latencies[node] ?? 1 };
-      const of = { ring, partition: 0, liveness, strict: true };
+      const peers = stubPeers((node) => ({ latencyMs: latencies[node] ?? 1 }), 3);
+      const of = { ring, partition: 0, peers, strict: true };
       return [6, 7, 8].map((rotation) => readCandidatesOf({ ...of, rotation }).nodes);
     };
     const alike = [0, 3, 2, 0, 3, 1];
@@ -122,8 +122,6 @@ describe("placement", () => {
       [3, 1, 4, 2],
       [3, 4, 2, 1],
     ]);
-    // Node 1 has an overdue reply, and nodes 2 and 4 are unhealthy.
-    expect(readOrders([0, 1_000, 1_001, 0, 1_002])).toEqual(Array(3).fill([3, 1, 2, 4]));
     const slower = [0, 2, 2, 0, 3.5, 1];
     expect(readOrders(slower)).toEqual([
       [3, 1, 2, 4],

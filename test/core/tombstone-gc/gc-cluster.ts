@@ -14,7 +14,7 @@ import {
 } from "../../../src/core/tombstone-gc/collector.ts";
 import type { Versions } from "../../../src/core/versions/versions.ts";
 import { Network } from "../harness/network.ts";
-import { stubContext, stubLiveness } from "../harness/node-context.ts";
+import { stubContext, stubPeersUpIf } from "../harness/node-context.ts";
 import type { ClientWrite } from "./gc-history.ts";
 import { type Hint, ModelNode, type NodeBehaviour } from "./gc-node.ts";
 
@@ -87,7 +87,7 @@ export class GcCluster extends Network<ModelNode> {
       random: this.random,
       tuning,
       ring: () => ringOf(id),
-      liveness: stubLiveness((other) => this.canReach(id, other)),
+      peers: stubPeersUpIf((other) => this.canReach(id, other), id),
       replicaState: {
         of: () => (this.rebuilding.has(id) ? "rebuilding" : "current"),
         markLost: () => void this.rebuilding.set(id, new Set()),

@@ -6,7 +6,7 @@ import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { GcMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { GcRound, type GcRoundResult } from "../../../src/core/tombstone-gc/round.ts";
-import { stubContext, stubLiveness } from "../harness/node-context.ts";
+import { stubContext, stubPeersUpIf } from "../harness/node-context.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
 
 const leaderActor = "a".repeat(16);
@@ -43,7 +43,7 @@ class RoundHarness {
       attempt: 9,
       tuning,
       expiredBefore: 0,
-      liveness: stubLiveness((node) => !this.dead.has(node)),
+      peers: stubPeersUpIf((node) => !this.dead.has(node)),
       effects: {
         send: (to, { kind }) => this.sent.push({ to, kind }),
         store: (work, then) => {

@@ -1,0 +1,189 @@
+/**
+ * This node's view of its peers. It keeps one record for each (peer.ts), and answers the questions of
+ * requests from them (questions.ts). `Liveness`, `Health`, `Pings` and `OwnerProbes` update the records.
+ */
+
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Message } from "../messages.ts";
+import type { Need, NodeContext, PeerView, Purpose } from "../node-context.ts";
+import { needsRelay, ranks } from "./causes.ts";
+import { Health, type HealthDeps } from "./health.ts";
+import { Liveness } from "./liveness.ts";
+import { OwnerProbes } from "./owner-probes.ts";
+import { PeerTable } from "./peer-table.ts";
+import { Pings, type PingsDeps } from "./pings.ts";
+import { isUp, isWorthWaiting, order, rankOf, reaches, routeTo } from "./questions.ts";
+
+export interface PeersDeps
+  extends Omit<NodeContext, "peers" | "load">,
+    Pick<HealthDeps, "isServing" | "isCatchingUp" | "onChange">,
+    Pick<PingsDeps, "reportedSuspects"> {}
+
+/** Weight of the newest sample in the moving average of latency. */
+const latencySmoothing = 0.1;
+
+export class Peers implements PeerView {
+  readonly liveness: Liveness;
+  readonly health: Health;
+  readonly pings: Pings;
+  readonly probes: OwnerProbes;
+  readonly #deps: PeersDeps;
+  readonly #table: PeerTable;
+
+  constructor(deps: PeersDeps) {
+    this.#deps = deps;
+    // `Pings` covers the suspects.
+    const table = new PeerTable(deps.self, deps.loop, (peer) => peer.isUp && health.ping(peer));
+    const liveness = new Liveness(table);
+    const health: Health = new Health({ table, liveness, ...deps });
+    const context = { peers: this, load: health, table, ...deps };
+    this.#table = table;
+    this.liveness = liveness;
+    this.health = health;
+    this.pings = new Pings({ liveness, health, ...context });
+    this.probes = new OwnerProbes(context);
+  }
+
+  isUp(node: NodeId, need?: "disk"): boolean {
+    return isUp(this.#table, node, need);
+  }
+
+  order(nodes: readonly NodeId[], purpose: Purpose, rotation?: number): NodeId[] {
+    return order(this.#table, nodes, purpose, rotation);
+  }
+
+  isWorthWaiting(node: NodeId, need: Need, askedAt?: Millis): boolean {
+    return isWorthWaiting(this.#table, this.#deps.loop.now, node, need, askedAt);
+  }
+
+  routeTo(node: NodeId): NodeId | undefined {
+    return routeTo(this.#table, node);
+  }
+
+  firstOwnerOf(partition: Partition): NodeId | undefined {
+    return this.order(this.#deps.ring().localOwners(partition), "lead")[0];
+  }
+
+  rankOf(node: NodeId): number {
+    return rankOf(this.#table, this.#table.of(node));
+  }
+
+  isHealthier(node: NodeId, other: NodeId): boolean {
+    return this.rankOf(other) > Math.max(ranks.recovering, this.rankOf(node));
+  }
+
+  latencyMs(node: NodeId): Millis {
+    return this.#table.of(node).latencyMs;
+  }
+
+  reaches(from: NodeId, to: NodeId): boolean {
+    return reaches(this.#table, from, to);
+  }
+
+  isRelay(from: NodeId, to: NodeId): boolean {
+    return this.#table.of(from).needsRelayTo(this.#table.of(to));
+  }
+
+  hasCutLink(node: NodeId): boolean {
+    return needsRelay(this.#table.of(node).cause);
+  }
+
+  isConnected(node: NodeId): boolean {
+    const { isUp, isLinkUp = false, hasSentMessage } = this.#table.of(node);
+    return node === this.#deps.self || (isUp && isLinkUp && hasSentMessage);
+  }
+
+  isLinkUp(node: NodeId): boolean {
+    return this.#table.of(node).isLinkUp === true;
+  }
+
+  get version(): number {
+    return this.liveness.version;
+  }
+
+  get contactVersion(): number {
+    return this.health.contactVersion;
+  }
+
+  /** Whether a member is known to run a release before 0.3.0. */
+  hasOlderPeers(): boolean {
+    for (const { isOlder } of this.#table.members.values()) if (isOlder) return true;
+    return false;
+  }
+
+  /** The nodes that are up, but that clients should try last. Best first. */
+  avoidedNodes(): NodeId[] {
+    const { own, members } = this.#table;
+    const rankOfPeer = ({ id, isRebuilding }: typeof own): number =>
+      isRebuilding ? 0 : this.rankOf(id);
+    return [own, ...members.values()]
+      .filter(({ isUp, isRebuilding, isPassedOver }) => isUp && (isRebuilding || isPassedOver))
+      .sort((a, b) => rankOfPeer(a) - rankOfPeer(b))
+      .map(({ id }) => id);
+  }
+
+  expectReply(now: Millis, node: NodeId): Millis {
+    const peer = this.#table.of(node);
+    peer.awaitedAt = now;
+    this.#table.expectReply(peer);
+    return peer.silentMs(now);
+  }
+
+  recordLatency(node: NodeId, tookMs: Millis): void {
+    const peer = this.#table.of(node);
+    peer.latencyMs += latencySmoothing * (tookMs - peer.latencyMs);
+  }
+
+  recordSlowRequest(node: NodeId, askedAt: Millis): boolean {
+    const peer = this.#table.of(node);
+    // After its own pause, this node has yet to read the replies.
+    const heardAt = Math.max(peer.heardAt, this.#deps.loop.resumedAt - 1);
+    peer.isOverdue = node !== this.#deps.self && heardAt < askedAt;
+    return peer.isOverdue;
+  }
+
+  recordTimeout(node: NodeId): void {
+    const peer = this.#table.of(node);
+    this.#table.expectReply(peer);
+    peer.consecutiveTimeouts += 1;
+  }
+
+  /**
+   * Marks a node as rebuilding when it lacks more than half of its partitions. Clears the mark when
+   * it lacks fewer than one eighth. Returns true if the mark changed.
+   *
+   * During a leave, each remaining node takes over only a few partitions and so is not marked.
+   * Marking all those nodes would send every request to the leaving node.
+   */
+  updateRebuilding(node: NodeId, missing: number, held: () => number): boolean {
+    const peer = this.#table.of(node);
+    const { isRebuilding } = peer;
+    peer.isRebuilding =
+      missing > 0 && (isRebuilding ? 8 * missing >= held() : 2 * missing > held());
+    return peer.isRebuilding !== isRebuilding;
+  }
+
+  /** Call for every message of a peer. */
+  onMessage(now: Millis, from: NodeId, message: Message): void {
+    const peer = this.#table.of(from);
+    peer.heardAt = now;
+    peer.isOverdue = false;
+    // Without reports, only a pong shows that the link works in both directions.
+    if (!this.#table.isShared && message.kind !== "pong") return;
+    if (this.#table.members.has(from)) this.health.onMessage(now, peer, message);
+    if (!peer.isOneWay) this.liveness.onReply(peer);
+  }
+
+  onLinkChanged(now: Millis, node: NodeId, isUp: boolean): void {
+    const peer = this.#table.of(node);
+    peer.onLinkChanged();
+    this.liveness.onLinkChanged(now, peer, isUp);
+    if (isUp && this.#table.members.has(node)) this.health.ping(peer);
+  }
+
+  /** Call at the start, too. */
+  onRingChanged(): void {
+    this.#table.setRing(this.#deps.ring());
+    this.health.onRingChanged();
+  }
+}

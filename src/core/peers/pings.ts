@@ -1,0 +1,100 @@
+/**
+ * Once a second, pings the neighbours, a few random peers, and each peer whose state is in doubt. The
+ * pongs give the round trips and the clocks of the peers. Both messages carry a health report.
+ */
+
+import type { Millis, NodeId } from "../base/ids.ts";
+import { takeRandom } from "../base/random.ts";
+import type { MessageOf } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import { ClockSkew } from "./clock-skew.ts";
+import type { Health } from "./health.ts";
+import type { Liveness } from "./liveness.ts";
+import type { Peer } from "./peer.ts";
+import { PeerClocks } from "./peer-clocks.ts";
+import type { PeerTable } from "./peer-table.ts";
+
+export interface PingsDeps extends NodeContext {
+  readonly table: PeerTable;
+  readonly liveness: Liveness;
+  readonly health: Pick<Health, "reportFor">;
+  /** Returns the nodes that peers which are up suspect. */
+  reportedSuspects(): ReadonlySet<NodeId>;
+}
+
+export type PingMessage = MessageOf<"ping" | "pong" | "ping-for" | "pong-for">;
+
+const intervalMs = 1_000;
+const randomPeerCount = 2;
+const unansweredPingsMax = 8;
+
+export class Pings {
+  readonly clockSkew: ClockSkew;
+  readonly peerClocks: PeerClocks;
+  readonly #deps: PingsDeps;
+  #sequence = 0;
+  #nextPingAt: Millis = 0;
+
+  constructor(deps: PingsDeps) {
+    this.#deps = deps;
+    this.clockSkew = new ClockSkew(deps);
+    this.peerClocks = new PeerClocks(deps);
+  }
+
+  receive(now: Millis, from: NodeId, message: PingMessage): void {
+    const { effects, peers } = this.#deps;
+    if (message.kind === "ping") {
+      const wallTime = Math.max(0, Math.round(this.#deps.wallTime(now)));
+      const [{ sequence }, health] = [message, this.#deps.health.reportFor(from)];
+      effects.send(from, { kind: "pong", sequence, wallTime, clock: now, health });
+    } else if (message.kind === "pong") this.#onPong(now, this.#deps.table.of(from), message);
+    // Releases before 0.6.0 ask whether this node reaches a suspect.
+    else if (message.kind === "ping-for" && peers.isUp(message.target))
+      effects.send(from, { ...message, kind: "pong-for" });
+  }
+
+  tick(now: Millis): void {
+    if (now < this.#nextPingAt) return;
+    this.#nextPingAt = now + intervalMs;
+    const { table, liveness, effects } = this.#deps;
+    const reported = this.#deps.reportedSuspects();
+    for (const peer of this.#choosePeers(reported)) {
+      const sequence = ++this.#sequence;
+      table.expectReply(peer);
+      if (reported.has(peer.id)) liveness.onSuspectReported(now, peer);
+      const unanswered = [...peer.unansweredPings, { sequence, at: now }];
+      peer.unansweredPings = unanswered.slice(-unansweredPingsMax);
+      const health = this.#deps.health.reportFor(peer.id);
+      effects.send(peer.id, { kind: "ping", sequence, health });
+    }
+  }
+
+  #choosePeers(reported: ReadonlySet<NodeId>): Peer[] {
+    const { table, random } = this.#deps;
+    const members = [...table.members.values()];
+    const chosen = new Set(table.neighbours.map(({ id }) => id));
+    const others = members.filter(({ id }) => !chosen.has(id));
+    for (let i = 0; i < randomPeerCount && others.length > 0; i++)
+      chosen.add(takeRandom(random, others).id);
+    for (const id of [...reported, ...this.clockSkew.skewedPeers()]) chosen.add(id);
+    for (const { id, isUp, isReplyDue, cause, report, relay } of members) {
+      if (!isUp || isReplyDue || cause !== undefined || report?.isCongested) chosen.add(id);
+      if (relay !== undefined) chosen.add(relay);
+    }
+    return members.filter(({ id }) => chosen.has(id));
+  }
+
+  #onPong(now: Millis, peer: Peer, pong: MessageOf<"pong">): void {
+    const { sequence, wallTime } = pong;
+    const sentAt = peer.unansweredPings.find((one) => one.sequence === sequence)?.at;
+    if (sentAt === undefined) return;
+    peer.unansweredPings = peer.unansweredPings.filter((one) => one.sequence > sequence);
+    // Phi samples only these pongs, because they are periodic.
+    peer.phi.recordArrival(this.#deps.table.listeningMs);
+    this.#deps.peers.recordLatency(peer.id, now - sentAt);
+    if (peer.hasContact && sentAt >= peer.contactChangedAt) peer.roundTripMs = now - sentAt;
+    this.peerClocks.onPong(now, peer.id, pong, sentAt);
+    if (wallTime !== undefined) this.clockSkew.onProbeReply(peer.id, wallTime, sentAt, now);
+    peer.isOlder = wallTime === undefined;
+  }
+}
