@@ -310,9 +310,7 @@ export class Node implements EffectSink {
     });
     this.#transactions = new Transactions({
       now: () => this.#loop.now,
-      probes,
-      peerClocks: this.#peers.pings.peerClocks,
-      nextRequestId: () => this.#coordinator.nextRequestId(),
+      forwarder: this.#coordinator.forwarder,
       evaluateRedis: redisTransactionEvaluator(random, runInThread),
       request: (now, command, answer) => this.#coordinator.request(now, command, answer),
       ...context,
@@ -521,7 +519,7 @@ export class Node implements EffectSink {
         this.#antiEntropy.markActive();
         this.#peers.onLinkChanged(now, event.peer, event.up);
         if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);
-        else this.#coordinator.watches.onLinkDown(event.peer);
+        else this.#coordinator.forwarder.onLinkDown(now, event.peer);
         break;
       default:
         unreachable(event);
@@ -632,9 +630,6 @@ export class Node implements EffectSink {
         this.#onReplicaReplies(now, from, message.stored.map(storedReply), epoch);
         return;
       case "forward-reply":
-        if (!this.#transactions.onForwardReply(now, from, message.request, message.result))
-          this.#coordinator.receive(now, from, message);
-        return;
       case "forward":
       case "caller-closed":
       case "key-contended":

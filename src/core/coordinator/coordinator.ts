@@ -38,6 +38,7 @@ import { PendingPut } from "../quorum/put.ts";
 import { lacksReplica } from "../quorum/read-replies.ts";
 import { PendingRelay } from "../quorum/relay.ts";
 import { coordinateContendedSet, coordinateSet, type SetDeps, toUpdate } from "../quorum/set.ts";
+import { Forwarder } from "../requests/forwarder.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import { LateCheck, mayBeLate } from "../requests/late-writes.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
@@ -81,6 +82,7 @@ interface ReplicaReply {
 }
 
 export class Coordinator {
+  readonly forwarder: Forwarder;
   readonly watches: WatchRequests;
   readonly #deps: RequestDeps;
   readonly #pendingRequests = new NumberTable<PendingRequest>();
@@ -129,7 +131,10 @@ export class Coordinator {
     const tuning = deps.tuning ?? quorumDefaults;
     // Start at a random ID, so that a reply from before a restart cannot match a new request.
     this.#lastRequestId = deps.random.below(2 ** 30);
+    const forwarder = new Forwarder({ nextRequestId: () => ++this.#lastRequestId, ...deps });
+    this.forwarder = forwarder;
     this.#deps = {
+      forwarder,
       hedgeBudget: new HedgeBudget(tuning.hedgeOneIn),
       ...deps,
       tuning,
@@ -145,11 +150,6 @@ export class Coordinator {
           this.#deps.table.remove(part);
           for (let i = 0; i < part.size; i++) this.#pendingRequests.add(part.id + i, part);
           this.#timers.add(part.id, this.#now);
-        },
-        renumber: (request) => {
-          this.#pendingRequests.take(request.id);
-          request.id = ++this.#lastRequestId;
-          this.#pendingRequests.add(request.id, request);
         },
         coordinate: (now, command, answer) =>
           command.kind === "put"
@@ -168,7 +168,7 @@ export class Coordinator {
       });
     this.#readShedder = shedderFor("memory");
     this.#writeShedder = shedderFor("disk");
-    this.watches = new WatchRequests(deps, () => this.nextRequestId());
+    this.watches = new WatchRequests(deps, forwarder);
     this.#contendedKeys = new ContendedKeys(deps);
     this.#ordinaryUpdates = new OrdinaryUpdates({
       now: () => this.#now,
@@ -194,11 +194,6 @@ export class Coordinator {
     caller?: CallerId,
   ): void {
     this.#admitRequest(now, shiftSendTime(command, now, now), answer, localOrigin(caller));
-  }
-
-  /** Returns an ID for a forwarded request that this class does not track. */
-  nextRequestId(): RequestId {
-    return ++this.#lastRequestId;
   }
 
   /** Starts the queued gets and puts. */
@@ -266,6 +261,10 @@ export class Coordinator {
       this.#forwardReceiver.receive(now, from, message);
       return;
     }
+    if (message.kind === "forward-reply") {
+      this.forwarder.onReply(now, from, message.request, message.result);
+      return;
+    }
     if (message.kind === "caller-closed") {
       this.#forwardReceiver.onCallerClosed(from, message.request);
       return;
@@ -281,8 +280,6 @@ export class Coordinator {
     const pending = this.#pendingRequests.get(message.request);
     if (pending !== undefined) pending.receive(now, from, message);
     else if (message.kind === "read-reply") this.#recordLateReply(now, from, message.request);
-    else if (message.kind === "forward-reply")
-      this.watches.onReply(from, message.request, message.result);
   }
 
   /**
@@ -333,6 +330,7 @@ export class Coordinator {
     this.#reservations.tick(now);
     this.#contendedKeys.tick(now);
     this.#deps.backlogs.tick(now);
+    this.forwarder.tick(now);
     this.watches.tick(now);
   }
 
@@ -548,7 +546,6 @@ export class Coordinator {
     { caller, mayForward, path }: Origin,
     admission?: Admission,
   ): void {
-    const { probes } = this.#deps;
     const { bucket } = given.key;
     const command =
       given.kind === "update" && consistency === undefined
@@ -559,7 +556,7 @@ export class Coordinator {
     else {
       const own = consistency === undefined ? this.#ordinaryQueues : this.#consistentQueues;
       const queues = admission === undefined ? own : this.#withAdmission(own, admission);
-      const route = { probes, home: consistency?.home, isOrigin: mayForward, caller, path, queues };
+      const route = { home: consistency?.home, isOrigin: mayForward, caller, path, queues };
       this.#startRequest(
         now,
         new PendingOwnerRequest(this.#deps, ++this.#lastRequestId, command, route, answer),

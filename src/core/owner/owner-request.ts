@@ -16,7 +16,7 @@ import {
 } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
+import { retryMs } from "../base/timeouts.ts";
 import {
   isReadOnly,
   isRepeatable,
@@ -25,8 +25,8 @@ import {
   type ResultCallback,
 } from "../commands.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
-import type { ForwardPath, ReplicaMessage } from "../messages.ts";
-import type { OwnerProbes } from "../peers/owner-probes.ts";
+import type { ForwardPath } from "../messages.ts";
+import { type Forward, type ForwardOutcome, isLockOrReadStep } from "../requests/forwarder.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import {
@@ -39,7 +39,6 @@ import { homeOwnersOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 
 export interface OwnerRoute {
-  readonly probes: OwnerProbes;
   /** The home data centre of a consistent bucket, or undefined for an ordinary bucket. */
   readonly home: string | undefined;
   /** False for a request that another node forwarded. */
@@ -63,14 +62,10 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   hasMetLock = false;
   readonly #route: OwnerRoute;
   readonly #answer: ResultCallback;
-  #state: "waiting" | "probing" | "forwarded" | "local" = "waiting";
-  /** The chosen owner, or its relay. */
-  #target: NodeId = 0;
+  #state: "waiting" | "local" | Forward = "waiting";
   /** The chosen owner is the last. */
   #triedNodes: readonly NodeId[];
   #refusedBy: readonly NodeId[];
-  /** The nodes that know the request under its current ID. */
-  #sentTo = noNodes;
   /** An earlier attempt of a deduplicated update may have been applied. */
   #isRetry = false;
   #lastFailure: Failed | undefined;
@@ -101,12 +96,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
   }
 
-  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "forward-reply" || this.#state !== "forwarded" || from !== this.#target)
-      return;
-    this.#route.probes.recordReply(now, from);
-    this.finish(now, message.result);
-  }
+  /** The forwarder receives the replies. */
+  receive(): void {}
 
   finish(now: Millis, result: Result): void {
     if (this.isAnswered) return;
@@ -114,7 +105,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       this.#reply(this.#withTrace(now, result));
       return;
     }
-    this.#trace?.add(now, this.#target, `failed with ${result.code}`);
+    this.#trace?.add(now, this.#triedNodes.at(-1)!, `failed with ${result.code}`);
     this.#lastFailure = result;
     this.#refusedBy = [...this.#refusedBy, ...this.#triedNodes.slice(-1)];
     this.#retry(now, result.applied !== "no");
@@ -159,13 +150,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   onTimer(now: Millis): Millis {
     if (this.deps.loop.hasExpired(now, this.deadlineAt))
       this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
-    else if (this.#state === "waiting") {
-      // An owner repeats its refusal of a known ID, and a late copy of that refusal would pass for
-      // the result of the next attempt.
-      this.deps.table.renumber(this);
-      this.#sentTo = noNodes;
-      this.#tryNextOwner(now);
-    } else if (this.#state !== "local") this.#checkTarget(now);
+    else if (this.#state === "waiting") this.#tryNextOwner(now);
+    else if (this.#state !== "local") this.#moveToHealthierOwner(now, this.#state);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
   }
 
@@ -183,23 +169,22 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     return allowsTakeover(failure) && (failure.applied === "no" || this.#isRepeatable);
   }
 
-  #checkTarget(now: Millis): void {
-    const { probes } = this.#route;
-    const isLive = this.deps.peers.isUp(this.#target);
-    const silentMs = isLive ? probes.watch(now, this.#target) : silentMsMax;
-    if (this.deps.peers.isWorthWaiting(this.#target, "reply") && !this.#hasHealthierOwner) return;
-    if (this.#state === "probing") this.#retry(now, false);
-    else if (this.#isRepeatable) this.#retry(now, true);
-    else if (silentMs >= silentMsMax) this.#failWithTimeout(`from node ${this.#target}`);
+  /** A node that is passed over returns its queued requests, but not those that have yet to reach it. */
+  #moveToHealthierOwner(now: Millis, forward: Forward): void {
+    const { peers, forwarder } = this.deps;
+    const { to } = forward.spec;
+    if (peers.rankOf(to) === 0 || (this.mayBeApplied && !this.#isRepeatable)) return;
+    const next = this.#chooseOwner(this.#triedNodes);
+    if (next === undefined || !peers.isHealthier(next, to)) return;
+    forwarder.cancel(forward);
+    this.#retry(now, this.mayBeApplied);
   }
 
-  /** A node that is passed over returns its queued requests, but not those that have yet to reach it. */
-  get #hasHealthierOwner(): boolean {
-    const { peers } = this.deps;
-    const tried = this.#triedNodes.at(-1)!;
-    if (peers.rankOf(tried) === 0) return false;
-    const next = this.#chooseOwner(this.#triedNodes);
-    return next !== undefined && peers.isHealthier(next, tried);
+  #onOutcome(now: Millis, from: NodeId, outcome: ForwardOutcome): void {
+    if (typeof outcome !== "string") this.finish(now, outcome);
+    else if (now >= this.deadlineAt) this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
+    else if (outcome === "not-sent" || this.#isRepeatable) this.#retry(now, outcome === "lost");
+    else this.#failWithTimeout(`from node ${from}`);
   }
 
   #retry(now: Millis, mayHaveRun: boolean): void {
@@ -213,17 +198,15 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   #tryNextOwner(now: Millis): void {
-    const { self, peers } = this.deps;
+    const { self } = this.deps;
     const target = this.#chooseOwner(this.#triedNodes);
     const failure = this.#lastFailure;
     this.#state = "waiting";
     if (this.deadlineAt - now < deadlineMsMin / 2) return;
     if (target !== undefined) {
-      this.#target = peers.routeTo(target)!;
-      if (this.#sentTo.includes(this.#target)) return;
       this.#triedNodes = [...this.#triedNodes, target];
       if (target === self) this.#runLocally(now);
-      else this.#forward(now);
+      else this.#forward(now, target);
     } else if (!this.#route.isOrigin) {
       this.#reply(failure ?? failed("NOT_READY", `node ${self} reaches no other owner; retry`));
     } else if (
@@ -270,43 +253,24 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     this.#route.queues.submit(this);
   }
 
-  #forward(now: Millis): void {
-    const { probes } = this.#route;
-    const target = this.#target;
-    const receiver = probes.startedOf(now, target);
-    if (receiver === undefined) {
-      this.#state = "probing";
-      probes.probe(now, target, (later) => {
-        if (this.isAnswered || this.#state !== "probing" || this.#target !== target) return;
-        if (this.deps.peers.routeTo(target) !== undefined) this.#forward(later);
-        else this.#retry(later, false);
-      });
-      return;
-    }
-    this.#recordAttempt(now, "forwarded to the leader");
-    this.#state = "forwarded";
-    this.#sentTo = [...this.#sentTo, target];
-    this.mayBeApplied = true;
-    // The owner's timeout error arrives before this request times out.
-    const remainingMs = this.deadlineAt - now;
-    const marginMs = isLockOrReadStep(this.command)
-      ? Math.min(lockReplyMarginMs, remainingMs / 4)
-      : Math.min(replyMarginMs, remainingMs / 10);
-    const deadlineMs = Math.max(deadlineMsMin, Math.floor(remainingMs - marginMs));
-    const { effects, started, peerClocks } = this.deps;
-    const command = new LateCheck(this.deps, now).withoutWait({ ...this.command, deadlineMs });
-    const fields = peerClocks.toForward(now, target, command);
+  #forward(now: Millis, to: NodeId): void {
+    const { command, deadlineAt } = this;
+    const { isOrigin, caller } = this.#route;
     const path = supports(this.deps.ring().state, "nodeHealth")
-      ? { isRelayed: !this.#route.isOrigin, refusedBy: this.#refusedBy }
+      ? { isRelayed: !isOrigin, refusedBy: this.#refusedBy }
       : undefined;
-    effects.send(target, {
-      kind: "forward",
-      request: this.id,
-      started,
-      receiver,
+    this.#state = this.deps.forwarder.start(now, {
+      to,
+      command,
+      deadlineAt,
+      caller,
       path,
-      caller: this.#route.caller,
-      ...fields,
+      toOwner: { isRepeatable: this.#isRepeatable, sendBy: deadlineAt },
+      onSent: (later) => {
+        this.#recordAttempt(later, "forwarded to the leader");
+        this.mayBeApplied = true;
+      },
+      onOutcome: (later, outcome) => this.#onOutcome(later, to, outcome),
     });
   }
 
@@ -336,16 +300,11 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   #reply(result: Result): void {
+    if (typeof this.#state !== "string") this.deps.forwarder.cancel(this.#state);
     this.markAnswered();
     this.end();
     this.#answer(this.#isRetry ? asUncertain(result) : result);
   }
-}
-
-function isLockOrReadStep(command: OwnerCommand): boolean {
-  return (
-    command.kind === "update" && (command.update.kind === "lock" || command.update.kind === "read")
-  );
 }
 
 function lockTimeoutFailure(command: OwnerCommand, when: string): Failed {

@@ -9,8 +9,7 @@ import { asUncertain, type Failed, failed } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type { PutCommand, Result, ResultCallback } from "../commands.ts";
-import type { ReplicaMessage } from "../messages.ts";
-import { LateCheck } from "../requests/late-writes.ts";
+import type { Forward, ForwardOutcome } from "../requests/forwarder.ts";
 import {
   forwardTimeoutOf,
   PendingCommand,
@@ -25,6 +24,8 @@ export class PendingForward extends PendingCommand<PutCommand> {
   caller: CallerId = unknownCaller;
   /** Nodes tried so far. The last one is the current target. */
   readonly #triedNodes: NodeId[] = [];
+  /** An earlier node may still reply first. */
+  readonly #forwards: Forward[] = [];
   readonly #fullNodes: NodeId[] = [];
   #trace: Trace | undefined;
   #sentAt: Millis = 0;
@@ -47,9 +48,14 @@ export class PendingForward extends PendingCommand<PutCommand> {
     return now + Math.min(timeoutCheckIntervalMs, this.command.deadlineMs);
   }
 
-  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "forward-reply" || this.isDone || !this.#triedNodes.includes(from)) return;
-    const { result } = message;
+  /** The forwarder receives the replies. */
+  receive(): void {}
+
+  #onOutcome(now: Millis, from: NodeId, result: ForwardOutcome): void {
+    if (typeof result === "string") {
+      if (from === this.#triedNodes.at(-1)) this.#onSilence(now, from, "is down");
+      return;
+    }
     const shouldFailOver = result.kind === "failed" && result.retry !== "none";
     if (!shouldFailOver) {
       this.#finish(now, from, result);
@@ -64,24 +70,22 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 
   onTimer(now: Millis): Millis {
-    const target = this.#triedNodes.at(-1);
-    const { peers } = this.deps;
+    const { peers, loop } = this.deps;
+    const target = this.#triedNodes.at(-1)!;
     const { deadlineMs } = this.command;
-    const isDead = target !== undefined && !peers.isUp(target);
-    const timeoutMs = forwardTimeoutOf(this.deps, deadlineMs);
-    if (this.deps.loop.hasExpired(now, this.startedAt + deadlineMs))
-      this.#failWithTimeout(deadlineMs);
-    else if (
-      target !== undefined &&
-      (isDead || this.deps.loop.hasExpired(now, this.#sentAt + timeoutMs))
-    ) {
-      if (!isDead) peers.recordTimeout(target);
-      this.#trace?.add(now, target, isDead ? "is down" : "timed out");
-      this.#mayBeApplied = true;
-      this.#lastFailure = undefined;
-      this.#tryNextOwner(now);
+    if (loop.hasExpired(now, this.startedAt + deadlineMs)) this.#failWithTimeout(deadlineMs);
+    else if (loop.hasExpired(now, this.#sentAt + forwardTimeoutOf(this.deps, deadlineMs))) {
+      peers.recordTimeout(target);
+      this.#onSilence(now, target, "timed out");
     }
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
+  }
+
+  #onSilence(now: Millis, target: NodeId, what: string): void {
+    this.#trace?.add(now, target, what);
+    this.#mayBeApplied = true;
+    this.#lastFailure = undefined;
+    this.#tryNextOwner(now);
   }
 
   #tryNextOwner(now: Millis): void {
@@ -92,19 +96,14 @@ export class PendingForward extends PendingCommand<PutCommand> {
       this.#triedNodes.push(target);
       this.#sentAt = now;
       this.#trace?.add(now, target, "asked to coordinate");
-      const attempt = { ...this.#commandForAttempt(), deadlineMs };
-      const command = new LateCheck(this.deps, now).withoutWait(attempt);
-      const { started, startedOf, effects, peerClocks } = this.deps;
-      const receiver = startedOf(target) ?? 0;
-      const fields = peerClocks.toForward(now, target, command);
-      effects.send(target, {
-        kind: "forward",
-        request: this.id,
-        started,
-        receiver,
+      const forward = this.deps.forwarder.start(now, {
+        to: target,
+        command: this.#commandForAttempt(),
+        deadlineAt: this.startedAt + this.command.deadlineMs,
         caller: this.caller,
-        ...fields,
+        onOutcome: (later, outcome) => this.#onOutcome(later, target, outcome),
       });
+      this.#forwards.push(forward);
     } else if (this.#lastFailure !== undefined && !this.#allowsFallback(this.#lastFailure))
       this.#finish(now, this.deps.self, this.#lastFailure);
     else if (this.#ownRefusal !== undefined) this.#finish(now, this.deps.self, this.#ownRefusal);
@@ -202,5 +201,10 @@ export class PendingForward extends PendingCommand<PutCommand> {
   protected override reply(result: Result): void {
     super.reply(result);
     this.end();
+  }
+
+  protected override end(): void {
+    for (const forward of this.#forwards) this.deps.forwarder.cancel(forward);
+    super.end();
   }
 }

@@ -15,6 +15,7 @@ import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { BucketResolver, RingState } from "../ring/ring-state.ts";
 import type { Versions } from "../versions/versions.ts";
+import type { Forwarder } from "./forwarder.ts";
 import type { KeyTask } from "./key-queues.ts";
 import type { ReplicaBacklogs } from "./replica-backlogs.ts";
 import type { ReplicaGroups } from "./replica-groups.ts";
@@ -78,6 +79,7 @@ export interface CoordinatorDeps extends NodeContext {
 
 export interface RequestDeps extends CoordinatorDeps {
   readonly tuning: QuorumTuning;
+  readonly forwarder: Forwarder;
   readonly hedgeBudget: HedgeBudget;
   readonly replicaGroups: ReplicaGroups;
   readonly backlogs: ReplicaBacklogs;
@@ -93,8 +95,6 @@ export interface RequestTable {
   start(now: Millis, create: (id: RequestId) => PendingRequest): void;
   /** Registers a part that was split off a batch. */
   addPart(part: PendingRequest): void;
-  /** Gives the request a new ID. Call only from `onTimer`, because timers hold the ID. */
-  renumber(request: PendingRequest): void;
   /** Coordinates the command on this node. Forwards only a put that the full disk refuses. */
   coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void;
   /** Runs a read as a client's. */

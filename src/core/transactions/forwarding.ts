@@ -8,28 +8,25 @@
 
 import { setBounded } from "../base/bounded-map.ts";
 import { allowsTakeover, type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
 import { keyOf } from "../base/key.ts";
 import { requestsMax } from "../base/limits.ts";
-import { forwardedTimeoutMsMin, lockReplyMarginMs, silentMsMax } from "../base/timeouts.ts";
-import { isReadOnly, type Result } from "../commands.ts";
+import { forwardedTimeoutMsMin } from "../base/timeouts.ts";
+import { isReadOnly } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
-import { LateCheck } from "../requests/late-writes.ts";
-import type { CoordinatorDeps } from "../requests/pending-request.ts";
+import type { Forward, Forwarder, ForwardOutcome } from "../requests/forwarder.ts";
 import { consistentBucketsOf, homeOwnersOf, servingDcOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import { keysHeldFailure, type Transaction } from "./transaction.ts";
 
-export interface ForwardingDeps
-  extends NodeContext,
-    Pick<CoordinatorDeps, "probes" | "peerClocks"> {
-  nextRequestId(): RequestId;
+export interface ForwardingDeps extends NodeContext {
+  readonly forwarder: Forwarder;
 }
 
 interface Contention {
   endsAt: Millis;
-  /** The last forwarded transaction with the key. */
-  request: RequestId;
+  /** The forwarded transactions with the key that have not ended. */
+  runningCount: number;
 }
 
 /** A key stays contended for this long after its last two transactions that overlapped. */
@@ -43,12 +40,7 @@ export class Forwarding {
   readonly #runLocally: (transaction: Transaction) => void;
   /** By the result of `toMapKey`. */
   readonly #contended = new Map<string, Contention>();
-  readonly #pending = new Map<
-    RequestId,
-    { transaction: Transaction; leader: NodeId; isCloseReported?: true }
-  >();
-  /** The transactions that wait for the reply to a probe of their leader. */
-  readonly #probing = new Map<Transaction, NodeId>();
+  readonly #forwarded = new Map<Transaction, { forward: Forward; isCloseReported?: true }>();
   #nextCloseCheckAt: Millis = 0;
 
   constructor(deps: ForwardingDeps, runLocally: (transaction: Transaction) => void) {
@@ -57,7 +49,7 @@ export class Forwarding {
   }
 
   get isDrained(): boolean {
-    return this.#pending.size + this.#probing.size === 0;
+    return this.#forwarded.size === 0;
   }
 
   onContention(now: Millis, names: readonly string[]): void {
@@ -65,7 +57,7 @@ export class Forwarding {
       setBounded(
         this.#contended,
         name,
-        { endsAt: now + contendedMs, request: 0 },
+        { endsAt: now + contendedMs, runningCount: 0 },
         contendedKeysMax,
       );
   }
@@ -76,61 +68,46 @@ export class Forwarding {
       ? this.#otherLeaderOf(transaction)
       : undefined;
     if (leader === undefined) return false;
-    if (this.#send(now, transaction, leader)) return true;
-    const { probes, peers } = this.#deps;
-    const waits = this.#isSlowOrRemote(transaction);
-    if (waits) this.#probing.set(transaction, leader);
-    transaction.isForwarded = waits;
-    probes.probe(now, leader, (later) => {
-      if (!waits || !this.#probing.delete(transaction)) return;
-      if (peers.routeTo(leader) === undefined || !this.#send(later, transaction, leader))
-        this.#runLocally(transaction);
+    const { forwarder } = this.#deps;
+    // Only a slow or remote node waits for a probe of the leader.
+    if (!this.#isSlowOrRemote(transaction) && !forwarder.isReady(now, leader)) return false;
+    const { command, deadlineAt, caller } = transaction;
+    const joined = this.#joinContention(now, transaction);
+    const forward = forwarder.start(now, {
+      to: leader,
+      command,
+      deadlineAt,
+      caller,
+      toOwner: { isRepeatable: false, sendBy: sendByOf(transaction) },
+      onOutcome: (later, outcome) => {
+        for (const contention of joined) contention.runningCount -= 1;
+        this.#onOutcome(later, transaction, leader, outcome);
+      },
     });
-    probes.watch(now, leader);
-    return waits;
+    this.#forwarded.set(transaction, { forward });
+    transaction.isForwarded = true;
+    return true;
   }
 
-  #send(now: Millis, transaction: Transaction, leader: NodeId): boolean {
-    const { probes, peerClocks, effects, started } = this.#deps;
-    // Without a recent reply, the leader may be frozen.
-    const receiver = probes.startedOf(now, leader);
-    if (receiver === undefined || !hasTimeToForward(now, transaction)) return false;
-    const request = this.#deps.nextRequestId();
+  #joinContention(now: Millis, transaction: Transaction): Contention[] {
+    const joined: Contention[] = [];
     for (const name of transaction.names) {
       const contention = this.#contended.get(name);
       if (contention === undefined) continue;
-      if (this.#pending.has(contention.request)) contention.endsAt = now + contendedMs;
-      contention.request = request;
+      if (contention.runningCount++ > 0) contention.endsAt = now + contendedMs;
+      joined.push(contention);
     }
-    this.#pending.set(request, { transaction, leader });
-    transaction.isForwarded = true;
-    const deadlineMs = Math.round(transaction.deadlineAt - now) - lockReplyMarginMs;
-    const command = new LateCheck(this.#deps, now).withoutWait({
-      ...transaction.command,
-      deadlineMs,
-    });
-    const fields = peerClocks.toForward(now, leader, command);
-    effects.send(leader, {
-      kind: "forward",
-      request,
-      started,
-      receiver,
-      caller: transaction.caller,
-      ...fields,
-    });
-    return true;
+    return joined;
   }
 
-  /** Returns false if the reply is for another kind of request. */
-  onReply(now: Millis, from: NodeId, request: RequestId, result: Result): boolean {
-    const pending = this.#pending.get(request);
-    if (pending?.leader !== from) return false;
-    const { transaction } = pending;
-    this.#pending.delete(request);
-    this.#deps.probes.recordReply(now, from);
-    if (result.kind === "failed") this.#onFailed(now, transaction, result);
-    else transaction.answer(result);
-    return true;
+  #onOutcome(now: Millis, transaction: Transaction, leader: NodeId, outcome: ForwardOutcome): void {
+    this.#forwarded.delete(transaction);
+    if (outcome === "not-sent") this.#runLocally(transaction);
+    else if (outcome === "lost") {
+      const message = `no answer from node ${leader}; all of the transaction may be applied, or none`;
+      this.#onFailed(now, transaction, failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
+    } else if (outcome.kind === "failed") this.#onFailed(now, transaction, outcome);
+    else transaction.answer(outcome);
   }
 
   #onFailed(now: Millis, transaction: Transaction, failure: Failed): void {
@@ -143,32 +120,19 @@ export class Forwarding {
 
   /** Call at the end of each event, so that a leader learns of a close before the caller's next write ends. */
   reportClosedCallers(now: Millis): void {
-    if (this.#pending.size === 0 || now < this.#nextCloseCheckAt) return;
+    if (this.#forwarded.size === 0 || now < this.#nextCloseCheckAt) return;
     this.#nextCloseCheckAt = now + closeCheckIntervalMs;
-    for (const [request, pending] of this.#pending) {
-      if (pending.isCloseReported || !pending.transaction.command.hasCallerClosed?.()) continue;
-      pending.isCloseReported = true;
-      this.#deps.effects.send(pending.leader, { kind: "caller-closed", request });
+    for (const [{ command }, entry] of this.#forwarded) {
+      const { id, via, receiver } = entry.forward;
+      if (entry.isCloseReported || receiver === undefined || !command.hasCallerClosed?.()) continue;
+      entry.isCloseReported = true;
+      this.#deps.effects.send(via, { kind: "caller-closed", request: id });
     }
   }
 
   tick(now: Millis): void {
-    const { peers, probes } = this.#deps;
-    for (const [transaction, leader] of this.#probing) {
-      probes.watch(now, leader);
-      if (peers.isWorthWaiting(leader, "reply") && hasTimeToForward(now, transaction)) continue;
-      this.#probing.delete(transaction);
-      this.#runLocally(transaction);
-    }
     for (const [name, { endsAt }] of this.#contended)
       if (now >= endsAt) this.#contended.delete(name);
-    for (const [request, { transaction, leader }] of this.#pending) {
-      const isSilent = !peers.isUp(leader) || probes.watch(now, leader) >= silentMsMax;
-      if (!isSilent && !this.#deps.loop.hasExpired(now, transaction.deadlineAt)) continue;
-      this.#pending.delete(request);
-      const message = `no answer from node ${leader}; all of the transaction may be applied, or none`;
-      this.#onFailed(now, transaction, failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
-    }
   }
 
   #shouldForward(now: Millis, transaction: Transaction): boolean {
@@ -180,8 +144,8 @@ export class Forwarding {
     const mayHaveWaited = command.redis !== undefined || isReadOnly(command);
     return (
       (mayHaveWaited || now === arrivedAt) &&
-      hasTimeToForward(now, transaction) &&
-      this.#pending.size + this.#probing.size < requestsMax
+      now <= sendByOf(transaction) &&
+      this.#forwarded.size < requestsMax
     );
   }
 
@@ -206,6 +170,6 @@ export class Forwarding {
   }
 }
 
-function hasTimeToForward(now: Millis, { command, arrivedAt }: Transaction): boolean {
-  return command.deadlineMs - (now - arrivedAt) >= forwardedTimeoutMsMin;
+function sendByOf({ command, arrivedAt }: Transaction): Millis {
+  return arrivedAt + command.deadlineMs - forwardedTimeoutMsMin;
 }

@@ -2,7 +2,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { CallerId, Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../base/limits.ts";
 import { resendMs } from "../base/timeouts.ts";
@@ -104,10 +104,6 @@ export class Transactions {
       if (!this.#scheduler.isSaturatedFor(transaction)) this.#scheduler.add(transaction);
       else transaction.answer(failed("OVERLOADED", "the node runs too many transactions"));
     }
-  }
-
-  onForwardReply(now: Millis, from: NodeId, request: RequestId, result: Result): boolean {
-    return this.#forwarding.onReply(now, from, request, result);
   }
 
   /** A transaction that ran out of time in this node's pause has met neither contention nor an outage. */

@@ -5,11 +5,12 @@
  */
 
 import { failed } from "../base/failure.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
 import { pollIntervalMsMin, pollReplyMs, pollWaitMs, watchesMax } from "../base/watch-poll.ts";
 import type { CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
+import type { Forwarder } from "../requests/forwarder.ts";
 import { storesData } from "../ring/ring-state.ts";
 import type { StateReporter } from "./state-reporter.ts";
 
@@ -28,13 +29,6 @@ interface Watch {
   readonly bytes: number;
 }
 
-interface Forwarded {
-  readonly to: NodeId;
-  readonly receiver: Millis;
-  readonly deadlineAt: Millis;
-  readonly answer: ResultCallback;
-}
-
 /** One check ends all the polls that are due, so that their replies share frames. */
 const checkIntervalMs = 200;
 /** A watch counts towards the limit for this long after its last poll. */
@@ -50,9 +44,9 @@ const forwardedMax = 8 * watchesMax;
 
 export class WatchRequests {
   readonly #deps: WatchRequestsDeps;
-  readonly #nextRequestId: () => RequestId;
+  readonly #forwarder: Forwarder;
   readonly #watches = new Map<string, Watch>();
-  readonly #forwarded = new Map<RequestId, Forwarded>();
+  #forwardedCount = 0;
   #selectionBytes = 0;
   #nextCheckAt: Millis = 0;
   #pollIntervalMs = pollIntervalMsMin;
@@ -60,9 +54,9 @@ export class WatchRequests {
   #owners: string | undefined;
   #epoch: number | undefined;
 
-  constructor(deps: WatchRequestsDeps, nextRequestId: () => RequestId) {
+  constructor(deps: WatchRequestsDeps, forwarder: Forwarder) {
     this.#deps = deps;
-    this.#nextRequestId = nextRequestId;
+    this.#forwarder = forwarder;
   }
 
   get watchCount(): number {
@@ -92,29 +86,10 @@ export class WatchRequests {
     return true;
   }
 
-  onReply(from: NodeId, request: RequestId, result: Result): void {
-    const forwarded = this.#forwarded.get(request);
-    if (forwarded?.to !== from) return;
-    this.#forwarded.delete(request);
-    forwarded.answer(result);
-  }
-
-  /** A closed connection may have lost a poll or its reply. */
-  onLinkDown(peer: NodeId): void {
-    this.#failForwarded(({ to }) => to === peer);
-  }
-
   tick(now: Millis): void {
     this.#deps.stateReporter.tick(now);
     if (now < this.#nextCheckAt) return;
     this.#nextCheckAt = now + checkIntervalMs;
-    const { peers, startedOf } = this.#deps;
-    // Thousands of polls go to the same few nodes.
-    const receivers = new Map<NodeId, Millis | undefined>();
-    this.#failForwarded(({ to, receiver, deadlineAt }) => {
-      if (!receivers.has(to)) receivers.set(to, peers.isUp(to) ? startedOf(to) : undefined);
-      return now >= deadlineAt || receivers.get(to) !== receiver;
-    });
     if (this.#watches.size === 0) return;
     // A watcher may have lost a source, or must follow a new owner.
     const haveOwnersChanged = this.#noteOwners();
@@ -218,23 +193,24 @@ export class WatchRequests {
     command: CommandOf<"changes" | "get" | "range">,
     answer: ResultCallback,
   ): void {
-    const { effects, peers, started, startedOf } = this.#deps;
-    const receiver = startedOf(to);
-    if (receiver === undefined || !peers.isUp(to)) answer(unreachableError(to));
-    else if (this.#forwarded.size >= forwardedMax)
+    const { peers, startedOf } = this.#deps;
+    if (startedOf(to) === undefined || !peers.isUp(to)) answer(unreachableError(to));
+    else if (this.#forwardedCount >= forwardedMax)
       answer(failed("OVERLOADED", `the node is forwarding ${forwardedMax} polls; use another`));
     else {
-      const request = this.#nextRequestId();
       const waitMs = command.kind === "changes" && command.mode === "wait" ? pollWaitMs : 0;
       const deadlineAt = now + waitMs + Math.min(command.deadlineMs, pollReplyMs);
-      this.#forwarded.set(request, { to, receiver, deadlineAt, answer });
-      effects.send(to, { kind: "forward", request, started, receiver, command });
+      this.#forwardedCount += 1;
+      this.#forwarder.start(now, {
+        to,
+        command,
+        deadlineAt,
+        onOutcome: (_now, outcome) => {
+          this.#forwardedCount -= 1;
+          answer(typeof outcome === "string" ? unreachableError(to) : outcome);
+        },
+      });
     }
-  }
-
-  #failForwarded(hasFailed: (forwarded: Forwarded) => boolean): void {
-    for (const [request, forwarded] of this.#forwarded)
-      if (hasFailed(forwarded)) this.onReply(forwarded.to, request, unreachableError(forwarded.to));
   }
 }
 

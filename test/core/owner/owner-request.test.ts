@@ -18,13 +18,11 @@ test.each([
       self: 1,
       ring: () => ring,
       peers: { ...stubPeers(), order: () => [leader] },
-      effects: { send },
-      peerClocks: { toForward: (_now, _to, command) => ({ command }) },
+      forwarder: { start: send },
       table: { onAnswered() {}, remove() {} },
     };
     let leader = 1;
     const route = {
-      probes: { startedOf: () => 1 },
       home: ring.state.members[0].dc,
       isOrigin: true,
       queues: { submit() {} },

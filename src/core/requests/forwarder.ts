@@ -1,0 +1,161 @@
+/**
+ * Sends a command to another node, and reports its outcome once. Callers only choose the next target.
+ * Each forward has its own request ID, because a receiver repeats its refusal of an ID that it knows.
+ */
+
+import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
+import { deadlineMsMin } from "../base/limits.ts";
+import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
+import { type Command, isKeyCommand, isReadOnly, type Result } from "../commands.ts";
+import type { ForwardPath } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import type { OwnerProbes } from "../peers/owner-probes.ts";
+import type { PeerClocks } from "../peers/peer-clocks.ts";
+import { LateCheck } from "./late-writes.ts";
+
+export interface ForwarderDeps extends NodeContext {
+  readonly probes: OwnerProbes;
+  readonly peerClocks: PeerClocks;
+  nextRequestId(): RequestId;
+}
+
+/** `not-sent`: the command was certainly not applied. `lost`: it may have been. */
+export type ForwardOutcome = Result | "not-sent" | "lost";
+
+export interface ForwardSpec {
+  readonly to: NodeId;
+  readonly command: Command;
+  readonly deadlineAt: Millis;
+  readonly caller?: CallerId;
+  /** Lets the receiver pass the command on, and so lets a relay receive it. */
+  readonly path?: ForwardPath | undefined;
+  /**
+   * Set for a command that only this node can serve. It is sent only after a recent reply, and not
+   * after `sendBy`. It is lost when the node is unresponsive, or later if it cannot be repeated.
+   */
+  readonly toOwner?: { readonly isRepeatable: boolean; readonly sendBy: Millis };
+  onSent?(now: Millis): void;
+  /** Is never called during `start`. */
+  onOutcome(now: Millis, outcome: ForwardOutcome): void;
+}
+
+export interface Forward {
+  readonly id: RequestId;
+  readonly spec: ForwardSpec;
+  /** The node that gets the message. */
+  readonly via: NodeId;
+  /** The start time of the process that was sent the command. Undefined until then. */
+  receiver: Millis | undefined;
+}
+
+export class Forwarder {
+  readonly #deps: ForwarderDeps;
+  readonly #pending = new Map<RequestId, Forward>();
+  #nextCheckAt: Millis = 0;
+
+  constructor(deps: ForwarderDeps) {
+    this.#deps = deps;
+  }
+
+  /** True if a command for the owner would be sent at once. Otherwise probes it for later commands. */
+  isReady(now: Millis, owner: NodeId): boolean {
+    const { probes } = this.#deps;
+    if (probes.startedOf(now, owner) !== undefined) return true;
+    probes.probe(now, owner, () => {});
+    probes.watch(now, owner);
+    return false;
+  }
+
+  start(now: Millis, spec: ForwardSpec): Forward {
+    const { peers, probes, startedOf } = this.#deps;
+    const via = (spec.path && peers.routeTo(spec.to)) ?? spec.to;
+    const id = this.#deps.nextRequestId();
+    const forward: Forward = { id, spec, via, receiver: undefined };
+    this.#pending.set(id, forward);
+    const receiver = spec.toOwner ? probes.startedOf(now, via) : (startedOf(via) ?? 0);
+    if (receiver !== undefined) this.#send(now, forward, receiver);
+    else probes.probe(now, via, (later) => this.#onProbeReply(later, forward));
+    return forward;
+  }
+
+  /** No outcome follows. */
+  cancel({ id }: Forward): void {
+    this.#pending.delete(id);
+  }
+
+  onReply(now: Millis, from: NodeId, request: RequestId, result: Result): void {
+    const forward = this.#pending.get(request);
+    if (forward?.via !== from) return;
+    if (forward.spec.toOwner) this.#deps.probes.recordReply(now, from);
+    this.#end(now, forward, result);
+  }
+
+  /** The connection may have lost a message. A write waits on, because only its reply has the outcome. */
+  onLinkDown(now: Millis, peer: NodeId): void {
+    for (const forward of [...this.#pending.values()])
+      if (forward.via === peer && isReadOnly(forward.spec.command)) this.#giveUp(now, forward);
+  }
+
+  tick(now: Millis): void {
+    if (now < this.#nextCheckAt || this.#pending.size === 0) return;
+    this.#nextCheckAt = now + retryMs;
+    for (const forward of [...this.#pending.values()].filter((one) => this.#hasFailed(now, one)))
+      this.#giveUp(now, forward);
+  }
+
+  #hasFailed(now: Millis, { spec, via, receiver }: Forward): boolean {
+    const { peers, probes, loop, startedOf } = this.#deps;
+    const hasRestarted = !!receiver && (startedOf(via) ?? 0) > receiver;
+    if (!peers.isUp(via) || hasRestarted || loop.hasExpired(now, spec.deadlineAt)) return true;
+    if (spec.toOwner === undefined) return false;
+    const silentMs = probes.watch(now, via);
+    const isResponsive = peers.isWorthWaiting(via, "reply");
+    if (receiver === undefined) return !isResponsive || now > spec.toOwner.sendBy;
+    return !isResponsive && (spec.toOwner.isRepeatable || silentMs >= silentMsMax);
+  }
+
+  #onProbeReply(now: Millis, forward: Forward): void {
+    if (!this.#pending.has(forward.id)) return;
+    const { peers, probes } = this.#deps;
+    const { via, spec } = forward;
+    const isUsable = peers.routeTo(via) !== undefined && now <= spec.toOwner!.sendBy;
+    if (isUsable) this.#send(now, forward, probes.startedOf(now, via)!);
+    else this.#giveUp(now, forward);
+  }
+
+  #send(now: Millis, forward: Forward, receiver: Millis): void {
+    const { effects, started, peerClocks } = this.#deps;
+    const { id: request, spec, via } = forward;
+    const { path, caller } = spec;
+    const deadlineMs = deadlineOfReceiver(spec.command, spec.deadlineAt - now);
+    const timed = { ...spec.command, deadlineMs };
+    const command = isKeyCommand(timed) ? new LateCheck(this.#deps, now).withoutWait(timed) : timed;
+    const fields = peerClocks.toForward(now, via, command);
+    forward.receiver = receiver;
+    spec.onSent?.(now);
+    effects.send(via, { kind: "forward", request, started, receiver, path, caller, ...fields });
+  }
+
+  #giveUp(now: Millis, forward: Forward): void {
+    this.#end(now, forward, forward.receiver === undefined ? "not-sent" : "lost");
+  }
+
+  #end(now: Millis, { id, spec }: Forward, outcome: ForwardOutcome): void {
+    if (this.#pending.delete(id)) spec.onOutcome(now, outcome);
+  }
+}
+
+export function isLockOrReadStep(command: Command): boolean {
+  return (
+    command.kind === "update" && (command.update.kind === "lock" || command.update.kind === "read")
+  );
+}
+
+/** The receiver's timeout error must arrive before the sender gives up. */
+function deadlineOfReceiver(command: Command, remainingMs: Millis): Millis {
+  const marginMs =
+    command.kind === "atomic" || isLockOrReadStep(command)
+      ? Math.min(lockReplyMarginMs, remainingMs / 4)
+      : Math.min(replyMarginMs, remainingMs / 10);
+  return Math.max(deadlineMsMin, Math.min(command.deadlineMs, Math.floor(remainingMs - marginMs)));
+}
