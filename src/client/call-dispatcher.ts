@@ -311,13 +311,7 @@ export class CallDispatcher {
         ? undefined
         : this.#connections.choose(call.request, call.triedConnections, now);
     const isUntried = connection !== undefined && !call.triedConnections.includes(connection);
-    // Another node needs the same owners. A silent one would turn DISK_FULL into an unknown outcome.
-    const isFutile =
-      isUntried &&
-      failed.code === "DISK_FULL" &&
-      call.request.bucket?.home !== undefined &&
-      this.#connections.isSuspect?.(connection);
-    if (policy === "elsewhere" && isUntried && !isFutile && call.failoverCount < failoversMax) {
+    if (policy === "elsewhere" && isUntried && call.failoverCount < failoversMax) {
       call.failoverCount += 1;
       if (now - attempt.sentAt > deadline.timeoutMs / 2) call.slowFailure = failed;
       this.#send(call, connection, now);

@@ -68,8 +68,6 @@ export interface ConnectionSource {
     tried: readonly NodeConnection[],
     now: number,
   ): NodeConnection | undefined;
-  /** True if the connection's node is silent, or most nodes report it as down. */
-  isSuspect?(connection: NodeConnection): boolean;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
   /** Gives the message for a failure, which differs for a local database. */

@@ -121,10 +121,6 @@ export class ConnectionPool implements ConnectionSource {
     return this.#router.choose(request, tried, now);
   }
 
-  isSuspect(connection: Connection): boolean {
-    return this.#router.isSuspect(connection);
-  }
-
   get startProgressAt(): number | undefined {
     return this.#options.transport?.local?.startProgressAt;
   }

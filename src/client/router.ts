@@ -154,16 +154,10 @@ export class Router {
       (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );
     const all = [...liveOwners, ...downOwners, ...nonOwners];
-    if (cutOff === undefined || live.length > 0) return this.#pickLiveFirst(all, tried, now);
-    const picked = this.#pickLiveFirst(all, tried, now, cutOff);
-    if (picked === undefined || !this.#isAmong(cutOff, picked)) return picked;
-    // The chosen node reaches too few owners, so its reads would be degraded.
-    const isBetter = (one: Connection): boolean =>
-      this.#isOnlyPassedOver(one, now) && !this.#isAmong(cutOff, one) && !tried.includes(one);
-    return downOwners.find(isBetter) ?? picked;
+    return this.#pickLiveFirst(all, tried, now, live.length > 0 ? undefined : cutOff);
   }
 
-  isSuspect(connection: Connection): boolean {
+  #isSuspect(connection: Connection): boolean {
     return connection.isUnresponsive || this.#isDown(connection);
   }
 
@@ -216,7 +210,7 @@ export class Router {
     now: number,
     cutOff: readonly NodeId[] = [],
   ): Connection | undefined {
-    const down = all.filter((one) => this.isSuspect(one));
+    const down = all.filter((one) => this.#isSuspect(one));
     const isCutOff = (one: Connection): number => Number(this.#isAmong(cutOff, one));
     const live = all.filter((one) => !down.includes(one));
     if (cutOff.length > 0)
@@ -282,12 +276,6 @@ export class Router {
     this.#roundRobinIndex = (this.#roundRobinIndex + 1) % all.length;
     const rotated = [...all.slice(this.#roundRobinIndex), ...all.slice(0, this.#roundRobinIndex)];
     return rotated.sort((a, b) => this.#rankOf(a) - this.#rankOf(b));
-  }
-
-  /** True if the node replies quickly, and misses no node that most others reach. */
-  #isOnlyPassedOver({ address, isUnresponsive, avoidUntil }: Connection, now: number): boolean {
-    if (isUnresponsive || avoidUntil > now) return false;
-    return this.#endpoints.get(address)?.down?.every((node) => this.#downNodes.has(node)) === true;
   }
 
   #isAmong(nodes: readonly NodeId[], { address }: Connection): boolean {

@@ -384,7 +384,7 @@ export type GossipMessage =
       /** The sender's monotonic time. Releases before 0.4.0 omit it. */
       readonly clock?: Millis;
     }
-  /** Indirect probe: asks if the receiver can reach `target`, which the sender cannot reach. */
+  /** Asks if the receiver can reach `target`. Only releases before 0.6.0 send it. */
   | { readonly kind: "ping-for"; readonly sequence: number; readonly target: NodeId }
   | { readonly kind: "pong-for"; readonly sequence: number; readonly target: NodeId };
 

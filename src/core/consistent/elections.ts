@@ -269,10 +269,7 @@ export class Elections {
   #relayClaim(now: Millis, partition: Partition, claimant: NodeId, done: Claim["done"]): void {
     const { rounds, promises, peers } = this.#deps;
     const leader = leaderOf(promises.of(partition));
-    const isFormerOwner = this.formerOwnersOf(now, partition).includes(leader);
-    const isLate = (): boolean =>
-      !peers.isWorthWaiting(leader, "disk") ||
-      !(peers.isWorthWaiting(leader, "handover") || isFormerOwner);
+    const isLate = (): boolean => !peers.isWorthWaiting(leader, "disk");
     if (!peers.isRelay(claimant, leader) || isLate()) done(now);
     else
       rounds.start(now, {

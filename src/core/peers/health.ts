@@ -8,7 +8,7 @@
 
 import type { HealthCause, HealthReport } from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
-import { connectMsMax, diskFullMs, unresponsiveMs } from "../base/timeouts.ts";
+import { connectMsMax, unresponsiveMs } from "../base/timeouts.ts";
 import type { RejectedWrite, StoreOutcome } from "../events.ts";
 import type { Message } from "../messages.ts";
 import type { LoadView, NodeContext } from "../node-context.ts";
@@ -66,7 +66,6 @@ export class Health implements LoadView {
   /** The hold-down that peers have asked for, or that damage or a pause has caused. */
   #heldUntil: Millis = 0;
   #flappingUntil: Millis = 0;
-  #fullUntil: Millis = 0;
   #damagedSince: Millis = 0;
   #damagedUntil: Millis = 0;
 
@@ -163,12 +162,7 @@ export class Health implements LoadView {
   }
 
   onWritesRejected(writes: readonly RejectedWrite[]): void {
-    for (const { reason } of writes) {
-      if (isCorruption(reason)) this.#onDamage();
-      if (reason.kind !== "failed" || reason.code !== "DISK_FULL") continue;
-      this.#isOutdated ||= this.#now >= this.#fullUntil;
-      this.#fullUntil = this.#now + diskFullMs;
-    }
+    if (writes.some(({ reason }) => isCorruption(reason))) this.#onDamage();
   }
 
   onReadResults(results: readonly StoreOutcome[]): void {
@@ -384,13 +378,11 @@ export class Health implements LoadView {
       contactLosses > 0 && !hasContact && now - contactChangedAt >= connectMsMax;
     if (relayed.filter((one) => this.#isLocal(one.id) && (isCutOff(one) || isLost(one))).length > 1)
       return "poorly-connected";
-    // A leader with a full disk needs both other owners for a majority, so it cannot wait for a link.
-    const isNeeded = (node: NodeId): boolean =>
-      this.#isLocal(node) && this.causeOf(node) !== "stalled-disk";
-    if (now < this.#fullUntil && this.unreachablePeers().some(isNeeded)) return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
     if (now < this.#heldUntil || this.#own.holdDown.remainingMs(now) > 0) return "recovering";
     // Its own replica cannot prove that a key is absent yet, so its updates need every other owner.
+    const isNeeded = (node: NodeId): boolean =>
+      this.#isLocal(node) && this.causeOf(node) !== "stalled-disk";
     if (this.#deps.isCatchingUp() && this.unreachablePeers().some(isNeeded)) return "recovering";
     return relayed.some(isCutOff) ? "partly-connected" : undefined;
   }

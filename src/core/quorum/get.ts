@@ -137,7 +137,6 @@ export class PendingGet extends PendingBatch {
       slowestMs = Math.max(slowestMs, peers.latencyMs(node));
       this.#queryNext(now, this.nextCandidateIndex === 0);
     }
-    while (this.#hasFasterOwnerLeft()) this.#queryNext(now, true);
     hedgeBudget.recordRead(this.size);
     this.hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
     return Math.min(this.hedgeAt, now + Math.min(deadlineMs, timeoutCheckIntervalMs));
@@ -219,18 +218,6 @@ export class PendingGet extends PendingBatch {
 
   get #deadlineAt(): Millis {
     return this.group.commands[0]!.admittedAt + this.group.deadlineMs;
-  }
-
-  /** A slow owner is queried before one with a worse verdict, such as `flapping`, that replies sooner. */
-  #hasFasterOwnerLeft(): boolean {
-    const { peers, self } = this.deps;
-    const { nodes, owners } = this.candidates;
-    const isFast = (node: NodeId): boolean => node === self || peers.isWorthWaiting(node, "memory");
-    let fastCount = 0;
-    for (const { node } of this.reads) if (isFast(node)) fastCount += 1;
-    return (
-      fastCount < this.quorum.size && nodes.slice(this.nextCandidateIndex, owners).some(isFast)
-    );
   }
 
   /** Makes `reads` describe the key at `index`. All replies for it agree with the first. */

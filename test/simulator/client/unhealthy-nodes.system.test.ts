@@ -1,7 +1,6 @@
 /** Tests the availability promise, with a lasting fault at the first owner of every key. */
 import { describe, expect, test } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
-import { fill } from "../consistent/scenario.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 /** Starts the fault, and returns a function that ends it. */
@@ -181,19 +180,6 @@ test("a client reaches a majority of owners that most other nodes report as down
       }
     await s.cluster.run(10_000);
     expect(await s.settle(increment(bucket))).toBe(2);
-  }));
-
-test("a leader with a full disk and a cut link is passed over within 2 s", () =>
-  runInBucket("consistent", options, async (s) => {
-    const owners = s.ownersOf("k");
-    const bucket = await s.via([owners[2]]);
-    await s.settle(bucket.set("k", 0));
-    s.cluster.hostOf(owners[0]).diskState.isBelowReserve = true;
-    cutLinks([0, 1], [1, 0])(s, owners);
-    const stop = startLoad(s, [bucket], increment);
-    await s.cluster.run(10_000);
-    expect((await stop()).filter(({ atMs, error }) => atMs >= 2_000 && error)).toEqual([]);
-    expect(causesOf(s, owners[0])).toEqual(Array(3).fill("poorly-connected"));
   }));
 
 test("an update does not wait for a slow owner until its timeout while another catches up", () =>
@@ -438,21 +424,6 @@ test.each(["a handover", "their read"])(
     }),
 );
 
-test("a read does not wait for a slow owner while a flapping one is up", () =>
-  runInBucket("siblings", options, async (s) => {
-    const [first, second, third] = s.ownersOf("k");
-    const bucket = await s.via([first]);
-    await s.settle(bucket.set("k", 1));
-    flapping(s, [third]);
-    await s.cluster.run(16_000);
-    distant(s, [second]);
-    await s.cluster.run(6_000);
-    const stop = startLoad(s, [bucket], (one) => one.get("k"));
-    await s.cluster.run(3_000);
-    expect([second, third].map((node) => causesOf(s, node)[0])).toEqual(["slow-node", "flapping"]);
-    expect((await stop()).filter(({ ms, error }) => error || ms > 100)).toEqual([]);
-  }));
-
 test("a leader answers before its own disk has the write", () =>
   runInBucket("consistent", options, async (s) => {
     const [first] = s.ownersOf("k");
@@ -542,18 +513,6 @@ test("a leader with a damaged table that is not quarantined is passed over", () 
     expect(causesOf(s, leader)).toEqual(Array(3).fill("recovering"));
   }));
 
-test("a transaction that a full disk refuses is not repeated on a paused node", () =>
-  runInBucket("consistent", options, async (s) => {
-    const owners = s.ownersOf("k");
-    const bucket = (await s.network.connect({}, owners)).bucket("consistent");
-    await s.settle(bucket.get("k"));
-    await fill(s, owners[1]);
-    s.cluster.freeze(owners[2]);
-    await s.cluster.run(4_000);
-    const result = s.settle(bucket.atomic([{ type: "increment", key: "k" }]));
-    await expect(result).rejects.toMatchObject({ code: "DISK_FULL", applied: "no" });
-  }));
-
 test("a first owner that restarts behind a cut link leads only after it has caught up", () =>
   runInBucket("siblings", options, async (s) => {
     const { cluster } = s;
@@ -598,30 +557,6 @@ test("a scan reaches the owners, although most nodes report them as down", () =>
     await s.cluster.run(15_000);
     const page = await s.settle(bucket.scan()[Symbol.asyncIterator]().next());
     expect(Buffer.from(page.value[0]).toString()).toBe("k");
-  }));
-
-test("a client prefers an owner that is passed over to a node that reaches only one owner", () =>
-  runInBucket("siblings", { ...options, nodes: 4 }, async (s) => {
-    const { cluster } = s;
-    const [dead, paused, full] = s.ownersOf("k");
-    const other = cluster.ids.find((id) => !s.ownersOf("k").includes(id));
-    const bucket = await s.via(cluster.ids, { routing: undefined });
-    await fill(s, full);
-    await s.settle(bucket.set("k", 1));
-    await s.settle(bucket.delete("k"));
-    cluster.crash(dead);
-    cluster.network.cut(full, other);
-    cluster.network.cut(other, full);
-    await cluster.run(3_000);
-    cluster.freeze(paused);
-    await cluster.run(2_500);
-    cluster.thaw(paused);
-    await cluster.run(5_000);
-    expect([paused, full].map((node) => cluster.coreOf(other).health.causeOf(node))).toEqual([
-      "recovering",
-      "poorly-connected",
-    ]);
-    expect(await s.settle(bucket.get("k"))).toMatchObject({ values: [], degraded: false });
   }));
 
 test("a client does not prefer a passed-over owner on the smaller side of a partition", () =>

@@ -99,23 +99,6 @@ test("no owner relays a claim to a leader that has stopped responding to all", a
   expect(senders).not.toContain(third);
 });
 
-test("an election does not wait for a flapping former leader behind a cut link", async () => {
-  const scenario = await startWithCutLink();
-  const { cluster } = scenario;
-  const [leader, , third] = scenario.owners;
-  await scenario.call(leader, increment);
-  for (let i = 0; i < 4; i++) {
-    cluster.freeze(leader);
-    await cluster.run(2_000);
-    cluster.thaw(leader);
-    await cluster.run(1_500);
-  }
-  cluster.freeze(leader);
-  const startedAt = cluster.timeline.now;
-  expect(await scenario.call(third, increment)).toMatchObject({ outcome: "ok", result: 2 });
-  expect(cluster.timeline.now - startedAt).toBeLessThan(100);
-});
-
 test("a copy of a claim that crosses its reply does not depose the leader again", async () => {
   const scenario = await Scenario.start();
   const { cluster } = scenario;
