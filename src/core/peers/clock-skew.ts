@@ -1,12 +1,12 @@
 /**
  * Measures the difference between this node's wall clock and each peer's. A pong carries the peer's
- * time, which is compared with the midpoint of the probe's round trip.
+ * time, which is compared with the midpoint of the ping's round trip.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import { skewMsMax } from "../base/limits.ts";
 import type { NodeContext } from "../node-context.ts";
 
-/** A sample's error is up to half of its round trip, so slower probes are ignored. */
+/** A sample's error is up to half of its round trip, so slower pings are ignored. */
 const roundTripMsMax = 2_000;
 
 export class ClockSkew {

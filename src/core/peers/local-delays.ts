@@ -131,7 +131,7 @@ export class LocalDelays {
   }
 }
 
-/** A full disk has its own code and health cause. */
+/** A full disk has its own code, and is no stall. */
 function hasIoError(outcome: StoreOutcome): boolean {
   if (outcome.kind === "write-results") return outcome.results.some(hasIoError);
   if (outcome.kind === "replicated")

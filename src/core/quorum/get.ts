@@ -515,9 +515,8 @@ export class PendingGet extends PendingBatch {
 
   /**
    * Sends a hedged read to one more owner, subject to a rate limit. Bypasses the limit if two
-   * consecutive checks find an unresponsive replica. A single check could be a false alarm caused
-   * by a pause of the coordinator. Bypasses are rare, because later reads query an unresponsive
-   * replica last.
+   * consecutive checks find a silent replica. A single check could be a false alarm caused
+   * by a pause of the coordinator. Bypasses are rare, because later reads query a silent replica last.
    */
   #hedge(now: Millis): void {
     let [isSilent, wasSilent] = [false, false];
