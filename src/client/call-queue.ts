@@ -20,6 +20,8 @@ import { abortedError } from "./call.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
 import {
   enclosingCall,
+  lastProgressOf,
+  passProgressAlongChains,
   reportProgressToFunctions,
   runFunctionOf,
   warnAboutSlowFunction,
@@ -411,24 +413,26 @@ export class CallQueue {
   }
 
   #checkTimeouts(now: number): void {
+    const nested = [...this.#waiting].filter(({ parent }) => parent !== undefined);
+    if (nested.length > 0) {
+      // The calls of a function come after those that wait for it.
+      for (const call of this.#waiting) this.#restartTimeout(call);
+      passProgressAlongChains(nested);
+    }
     for (const call of this.#waiting) {
-      if (call.state === "ready")
-        call.deadline.restart(this.#dispatcher.progress[call.lane]!.servedAt);
-      else this.#checkBlocked(call, now);
-      reportProgressToFunctions(call);
+      this.#restartTimeout(call);
+      if (call.state !== "ready") this.#passFunctions(call, now);
       if (call.deadline.remainingMs(now) > 0) this.#scheduleCheck(call, now);
       else this.fail(call, this.#timeoutError(call));
     }
   }
 
-  #checkBlocked(call: QueuedCall, now: number): void {
+  #restartTimeout(call: QueuedCall): void {
+    if (call.state === "ready") call.deadline.restart(this.progressOf(call.lane).servedAt);
     // The calls ahead were checked first, so progress passes along the whole queue.
-    for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
-      if (entry.isGranted) continue;
-      const { runningFunction, batchDeadline, deadline } = entry.previous!.call;
-      call.deadline.restart(runningFunction?.progressAt ?? (batchDeadline ?? deadline).startedAt);
-    }
-    this.#passFunctions(call, now);
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
+      if (!entry.isGranted) call.deadline.restart(lastProgressOf(entry.previous!.call));
+    reportProgressToFunctions(call);
   }
 
   /** A function may be waiting for a call that it has not made. That call must not fail for it. */

@@ -38,6 +38,35 @@ export function reportProgressToFunctions({ parent, deadline }: QueuedCall): voi
   }
 }
 
+/** The last progress of a call, as the calls behind it see it. */
+export function lastProgressOf({ runningFunction, batchDeadline, deadline }: QueuedCall): number {
+  return runningFunction?.progressAt ?? (batchDeadline ?? deadline).startedAt;
+}
+
+/**
+ * A function can wait for a key whose own function waits for a third key, and so on. This passes the
+ * latest progress back along such chains. `nested` are the waiting calls that functions have made.
+ */
+export function passProgressAlongChains(nested: readonly QueuedCall[]): void {
+  const waitersOf = new Map<QueuedCall, QueuedCall[]>();
+  for (const call of nested)
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
+      if (entry.isGranted) continue;
+      const head = entry.queue.first!.call;
+      if (waitersOf.get(head)?.push(call) === undefined) waitersOf.set(head, [call]);
+    }
+  // The latest progress goes first, so that each head needs one visit.
+  const stack = [...waitersOf.keys()].sort((a, b) => lastProgressOf(a) - lastProgressOf(b));
+  for (let head = stack.pop(); head !== undefined; head = stack.pop()) {
+    for (const call of waitersOf.get(head) ?? []) {
+      call.deadline.restart(lastProgressOf(head));
+      reportProgressToFunctions(call);
+      for (let outer = call.parent; outer !== undefined; outer = outer.parent) stack.push(outer);
+    }
+    waitersOf.delete(head);
+  }
+}
+
 export function warnAboutSlowFunction(): void {
   if (hasWarned) return;
   hasWarned = true;

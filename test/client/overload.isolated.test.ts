@@ -56,7 +56,7 @@ function start(options = {}) {
   };
   const burst = (length: number, optionsOf = (_index: number) => ({})) =>
     Array.from({ length }, (_, i) => call(optionsOf(i)));
-  return { node, queue, connection, call, burst };
+  return { node, queue, calls, connection, call, burst };
 }
 
 function tally(outcomes: { is: string }[]): Record<string, number> {
@@ -113,6 +113,28 @@ test("a call behind a function keeps its timeout while the function's call waits
   await advanceTime(13_000);
   await outer;
   expect(later.is).toBe("ok");
+});
+
+test("calls keep their timeouts while each key's function waits for the next, and the last key moves", async () => {
+  const { queue, calls, burst } = start();
+  const write = ({ lane, deadline }) => calls.run(requestFor(putCommand, { lane, deadline }));
+  burst(240, () => ({ key: "20" }));
+  const spec = { access: "update", lane: laneOf(true, false), bytes: 0, limits: {} };
+  const outcomes = Array.from({ length: 200 }, (_, i) => {
+    const outcome = { is: "pending" };
+    const waitForNext = async () => {
+      await new Promise((resolve) => setImmediate(resolve));
+      await queue.run({ ...spec, keys: `${(i % 20) + 1}` }, { run: write });
+    };
+    const run = (one) => queue.runFunction(one, waitForNext);
+    queue.run({ ...spec, keys: `${i % 20}` }, { run }).then(
+      () => Object.assign(outcome, { is: "ok" }),
+      ({ code }) => Object.assign(outcome, { is: code }),
+    );
+    return outcome;
+  });
+  await advanceTime(25_000);
+  expect(tally(outcomes)).toEqual({ ok: 200 });
 });
 
 test("a burst of large reads completes, although the first window outlasts the node's deadline", async () => {
