@@ -78,6 +78,8 @@ export interface PeerView {
   /** Returns the node, a peer that relays to it, or undefined if it is unreachable or stopping. */
   routeTo(node: NodeId): NodeId | undefined;
 
+  /** False for some seconds after the node's disk was found full. It may still accept a write. */
+  hasSpace(node: NodeId): boolean;
   /** The first owner in this node's data centre. */
   firstOwnerOf(partition: Partition): NodeId | undefined;
   /** The rank of the node's verdict. It is 0 if the node is healthy, or a member cannot exchange verdicts. */
@@ -107,6 +109,8 @@ export interface PeerView {
   /** Returns true if the node has sent nothing since `askedAt`. Reads then avoid it until its next message. */
   recordSlowRequest(node: NodeId, askedAt: Millis): boolean;
   recordTimeout(node: NodeId): void;
+  /** Call if the node has refused to coordinate a put with DISK_FULL. The view sees other refusals itself. */
+  recordFullDisk(node: NodeId): void;
 }
 
 /** What this node has measured of its own disk and event loop. */

@@ -697,8 +697,7 @@ export class Node implements EffectSink {
     const isLast = outcome.kind !== "write-results" || outcome.isLast;
     const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
     if (isLast) this.#peers.health.delays.onStoreOutcome(now, ticket, outcome);
-    if (outcome.kind === "replicated") this.#peers.health.onWritesRejected(outcome.rejected);
-    else if (outcome.kind === "read-results") this.#peers.health.onReadResults(outcome.results);
+    this.#peers.health.onStoreOutcome(outcome);
     if (outcome.kind === "replicated" || outcome.kind === "partly-merged")
       for (const key of outcome.newlyTooLarge ?? [])
         this.notice({ kind: "unmerged-key", ...nameOfKey(key) });

@@ -9,14 +9,14 @@
 import type { HealthCause, HealthReport } from "../base/health.ts";
 import type { Millis, NodeId, Ticket } from "../base/ids.ts";
 import { connectMsMax, unresponsiveMs } from "../base/timeouts.ts";
-import type { RejectedWrite, StoreOutcome } from "../events.ts";
+import type { StoreOutcome } from "../events.ts";
 import type { Message } from "../messages.ts";
 import type { LoadView, NodeContext } from "../node-context.ts";
 import { isDiskCause, rankOfCause, ranks } from "./causes.ts";
 import { firstHoldDownMs } from "./hold-down.ts";
 import { LinkCongestion, type LinkCongestionDeps, sampleMs } from "./link-congestion.ts";
 import type { Liveness } from "./liveness.ts";
-import { LocalDelays } from "./local-delays.ts";
+import { hasFailedWith, LocalDelays } from "./local-delays.ts";
 import { isWorking, type Peer } from "./peer.ts";
 import type { PeerTable } from "./peer-table.ts";
 import { rankOf } from "./questions.ts";
@@ -38,6 +38,8 @@ const tuning = {
   quarantineMs: 1_000,
   /** The hold-down after each further request that meets such damage. */
   damageMs: 10_000,
+  /** An accepted write does not end this time, because a full disk accepts a record that shrinks. */
+  fullMs: 10_000,
 } as const;
 
 /** The verdicts and measurements for operators. */
@@ -161,12 +163,17 @@ export class Health implements LoadView {
     this.delays.onWriteStarted(this.#now, ticket);
   }
 
-  onWritesRejected(writes: readonly RejectedWrite[]): void {
-    if (writes.some(({ reason }) => isCorruption(reason))) this.#onDamage();
+  onStoreOutcome(outcome: StoreOutcome): void {
+    const isRead = outcome.kind === "read-results";
+    if (isRead ? outcome.isDiskFull : hasFailedWith(outcome, "DISK_FULL"))
+      this.onFullDisk(this.#own);
+    if ((isRead || outcome.kind === "replicated") && hasFailedWith(outcome, "CORRUPTION"))
+      this.#onDamage();
   }
 
-  onReadResults(results: readonly StoreOutcome[]): void {
-    if (results.some(isCorruption)) this.#onDamage();
+  onFullDisk(peer: Peer): void {
+    this.#isOutdated ||= peer.fullUntil === undefined;
+    peer.markFull(this.#now + tuning.fullMs);
   }
 
   /** The next owner serves the damaged keys. If this one stayed first, they would depose each other. */
@@ -239,6 +246,7 @@ export class Health implements LoadView {
     const peer = this.#peers.get(node);
     if (peer === undefined || !this.#table.isShared) return undefined;
     peer.announced = this.#newsFor(peer);
+    const { fullUntil = 0 } = this.#own;
     return {
       started: this.#deps.started,
       sequence: ++this.#sequence,
@@ -253,6 +261,7 @@ export class Health implements LoadView {
       isFlapping: peer.holdDown.isRepeated,
       isCongested: this.#links.isCongested(peer),
       probeClock: peer.probeClock,
+      fullForMs: fullUntil > this.#now ? Math.ceil(fullUntil - this.#now) : undefined,
     };
   }
 
@@ -262,9 +271,10 @@ export class Health implements LoadView {
     const reached = this.#reachedFor(peer);
     const losses = peer.contactLosses;
     const congested = Number(this.#links.isCongested(peer));
-    if (this.#own.cause === undefined && missing.length + reached.length + losses + congested === 0)
-      return "";
-    return JSON.stringify([this.#own.cause, missing, reached, losses, congested]);
+    const full = Number(this.#own.fullUntil !== undefined);
+    const count = missing.length + reached.length + losses + congested + full;
+    if (this.#own.cause === undefined && count === 0) return "";
+    return JSON.stringify([this.#own.cause, missing, reached, losses, congested, full]);
   }
 
   #reachedFor(peer: Peer): HealthReport["reached"] {
@@ -390,6 +400,8 @@ export class Health implements LoadView {
   #sample(now: Millis, elapsedMs: Millis): void {
     this.#sampledAt = now;
     this.#isOutdated = true;
+    for (const peer of [this.#own, ...this.#peers.values()])
+      if (now >= (peer.fullUntil ?? now)) peer.fullUntil = undefined;
     const near = this.#neighbours.filter(({ hasContact }) => hasContact);
     const roundTrips = near.flatMap(({ roundTripMs }) => roundTripMs ?? []);
     const reports = near.filter(isWorking).flatMap(({ report }) => report ?? []);
@@ -421,10 +433,6 @@ export class Health implements LoadView {
     const ring = this.#deps.ring();
     return ring.dcOf(node) === ring.dcOf(ring.self);
   }
-}
-
-function isCorruption(result: StoreOutcome | RejectedWrite["reason"]): boolean {
-  return result.kind === "failed" && result.code === "CORRUPTION";
 }
 
 /** True if the report has nothing that changes a verdict before the next sample. */

@@ -6,7 +6,7 @@
 import type { EventLoopView } from "../base/event-loop.ts";
 import type { HealthReport } from "../base/health.ts";
 import type { Millis, Ticket } from "../base/ids.ts";
-import type { StoreOutcome } from "../events.ts";
+import type { RejectedWrite, StoreOutcome } from "../events.ts";
 import { Samples, upperMedianOf } from "./samples.ts";
 import { SyncTimer } from "./sync-timer.ts";
 
@@ -78,7 +78,8 @@ export class LocalDelays {
   onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
     this.syncTimer.onStoreOutcome(now, ticket);
     if (this.#write?.ticket !== ticket) return;
-    this.#failingSince = hasIoError(outcome) ? (this.#failingSince ?? now) : undefined;
+    // A full disk has its own code, and is no stall.
+    this.#failingSince = hasFailedWith(outcome, "IO") ? (this.#failingSince ?? now) : undefined;
     this.#timeWrite(now);
     this.hasSlowSyncs = Math.min(this.lastWriteMs, this.#write.ms) > tuning.slowWriteMs;
     this.lastWriteMs = this.#write.ms;
@@ -131,12 +132,16 @@ export class LocalDelays {
   }
 }
 
-/** A full disk has its own code, and is no stall. */
-function hasIoError(outcome: StoreOutcome): boolean {
-  if (outcome.kind === "write-results") return outcome.results.some(hasIoError);
+/** True if the operation, or one in its batch, has failed with `code`. */
+export function hasFailedWith(
+  outcome: StoreOutcome | RejectedWrite["reason"],
+  code: string,
+): boolean {
+  if (outcome.kind === "write-results" || outcome.kind === "read-results")
+    return outcome.results.some((result) => hasFailedWith(result, code));
   if (outcome.kind === "replicated")
-    return outcome.rejected.some(({ reason }) => reason.kind === "failed" && hasIoError(reason));
-  return outcome.kind === "failed" && outcome.code === "IO";
+    return outcome.rejected.some(({ reason }) => hasFailedWith(reason, code));
+  return outcome.kind === "failed" && outcome.code === code;
 }
 
 /** The sums since the last sample. */

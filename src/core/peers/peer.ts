@@ -22,6 +22,8 @@ export class Peer {
   isOverdue = false;
   /** True while the node lacks most of its partitions. */
   isRebuilding = false;
+  /** Set while its disk counts as full. It may have space again, so requests still ask it last. */
+  fullUntil: Millis | undefined;
 
   // The fields of `Liveness`.
   isUp = false;
@@ -105,6 +107,10 @@ export class Peer {
     this.silence.reset();
   }
 
+  markFull(until: Millis): void {
+    this.fullUntil = Math.max(until, this.fullUntil ?? 0);
+  }
+
   /** The node may have restarted. */
   onLinkChanged(): void {
     this.#mayHaveRestarted = true;
@@ -122,6 +128,7 @@ export class Peer {
     if (report.started === started && report.sequence <= sequence) return false;
     this.#mayHaveRestarted = false;
     this.report = report;
+    if (report.fullForMs !== undefined) this.markFull(now + report.fullForMs);
     if (this.hasContact) this.#contacted = report.started;
     if (report.missing.length + this.missingSince.size > 0)
       this.missingSince = new Map(

@@ -12,7 +12,7 @@ import { Liveness } from "./liveness.ts";
 import { OwnerProbes } from "./owner-probes.ts";
 import { PeerTable } from "./peer-table.ts";
 import { Pings, type PingsDeps } from "./pings.ts";
-import { isUp, isWorthWaiting, order, rankOf, reaches, routeTo } from "./questions.ts";
+import { hasSpace, isUp, isWorthWaiting, order, rankOf, reaches, routeTo } from "./questions.ts";
 
 export interface PeersDeps
   extends Omit<NodeContext, "peers" | "load">,
@@ -58,6 +58,10 @@ export class Peers implements PeerView {
 
   routeTo(node: NodeId): NodeId | undefined {
     return routeTo(this.#table, node);
+  }
+
+  hasSpace(node: NodeId): boolean {
+    return hasSpace(this.#table, node);
   }
 
   firstOwnerOf(partition: Partition): NodeId | undefined {
@@ -148,6 +152,10 @@ export class Peers implements PeerView {
     peer.consecutiveTimeouts += 1;
   }
 
+  recordFullDisk(node: NodeId): void {
+    this.health.onFullDisk(this.#table.of(node));
+  }
+
   /**
    * Marks a node as rebuilding when it lacks more than half of its partitions. Clears the mark when
    * it lacks fewer than one eighth. Returns true if the mark changed.
@@ -168,6 +176,7 @@ export class Peers implements PeerView {
     const peer = this.#table.of(from);
     peer.heardAt = now;
     peer.isOverdue = false;
+    if (showsFullDisk(message)) this.health.onFullDisk(peer);
     // Without reports, only a pong shows that the link works in both directions.
     if (!this.#table.isShared && message.kind !== "pong") return;
     if (this.#table.members.has(from)) this.health.onMessage(now, peer, message);
@@ -185,5 +194,20 @@ export class Peers implements PeerView {
   onRingChanged(): void {
     this.#table.setRing(this.#deps.ring());
     this.health.onRingChanged();
+  }
+}
+
+function showsFullDisk(message: Message): boolean {
+  switch (message.kind) {
+    case "read-reply":
+      return message.isDiskFull === true;
+    case "read-batch-reply":
+      return message.replies.some(showsFullDisk);
+    case "write-reply":
+      return message.failure === "DISK_FULL";
+    case "ballot-replies":
+      return message.replies.some(({ failure }) => failure === "DISK_FULL");
+    default:
+      return false;
   }
 }

@@ -33,6 +33,10 @@ export function isUp(records: Records, node: NodeId, need?: "disk"): boolean {
   return peer.isUp && (need === undefined || peer.cause !== "stalled-disk" || peer === records.own);
 }
 
+export function hasSpace(records: Records, node: NodeId): boolean {
+  return records.of(node).fullUntil === undefined;
+}
+
 export function isWorthWaiting(
   records: Records,
   now: Millis,
@@ -101,11 +105,11 @@ const ranksByPurpose: Readonly<Record<Purpose, Ranking>> = {
   relay: (_records, { cause }) => Number(cause !== undefined),
 };
 
-/** A rebuilding node is busy with transfers, and its reply often needs a request to another replica. */
+/** The reply of a rebuilding or full node often needs a request to another replica. */
 function readRankOf(records: Records, peer: Peer): number {
   if (peer === records.own) return -1;
   if (peer.isPassedOver) return 2 + rankOfCause(peer.cause);
-  return peer.isOverdue ? 2 : Number(peer.isRebuilding);
+  return peer.isOverdue ? 2 : Number(peer.isRebuilding || peer.fullUntil !== undefined);
 }
 
 /** This node ranks itself as its peers do, not by the state of the partition, so that all pick the same owner. */

@@ -1,5 +1,6 @@
 /** The table of extension fields. docs/formats/protocol.md describes each tag. */
 
+import type { HealthReport } from "../base/health.ts";
 import type { Actor } from "../base/ids.ts";
 import { bucketsMax, siblingSetMax } from "../base/limits.ts";
 import type { ScanFilter } from "../base/scan-filter.ts";
@@ -94,6 +95,10 @@ const ring: Part<RingState> = {
 const scanFilter: Part<ScanFilter> = {
   kinds: ["list"],
   of: (one) => (one.kind === "list" ? one.filter : undefined),
+};
+const health: Part<HealthReport> = {
+  kinds: ["ping", "pong"],
+  of: (one) => (one.kind === "ping" || one.kind === "pong" ? one.health : undefined),
 };
 const bucketNames = list({ write: text.write, read: readBucket }, 1, bucketsMax);
 const put = command("put");
@@ -236,6 +241,7 @@ export const extensionFields: readonly Field[] = [
   property(111, command("get"), "reservation", reservation),
   property(111, command("put", "update"), "reservationId", varint),
   property(121, message("forward"), "caller", varint),
+  property(123, health, "fullForMs", varint),
 ];
 
 function field<T>(

@@ -5,7 +5,7 @@ import { type Codec, flag, list, oneOf, struct, varint } from "./layout.ts";
 
 const cause = oneOf([undefined, ...healthCauses], "health cause");
 
-export const healthReport: Codec<HealthReport> = struct({
+export const healthReport: Codec<Omit<HealthReport, "fullForMs">> = struct({
   started: varint,
   sequence: varint,
   cause,

@@ -55,6 +55,7 @@ export function stubPeers(...args: Parameters<typeof stubRecords>): PeerView {
     isWorthWaiting: (node, need, askedAt) =>
       questions.isWorthWaiting(records(), 0, node, need, askedAt),
     routeTo: (node) => questions.routeTo(records(), node),
+    hasSpace: (node) => questions.hasSpace(records(), node),
     firstOwnerOf: () => 1,
     rankOf: (node) => questions.rankOf(records(), records().of(node)),
     isHealthier: () => false,
@@ -70,6 +71,7 @@ export function stubPeers(...args: Parameters<typeof stubRecords>): PeerView {
     recordLatency: () => {},
     recordSlowRequest: () => false,
     recordTimeout: () => {},
+    recordFullDisk: () => {},
   };
 }
 
