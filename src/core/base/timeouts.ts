@@ -90,7 +90,5 @@ export const peerPollIntervalMs = 2 * peerTimeoutMs;
 export const backgroundTimeoutMs = 3 * peerTimeoutMs;
 /** The time that a starting node may need to connect to all of its peers. */
 export const connectMsMax = 2_000;
-/** A disk counts as full for this long after it has refused a write. */
-export const diskFullMs = 60_000;
 
 assert(maintenanceIntervalMs < controlRetryMs, "maintenance runs often enough for its retries");

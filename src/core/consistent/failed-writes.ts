@@ -2,7 +2,41 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { refusalWaitMs } from "../base/timeouts.ts";
-import type { Round, Vote } from "./round.ts";
+import type { PeerView } from "../node-context.ts";
+import { unionOf } from "../ring/check-ring.ts";
+import type { RingView } from "../ring/ring.ts";
+import { isRestamped } from "../versions/ballots.ts";
+import { hasJointMajority, type Round, type Vote } from "./round.ts";
+
+/**
+ * If every majority includes a full owner, a value first goes to enough full owners to rule one out.
+ * A refused value is then stored nowhere, and its leader keeps the term. Only an owner can refuse it,
+ * because a full disk accepts a record that shrinks. Returns undefined to ask all owners.
+ */
+export function fullOwnersToAsk(
+  now: Millis,
+  round: Round,
+  ring: RingView,
+  peers: PeerView,
+): NodeId[] | undefined {
+  const { request } = round.spec;
+  // Tombstones and restamps may use the reserved space.
+  if (request.kind !== "write" || request.versions.siblings.length === 0) return undefined;
+  const quorums = round.quorumsIn(ring);
+  if (hasJointMajority(quorums, (node) => peers.isUp(node) && peers.hasSpace(node)))
+    return undefined;
+  if (isRestamped(request.versions) || round.votes.some(({ reply }) => reply?.status === "ok"))
+    return undefined;
+  const owners = peers.order(quorums.pending.reduce(unionOf, quorums.owners), "read");
+  const full = owners.filter((node) => !peers.hasSpace(node));
+  // A slow refusal leaves the outcome unknown. Those already asked stay, because latencies can change.
+  const asked = full.filter((node) => round.voteOf(node));
+  const isUnasked = (node: NodeId): boolean => !asked.includes(node);
+  const isOverdue = now - round.startedAt >= refusalWaitMs;
+  for (const node of full.filter(isUnasked))
+    if (isOverdue || hasJointMajority(quorums, isUnasked)) asked.push(node);
+  return asked.length > 0 ? asked : undefined;
+}
 
 /** True if the round failed for lack of space. A fenced round may succeed in the next term. */
 export function isShortOfSpace(round: Round): boolean {

@@ -21,7 +21,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault } from "../base/limits.ts";
-import { diskFullMs, recheckIntervalMs, silentMsMax } from "../base/timeouts.ts";
+import { recheckIntervalMs, silentMsMax } from "../base/timeouts.ts";
 import { isReadOnly, type ResultOf } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -136,7 +136,6 @@ export class Leader {
   readonly #interrupted = new Map<KeyQueue, InterruptedWrite>();
   /** The queues of a sole member whose reads have found something to write. */
   readonly #needingTerm = new WeakSet<KeyQueue>();
-  #shortOfSpaceUntil: Millis = 0;
 
   constructor(deps: LeaderDeps) {
     this.#deps = deps;
@@ -278,10 +277,10 @@ export class Leader {
     const hasSteps = queue.tasks.some(isStep);
     if (refusal !== undefined) this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, refusal);
     else if (term !== undefined) {
-      const tasks = isResuming ? [] : this.#takeTasks(now, queue.tasks, hasSteps);
+      const tasks = isResuming ? [] : this.#takeTasks(queue.tasks, hasSteps);
       return { queue, partition, term, isSole, home, tasks };
     } else if (isSole && !isResuming && !hasSteps && this.#mayReadWithoutTerm(queue)) {
-      const tasks = this.#takeTasks(now, queue.tasks, false, true);
+      const tasks = this.#takeTasks(queue.tasks, false, true);
       const noTerm = new Term(noBallot, ring.state.epoch, 0);
       return { queue, partition, term: noTerm, isSole, home, tasks };
     } else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
@@ -306,18 +305,22 @@ export class Leader {
    * A batch has one evaluator. On full disks it ends with a delete, because only a tombstone may use
    * the reserved space. With steps, the record decides which tasks run, so the batch takes all.
    */
-  #takeTasks(now: Millis, tasks: KeyTask[], takesAll: boolean, onlyReads = false): KeyTask[] {
+  #takeTasks(tasks: KeyTask[], takesAll: boolean, onlyReads = false): KeyTask[] {
     if (takesAll) return tasks.splice(0);
-    const endsWithDelete = now < this.#shortOfSpaceUntil;
     const evaluator = this.#evaluatorOf(tasks[0]);
     const end = tasks.findIndex(
       (task, i) =>
         isStep(task) ||
         (onlyReads && !isRead(task)) ||
         this.#evaluatorOf(task) !== evaluator ||
-        (endsWithDelete && i > 0 && isDelete(tasks[i - 1]!)),
+        (i > 0 && isDelete(tasks[i - 1]!) && this.#hasFullOwner(task.command.key)),
     );
     return tasks.splice(0, end === -1 ? tasks.length : end);
+  }
+
+  #hasFullOwner(key: Key): boolean {
+    const ring = this.#deps.ring();
+    return ring.replicas(ring.partitionOf(key)).some((node) => !this.#deps.peers.hasSpace(node));
   }
 
   #evaluatorOf(task: KeyTask | undefined): Evaluator {
@@ -489,7 +492,7 @@ export class Leader {
     const { indices, record } = outcome;
     const waiting = tasks.filter((_, index) => !indices.includes(index));
     const isAtHead = lock === undefined && indices.length === 0;
-    batch.tasks = isAtHead ? this.#takeTasks(now, waiting, false) : indices.map((at) => tasks[at]!);
+    batch.tasks = isAtHead ? this.#takeTasks(waiting, false) : indices.map((at) => tasks[at]!);
     queue.tasks = [...waiting, ...queue.tasks];
     if (isAtHead) return this.#evaluate(now, batch, stored, options);
     for (const task of waiting) task.hasMetLock = true;
@@ -699,7 +702,6 @@ export class Leader {
 
   /** Fails the tasks that needed the write, and retries the others. */
   #onWriteFailed(now: Millis, batch: Batch, round: Round): void {
-    if (isShortOfSpace(round)) this.#shortOfSpaceUntil = now + diskFullMs;
     const changed = batch.tasks.filter(({ mayBeApplied }) => mayBeApplied);
     if (changed.length === 0 && isShortOfSpace(round)) {
       if (batch.isSole && this.dueExpiries.postpone(now, batch.queue.key))

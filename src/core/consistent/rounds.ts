@@ -10,7 +10,7 @@ import { unionOf } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 import type { BallotAcceptor } from "./acceptor.ts";
-import { FullOwners } from "./full-owners.ts";
+import { fullOwnersToAsk } from "./failed-writes.ts";
 import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
 
 export interface RoundsDeps extends NodeContext {
@@ -29,7 +29,6 @@ interface UnsentBatch {
 export class Rounds {
   readonly #deps: RoundsDeps;
   readonly #running = new NumberTable<Round>();
-  readonly #fullOwners = new FullOwners();
   #unsent: UnsentBatch[] = [];
   #lastId: number;
 
@@ -58,7 +57,6 @@ export class Rounds {
       vote.reply = reply;
       vote.isInFlight = false;
       vote.epoch = epoch;
-      if (reply.failure === "DISK_FULL") this.#fullOwners.recordRefusal(now, from);
       if (round.asksOnlyFullOwners) this.#sendToNewOwners(now, round);
       this.#check(now, round);
     }
@@ -66,7 +64,6 @@ export class Rounds {
 
   /** Call on each tick and after a ring change. */
   checkAll(now: Millis): void {
-    this.#fullOwners.expire(now);
     for (const id of this.#running.keys()) {
       const round = this.#running.get(id);
       if (round === undefined) continue;
@@ -136,7 +133,7 @@ export class Rounds {
         for (const { node, reply, sentAt } of round.votes)
           if (reply === undefined) peers.recordSlowRequest(node, sentAt);
     }
-    const full = this.#fullOwners.askedFirstIn(now, round, ring, peers);
+    const full = fullOwnersToAsk(now, round, ring, peers);
     round.asksOnlyFullOwners = full !== undefined;
     for (const node of full ?? asked) {
       if (round.voteOf(node) !== undefined || !peers.isUp(node)) continue;

@@ -160,6 +160,19 @@ test("a write that only a minority has space for may be applied", async () => {
   expect(await scenario.call(a, remove)).toMatchObject({ outcome: "ok" });
 });
 
+test("a leader's first write is not applied if the other owners have reported full disks", async () => {
+  const scenario = await Scenario.start();
+  const [leader, ...full] = scenario.owners;
+  await scenario.call(leader, set(10));
+  for (const node of full) await fill(scenario, node);
+  // Each learns of its disk from a read that the leader has no part in.
+  const read = { kind: "get", key: keyNamed("plain/key"), r: 1, deadlineMs: 4_000 };
+  for (const node of full) await scenario.cluster.runRequest(node, read);
+  await scenario.cluster.run(100);
+  const result = await scenario.settle(send(scenario, leader, set(123_456)));
+  expect(result).toMatchObject({ code: "DISK_FULL", applied: "no" });
+});
+
 test.each([0, 2])("later writes are not applied while only owner %i has space", async (rank) => {
   const scenario = await Scenario.start();
   const [leader] = scenario.owners;
