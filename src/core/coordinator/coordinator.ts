@@ -6,7 +6,7 @@
  */
 
 import { unknownCaller } from "../base/caller-counts.ts";
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
@@ -603,11 +603,11 @@ export class Coordinator {
     command: PutCommand,
     answer: ResultCallback,
     caller: CallerId,
-    ownRefusal?: Result,
+    ownRefusal?: Failed,
   ): void {
     const request = new PendingForward(this.#deps, ++this.#lastRequestId, command, answer);
     request.caller = caller;
-    if (ownRefusal !== undefined) request.markSelfFull(ownRefusal);
+    request.ownRefusal = ownRefusal;
     this.#startRequest(now, request);
   }
 
@@ -781,6 +781,6 @@ function isForEachKey(
   return true;
 }
 
-function isRefusedByFullDisk(result: Result): boolean {
+function isRefusedByFullDisk(result: Result): result is Failed {
   return result.kind === "failed" && result.code === "DISK_FULL" && result.applied === "no";
 }

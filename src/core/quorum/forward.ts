@@ -16,30 +16,23 @@ import {
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
-import { liveFallbacksOf, readCandidatesOf } from "../requests/placement.ts";
+import { writeSubstitutesOf } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
 
 /** Forwards a client's write to one owner after another, until one of them coordinates it. */
 export class PendingForward extends PendingCommand<PutCommand> {
   caller: CallerId = unknownCaller;
+  /** Set before `start` if this node has refused the write with DISK_FULL. */
+  ownRefusal: Failed | undefined;
   /** Nodes tried so far. The last one is the current target. */
   readonly #triedNodes: NodeId[] = [];
   /** An earlier node may still reply first. */
   readonly #forwards: Forward[] = [];
-  readonly #fullNodes: NodeId[] = [];
   #trace: Trace | undefined;
   #sentAt: Millis = 0;
   /** True if a node that was tried earlier may have applied the write. */
   #mayBeApplied = false;
   #lastFailure: Failed | undefined;
-  #ownRefusal: Result | undefined;
-  #overload: Failed | undefined;
-
-  /** Call before `start` if this node has refused the write with DISK_FULL. */
-  markSelfFull(refusal: Result): void {
-    this.#ownRefusal = refusal;
-    this.#fullNodes.push(this.deps.self);
-  }
 
   start(now: Millis): Millis {
     this.startedAt = now;
@@ -62,9 +55,10 @@ export class PendingForward extends PendingCommand<PutCommand> {
       return;
     }
     this.#trace?.add(now, from, `rejected: ${result.code}`);
-    this.#lastFailure = result;
-    if (result.code === "DISK_FULL") this.#fullNodes.push(from);
-    if (result.code === "OVERLOADED") this.#overload = result;
+    if (result.code === "DISK_FULL") this.deps.peers.recordFullDisk(from);
+    // An overloaded node may have space, and the caller backs off only if it learns of the overload.
+    if (result.code !== "DISK_FULL" || this.#lastFailure?.code !== "OVERLOADED")
+      this.#lastFailure = result;
     if (result.applied !== "no") this.#mayBeApplied = true;
     if (from === this.#triedNodes.at(-1)) this.#tryNextOwner(now);
   }
@@ -89,10 +83,12 @@ export class PendingForward extends PendingCommand<PutCommand> {
   }
 
   #tryNextOwner(now: Millis): void {
-    const target = this.#chooseOwner() ?? this.#chooseFallback();
+    const target = this.#chooseNode();
     const deadlineMs = Math.ceil(this.startedAt + this.command.deadlineMs - now);
     if (deadlineMs < deadlineMsMin) this.#failWithTimeout(this.command.deadlineMs);
-    else if (target !== undefined) {
+    else if (target === undefined) this.#finish(now, this.deps.self, this.#refusal!);
+    else if (target === this.deps.self) this.#coordinateLocally(now, deadlineMs);
+    else {
       this.#triedNodes.push(target);
       this.#sentAt = now;
       this.#trace?.add(now, target, "asked to coordinate");
@@ -104,59 +100,30 @@ export class PendingForward extends PendingCommand<PutCommand> {
         onOutcome: (later, outcome) => this.#onOutcome(later, target, outcome),
       });
       this.#forwards.push(forward);
-    } else if (this.#lastFailure !== undefined && !this.#allowsFallback(this.#lastFailure))
-      this.#finish(now, this.deps.self, this.#lastFailure);
-    else if (this.#ownRefusal !== undefined) this.#finish(now, this.deps.self, this.#ownRefusal);
-    else this.#coordinateLocally(now, deadlineMs);
+    }
   }
 
-  /** Picks an untried owner: the client's preferred node, or else the lowest-latency node. */
-  #chooseOwner(): NodeId | undefined {
+  /** Silence, and a node that is not ready, are no reason to refuse the write. */
+  get #refusal(): Failed | undefined {
+    const failure = this.#lastFailure;
+    return failure === undefined || failure.code === "NOT_READY" ? this.ownRefusal : failure;
+  }
+
+  /** Tries the other owners, the client's preferred one first. Then this node, or substitutes for full ones. */
+  #chooseNode(): NodeId | undefined {
     const { peers, self } = this.deps;
-    const { key, fastest } = this.command;
-    const ring = this.deps.ring();
-    const partition = ring.partitionOf(key);
-    const { nodes } = readCandidatesOf({ ring, partition, peers, strict: true });
-    const untried = nodes.filter((node) => node !== self && !this.#triedNodes.includes(node));
-    if (fastest !== undefined && untried.includes(fastest)) return fastest;
-    return untried[0];
-  }
-
-  /** Picks a fallback node after a refusal with DISK_FULL, unless this node can still try itself. */
-  #chooseFallback(): NodeId | undefined {
-    if (this.#fullNodes.length === 0) return undefined;
-    const code = this.#lastFailure?.code;
-    if (code !== undefined && code !== "DISK_FULL" && code !== "NOT_READY") return undefined;
-    if (this.#mayReplaceFullNode()) return undefined;
-    return this.#fallbacksOfFullOwners().find((node) => !this.#triedNodes.includes(node));
-  }
-
-  #allowsFallback({ code }: Failed): boolean {
-    return code === "DISK_FULL" ? this.#mayReplaceFullNode() : code === "NOT_READY";
-  }
-
-  /** True if this node may have space, and reads would find the write on it. */
-  #mayReplaceFullNode(): boolean {
-    if (this.#ownRefusal !== undefined) return false;
-    const ring = this.deps.ring();
-    const owners = ring.localOwners(ring.partitionOf(this.command.key));
-    return [...owners, ...this.#fallbacksOfFullOwners()].includes(this.deps.self);
-  }
-
-  /** Full owners count as down, unless they form a read quorum: scans and `clear` would miss the write. */
-  #fallbacksOfFullOwners(): readonly NodeId[] {
-    const { peers } = this.deps;
     const defaults = requestDefaultsOf(this.deps, this.command.key.bucket);
-    const { key, strict, w = defaults.w } = this.command;
+    const { key, fastest, strict, w = defaults.w } = this.command;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
-    const owners = ring.localOwners(partition);
-    const isFull = (node: NodeId): boolean => this.#fullNodes.includes(node);
-    if (strict || owners.filter(isFull).length >= Math.min(owners.length, defaults.r)) return [];
-    // Reads query no other fallback nodes.
-    const fallbacks = liveFallbacksOf({ ring, partition, peers }).filter((node) => !isFull(node));
-    // With fewer, the write would fail too, and its outcome would be unknown.
-    return fallbacks.length >= w ? fallbacks : [];
+    const isUntried = (node: NodeId): boolean =>
+      node === self ? this.ownRefusal === undefined : !this.#triedNodes.includes(node);
+    const live = peers.order(ring.localOwners(partition), "read");
+    const owners = live.filter((node) => node !== self && isUntried(node));
+    if (owners.length > 0) return owners.find((node) => node === fastest) ?? owners[0];
+    if (this.#refusal === undefined) return self;
+    if (this.#refusal.code !== "DISK_FULL") return undefined;
+    return writeSubstitutesOf({ ring, partition, peers, strict }, defaults.r, w).find(isUntried);
   }
 
   /** Coordinates the write as a fallback node, because no owner is reachable and ready. */
@@ -191,11 +158,7 @@ export class PendingForward extends PendingCommand<PutCommand> {
 
   #toClientResult(result: Result): Result {
     if (this.#trace && "trace" in result) return { ...result, trace: this.#trace.text() };
-    // An overloaded node may have space, and the caller backs off only if it learns of the overload.
-    const isFull =
-      result.kind === "failed" && result.code === "DISK_FULL" && result.applied === "no";
-    const reported = isFull ? (this.#overload ?? result) : result;
-    return this.#mayBeApplied ? asUncertain(reported) : reported;
+    return this.#mayBeApplied ? asUncertain(result) : result;
   }
 
   protected override reply(result: Result): void {

@@ -26,9 +26,9 @@ import {
 } from "../requests/pending-request.ts";
 import {
   hasSameQuorums,
-  liveFallbacksOf,
   type ReadCandidates,
   readCandidatesOf,
+  readSubstitutesOf,
 } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
 import { toFoundResult } from "../requests/visible.ts";
@@ -68,7 +68,7 @@ type GetCommand = CommandOf<"get">;
 type ReadReply = MessageOf<"read-reply">;
 
 const noNodes: readonly NodeId[] = [];
-const noCandidates: ReadCandidates = { nodes: noNodes, owners: 0, remoteOwners: 0, reachable: 0 };
+const noCandidates: ReadCandidates = { nodes: noNodes, owners: 0, reachable: 0 };
 
 export class PendingGet extends PendingBatch {
   private readonly group: CommandGroup<GetCommand>;
@@ -316,20 +316,6 @@ export class PendingGet extends PendingBatch {
     this.trace?.add(now, read.node, describeReply(message));
   }
 
-  /** If every live local owner is full, only other data centres have the latest writes. */
-  #addRemoteOwners(): boolean {
-    const { ring, reads, deps } = this;
-    const isFullOrFailed = ({ isOwner, isDiskFull, state }: ReplicaRead): boolean =>
-      !isOwner || isDiskFull || state === "failed";
-    if (!hasFullDiskReply(reads, this.quorum) || !reads.every(isFullOrFailed)) return false;
-    if (reads.some(({ isRemote }) => isRemote)) return false;
-    const remote = ring.remoteReplicas(ring.partitionOf(this.#command.key)).flat();
-    const added = deps.peers.order(remote, "read");
-    const nodes = [...this.candidates.nodes, ...added];
-    this.candidates = { ...this.candidates, nodes, remoteOwners: added.length };
-    return added.length > 0;
-  }
-
   #checkQuorum(now: Millis): void {
     const { quorum, deps } = this;
     this.#fetchMismatches(now);
@@ -337,8 +323,7 @@ export class PendingGet extends PendingBatch {
     const hasFullDisk = step !== "answer" && hasFullDiskReply(this.reads, quorum);
     while (step === "ask") {
       const wantsFull = hasFullDisk || !this.#hasFullRead();
-      const mayAsk = this.#queryNext(now, wantsFull) || this.#addRemoteOwners();
-      step = nextReadStep(this.reads, quorum, deps.peers, mayAsk);
+      step = nextReadStep(this.reads, quorum, deps.peers, this.#queryNext(now, wantsFull));
     }
     if (step === "answer") this.#succeed(now);
     else if (step === "wait") {
@@ -388,58 +373,46 @@ export class PendingGet extends PendingBatch {
 
   /** Queries the next live candidate. Returns false if there is none. */
   #queryNext(now: Millis, wantsFull: boolean): boolean {
-    for (;;) {
-      if (this.nextCandidateIndex === this.candidates.nodes.length) this.#addFallbacks();
-      const { nodes, owners, remoteOwners } = this.candidates;
-      const node = nodes[this.nextCandidateIndex];
-      if (node === undefined) return false;
-      this.nextCandidateIndex += 1;
-      if (!this.deps.peers.isUp(node)) continue;
-      const isRemote = this.nextCandidateIndex > nodes.length - remoteOwners;
-      const isOwner = isRemote || this.nextCandidateIndex <= owners;
-      this.reads.push({
-        node,
-        isOwner,
-        isRemote,
-        wantsFull,
-        sentAt: now,
-        state: "waiting",
-        replicaState: "current",
-        isDiskFull: false,
-        digest: emptyDigest,
-        versions: undefined,
-        watermark: undefined,
-        failure: undefined,
-      });
-      this.trace?.add(now, node, wantsFull ? "asked" : "asked for a digest");
-      this.#sendRead(node, wantsFull, now);
-      return true;
-    }
+    const node = this.#nextCandidate();
+    if (node === undefined) return false;
+    const isLocalOwner = this.quorum.owners.includes(node);
+    const remote = this.ring.remoteReplicas(this.ring.partitionOf(this.#command.key));
+    const isRemote = remote.some((nodes) => nodes.includes(node));
+    this.reads.push({
+      node,
+      isOwner: isLocalOwner || isRemote,
+      isRemote,
+      wantsFull,
+      sentAt: now,
+      state: "waiting",
+      replicaState: "current",
+      isDiskFull: false,
+      digest: emptyDigest,
+      versions: undefined,
+      watermark: undefined,
+      failure: undefined,
+    });
+    this.trace?.add(now, node, wantsFull ? "asked" : "asked for a digest");
+    this.#sendRead(node, wantsFull, now);
+    return true;
   }
 
-  /**
-   * Appends the fallback nodes, which `readCandidatesOf` omits when all owners are live, and replaces
-   * those that have failed since.
-   */
-  #addFallbacks(): void {
-    const { ring } = this;
+  /** After the first candidates, places a sloppy read again, by what has become known of the peers. */
+  #nextCandidate(): NodeId | undefined {
+    const { ring, reads } = this;
     const { peers } = this.deps;
-    const { nodes, owners, remoteOwners } = this.candidates;
-    if (this.isStrict) return;
-    const fallbacks = nodes.slice(owners, nodes.length - remoteOwners);
-    const areOmitted = fallbacks.length === 0 && owners === this.quorum.owners.length;
-    const hasFailed = (node: NodeId): boolean =>
-      fallbacks.includes(node) && !peers.isWorthWaiting(node, "reply");
-    const isLive = (node: NodeId): boolean => peers.isUp(node) && !hasFailed(node);
-    if (!areOmitted && fallbacks.every(isLive)) return;
+    while (this.nextCandidateIndex < this.candidates.nodes.length) {
+      const node = this.candidates.nodes[this.nextCandidateIndex++]!;
+      if (peers.isUp(node)) return node;
+    }
+    if (this.isStrict) return undefined;
     // Each key has its own fallback nodes.
     this.split();
+    const isAsked = (node: NodeId): boolean => reads.some((read) => read.node === node);
+    const isUsable = (node: NodeId): boolean =>
+      peers.isUp(node) && (!isAsked(node) || peers.isWorthWaiting(node, "reply"));
     const partition = ring.partitionOf(this.#command.key);
-    const added = liveFallbacksOf({ ring, partition, peers: { isUp: isLive } }).filter(
-      (node) => !nodes.includes(node),
-    );
-    // The remote owners have been queried, and are no longer last.
-    this.candidates = { ...this.candidates, nodes: [...nodes, ...added], remoteOwners: 0 };
+    return readSubstitutesOf({ ring, partition, peers }, isUsable).find((node) => !isAsked(node));
   }
 
   #sendRead(to: NodeId, full: boolean, now: Millis): void {

@@ -23,6 +23,7 @@ import {
   currentOwnersBit,
   pendingOwnersBit,
   placeWrite,
+  type ReplicaWrite,
   tallyOf,
   targetsOf,
   updateOwners,
@@ -41,6 +42,7 @@ import { isSuccess, PendingWrite, type Write } from "./pending-write.ts";
 import { PendingRemoteWrite } from "./remote-replicas.ts";
 
 const noNodes: readonly NodeId[] = [];
+const noErrors: readonly never[] = [];
 
 export class PendingPut extends PendingWrite {
   protected placement: WritePlacement;
@@ -50,9 +52,7 @@ export class PendingPut extends PendingWrite {
   private written: readonly Written[] = [];
   /** The ring that was used to determine the current and pending owners. */
   private ring: RingView;
-  private replicaErrors = "";
-  /** The nodes that refused the write with DISK_FULL. */
-  private fullNodes = noNodes;
+  private replicaErrors: readonly { readonly node: NodeId; readonly code: string }[] = noErrors;
   private mayBeStoredLocally = false;
   /** The nodes that have this batch in their backlog, because it was answered before they replied. */
   private laggingNodes = noNodes;
@@ -232,8 +232,7 @@ export class PendingPut extends PendingWrite {
   }
 
   #recordError(node: NodeId, code: string): void {
-    this.replicaErrors += `, the write failed on node ${node} with ${code}`;
-    if (code === "DISK_FULL") this.fullNodes = [...this.fullNodes, node];
+    this.replicaErrors = [...this.replicaErrors, { node, code }];
   }
 
   #quorumStatus(): QuorumStatus {
@@ -299,7 +298,9 @@ export class PendingPut extends PendingWrite {
     const hasUncountedCopy = this.localWrite.ownerSets === 0 && this.localWrite.state === "acked";
     const writes = this.placement.writes.slice(hasUncountedCopy ? 1 : 0);
     const finished = writes.filter(({ state }) => state !== "waiting");
-    if (finished.length === 0 || !finished.every(({ node }) => this.fullNodes.includes(node))) {
+    const isRefused = (write: ReplicaWrite): boolean =>
+      this.replicaErrors.some(({ node, code }) => node === write.node && code === "DISK_FULL");
+    if (finished.length === 0 || !finished.every(isRefused)) {
       this.#failWithTimeout("and no other replica can be reached");
       return;
     }
@@ -329,7 +330,10 @@ export class PendingPut extends PendingWrite {
       current.acked < current.need || pending === undefined
         ? `${current.acked} of ${current.need} acks`
         : `${pending.acked} of ${pending.need} acks among the partition's pending owners`;
-    const message = `${shortfall} ${reason}${this.replicaErrors}; the write may still be applied`;
+    const errors = this.replicaErrors.map(
+      ({ node, code }) => `, the write failed on node ${node} with ${code}`,
+    );
+    const message = `${shortfall} ${reason}${errors.join("")}; the write may still be applied`;
     this.#reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
   }
 

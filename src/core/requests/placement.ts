@@ -290,38 +290,61 @@ function countCopies(
   return matches.size;
 }
 
-/**
- * The nodes that a read may query, in order: live owners (this node first, then by latency),
- * fallback nodes if an owner is down, and remote owners if no local one is live and has space.
- */
+/** The nodes that a read may query, in order: live owners, and their substitutes if one is down. */
 export interface ReadCandidates {
   readonly nodes: readonly NodeId[];
   /** Number of live owners in the local data centre. They come first in `nodes`. */
   readonly owners: number;
-  readonly remoteOwners: number;
   /** The largest quorum this read can meet: the live owners plus substitutes for down owners. */
   readonly reachable: number;
 }
 
 export function readCandidatesOf(options: ReadPlacementOptions): ReadCandidates {
   const { ring, partition, peers, strict, isSelfLast = false, rotation = 0 } = options;
-  const { self } = ring;
   const owners = ring.localOwners(partition);
   const nodes = peers.order(owners, "read", rotation);
   // Move this node from the front of the list to the end if its replica is rebuilding.
-  if (isSelfLast && nodes[0] === self) nodes.push(...nodes.splice(0, 1));
+  if (isSelfLast && nodes[0] === ring.self) nodes.push(...nodes.splice(0, 1));
   const live = nodes.length;
-  // Omit fallback nodes if all owners are live. The read adds them later if it needs them.
-  if (strict || live === owners.length) {
-    return { nodes, owners: live, remoteOwners: 0, reachable: live };
-  }
-  nodes.push(...liveFallbacksOf(options));
-  // If no local owner is live, query remote owners too. Fallback nodes have only recent writes, and
-  // a slow remote read is better than a false "not found".
-  const remote = live > 0 ? [] : peers.order(ring.remoteReplicas(partition).flat(), "read");
-  nodes.push(...remote.slice(0, owners.length));
-  const remoteOwners = Math.min(remote.length, owners.length);
-  return { nodes, owners: live, remoteOwners, reachable: Math.min(nodes.length, owners.length) };
+  if (!strict && live < owners.length) nodes.push(...readSubstitutesOf(options));
+  return { nodes, owners: live, reachable: Math.min(nodes.length, owners.length) };
+}
+
+/**
+ * The nodes that a sloppy read queries after the local owners. If none of those is live and has space,
+ * they include the remote owners: fallback nodes have only some writes, and a slow read is better
+ * than a stale one. `isUsable` selects the fallback nodes.
+ */
+export function readSubstitutesOf(
+  { ring, partition, peers }: Omit<PlacementOptions, "strict">,
+  isUsable = (node: NodeId): boolean => peers.isUp(node),
+): readonly NodeId[] {
+  const fallbacks = liveFallbacksOf({ ring, partition, peers: { isUp: isUsable } });
+  const owners = ring.localOwners(partition);
+  if (owners.some((node) => peers.isUp(node) && peers.hasSpace(node))) return fallbacks;
+  const remote = peers.order(ring.remoteReplicas(partition).flat(), "read");
+  return [...fallbacks, ...remote.slice(0, owners.length)];
+}
+
+/**
+ * The nodes that may coordinate a put in place of a full one, this node first. Full owners count as
+ * down, unless they form a read quorum: scans and `clear` would then miss the write.
+ */
+export function writeSubstitutesOf(
+  options: PlacementOptions,
+  r: number,
+  w: number,
+): readonly NodeId[] {
+  const { ring, partition, peers, strict } = options;
+  const owners = ring.localOwners(partition);
+  const nodes = owners.filter((node) => node === ring.self);
+  const full = owners.filter((node) => peers.isUp(node) && !peers.hasSpace(node));
+  if (strict || full.length >= Math.min(owners.length, r)) return nodes;
+  // Reads query no other fallback nodes.
+  const fallbacks = liveFallbacksOf(options).filter((node) => peers.hasSpace(node));
+  // With fewer, the write would fail too, and its outcome would be unknown.
+  if (fallbacks.length < w) return nodes;
+  return unionOf(fallbacks.includes(ring.self) ? [ring.self] : nodes, fallbacks);
 }
 
 /** Returns live fallback nodes in preference order, at most one per owner. */

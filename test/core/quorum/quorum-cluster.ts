@@ -80,8 +80,11 @@ export class QuorumNode {
     this.store = new MemoryStore(1, id);
     this.ring = options.ring ? new Ring(options.ring, id) : quorumRingOf(options, id);
     const { dead } = this;
+    const full = new Set<NodeId>();
     const fieldsOf = (node: NodeId) => ({
       isUp: node === id || !dead.has(node),
+      fullUntil:
+        full.has(node) || (node === id && this.store.failure === "DISK_FULL") ? 1 : undefined,
       hasContact: !this.unresponsivePeers.has(node),
       contactChangedAt: this.contactChangedAt.get(node) ?? Number.NEGATIVE_INFINITY,
       latencyMs: this.latencies.get(node) ?? (node === id ? 0 : 1),
@@ -94,6 +97,7 @@ export class QuorumNode {
       recordLatency: (node, tookMs) => this.replies.push({ node, tookMs }),
       recordSlowRequest: (node) => this.silentPeers.has(node),
       recordTimeout: (node) => this.timeouts.push(node),
+      recordFullDisk: (node) => full.add(node),
     };
     const deps = {
       ...stubContext(),

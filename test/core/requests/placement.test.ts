@@ -96,16 +96,16 @@ describe("placement", () => {
     const latencyOf = (node: NodeId): number => [0, 9, 5, 7, 1, 1, 1][node] ?? 1;
     const peers = stubPeers((id) => ({ isUp: id !== 1 && id !== 4, latencyMs: latencyOf(id) }), 3);
     const readers = readCandidatesOf({ ring, partition: 0, peers, strict: false });
-    expect(readers).toEqual({ nodes: [3, 2, 5, 6], owners: 2, remoteOwners: 0, reachable: 3 });
+    expect(readers).toEqual({ nodes: [3, 2, 5, 6], owners: 2, reachable: 3 });
     const strictly = readCandidatesOf({ ring, partition: 0, peers, strict: true });
-    expect(strictly).toEqual({ nodes: [3, 2], owners: 2, remoteOwners: 0, reachable: 2 });
+    expect(strictly).toEqual({ nodes: [3, 2], owners: 2, reachable: 2 });
   });
 
   test("reads compute fallback nodes lazily while all owners are live", () => {
     const { ring } = placementInput({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const peers = stubPeersUpIf((node) => node !== 4, 3);
     const readers = readCandidatesOf({ ring, partition: 0, peers, strict: false });
-    expect(readers).toEqual({ nodes: [3, 1, 2], owners: 3, remoteOwners: 0, reachable: 3 });
+    expect(readers).toEqual({ nodes: [3, 1, 2], owners: 3, reachable: 3 });
     expect(liveFallbacksOf({ ring, partition: 0, peers })).toEqual([5, 6]);
   });
 

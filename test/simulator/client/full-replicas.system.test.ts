@@ -44,6 +44,27 @@ test.each(ownerStates)("every node reads the last set if the owners are %s, %s a
   }),
 );
 
+test("reads skip a full owner until its disk has had space for 10 s", () =>
+  runInBucket("siblings", {}, async (s) => {
+    const { cluster } = s;
+    const [entry, ...others] = s.ownersOf("k");
+    await s.settle((await s.via([entry])).set("k", 0, { w: 3 }));
+    await fill(s, others[0]);
+    await s.settle((await s.via([entry])).set("k", 1));
+    await cluster.run(100);
+    const asked = new Set();
+    cluster.intercept = (from, to, { kind }) => {
+      if (from === entry && kind === "read") asked.add(to);
+      return false;
+    };
+    const get = { kind: "get", key: keyOf(s.kind, Buffer.from("k")), deadlineMs: 5_000 };
+    for (let i = 0; i < 10; i++) await cluster.runRequest(entry, get);
+    expect([...asked].filter((node) => node !== entry)).toEqual([others[1]]);
+    await fill(s, others[0], 1 << 29);
+    await cluster.run(15_000);
+    expect(cluster.hostOf(entry).incarnation.node.peers.hasSpace(others[0])).toBe(true);
+  }));
+
 test("a full fallback node forwards a set while all owners are down", () =>
   runInBucket("siblings", options, async (s) => {
     await fill(s, fallbacksOf(s)[0]);
