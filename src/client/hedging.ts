@@ -73,9 +73,7 @@ export class Hedging {
 
     call.nextAttemptAt = now + hedgeDelayMsMin;
     const target = this.#connections.choose(call.request, call.triedConnections, now);
-    if (target === undefined) return undefined;
-    if (call.triedConnections.includes(target))
-      return isSilent ? this.#chooseAgain(call, now, failoverMs) : undefined;
+    if (target === undefined || call.triedConnections.includes(target)) return undefined;
     // If the original node is silent but `target` is responsive, fail over without a rate limit. In
     // all other cases the cluster may be overloaded, so rate-limit the extra requests.
     const isFailover =
@@ -85,17 +83,6 @@ export class Hedging {
     if (!isFailover && !this.budget.tryAcquire(tokens)) return undefined;
     const avoidMs = Math.max(avoidSlowNodeMsMin, 2 * delayMs);
     connection.avoidUntil = Math.max(connection.avoidUntil, now + avoidMs);
-    return target;
-  }
-
-  /** A node that refused the call, as during overload, may recover before the silent one does. */
-  #chooseAgain(call: Call, now: number, intervalMs: number): NodeConnection | undefined {
-    if ((call.lastFailure?.retry ?? "none") === "none") return undefined;
-    const awaited = call.attempts.map(({ connection }) => connection);
-    if (awaited.some(({ lastReceivedAt }) => now - lastReceivedAt < intervalMs)) return undefined;
-    const target = this.#connections.choose(call.request, awaited, now);
-    if (target === undefined || awaited.includes(target)) return undefined;
-    call.nextAttemptAt = now + intervalMs;
     return target;
   }
 }

@@ -36,20 +36,6 @@ describe("hedging", () => {
     expect(connections[0].cancelled).toEqual([1]);
   });
 
-  test.each(["OVERLOADED", "DISK_FULL"])(
-    "a node that answered %s is asked again if the last node is silent",
-    async (code) => {
-      const { calls, connections } = createDispatcher(2);
-      const outcome = trackOutcome(calls.run(requestFor(putCommand)));
-      connections[0].answer(failed(code, "refused"));
-      await advanceTime(1_100);
-      expect(connections.map(({ sent }) => sent.length)).toEqual([2, 1]);
-      connections[0].answer(stored);
-      await nextMicrotask();
-      expect(outcome.result).toBe(stored);
-    },
-  );
-
   test("a set is repeated if its first attempt conflicts after its hedged copy has failed", async () => {
     const { calls, connections } = createDispatcher(2);
     const outcome = trackOutcome(calls.run(requestFor({ ...putCommand, readFirst: {} })));

@@ -28,7 +28,6 @@ import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ForwardPath } from "../messages.ts";
 import { type Forward, type ForwardOutcome, isLockOrReadStep } from "../requests/forwarder.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
-import { LateCheck } from "../requests/late-writes.ts";
 import {
   PendingRequest,
   type RequestDeps,
@@ -123,28 +122,12 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const others = isForced ? noNodes : this.#triedNodes.filter((node) => node !== self);
     if ((this.#chooseOwner(others) ?? self) === self) return false;
     this.hasMetLock = false;
-    const refusal = this.#refusalByNextOwner(now);
-    if (refusal !== undefined) this.#reply(refusal);
-    else if (this.#route.isOrigin) {
+    if (this.#route.isOrigin) {
       this.#triedNodes = others;
       if (isForced) this.#refusedBy = noNodes;
       this.#tryNextOwner(now);
     } else this.#reply(failed("NOT_READY", `node ${self} is not the key's first owner; retry`));
     return true;
-  }
-
-  /**
-   * The next owner can refuse a write that has waited here for long, but only at the head of its queue.
-   * The client's repeat would then wait for a second turn, and for this node's link if that is slow.
-   */
-  #refusalByNextOwner(now: Millis): Failed | undefined {
-    const { command } = this;
-    if (command.kind !== "update") return undefined;
-    if (!this.#route.isOrigin || command.sent?.caller !== "first") return undefined;
-    const check = new LateCheck(this.deps, now);
-    const sent = { ...command.sent, arrivedAt: now };
-    const verdict = check.verdict(sent, { kind: "consistent", writtenAt: 0 });
-    return verdict === "refuse" ? check.refusal(sent) : undefined;
   }
 
   onTimer(now: Millis): Millis {

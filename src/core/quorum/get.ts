@@ -44,7 +44,6 @@ import { isEmpty, type Versions } from "../versions/versions.ts";
 import { withWatermark } from "../versions/watermark-context.ts";
 import {
   countReplies,
-  countVotes,
   emptyDigest,
   isDegradedRead,
   isDigestResolved,
@@ -168,7 +167,7 @@ export class PendingGet extends PendingBatch {
       if (now - this.answeredAt >= peerTimeoutMs) this.end();
       return this.answeredAt + peerTimeoutMs;
     }
-    if ((this.isStrict || this.#awaitsFormerOwner(now)) && this.#restartIfMoved(now)) return now;
+    if (this.isStrict && this.#restartIfMoved(now)) return now;
     const bucket = this.#newConsistentBucket();
     if (bucket === undefined) this.#checkTimeouts(now);
     else this.#fail(bucketPending(bucket));
@@ -255,25 +254,6 @@ export class PendingGet extends PendingBatch {
     const nodes = unionOf(this.candidates.nodes, live);
     this.candidates = { ...this.candidates, nodes };
     while (this.nextCandidateIndex < nodes.length) this.#queryNext(now, true);
-  }
-
-  /**
-   * True if the quorum depends on a former owner's reply, and the new owners can form one instead.
-   * If the former owner has the new ring, its reply only restarts the read, perhaps too late.
-   */
-  #awaitsFormerOwner(now: Millis): boolean {
-    const ring = this.deps.ring();
-    if (ring === this.ring || now >= this.#deadlineAt) return false;
-    this.split();
-    const partition = ring.partitionOf(this.#command.key);
-    const others = this.reads.filter(
-      (read) => !read.isOwner || !isInFlight(read) || ring.owners(partition).includes(read.node),
-    );
-    const { strong, expected } = countVotes(others);
-    if (others.length === this.reads.length || strong + expected >= this.quorum.size) return false;
-    const owners = ring.localOwners(partition);
-    const live = owners.filter((node) => this.deps.peers.isUp(node));
-    return live.length >= Math.min(this.group.quorum, owners.length);
   }
 
   /** Restarts the read if the key's owners have changed. Returns true if it restarted. */

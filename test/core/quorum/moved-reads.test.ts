@@ -18,10 +18,11 @@ function startReads(names: readonly string[]): QuorumCluster {
 const valuesOf = ({ results }: QuorumCluster) =>
   results.map((one) => one.kind === "found" && !one.degraded && `${Buffer.concat(one.values)}`);
 
-test.each([[["a"]], [["a", "b", "c"]]])("a read does not wait for former owners: %j", (names) => {
+test.each([[["a"]], [["a", "b", "c"]]])("a former owner's reply restarts the read: %j", (names) => {
   const cluster = startReads(names);
   for (const [id, node] of cluster.nodes)
     node.ring = quorumRingOf({ nodes: 6, owners: [4, 5, 6] }, id);
+  for (const owner of [1, 2, 3]) cluster.link(owner, 4, "open");
   cluster.run(100);
   expect(valuesOf(cluster).sort()).toEqual(names);
 });
