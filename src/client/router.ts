@@ -177,7 +177,10 @@ export class Router {
     return preferred;
   }
 
-  /** A listing needs a quorum of every partition's owners, which a network fault can hide from most nodes. */
+  /**
+   * A listing needs a quorum of every partition's owners, which one network fault can hide from most
+   * nodes. Availability promises that it succeeds, because this client reaches those owners.
+   */
   #hiddenOwnerConnection(tried: readonly NodeConnection[]): Connection | undefined {
     const hidden = (this.#ring?.owners ?? []).flatMap((row) => {
       const local = row.filter((node) => this.#dcSelector.isLocal(node));

@@ -265,7 +265,10 @@ export class Elections {
     if (!this.#tryAnswer(now, claim)) this.#claims.push(claim);
   }
 
-  /** Waits for a leader that the claimant cannot reach. Otherwise its writes in flight would be fenced. */
+  /**
+   * Waits for a leader that the claimant cannot reach. Otherwise its writes in flight would be fenced.
+   * Availability promises that they succeed beside one cut link, also when a move changes the leader.
+   */
   #relayClaim(now: Millis, partition: Partition, claimant: NodeId, done: Claim["done"]): void {
     const { rounds, promises, peers } = this.#deps;
     const leader = leaderOf(promises.of(partition));

@@ -221,6 +221,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const ordered = peers.order(owners, "lead");
     const next = ordered.find((node) => !excluded.includes(node));
     if (home === undefined || next === undefined || this.#refusedBy.length === 0) return next;
+    // Availability promises that writes succeed beside one cut link, also after a refusal in a ring change.
     // The first owner still leads for other requests, and only a claim makes it finish their writes.
     // It then runs again at once, and its claim would miss a candidate that it cannot reach.
     const first = ordered[0]!;
