@@ -14,11 +14,11 @@ import { parseArgs } from "node:util";
 import { Build } from "../../compat/build.mjs";
 import { freePorts } from "../../compat/ports.mjs";
 import { TestProcess } from "../../support/kvctl-process.mjs";
+import { ProcessCluster } from "../../support/process-cluster.mjs";
 import { importCompiled } from "../../support/run-compiled.mjs";
 import { scaled } from "../../support/timeouts.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
-import { ProcessCluster } from "../linearizability/cluster.mjs";
-import { conclude, log } from "../linearizability/output.mjs";
+import { conclude, log } from "../campaign.mjs";
 import { Viewer } from "./viewer.mjs";
 
 const { SlowSyncs } = await importCompiled("bench/cluster/injection/slow-syncs.ts");

@@ -1,7 +1,8 @@
 /** A cluster whose nodes run behind proxies and with a sync preload, for the lasting faults. */
+
+import { ProcessCluster } from "../../support/process-cluster.mjs";
 import { importCompiled } from "../../support/run-compiled.mjs";
-import { ProcessCluster } from "./cluster.mjs";
-import { log } from "./output.mjs";
+import { log } from "../campaign.mjs";
 
 const { LoopbackNetwork } = await importCompiled("bench/cluster/injection/network.ts");
 const { SlowSyncs } = await importCompiled("bench/cluster/injection/slow-syncs.ts");

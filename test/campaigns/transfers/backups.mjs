@@ -16,10 +16,10 @@ import { parseArgs } from "node:util";
 import { Build } from "../../compat/build.mjs";
 import { freePorts } from "../../compat/ports.mjs";
 import { spawnKvctl } from "../../support/kvctl-process.mjs";
+import { ProcessCluster } from "../../support/process-cluster.mjs";
 import { scaled } from "../../support/timeouts.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
-import { ProcessCluster } from "../linearizability/cluster.mjs";
-import { conclude, log } from "../linearizability/output.mjs";
+import { conclude, log } from "../campaign.mjs";
 import { AccountLoad, expectedSum, openAccounts, sumOf } from "./accounts.mjs";
 import { createRecords, RenameLoad, records } from "./renames.mjs";
 

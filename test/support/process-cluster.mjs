@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { freePorts } from "../../compat/ports.mjs";
-import { scaled } from "../../support/timeouts.mjs";
-import { waitFor } from "../../support/wait-for.mjs";
-import { waitUntilHealthy } from "./health.mjs";
+import { waitUntilHealthy } from "../campaigns/linearizability/health.mjs";
+import { freePorts } from "../compat/ports.mjs";
+import { scaled } from "./timeouts.mjs";
+import { waitFor } from "./wait-for.mjs";
 
 /** A join or a leave moves 192 of the default 256 partitions. */
 const moveWait = { timeoutMs: scaled(600_000), intervalMs: 500 };
