@@ -7,12 +7,10 @@
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { appendFileSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { Build, waitForConvergence } from "../compat/build.mjs";
 import { incrementWith } from "../compat/increment.mjs";
-import { freePorts } from "../compat/ports.mjs";
 import { buildReleased, releasedVersions, releases } from "../compat/released.mjs";
 import {
   checkHttpTransactionRefused,
@@ -20,7 +18,9 @@ import {
   checkTransactionsWork,
 } from "../compat/transactions.mjs";
 import { checkWatchesRefused, checkWatchesWork } from "../compat/watches.mjs";
+import { ProcessCluster, reserveAddress } from "../support/process-cluster.mjs";
 import { waitFor } from "../support/wait-for.mjs";
+import { begin, conclude, log } from "./campaign.mjs";
 import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
 import { ConsistentLoad } from "./consistent-load.mjs";
 import { CounterLoad } from "./counter-load.mjs";
@@ -31,39 +31,44 @@ if (!versions.every((version) => releasedVersions.includes(version))) {
   console.error(`usage: npm run campaign -- upgrade [${releasedVersions.join(" ")}]`);
   process.exit(2);
 }
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
 
-const freeAddresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
-const [addresses, redisAddresses] = [freeAddresses.slice(0, 3), freeAddresses.slice(3)];
+/** Node 1 founds the cluster. The others join one at a time, so their IDs follow their order. */
+class JoinedCluster extends ProcessCluster {
+  seedFlags(node) {
+    return node === this.nodes[0] ? [] : ["--join", this.addresses[0]];
+  }
+}
+
+// Small memtables make both versions flush and compact during the run.
+const env = { EVERWRITE_PARTITIONS: "16", EVERWRITE_MEMTABLE_BYTES: "65536" };
 const builds = { new: new Build() };
 /** The newest protocol version of each build. */
 const protocols = {};
-/** Running nodes by id. */
-const nodes = new Map();
 const clients = {};
-let directory;
+let cluster;
 
 for (const version of versions) {
   builds.old = new Build(buildReleased(version));
   protocols.old = releases[version].protocol;
-  directory = mkdtempSync(join(tmpdir(), "everwrite-upgrade-"));
-  try {
-    await run();
-    rmSync(directory, { recursive: true });
-    log(`upgrade from ${version} passed`);
-  } catch (error) {
-    console.error(error);
-    for (const id of nodes.keys()) await stop(id, "SIGKILL");
-    console.error(`upgrade from ${version} failed; node data and logs are in ${directory}`);
-    process.exit(1);
-  }
+  const directory = begin("upgrade");
+  cluster = new JoinedCluster(builds.new, directory, { env, usesStatusWait: true });
+  const problems = [];
+  await run(join(directory, "peer.secret")).catch((error) => problems.push(error));
+  await cluster.close();
+  conclude(`upgrade from ${version}`, directory, problems);
 }
 
-async function run() {
+async function run(secretFile) {
   log(`start three nodes of release ${builds.old.manifest.version}`);
-  await builds.old.output(["token", "secret", secretFile()]);
-  for (const id of [1, 2, 3]) await start(id, "old");
-  await waitUntilHealthy();
+  await builds.old.output(["token", "secret", secretFile]);
+  const redisAddresses = await Promise.all([1, 2, 3].map(reserveAddress));
+  for (const [index, node] of (await cluster.create(3)).entries()) {
+    node.flags.push("--peer-secret-file", secretFile);
+    if (releaseHasProtocol3()) node.flags.push("--redis", redisAddresses[index]);
+    await spawn(node, "old");
+  }
+  await cluster.waitUntilHealthy();
+  const { addresses } = cluster;
   for (const [name, build] of Object.entries(builds)) {
     clients[name] = await (await build.import()).connect(addresses, { timeoutMs: 20_000 });
   }
@@ -90,13 +95,14 @@ async function run() {
     ["restart", 2, "new", "SIGKILL"],
   ]) {
     log(`${action} node ${id} (${signal})`);
-    await stop(id, signal);
+    const node = cluster.nodes[id - 1];
+    await cluster.stop(node, signal);
     await load.progress(10);
     // The stopped node misses this round, and receives it from nodes of another release.
     await counterLoad?.runRound();
-    await start(id, version);
+    await spawn(node, version);
     log(`  node ${id} runs ${builds[version].manifest.version}`);
-    await waitUntilHealthy();
+    await cluster.waitUntilHealthy();
     log(`  node ${id} has caught up`);
     await load.progress(20);
     await checkVersions();
@@ -120,15 +126,7 @@ async function run() {
   log(`${load.failures.length} failed operations:`, new Set(load.failures));
   await checkOldKvctl();
   for (const client of Object.values(clients)) await client.close();
-  for (const id of nodes.keys()) await stop(id, "SIGTERM");
-}
-
-function log(...parts) {
-  console.log(`${process.uptime().toFixed(0).padStart(4)} s `, ...parts);
-}
-
-function secretFile() {
-  return join(directory, "peer.secret");
+  for (const node of cluster.nodes) await cluster.stop(node, "SIGTERM");
 }
 
 /** Protocol 3 added blob files, consistent buckets and Redis commands. */
@@ -141,34 +139,13 @@ function releaseHasProtocol4() {
   return protocols.old >= 4;
 }
 
-async function start(id, version) {
-  const flags = ["--data", join(directory, `node-${id}`), "--listen", addresses[id - 1]];
-  if (id > 1) flags.push("--join", addresses[0]);
-  if (releaseHasProtocol3()) flags.push("--redis", redisAddresses[id - 1]);
-  // Small memtables make both versions flush and compact during the run.
-  const env = { EVERWRITE_PARTITIONS: "16", EVERWRITE_MEMTABLE_BYTES: "65536" };
-  const node = await builds[version].serve([...flags, "--peer-secret-file", secretFile()], { env });
-  nodes.set(id, Object.assign(node, { version }));
-}
-
-async function stop(id, signal) {
-  const code = await nodes.get(id).end(signal);
-  appendFileSync(join(directory, `node-${id}.log`), nodes.get(id).stderr);
-  nodes.delete(id);
-  if (signal === "SIGTERM") assert.equal(code, 0, `node ${id} exited ${code}`);
-}
-
-function kvctl(version, ...args) {
-  return builds[version].output(["-e", addresses.join(), ...args]);
-}
-
-/** Waits until the cluster is healthy, as an operator would before stopping the next node. */
-function waitUntilHealthy() {
-  return kvctl("new", "status", "--wait", "2m");
+/** `version` is "old" or "new". */
+function spawn(node, version) {
+  return cluster.spawn(Object.assign(node, { version, build: builds[version] }));
 }
 
 function isUpgraded() {
-  return [...nodes.values()].every(({ version }) => version === "new");
+  return cluster.nodes.every(({ version }) => version === "new");
 }
 
 /**
@@ -178,13 +155,14 @@ function isUpgraded() {
 async function checkVersions() {
   // Node 1 is upgraded first, and reports its own protocol version.
   protocols.new ??= JSON.parse(
-    await builds.new.output(["-e", addresses[0], "status", "--wait", "2m", "--json"]),
+    await builds.new.output(["-e", cluster.addresses[0], "status", "--wait", "2m", "--json"]),
   ).nodes[0].protocol;
-  const expected = [1, 2, 3].map((id) => {
-    const { version } = nodes.get(id);
-    return { id, version: builds[version].manifest.version, protocol: protocols[version] };
-  });
-  for (const { address } of [...nodes.values()].filter(({ version }) => version === "new")) {
+  const expected = cluster.nodes.map(({ build, version }, index) => ({
+    id: index + 1,
+    version: build.manifest.version,
+    protocol: protocols[version],
+  }));
+  for (const { address } of cluster.nodes.filter(({ version }) => version === "new")) {
     await waitFor(`the versions in the status of ${address}`, async () => {
       const args = ["-e", address, "status", "--json"];
       const status = JSON.parse((await builds.new.kvctl(args)).stdout);
@@ -200,12 +178,10 @@ async function checkVersions() {
 
 /** Checks that no node has a blob file before protocol 3, and that all get one afterwards. */
 async function checkBlobFiles() {
-  for (const id of nodes.keys()) {
-    const hasBlobFile = () =>
-      readdirSync(join(directory, `node-${id}`)).some((name) => name.endsWith(".blob"));
-    if (isUpgraded() || releaseHasProtocol3())
-      await waitFor(`a blob file on node ${id}`, hasBlobFile);
-    else assert(!hasBlobFile(), `node ${id} wrote a blob file before the last upgrade`);
+  for (const { data } of cluster.nodes) {
+    const hasBlobFile = () => readdirSync(data).some((name) => name.endsWith(".blob"));
+    if (isUpgraded() || releaseHasProtocol3()) await waitFor(`a blob file in ${data}`, hasBlobFile);
+    else assert(!hasBlobFile(), `${data} has a blob file before the last upgrade`);
   }
 }
 
@@ -273,7 +249,7 @@ async function checkWatch() {
     return;
   }
   await checkWatchesRefused(clients.new);
-  for (const address of addresses) {
+  for (const address of cluster.addresses) {
     const { stderr } = await builds.new.kvctl(["-e", address, "watch", "key", "--json"]);
     assert.equal(JSON.parse(stderr).error.code, "PROTOCOL_UNSUPPORTED");
   }
@@ -293,7 +269,7 @@ async function checkTransactions() {
   }
   const [name = "absent"] = oldBuckets;
   await checkTransactionsRefused(clients.new.bucket(name));
-  for (const { address, version } of nodes.values())
+  for (const { address, version } of cluster.nodes)
     if (version === "new") await checkHttpTransactionRefused(address, name);
 }
 
@@ -303,21 +279,23 @@ async function checkTransactions() {
  */
 async function checkLateRollback() {
   log("try to roll back node 3 after the upgrade");
-  await stop(3, "SIGTERM");
+  const node = cluster.nodes[2];
+  await cluster.stop(node, "SIGTERM");
   if (protocols.new > protocols.old) {
-    await assert.rejects(start(3, "old"), /FORMAT_TOO_NEW/);
+    await assert.rejects(spawn(node, "old"), /FORMAT_TOO_NEW/);
   } else {
-    await start(3, "old");
-    await waitUntilHealthy();
-    await stop(3, "SIGTERM");
+    await spawn(node, "old");
+    await cluster.waitUntilHealthy();
+    await cluster.stop(node, "SIGTERM");
   }
-  await start(3, "new");
-  await waitUntilHealthy();
+  await spawn(node, "new");
+  await cluster.waitUntilHealthy();
 }
 
 async function checkOldKvctl() {
-  await kvctl("old", "bucket", "create", "after", "--ttl", "1h");
-  const run = (...args) => kvctl("old", ...args, "--bucket", "after");
+  const kvctl = (...args) => builds.old.output(["-e", cluster.addresses.join(), ...args]);
+  await kvctl("bucket", "create", "after", "--ttl", "1h");
+  const run = (...args) => kvctl(...args, "--bucket", "after");
   await run("put", "key", "value", "--w", "3");
   assert.equal(await run("get", "key"), "value");
   const { expiresAt, ...exported } = JSON.parse(await run("export"));
@@ -327,6 +305,6 @@ async function checkOldKvctl() {
   for (const command of ["locate", "versions"]) await run(command, "key");
   await run("del", "key", "--w", "3");
   assert.equal(await run("scan", "--count"), "0\n");
-  for (const command of ["status", "ring", "plan", "hints", "repair"]) await kvctl("old", command);
+  for (const command of ["status", "ring", "plan", "hints", "repair"]) await kvctl(command);
   log("the released kvctl works on the upgraded cluster");
 }

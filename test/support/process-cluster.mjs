@@ -11,52 +11,82 @@ import { waitFor } from "./wait-for.mjs";
 /** A join or a leave moves 192 of the default 256 partitions. */
 const moveWait = { timeoutMs: scaled(600_000), intervalMs: 500 };
 
+const reservedPorts = new Set();
+
+/** Returns a free port, and never the same one twice, because a stopped node does not hold its port. */
+export async function reservePort() {
+  const [port] = await freePorts(1);
+  if (reservedPorts.has(port)) return reservePort();
+  reservedPorts.add(port);
+  return port;
+}
+
+export async function reserveAddress() {
+  return `127.0.0.1:${await reservePort()}`;
+}
+
 export class ProcessCluster {
   nodes = [];
   #build;
   #directory;
-  #env;
+  #options;
   #clients = [];
 
-  /** `env` holds the nodes' settings. */
-  constructor(build, directory, env = {}) {
-    this.#env = env;
+  /**
+   * Options:
+   * - `env`: the nodes' settings
+   * - `usesStatusWait`: whether `kvctl status --wait` decides when the cluster is healthy. That
+   *   command also waits for anti-entropy.
+   */
+  constructor(build, directory, options = {}) {
     this.#build = build;
     this.#directory = directory;
+    this.#options = options;
   }
 
   get addresses() {
     return this.nodes.map(({ address }) => address);
   }
 
-  /** Describes a node without starting it. `flags` go to `serve`, and `nodeFlags` to Node. */
+  /**
+   * Describes a node. `flags` go to `serve`, and `nodeFlags` to Node. The node listens on `listen` if
+   * that is set, and otherwise on `address`. A change to a field applies at the node's next start.
+   */
   createNode(port) {
-    const address = `127.0.0.1:${port}`;
     const data = join(this.#directory, `node-${port}`);
-    return { data, address, flags: ["--listen", address], nodeFlags: [] };
+    return { data, address: `127.0.0.1:${port}`, build: this.#build, flags: [], nodeFlags: [] };
   }
 
-  /** Starts new nodes. The first three bootstrap the cluster, and later ones join it. */
+  /** The first three nodes bootstrap the cluster, and later ones join it. */
+  seedFlags(_node) {
+    return ["--bootstrap-expect", "3", "--join", this.addresses.slice(0, 3).join()];
+  }
+
+  /** Appends nodes to `nodes` without starting them, and returns them. */
+  async create(count) {
+    for (let i = 0; i < count; i++) this.nodes.push(await this.createNode(await reservePort()));
+    return this.nodes.slice(-count);
+  }
+
+  /** Starts new nodes, and waits until the cluster is healthy. */
   async add(count, wait) {
-    const added = await Promise.all((await freePorts(count)).map((port) => this.createNode(port)));
-    this.nodes.push(...added);
-    await this.#spawn(added);
+    await this.spawn(...(await this.create(count)));
     await this.waitUntilHealthy(wait);
   }
 
   /** Starts the nodes, and waits until the cluster is healthy. */
   async start(...nodes) {
-    await this.#spawn(nodes);
+    await this.spawn(...nodes);
     await this.waitUntilHealthy();
   }
 
-  async #spawn(nodes) {
-    const seeds = ["--bootstrap-expect", "3", "--join", this.addresses.slice(0, 3).join()];
+  /** Starts the nodes, and waits only until each has printed its address. */
+  async spawn(...nodes) {
     await Promise.all(
       nodes.map(async (node) => {
-        const args = ["--data", node.data, ...node.flags, ...seeds];
-        const { nodeFlags, onSpawn } = node;
-        node.process = await this.#build.serve(args, { env: this.#env, nodeFlags, onSpawn });
+        const { data, address, listen = address, flags, nodeFlags, onSpawn } = node;
+        const args = ["--data", data, "--listen", listen, ...flags, ...this.seedFlags(node)];
+        node.process = await node.build.serve(args, { env: this.#options.env, nodeFlags, onSpawn });
       }),
     );
   }
@@ -133,17 +163,25 @@ export class ProcessCluster {
     }
   }
 
-  async waitUntilHealthy(wait) {
-    await waitUntilHealthy((await this.#build.import()).connect, this.addresses, wait);
+  /** Runs kvctl against the nodes, and resolves with its output. Rejects unless it exits 0. */
+  kvctl(...args) {
+    return this.#build.output(["-e", this.addresses.join(), ...args]);
   }
 
-  async killAll() {
+  async waitUntilHealthy(wait) {
+    if (!this.#options.usesStatusWait)
+      return waitUntilHealthy((await this.#build.import()).connect, this.addresses, wait);
+    const { nodes } = JSON.parse(await this.kvctl("status", "--wait", "2m", "--json"));
+    assert.deepEqual(nodes.map(({ address }) => address).sort(), this.addresses.sort());
+  }
+
+  async stopAll(signal) {
     const running = this.nodes.filter((node) => node.process !== undefined);
-    await Promise.all(running.map((node) => this.stop(node, "SIGKILL")));
+    await Promise.all(running.map((node) => this.stop(node, signal)));
   }
 
   async close() {
-    await this.killAll();
+    await this.stopAll("SIGKILL");
     await Promise.all(this.#clients.map((client) => client.close()));
   }
 }

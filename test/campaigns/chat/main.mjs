@@ -6,26 +6,22 @@
  */
 import assert from "node:assert/strict";
 import { setMaxListeners } from "node:events";
-import { mkdtempSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Build } from "../../compat/build.mjs";
-import { freePorts } from "../../compat/ports.mjs";
 import { TestProcess } from "../../support/kvctl-process.mjs";
-import { ProcessCluster } from "../../support/process-cluster.mjs";
+import { ProcessCluster, reservePort } from "../../support/process-cluster.mjs";
 import { importCompiled } from "../../support/run-compiled.mjs";
 import { scaled } from "../../support/timeouts.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
-import { conclude, log } from "../campaign.mjs";
+import { begin, conclude, log } from "../campaign.mjs";
 import { Viewer } from "./viewer.mjs";
 
 const { SlowSyncs } = await importCompiled("bench/cluster/injection/slow-syncs.ts");
 const { values: flags } = parseArgs({
   options: { viewers: { type: "string", default: "1000" }, rate: { type: "string", default: "5" } },
 });
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
 
 /** Long enough for the other nodes to detect the fault. */
 const faultMs = 6_000;
@@ -40,7 +36,7 @@ class StallableCluster extends ProcessCluster {
   }
 }
 
-const directory = mkdtempSync(join(tmpdir(), "everwrite-chat-"));
+const directory = begin("chat");
 const cluster = new StallableCluster(new Build(), directory);
 const viewers = Array.from({ length: Number(flags.viewers) }, () => new Viewer());
 const stopViewers = new AbortController();
@@ -64,7 +60,7 @@ async function run() {
   log("bootstrap three nodes");
   await cluster.add(3);
   const [seed, second, third] = cluster.nodes;
-  const [port] = await freePorts(1);
+  const port = await reservePort();
   const url = `http://127.0.0.1:${port}`;
   const startServer = () => {
     server = new TestProcess([process.execPath, example, seed.address, `${port}`]);

@@ -8,14 +8,13 @@
  * needs Linux. `--faults PREFIX,…` selects some of them.
  */
 import assert from "node:assert/strict";
-import { mkdtempSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Build } from "../../compat/build.mjs";
 import { ProcessCluster } from "../../support/process-cluster.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
-import { conclude, log } from "../campaign.mjs";
+import { begin, conclude, log } from "../campaign.mjs";
 import { HistoryLoad } from "./history.mjs";
 import { buildChecker, withStaleRead } from "./porcupine.mjs";
 import { ProxiedCluster, selectLastingFaults } from "./proxied-cluster.mjs";
@@ -28,7 +27,6 @@ if (args.length > 0 && lastingFaults.length === 0) {
   console.error("usage: npm run campaign -- linearizability [--faults lasting|PREFIX,…]");
   process.exit(2);
 }
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
 
 const racers = 50;
 const historyClients = 8;
@@ -40,9 +38,9 @@ const lastingFaultMs = 9_000;
 const recoveryMs = 12_000;
 
 const build = new Build();
-const directory = mkdtempSync(join(tmpdir(), "everwrite-linearizability-"));
+const directory = begin("linearizability");
 const Cluster = lastingFaults.length > 0 ? ProxiedCluster : ProcessCluster;
-const cluster = new Cluster(build, directory, { EVERWRITE_PARTITIONS: "16" });
+const cluster = new Cluster(build, directory, { env: { EVERWRITE_PARTITIONS: "16" } });
 /** Failed checks. The campaign continues after one, so that the history is still checked. */
 const problems = [];
 
@@ -174,7 +172,7 @@ async function freezeNodes() {
 }
 
 async function killAll() {
-  await cluster.killAll();
+  await cluster.stopAll("SIGKILL");
   await cluster.start(...cluster.nodes);
 }
 

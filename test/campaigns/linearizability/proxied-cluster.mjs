@@ -15,17 +15,17 @@ export class ProxiedCluster extends ProcessCluster {
   #lastHostId = 0;
 
   async createNode(port) {
-    const { data, flags, address: listen } = super.createNode(port);
+    const node = super.createNode(port);
     const hostId = ++this.#lastHostId;
     const address = await this.#network.addProxy(hostId, port);
-    const syncs = new SlowSyncs(`${data}.sync-ms`);
+    const syncs = new SlowSyncs(`${node.data}.sync-ms`);
     return {
-      data,
+      ...node,
       address,
-      listen,
+      listen: node.address,
       hostId,
       syncs,
-      flags: [...flags, "--advertise", address],
+      flags: ["--advertise", address],
       nodeFlags: syncs.flags,
       onSpawn: (pid) => this.#network.pids.set(hostId, pid),
     };

@@ -8,45 +8,21 @@
  * "competing" when it is ready, and its input ends when the fault has begun.
  */
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { connect } from "../../../dist/src/index.js";
-import { serve, TestProcess } from "../../support/kvctl-process.mjs";
-import { waitFor } from "../../support/wait-for.mjs";
+import { rmSync } from "node:fs";
+import { Build } from "../../compat/build.mjs";
+import { TestProcess } from "../../support/kvctl-process.mjs";
+import { ProcessCluster, reserveAddress } from "../../support/process-cluster.mjs";
+import { begin } from "../campaign.mjs";
 import { install, languages } from "./programs.mjs";
 
 const run = (program, args) => execFileSync(program, args, { encoding: "utf8" });
 
-/** Starts or restarts `nodes[index]`. A restarted node keeps its ports. */
-async function startNode(directory, nodes, index) {
-  const previous = nodes[index];
-  const flags = ["--data", join(directory, `n${index + 1}`)];
-  flags.push("--listen", previous?.address ?? "127.0.0.1:0");
-  flags.push("--redis", previous ? new URL(previous.announcement.redisUrl).host : "127.0.0.1:0");
-  if (index > 0) flags.push("--join", nodes[0].address);
-  if (index === 0) flags.push("--redis-errors", "standard");
-  if (index === 1) flags.push("--redis-split-multi");
-  nodes[index] = await serve(flags);
-}
-
-async function restartNodes(directory, nodes) {
-  for (const [index, node] of nodes.entries()) {
-    await node.end("SIGTERM");
-    await startNode(directory, nodes, index);
+/** Does not wait for a healthy cluster between the restarts. */
+async function restartNodes() {
+  for (const node of nodes) {
+    await cluster.stop(node, "SIGTERM");
+    await cluster.spawn(node);
   }
-}
-
-async function startNodes(directory) {
-  const nodes = [];
-  for (const index of [0, 1, 2]) await startNode(directory, nodes, index);
-  const client = await connect(nodes[0].address);
-  await waitFor("the joins", async () => {
-    const { transfers, rebuilding } = await client.admin("status");
-    return transfers + rebuilding === 0;
-  });
-  await client.close();
-  return nodes;
 }
 
 /** Returns a line for each tool, starting with "ok" or "FAILED". */
@@ -98,18 +74,26 @@ if (!selected.every((name) => languages.includes(name))) {
   process.exit(2);
 }
 const commands = new Map(selected.map((name) => [name, install(name)]));
-const directory = mkdtempSync(join(tmpdir(), "everwrite-redis-"));
+const directory = begin("redis");
 process.on("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
-const nodes = await startNodes(directory);
-const urls = nodes.map(({ announcement }) => announcement.redisUrl);
-if (commands.has("socket.io"))
-  await runPhase("restart", ["socket.io"], urls, () => restartNodes(directory, nodes));
+const cluster = new ProcessCluster(new Build(), directory);
+const nodes = await cluster.create(3);
+for (const { flags } of nodes) flags.push("--redis", await reserveAddress());
+nodes[0].flags.push("--redis-errors", "standard");
+nodes[1].flags.push("--redis-split-multi");
+await cluster.start(...nodes);
+const urls = nodes.map((node) => node.process.announcement.redisUrl);
+if (commands.has("socket.io")) await runPhase("restart", ["socket.io"], urls, restartNodes);
 report(checkTools(urls));
 // Run these one at a time, because a large pipeline uses a whole core.
 for (const name of ["php", "ruby", "java", "java-frameworks", "go"])
   await runPhase("healthy", [name], urls);
 const failoverNames = languages.filter((name) => name !== "socket.io");
-await runPhase("failover", failoverNames, urls.slice(0, 2), () => nodes[2].end("SIGKILL"));
+await runPhase("failover", failoverNames, urls.slice(0, 2), () =>
+  cluster.stop(nodes[2], "SIGKILL"),
+);
 // A frozen node keeps its connections, so node 1 cannot know whether a write reached it.
-await runPhase("outage", ["php", "go"], urls.slice(0, 1), () => nodes[1].child.kill("SIGSTOP"));
-await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+await runPhase("outage", ["php", "go"], urls.slice(0, 1), () =>
+  nodes[1].process.child.kill("SIGSTOP"),
+);
+await cluster.close();

@@ -8,32 +8,28 @@
  * The writers' delay depends on the machine's load, so it is only printed.
  */
 import assert from "node:assert/strict";
-import { mkdtempSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Build } from "../../compat/build.mjs";
-import { freePorts } from "../../compat/ports.mjs";
 import { spawnKvctl } from "../../support/kvctl-process.mjs";
-import { ProcessCluster } from "../../support/process-cluster.mjs";
+import { ProcessCluster, reserveAddress } from "../../support/process-cluster.mjs";
 import { scaled } from "../../support/timeouts.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
-import { conclude, log } from "../campaign.mjs";
+import { begin, conclude, log } from "../campaign.mjs";
 import { AccountLoad, expectedSum, openAccounts, sumOf } from "./accounts.mjs";
 import { createRecords, RenameLoad, records } from "./renames.mjs";
 
 const { values } = parseArgs({ options: { backups: { type: "string", default: "50" } } });
 const backupCount = Number(values.backups);
 assert(backupCount > 0, `--backups takes a positive number, got "${values.backups}"`);
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
 
 const bucketName = "ledger";
 /** They sort between the two places of a record, which are then on different pages. */
 const fillerKeys = ["m1", "m2", "m3", "m4"];
 const fillerBytes = 1 << 20;
 const build = new Build();
-const directory = mkdtempSync(join(tmpdir(), "everwrite-backups-"));
+const directory = begin("backups");
 const cluster = new ProcessCluster(build, directory);
 const files = [];
 const problems = [];
@@ -159,7 +155,7 @@ async function openSnapshots() {
 }
 
 async function restoreAll() {
-  const address = `127.0.0.1:${await freePorts(1)}`;
+  const address = await reserveAddress();
   const flags = ["--data", join(directory, "target"), "--listen", address, "--n", "1"];
   const node = await build.serve(flags);
   const { connect } = await build.import();

@@ -10,8 +10,7 @@
  * The time for which a kill blocks keys depends on the machine's load, so it is only printed.
  */
 import assert from "node:assert/strict";
-import { mkdtempSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
@@ -21,13 +20,12 @@ import { ProcessCluster } from "../../support/process-cluster.mjs";
 import { compile, compiledPath } from "../../support/run-compiled.mjs";
 import { scaled } from "../../support/timeouts.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
-import { conclude, log } from "../campaign.mjs";
+import { begin, conclude, log } from "../campaign.mjs";
 import { buildChecker } from "../linearizability/porcupine.mjs";
 import { AccountLoad, accounts, expectedSum, openAccounts, sumOf } from "./accounts.mjs";
 import { GroupLoad, groupOf, withFracturedRead } from "./groups.mjs";
 
 const { minutes, timeoutMs } = parseFlags();
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
 
 const clientCounts = { transferrers: 50, auditors: 2, groups: 6 };
 const successfulAuditShareMin = 0.5;
@@ -37,7 +35,7 @@ const pauseMs = 3_000;
 const convergenceWait = { timeoutMs: scaled(600_000), intervalMs: 1_000 };
 
 const build = new Build();
-const directory = mkdtempSync(join(tmpdir(), "everwrite-transfers-"));
+const directory = begin("transfers");
 const cluster = new ProcessCluster(build, directory);
 compile("campaigns/transfers/stored-locks");
 const { findLocks } = await import(pathToFileURL(compiledPath("campaigns/transfers/stored-locks")));
@@ -219,7 +217,7 @@ async function checkScanAndLocks(admin) {
   log(`a scan shows ${balances.length} accounts with a sum of ${expectedSum}`);
   const keyCount = balances.length + (await scan("groups")).length;
   await waitForConvergence(admin, convergenceWait);
-  await Promise.all(cluster.nodes.map((node) => cluster.stop(node, "SIGTERM")));
+  await cluster.stopAll("SIGTERM");
   for (const node of cluster.nodes) {
     const { recordCount, lockedKeys } = await readLocks(node);
     assert(recordCount >= keyCount, `${node.data} has ${recordCount} of ${keyCount} records`);
