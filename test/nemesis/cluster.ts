@@ -3,7 +3,6 @@
  * or in separate network namespaces.
  */
 import { rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { procSourceResolver } from "../../bench/cluster/injection/connection-source.ts";
 import { type HostId, LinkTable } from "../../bench/cluster/injection/links.ts";
@@ -11,11 +10,11 @@ import { NodeProxy } from "../../bench/cluster/injection/proxy.ts";
 import { SlowSyncs } from "../../bench/cluster/injection/slow-syncs.ts";
 import type { Random } from "../../src/core/base/random.ts";
 import type { Client, Status } from "../../src/index.ts";
+import { reservePort } from "../support/process-cluster.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { type ClusterCertificates, createClusterCertificates } from "./certificates.ts";
 import { hubIp, type NamespaceNetwork } from "./namespaces.ts";
 import { NodeProcess } from "./node-process.ts";
-import { between } from "./schedule.ts";
 import type { Teardown } from "./teardown.ts";
 
 export type PackageApi = typeof import("../../src/index.ts");
@@ -52,11 +51,6 @@ const settings = {
 };
 
 const loopback = "127.0.0.1";
-/**
- * Range of listen ports for nodes. It lies below the ephemeral range, so the kernel does not
- * reassign a port while its node is down.
- */
-const ports = { low: 12_000, high: 30_000 };
 export const replicaCount = 3;
 
 export class NemesisCluster {
@@ -106,7 +100,7 @@ export class NemesisCluster {
     const hostId = this.nodes.length + 1;
     network?.addNode(hostId);
     const host = network === undefined ? loopback : network.ipOf(hostId);
-    const target = { host, port: network === undefined ? await freePort(random) : 7_400 };
+    const target = { host, port: network === undefined ? await reservePort() : 7_400 };
     const resolveSource = network?.resolveSource ?? procSourceResolver(() => this.#processes());
     const options = { hostId, target, links: this.links, random, resolveSource };
     const proxy = await NodeProxy.open({
@@ -194,20 +188,4 @@ export function isConverged(status: Status, size: number): boolean {
   const allLive = nodes.length === size && nodes.every(({ live }) => live);
   const isIdle = transfers + underReplicated + rebuilding + hintsPending === 0;
   return allLive && isIdle && rootsAgree;
-}
-
-async function freePort(random: Random): Promise<number> {
-  for (let attempt = 0; attempt < 100; attempt++) {
-    const port = between(random, ports.low, ports.high);
-    if (await isFree(port)) return port;
-  }
-  throw new Error("no free port was found");
-}
-
-function isFree(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once("error", () => resolve(false));
-    server.listen({ host: loopback, port }, () => server.close(() => resolve(true)));
-  });
 }
