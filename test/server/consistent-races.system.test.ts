@@ -1,9 +1,9 @@
 /** A consistent bucket on three nodes with real sockets. The campaign `linearizability` adds faults. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Client, connect, type RunningNode } from "../../src/index.ts";
-import { waitUntilHealthy } from "../campaigns/linearizability/health.mjs";
 import { raceForNames, raceForNumbers } from "../campaigns/linearizability/races.mjs";
 import { freePorts } from "../compat/ports.mjs";
+import { waitUntilHealthy } from "../support/cluster-health.mjs";
 import { NodeFixture } from "./node-fixture.ts";
 
 const fixture = new NodeFixture();

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { waitUntilHealthy } from "../campaigns/linearizability/health.mjs";
 import { freePorts } from "../compat/ports.mjs";
+import { waitUntilHealthy } from "./cluster-health.mjs";
 import { scaled } from "./timeouts.mjs";
 import { waitFor } from "./wait-for.mjs";
 

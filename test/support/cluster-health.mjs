@@ -1,4 +1,4 @@
-import { waitFor } from "../../support/wait-for.mjs";
+import { waitFor } from "./wait-for.mjs";
 
 /**
  * Waits until every node sees all others as live, with no transfer or rebuild. Unlike
