@@ -346,6 +346,21 @@ describe("the reply checker", () => {
     expect(monitor.violations.join()).toMatch(/acknowledged but never applied/);
   });
 
+  test.each([true, false])(
+    "a duplicate counts as applied if its value is stored: %s",
+    (isStored) => {
+      const monitor = createMonitor();
+      const put = putOf("milk");
+      const { operation } = put;
+      const siblings = versionsOf("milk").siblings.map((one) => ({ ...one, operation }));
+      const versions = isStored ? { ...versionsOf("milk"), siblings } : noVersions;
+      const work = { kind: "write", key: cart, context: emptyContext, change: { operation } };
+      monitor.replies.onStoreResult(1, work, { kind: "written", versions, isDuplicate: true });
+      reportReply(monitor, put, storedWith(versions, 1));
+      expect(/never applied/.test(monitor.violations.join())).toBe(!isStored);
+    },
+  );
+
   test("detects a stale strict read, unless a disk was lost", () => {
     const [healthy, withDiskLoss] = [createMonitor(), createMonitor()];
     for (const monitor of [healthy, withDiskLoss]) {

@@ -63,6 +63,11 @@ export class ReplyChecker {
       this.#written.add(work);
       // An owner stores several updates as one write, with their IDs in its context.
       for (const id of work.context.operations) this.#attemptsOf(id).appliedBy ??= node;
+    } else if (outcome.kind === "written") {
+      // The node may have stopped before its store reported the attempt that this one has found.
+      const { siblings } = outcome.versions;
+      if (siblings.some(({ operation }) => operation && this.#attemptsOf(operation) === attempts))
+        attempts.appliedBy ??= node;
     } else if (outcome.kind === "failed" && outcome.applied === "no" && this.#written.has(work))
       attempts.rolledBack += 1;
   }
