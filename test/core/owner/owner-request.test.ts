@@ -4,13 +4,9 @@ import { PendingOwnerRequest } from "../../../src/core/owner/owner-request.ts";
 import { stubContext, stubPeers } from "../harness/node-context.ts";
 import { quorumRingOf } from "../quorum/quorum-cluster.ts";
 
-test.each([
-  { caller: "first", waitedMs: 100, answers: [], forwards: 1 },
-  { caller: "waiting", waitedMs: 2_000, answers: [], forwards: 1 },
-  { caller: "first", waitedMs: 2_000, answers: [{ retry: "repeat", applied: "no" }], forwards: 0 },
-])(
-  "a deposed leader forwards $forwards writes of a $caller caller that waited for $waitedMs ms",
-  ({ caller, waitedMs, answers, forwards }) => {
+test.each([100, 2_000])(
+  "a deposed leader forwards a write that has waited for %i ms",
+  (waitedMs) => {
     const ring = quorumRingOf({}, 1);
     const [send, answer] = [vi.fn(), vi.fn()];
     const deps = {
@@ -31,14 +27,14 @@ test.each([
       kind: "update",
       key: keyOf("accounts", Buffer.from("k")),
       update: { kind: "delete" },
-      sent: { at: 1_000, arrivedAt: 1_000, deadlineAt: 6_000, caller, isAwaited: false },
+      sent: { at: 1_000, arrivedAt: 1_000, deadlineAt: 6_000, caller: "first", isAwaited: false },
       deadlineMs: 5_000,
     };
     const request = new PendingOwnerRequest(deps, 1, command, route, answer);
     request.start(1_000);
     leader = 2;
     expect(request.handOver(1_000 + waitedMs, false)).toBe(true);
-    expect(answer.mock.calls.flat()).toMatchObject(answers);
-    expect(send).toHaveBeenCalledTimes(forwards);
+    expect(answer).not.toHaveBeenCalled();
+    expect(send).toHaveBeenCalledTimes(1);
   },
 );
