@@ -456,7 +456,7 @@ export class CallQueue {
   #timeoutError({ state, deadline }: QueuedCall): ClusterError {
     const { code, message } = this.#dispatcher.describeWait(deadline);
     if (state === "ready" || code !== "OVERLOADED") return this.#refusal(code, message);
-    const problem = `earlier calls of this key took more than ${deadline.timeoutMs} ms`;
+    const problem = `earlier calls of this key left too little of the ${deadline.timeoutMs} ms timeout`;
     const remedy = "see their errors, or raise timeoutMs";
     return this.#refusal(
       code,
