@@ -14,6 +14,7 @@ import type { CounterSibling, CountsRead } from "./updates/counter-base.ts";
 import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
 import { isStepOrRead, type StepResult, type TransactionStep } from "./updates/transaction-step.ts";
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
+import type { Resolve, WriteId } from "./updates/write-id.ts";
 import type { Edit } from "./versions/edit.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { StartRole } from "./versions/sibling.ts";
@@ -100,6 +101,8 @@ export type Command =
       readonly clientClock?: Millis | undefined;
       /** The reservation that this write uses and ends. */
       readonly reservationId?: number | undefined;
+      /** Lets the sender resolve the outcome in a consistent bucket. Needs protocol 6, and `sent`. */
+      readonly writeId?: WriteId | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
       readonly w: number | undefined;
@@ -111,13 +114,14 @@ export type Command =
   | {
       readonly kind: "update";
       readonly key: Key;
-      readonly update: Update | RedisUpdate | TransactionStep;
+      readonly update: Update | RedisUpdate | TransactionStep | Resolve;
       /** `retried` means that an earlier attempt may be applied. Few updates allow that. */
       readonly operation: Operation;
       /** As in a put. */
       readonly sent?: SendTime | undefined;
       readonly clientClock?: Millis | undefined;
       readonly reservationId?: number | undefined;
+      readonly writeId?: WriteId | undefined;
       /** A consistent bucket ignores the quorum settings. */
       readonly r: number | undefined;
       readonly w: number | undefined;
@@ -141,6 +145,7 @@ export type Command =
       /** As in a put. */
       readonly sent?: SendTime | undefined;
       readonly clientClock?: Millis | undefined;
+      readonly writeId?: WriteId | undefined;
       readonly deadlineMs: number;
     }
   | {
@@ -364,9 +369,9 @@ export const commandTraits = {
     access: "write",
     // Only if it is deduplicated.
     hedge: "if-silent",
-    ops: ["put", "delete", "increment", "expire", "patch"],
+    ops: ["put", "delete", "increment", "expire", "patch", "resolve"],
     protocol: ({ update }) =>
-      update.kind === "patch"
+      update.kind === "patch" || update.kind === "resolve"
         ? 6
         : update.kind === "read" || (update.kind === "redis" && update.allowsLargeMessages)
           ? 5
@@ -428,10 +433,19 @@ export function isReadOnly(command: Command): boolean {
 
 /** Whether the command may be sent again after an attempt that may have been applied. */
 export function isRepeatable(command: Command, isConsistent: boolean): boolean {
-  if (!isWrite(command) || isReadOnly(command)) return true;
+  if (!isWrite(command) || isReadOnly(command) || isResolve(command)) return true;
   // Only an ordinary key remembers operation IDs.
   if (isConsistent || command.kind === "atomic") return false;
   return command.kind === "put" || isDeduplicated(command.update);
+}
+
+export function isResolve(command: Command): boolean {
+  return command.kind === "update" && command.update.kind === "resolve";
+}
+
+/** True if a receipt always has the write's whole result, so that nothing is lost with its reply. */
+export function hasSmallResult(command: Command): boolean {
+  return command.kind === "put" || (command.kind === "update" && command.update.kind !== "redis");
 }
 
 /** The commands that a batch can carry. */
@@ -453,7 +467,7 @@ export function opOf(command: Command): (typeof commandTraits)[Command["kind"]][
 
 export function versionRequiredByCommand(command: Command): number {
   const traits: Traits<Command> = commandTraits[command.kind];
-  return traits.protocol(command);
+  return isWrite(command) && command.writeId !== undefined ? 6 : traits.protocol(command);
 }
 
 /**
@@ -481,6 +495,7 @@ export function copyPut(put: PutCommand): Mutable<PutCommand> {
     sent: put.sent,
     clientClock: put.clientClock,
     reservationId: put.reservationId,
+    writeId: put.writeId,
     operation: put.operation,
     w: put.w,
     strict: put.strict,
@@ -499,6 +514,7 @@ export function copyUpdate(command: UpdateCommand): Mutable<UpdateCommand> {
     sent: command.sent,
     clientClock: command.clientClock,
     reservationId: command.reservationId,
+    writeId: command.writeId,
     r: command.r,
     w: command.w,
     strict: command.strict,

@@ -544,6 +544,7 @@ export type Notice =
   /** This node became the leader of the partition's consistent keys. */
   | { readonly kind: "elected"; readonly partition: Partition }
   | { readonly kind: "condition-refused" }
+  | { readonly kind: "write-resolved"; readonly outcome: "applied" | "cancelled" | "unknown" }
   /** This node finished or aborted a transaction whose lock had become stale. */
   | { readonly kind: "transaction-recovered" }
   /** This node withheld the acknowledgements of consistent writes for a snapshot. */

@@ -265,6 +265,10 @@ export class Node implements EffectSink {
       probes,
       replicaState,
       isRollbackChecked,
+      receiptLimits: {
+        receiptsMax: options.quorumTuning?.receiptsMax ?? quorumDefaults.receiptsMax,
+        restMs: gcTuning?.restMs ?? gcDefaults.restMs,
+      },
       isRingOutdated: () => this.#epochs.isRingOutdated,
       isWatermarkInstalled: (partition) => watermarks.isInstalled(partition),
       onGcRoundMismatch: (now, peer, partition, round) =>

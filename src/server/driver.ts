@@ -268,6 +268,7 @@ export class Driver {
     const { kind, ...fields } = notice;
     const { log, counters } = this.#deps;
     counters.notices.increment(kind);
+    if (notice.kind === "write-resolved") counters.writesResolved.increment(notice.outcome);
     if (notice.kind === "hints-delivered") counters.hintsDelivered += notice.keys;
     switch (notice.kind) {
       // `ClusterLog` logs each epoch with its changes.

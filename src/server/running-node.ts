@@ -350,6 +350,7 @@ export class NodeServer implements RunningNode {
         partitionsLed: core.leaderCount,
         leaderChanges: counters.notices.get("elected") ?? 0,
         conditionsRefused: counters.notices.get("condition-refused") ?? 0,
+        writesResolved: counters.writesResolved,
         transactionsRecovered: counters.notices.get("transaction-recovered") ?? 0,
         snapshotsOpen: core.snapshots.openCount,
         snapshotHoldSeconds: core.snapshots.heldMs / 1_000,

@@ -214,7 +214,10 @@ export class RecordStore {
     // A delete adds no value, although its record may keep that of a concurrent write.
     if (cause === "delete") return true;
     if (cause === "gc") return after.siblings.length < before.versions.siblings.length;
-    if (afterBytes >= before.bytes) return false;
+    // A receipt must not keep a full disk from accepting a smaller value.
+    const addedReceiptBytes =
+      (after.receipts?.length ?? 0) - (before.versions.receipts?.length ?? 0);
+    if (afterBytes - addedReceiptBytes >= before.bytes) return false;
     // A large record that only loses metadata frees almost nothing.
     const valueBytes = valueBytesOf(after);
     return (

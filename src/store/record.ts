@@ -2,7 +2,8 @@
  * Encodes and decodes the stored versions of a key. Numbers are varints of up to 53 bits, and
  * actors are indexes into the actor table.
  *
- *   record      header (1), vector?, dots?, operations?, siblings
+ *   record      header (1), receipts?, vector?, dots?, operations?, siblings
+ *   receipts    length, bytes
  *   vector      2 × count + 1 if entries have times, then each: actor, counter, time?
  *   dots        count, then each: actor, counter
  *   operations  count, then each, newest first: 2 × time + 1 if retried, nonce (4);
@@ -12,7 +13,7 @@
  *   sibling     actor, counter, time, operation?, expiry?, time of the expiry change?, counter base?,
  *               field name?, role (1)?, time − since?
  *
- * The header is 0x40 plus the flags defined below. After tombstone GC, a record with one sibling
+ * The header is 0x40 plus the flags defined below, and 0x80 with receipts. After tombstone GC, a record with one sibling
  * has about 12 bytes of overhead.
  */
 import { append } from "../core/base/append.ts";
@@ -24,7 +25,7 @@ import {
   withOptionalFields,
 } from "../core/versions/sibling.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
-import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
+import { type Dot, type Sibling, type Versions, withReceipts } from "../core/versions/versions.ts";
 import type { ActorIndex } from "./actor-table.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 
@@ -39,6 +40,7 @@ interface EncodeOptions {
 const headerTag = 0x40;
 const headerTagMask = 0xc0;
 /** Header flags. Each `has` flag is set if the record contains that optional section. */
+const hasReceipts = 0x80;
 const hasVector = 1;
 const hasDots = 2;
 const hasOperations = 4;
@@ -89,16 +91,17 @@ export function encodeHeader(
 }
 
 function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions): Uint8Array {
-  const { vector, dots, operations, siblings } = versions;
+  const { vector, dots, operations, siblings, receipts } = versions;
   const single =
     siblings.length === 1 && !hasOptionalFields(siblings[0]!) ? siblings[0] : undefined;
-  let header = headerTag;
+  let header = receipts === undefined ? headerTag : headerTag | hasReceipts;
   if (vector.length > 0) header |= hasVector;
   if (dots.length > 0) header |= hasDots;
   if (operations.length > 0) header |= hasOperations;
   if (single !== undefined) header |= isSingleSibling | (flagsOf(single) << singleFlagsShift);
-  writer.reset(encodedBytesMax(versions));
+  writer.reset(encodedBytesMax(versions) + (receipts?.length ?? 0));
   writer.byte(header);
+  if (receipts !== undefined) writeBlock(receipts);
   if (vector.length > 0) writeVector(vector, actors, options.keepTimes);
   if (dots.length > 0) {
     writer.varint(dots.length);
@@ -117,9 +120,10 @@ function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions):
 export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedRecord {
   reader.reset(bytes);
   const header = reader.byte();
-  if ((header & headerTagMask) !== headerTag) {
+  if ((header & headerTag) === 0) {
     return { kind: "invalid", why: `a record with unknown header byte ${header}` };
   }
+  const receipts = (header & hasReceipts) === 0 ? undefined : reader.bytes(reader.varint());
   const vector = (header & hasVector) === 0 ? emptyVector : readVector(actors);
   const dots = (header & hasDots) === 0 ? noDots : readDots(actors);
   const operations = (header & hasOperations) === 0 ? noOperations : readOperations();
@@ -129,7 +133,10 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
       : [readSibling(actors, (header & ~headerTagMask) >> singleFlagsShift, true)];
   const why = reader.finish();
   if (why !== undefined) return { kind: "invalid", why };
-  return { kind: "versions", versions: { vector, dots, operations, siblings } };
+  return {
+    kind: "versions",
+    versions: withReceipts({ vector, dots, operations, siblings }, receipts),
+  };
 }
 
 /**
@@ -142,7 +149,8 @@ export function withoutValues(versions: Versions): Versions {
       ? { ...sibling, value: noBytes }
       : { ...sibling, value: noBytes, field: "", operation: undefined },
   );
-  return { ...versions, siblings };
+  const { vector, dots, operations } = versions;
+  return { vector, dots, operations, siblings };
 }
 
 export function valueBytesOf({ siblings }: Versions): number {

@@ -62,6 +62,7 @@ export const clusterCodes = {
   WRITE_TIMEOUT: info(7, "maybe", "too few replicas acknowledged in time"),
   READ_TIMEOUT: info(7, "no", "too few replicas answered in time"),
   CONNECTION_LOST: info(7, "maybe", "the connection closed before the reply"),
+  RESULT_TOO_LARGE: info(1, "yes", "the write's reply was lost, and had over 4 KiB"),
   NO_ENDPOINT: info(5, "no", "no node could be reached"),
   CLOSED: info(1, "no", "the client or node was closed"),
   ABORTED: info(130, "maybe", "the caller aborted the request"),

@@ -105,3 +105,10 @@ assert(
  * follow, if their total is within the limit on old values.
  */
 export const concurrentValueBytesMax = 2 * transactionLimits.valueBytes;
+
+/** The limits of a consistent key's receipts (consistent/receipts.ts): their number and their size. */
+export const receiptsMax = 1_024;
+export const keyReceiptBytesMax = 32 << 10;
+/** The largest result that a receipt keeps for one write, and for a batch of them. */
+export const receiptBytesMax = 4 << 10;
+export const batchReceiptBytesMax = 24 << 10;

@@ -20,7 +20,12 @@ export interface ConsistentDeps
   extends NodeContext,
     Pick<
       LeaderDeps,
-      "isRingOutdated" | "onGcRoundMismatch" | "scheduleFlush" | "evaluatorOf" | "onStaleLock"
+      | "isRingOutdated"
+      | "onGcRoundMismatch"
+      | "scheduleFlush"
+      | "evaluatorOf"
+      | "onStaleLock"
+      | "receiptLimits"
     > {
   readonly probes: OwnerProbes;
   readonly replicaState: ReplicaStateView & { unfencedRebuilds(): Iterable<UnfencedRebuild> };

@@ -22,7 +22,7 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { deadlineMsDefault } from "../base/limits.ts";
 import { recheckIntervalMs, silentMsMax } from "../base/timeouts.ts";
-import { isReadOnly, type ResultOf } from "../commands.ts";
+import { isReadOnly, isResolve, type ResultOf } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
@@ -54,6 +54,7 @@ import {
 } from "./failed-writes.ts";
 import { applySteps, isStale, type Lock, lockOf, passesLock, stepOf } from "./lock-steps.ts";
 import type { Promises } from "./promises.ts";
+import type { ReceiptLimits } from "./receipts.ts";
 import {
   applyBatch,
   type BatchOptions,
@@ -75,6 +76,7 @@ export interface LeaderDeps extends NodeContext {
   readonly remoteCopies: RemoteCopies;
   readonly elections: Elections;
   readonly promises: Promises;
+  readonly receiptLimits: ReceiptLimits;
   isComplete(partition: Partition): boolean;
   /** True if this node could not save a newer ring, as on a disk without any space. */
   isRingOutdated(): boolean;
@@ -448,6 +450,8 @@ export class Leader {
     batch.tasks = batch.tasks.filter(({ isAnswered }) => !isAnswered);
     const bucket = findBucket(ring.state, batch.queue.key.bucket);
     const options: BatchOptions = {
+      now,
+      receiptLimits: this.#deps.receiptLimits,
       leader: self,
       term: batch.term,
       wallTime: wallTime(now),
@@ -692,6 +696,11 @@ export class Leader {
       const result = results[index]!;
       if (result.kind === "failed" && result.code === "PRECONDITION_FAILED")
         this.#deps.effects.notice({ kind: "condition-refused" });
+      else if (isResolve(task.command)) {
+        const isUnknown = result.kind === "step" && result.outcome === "unknown";
+        const outcome = result.kind !== "step" ? "applied" : isUnknown ? "unknown" : "cancelled";
+        this.#deps.effects.notice({ kind: "write-resolved", outcome });
+      }
       task.finish(now, result);
     }
   }

@@ -16,6 +16,7 @@ import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf } from "../versions/locks.ts";
 import { isSameOperation } from "../versions/operations.ts";
 import { type Dot, isExpired, type Sibling, type Versions } from "../versions/versions.ts";
+import { Receipts } from "./receipts.ts";
 import {
   type BatchOptions,
   type BatchOutcome,
@@ -172,6 +173,7 @@ class LockableKey {
   #stamp: Dot | undefined;
   #writtenAt: Millis;
   readonly #stored: Versions;
+  readonly #receipts: Receipts;
   readonly #options: BatchOptions;
   readonly #time: Millis;
 
@@ -181,6 +183,7 @@ class LockableKey {
     this.#stamp = options.term.absentRevisions.get(stampOf(stored));
     this.#writtenAt = writeTimeOf(stored);
     this.#stored = stored;
+    this.#receipts = new Receipts(stored, options);
     this.#options = options;
     this.#time = Math.floor(options.wallTime);
   }
@@ -198,6 +201,7 @@ class LockableKey {
     }
     const [value, time, reserved] = [this.#value, this.#time, term.nextDot(versionsPerLock)];
     this.lock = { bucketEpoch, primary, reserved, writes: undefined, attempt, time };
+    const { fences } = this.#receipts;
     return resultOf("locked", {
       state: value ? { values: [value.value], expiresAt: value.expiresAt } : absentKey,
       revision: revisionOf(value?.dot ?? this.#stamp),
@@ -205,6 +209,7 @@ class LockableKey {
       writtenAt: this.#writtenAt,
       lockedAt: time,
       hasWaited,
+      fences: fences.length > 0 ? fences : undefined,
     });
   }
 
@@ -227,6 +232,7 @@ class LockableKey {
     const lock = this.#lockOf(step);
     if (lock === undefined) return resultOf("unlocked");
     this.lock = undefined;
+    for (const { id, outcome } of step.receipts ?? []) this.#receipts.add(id, outcome);
     if (step.written !== undefined) {
       const { values, expiresAt } = step.written;
       const [dot, time] = [lock.reserved, this.#time];
@@ -249,7 +255,7 @@ class LockableKey {
       const value = lockRecord.encode(lock);
       siblings.push({ dot, operation: lock.attempt, time: lock.time, expiresAt: 0, value });
     }
-    return recordOf(this.#stored, siblings, dot, this.#time);
+    return recordOf(this.#stored, siblings, dot, this.#time, this.#receipts);
   }
 
   #lockOf({ attempt }: TransactionStep): Lock | undefined {

@@ -4,6 +4,7 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { OwnerCommand, Result, ResultOf } from "../commands.ts";
+import type { Outcome } from "../protocol/receipts.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { BatchUpdate, EvaluatorInput, Steps } from "../updates/evaluator.ts";
@@ -22,10 +23,12 @@ import {
   type Sibling,
   type Versions,
   withoutBallots,
+  withReceipts,
 } from "../versions/versions.ts";
 import type { AbsentRevisions } from "./absent-revisions.ts";
+import { type ReceiptOptions, Receipts, receiptOutcomeOf, resultTooLarge } from "./receipts.ts";
 
-export interface BatchOptions {
+export interface BatchOptions extends ReceiptOptions {
   readonly leader: NodeId;
   readonly term: {
     readonly ballot: Ballot;
@@ -35,8 +38,6 @@ export interface BatchOptions {
   readonly wallTime: Millis;
   readonly lateCheck: LateCheck;
   readonly bucketTtlMs: Millis;
-  /** The bucket's `createdIn`, or 0. */
-  readonly bucketEpoch: number;
   /** The round of tombstone GC in which the record was read. */
   readonly gcRound: number;
   readonly acks: number;
@@ -93,7 +94,9 @@ export function mayResumeWrite(written: Versions, stored: Versions): boolean {
 }
 
 export function batchUpdateOf(command: OwnerCommand): BatchUpdate {
-  return command.kind === "get" || isStepOrRead(command.update) ? undefined : command.update;
+  if (command.kind === "get") return undefined;
+  const { update } = command;
+  return update.kind === "resolve" || isStepOrRead(update) ? undefined : update;
 }
 
 /** Pass the evaluator's steps to `applyBatch`, with the same options. */
@@ -101,8 +104,10 @@ export function evaluatorInputOf(
   key: Key,
   stored: Versions,
   commands: readonly OwnerCommand[],
-  { term, wallTime, lateCheck, bucketTtlMs }: BatchOptions,
+  options: BatchOptions,
 ): EvaluatorInput {
+  const { term, wallTime, lateCheck, bucketTtlMs } = options;
+  const receipts = stored.receipts && new Receipts(stored, options);
   const time = Math.floor(wallTime);
   const found = storedValueOf(stored);
   const hasExpired = found !== undefined && isExpired(found, time);
@@ -120,7 +125,10 @@ export function evaluatorInputOf(
     updates: commands.map(batchUpdateOf),
     refusalOf: (index, followsWrite) => {
       const command = commands[index]!;
-      const sent = command.kind === "update" ? command.sent : undefined;
+      if (command.kind !== "update") return undefined;
+      const { sent, writeId } = command;
+      const refusal = writeId && receipts?.refusalOf(writeId);
+      if (refusal !== undefined) return refusal;
       const writtenAt = followsWrite ? time : writeTimeOf(stored);
       const isLate =
         sent && lateCheck.verdict(sent, { kind: "consistent", writtenAt }) === "refuse";
@@ -156,6 +164,7 @@ export function applyBatch(
     if (mustRestamp) lastWrite ??= term.nextDot();
     return revisionOf(current?.dot ?? lastWrite ?? term.absentRevisions.get(stampOf(stored)));
   };
+  const receipts = new Receipts(stored, options);
   const results = steps.map((step, index): Result => {
     if (step.kind === "failed") return step;
     const { command, hasMetLock } = tasks[index]!;
@@ -170,23 +179,45 @@ export function applyBatch(
       current = values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
       lastWrite = dot;
       if (reports === "version") version = formatKeyVersion(dot);
+      if (command.writeId !== undefined) {
+        const [reported, hasValue] = [version ? dot : undefined, current !== undefined];
+        const outcome = { kind: "stored", dot: reported, hasValue, count, replies } as const;
+        receipts.add(command.writeId, receiptOutcomeOf(command, outcome));
+      }
     } else if (reports === "revision") version = currentRevision();
     const context = reports === "version" ? contextFor(current) : emptyContext;
     const trace = undefined;
     return { kind: "stored", context, fastest: leader, acks, count, version, replies, trace };
   });
-  const stamp = lastWrite ?? (mustRestamp ? term.nextDot() : undefined);
-  return {
-    results,
-    hasChanged,
-    record: stamp && recordOf(stored, current ? [current] : [], stamp, time),
-  };
+  // Each `resolve` follows all writes of the batch, which were evaluated without its cancellation.
+  for (const [index, { command }] of tasks.entries())
+    if (command.kind === "update" && command.update.kind === "resolve")
+      results[index] = resultOfOutcome(receipts.resolve(command.update), options);
+  const stamp = lastWrite ?? (mustRestamp || receipts.hasCancelled ? term.nextDot() : undefined);
+  if (stamp === undefined) return { results, hasChanged, record: undefined };
+  // A cancellation must not abort a `WATCH` of an absent key.
+  if (lastWrite === undefined && !mustRestamp && current === undefined)
+    term.absentRevisions.set(stamp, term.absentRevisions.get(stampOf(stored)));
+  const record = recordOf(stored, current ? [current] : [], stamp, time, receipts);
+  return { results, hasChanged, record };
+}
+
+function resultOfOutcome(outcome: Outcome, { leader, acks }: BatchOptions): Result {
+  if (outcome.kind === "atomic") return outcome;
+  if (outcome.kind === "too-large") return resultTooLarge();
+  if (outcome.kind !== "stored") return { ...unchangedResult, outcome: outcome.kind };
+  const { dot, hasValue, count, replies } = outcome;
+  const context = dot ? contextFor(hasValue ? { dot } : undefined) : emptyContext;
+  const [version, trace] = [dot && formatKeyVersion(dot), undefined];
+  return { kind: "stored", context, fastest: leader, acks, count, version, replies, trace };
 }
 
 /** Returns the record, with its lock, under a new stamp. */
-export function restamp(stored: Versions, { term, wallTime }: BatchOptions): Versions {
+export function restamp(stored: Versions, options: BatchOptions): Versions {
+  const { term, wallTime } = options;
+  const receipts = new Receipts(stored, options);
   const siblings = [storedValueOf(stored), lockSiblingOf(stored)].flatMap((one) => one ?? []);
-  return recordOf(stored, siblings, term.nextDot(), Math.floor(wallTime));
+  return recordOf(stored, siblings, term.nextDot(), Math.floor(wallTime), receipts);
 }
 
 export function revisionOf(dot: Dot | undefined): string {
@@ -207,10 +238,11 @@ export function recordOf(
   siblings: readonly Sibling[],
   stamp: Dot,
   time: Millis,
+  receipts: Receipts,
 ): Versions {
   const ordinary = withoutBallots(stored);
   const { vector, dots } = isEmpty(ordinary) ? noVersions : contextOf(ordinary);
-  return {
+  const record = {
     vector:
       siblings.at(-1)?.dot === stamp
         ? vector
@@ -219,6 +251,7 @@ export function recordOf(
     operations: noVersions.operations,
     siblings,
   };
+  return withReceipts(record, receipts.encode());
 }
 
 export function writeTimeOf(stored: Versions): Millis {
@@ -260,7 +293,7 @@ export function foundResult(value: Sibling | undefined, leader: NodeId): ResultO
 }
 
 /** Returns the context of a consistent key, which holds only its version. */
-export function contextFor(value: Sibling | undefined): CausalContext {
+export function contextFor(value: Pick<Sibling, "dot"> | undefined): CausalContext {
   const { vector, operations } = emptyContext;
   return value === undefined ? absentContext : { vector, dots: [value.dot], operations };
 }

@@ -18,6 +18,7 @@ import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { retryMs } from "../base/timeouts.ts";
 import {
+  hasSmallResult,
   isReadOnly,
   isRepeatable,
   type OwnerCommand,
@@ -148,6 +149,12 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     return isRepeatable(this.command, this.#route.home !== undefined);
   }
 
+  /** Its sender repeats it after a cancellation, so it waits no longer for a silent owner than a read. */
+  get #isResolvable(): boolean {
+    const { command } = this;
+    return command.kind === "update" && command.writeId !== undefined && hasSmallResult(command);
+  }
+
   #mayTryAgain(failure: Failed): boolean {
     return allowsTakeover(failure) && (failure.applied === "no" || this.#isRepeatable);
   }
@@ -249,7 +256,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       deadlineAt,
       caller,
       path,
-      toOwner: { isRepeatable: this.#isRepeatable, sendBy: deadlineAt },
+      toOwner: { isRepeatable: this.#isRepeatable || this.#isResolvable, sendBy: deadlineAt },
       onSent: (later) => {
         this.#recordAttempt(later, "forwarded to the leader");
         this.mayBeApplied = true;

@@ -166,9 +166,10 @@ function isPut({ command }: KeyRequest): boolean {
   return command.kind === "put";
 }
 
-/** The holder's read may be waiting for that transaction's lock. */
+/** The holder's read may be waiting for that transaction's lock. A `resolve` changes no value. */
 function endsTransaction(command: KeyRequest["command"]): boolean {
   if (command.kind !== "update") return false;
+  if (command.update.kind === "resolve") return true;
   return isTransactionStep(command.update) && command.update.kind !== "lock";
 }
 

@@ -16,6 +16,8 @@ export function checkOrdinaryUpdate(
 ): UpdateCommand | Failed {
   const { update } = command;
   if (update.kind === "redis") return ordinaryBucketRefusal(command.key.bucket);
+  if (update.kind === "resolve")
+    return failed("INVALID_ARGUMENT", "only a consistent bucket keeps the outcomes of writes");
   // The transaction's node checks the bucket again before its next attempt.
   if (isStepOrRead(update))
     return failed(
@@ -59,6 +61,7 @@ export function toConsistentCommand(command: OwnerCommand | PutCommand): OwnerCo
     operation,
     sent,
     reservationId: command.reservationId,
+    writeId: command.writeId,
     deadlineMs,
     trace,
     ...quorums,

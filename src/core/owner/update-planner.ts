@@ -392,7 +392,10 @@ export function updateOf({ command }: KeyTask): UpdateCommand {
 }
 
 function ordinaryUpdateOf({ update }: UpdateCommand): Update {
-  assert(update.kind !== "redis" && !isStepOrRead(update), "the bucket is ordinary");
+  assert(
+    update.kind !== "redis" && update.kind !== "resolve" && !isStepOrRead(update),
+    "the bucket is ordinary",
+  );
   return update;
 }
 

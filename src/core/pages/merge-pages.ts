@@ -4,12 +4,13 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import { hasOwnToken, type Key } from "../base/key.ts";
 import type { PageEntry } from "../commands.ts";
+import { lockRecord } from "../protocol/transaction.ts";
 import { viewOf, withOneValue, withoutHidden } from "../requests/visible.ts";
 import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
 import { countsReadFrom } from "../updates/counter-base.ts";
 import { lockSiblingOf, withoutLock } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
-import { type Entry, noVersions } from "../versions/versions.ts";
+import { type Entry, noVersions, type Versions, withReceipts } from "../versions/versions.ts";
 
 export interface ReplicaPage {
   readonly entries: readonly Entry[];
@@ -78,6 +79,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       versions = merge(versions, all[at]!.versions);
     }
     last = key;
+    versions = withReceipts(versions, undefined);
     const consistency = options.consistentBuckets?.get(key.bucket);
     // A pending bucket may stay ordinary, or already be consistent in a later ring.
     if (options.ordinaryOnly && consistency && withOneValue(versions).siblings.length > 0) continue;
@@ -89,7 +91,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     if (!isListed || options.isWanted?.(key) === false) continue;
     if (!options.isFromKeyIndex && !hasOwnToken(key)) continue;
     if (isLocked && options.isSnapshot) {
-      merged.push({ key, versions });
+      merged.push({ key, versions: withoutCommitReceipts(versions) });
       continue;
     }
     // A watcher reads every listed key itself.
@@ -101,6 +103,16 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     }
   }
   return { entries: merged, next: endKey, lockedAt };
+}
+
+/** A client reads the commit records of a snapshot, and a release before 0.6.0 cannot skip receipts. */
+function withoutCommitReceipts(versions: Versions): Versions {
+  const sibling = lockSiblingOf(versions)!;
+  const lock = lockRecord.decode(sibling.value);
+  if (!lock?.writes?.some(({ receipts }) => receipts)) return versions;
+  const writes = lock.writes.map(({ key, written }) => ({ key, written }));
+  const value = lockRecord.encode({ ...lock, writes });
+  return { ...versions, siblings: versions.siblings.with(-1, { ...sibling, value }) };
 }
 
 const encoder = new TextEncoder();

@@ -8,12 +8,14 @@ import {
   type Command,
   isWrite,
   type Result,
+  type ResultOf,
   type WriteCommand,
   writeCallers,
 } from "../commands.ts";
 import type { Message, MessageOf } from "../messages.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import type { NumberVerdict } from "../updates/counter.ts";
+import type { LockedKey } from "../updates/transaction-step.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
 import { startRoles } from "../versions/sibling.ts";
 import { partFailures, partSizes } from "./atomic.ts";
@@ -36,6 +38,7 @@ import {
 import { readInteger, writeInteger } from "./update.ts";
 import { counterBaseCodec, countsRead, watermarkCounters } from "./versions.ts";
 import { stateReport } from "./watch-states.ts";
+import { laneSequences, writeId } from "./write-id.ts";
 import type { WireWriter } from "./writer.ts";
 
 /** The messages that can have a field. */
@@ -99,6 +102,11 @@ const scanFilter: Part<ScanFilter> = {
 const health: Part<HealthReport> = {
   kinds: ["ping", "pong"],
   of: (one) => (one.kind === "ping" || one.kind === "pong" ? one.health : undefined),
+};
+const lockedKey: Part<LockedKey> = {
+  kinds: ["forward-reply"],
+  bodyKinds: ["step"],
+  of: (one) => (resultOf(one) as ResultOf<"step">).locked,
 };
 const bucketNames = list({ write: text.write, read: readBucket }, 1, bucketsMax);
 const put = command("put");
@@ -242,6 +250,8 @@ export const extensionFields: readonly Field[] = [
   property(111, command("put", "update"), "reservationId", varint),
   property(121, message("forward"), "caller", varint),
   property(123, health, "fullForMs", varint),
+  property(124, command("put", "update", "atomic"), "writeId", writeId),
+  property(126, lockedKey, "fences", laneSequences),
 ];
 
 function field<T>(

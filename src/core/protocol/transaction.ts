@@ -2,6 +2,7 @@
 import { groupKeysMax } from "../base/limits.ts";
 import {
   type AttemptId,
+  type KeyChange,
   type KeyWrite,
   type LockedKey,
   type StepResult,
@@ -24,6 +25,7 @@ import {
 } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import { readOperation } from "./versions.ts";
+import { newReceipts } from "./write-id.ts";
 import type { WireWriter } from "./writer.ts";
 
 /** The value of a lock's sibling. */
@@ -38,8 +40,29 @@ export interface LockContent {
 }
 
 const keyState = struct<KeyState>({ values: list(block, 1, 1), expiresAt: varint });
-const written = optional(keyState, "write flag");
-const keyWrites = list(struct<KeyWrite>({ key: block, written }), 2, groupKeysMax);
+const writtenFlag = 1;
+const receiptsFlag = 2;
+const keyChange: Codec<KeyChange> = {
+  write(writer, { written, receipts }) {
+    writer.u8((written ? writtenFlag : 0) | (receipts ? receiptsFlag : 0));
+    if (written) keyState.write(writer, written);
+    if (receipts) newReceipts.write(writer, receipts);
+  },
+  read(reader) {
+    const flags = reader.u8Below(2 * receiptsFlag, "write flags");
+    const written = (flags & writtenFlag) === 0 ? undefined : keyState.read(reader);
+    if ((flags & receiptsFlag) === 0) return { written };
+    return { written, receipts: newReceipts.read(reader) };
+  },
+};
+const keyWrite: Codec<KeyWrite> = {
+  write(writer, write) {
+    writer.block(write.key);
+    keyChange.write(writer, write);
+  },
+  read: (reader) => ({ key: reader.block(), ...keyChange.read(reader) }),
+};
+const keyWrites = list(keyWrite, 2, groupKeysMax);
 const waits = flag("wait flag");
 const decision = oneOf(["commit", "renew", "abort"], "decision");
 const actor: Codec<string> = { write: (w, hex) => w.hex(hex, 8), read: (r) => r.actor() };
@@ -54,7 +77,7 @@ export const lockRecord = storedRecord(
   }),
 );
 
-const lockedKey = struct<LockedKey>({
+const lockedKey = struct<Omit<LockedKey, "fences">>({
   state: keyState,
   revision: text,
   nextVersion: text,
@@ -83,7 +106,7 @@ export const stepResultCodec: Codec<StepResult> = {
 export function writeStep(writer: WireWriter, step: TransactionStep): void {
   writer.varint(step.attempt.at);
   writer.u32(step.attempt.nonce);
-  if (step.kind === "unlock") written.write(writer, step.written);
+  if (step.kind === "unlock") keyChange.write(writer, step);
   else if (step.kind === "read") {
     text.write(writer, step.fingerprint);
     writer.varint(step.valueBytesMax);
@@ -100,7 +123,7 @@ export function writeStep(writer: WireWriter, step: TransactionStep): void {
 
 export function readStep(reader: WireReader, kind: TransactionStep["kind"]): TransactionStep {
   const attempt: AttemptId = readOperation(reader, false);
-  if (kind === "unlock") return { kind, attempt, written: written.read(reader) };
+  if (kind === "unlock") return { kind, attempt, ...keyChange.read(reader) };
   if (kind === "read")
     return { kind, attempt, fingerprint: text.read(reader), valueBytesMax: reader.varint() };
   if (kind === "lock") {

@@ -8,6 +8,7 @@ import { kindsByCode } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readRedisUpdate, writeRedisUpdate } from "./redis.ts";
 import { readStep, writeStep } from "./transaction.ts";
+import { writeId } from "./write-id.ts";
 import type { WireWriter } from "./writer.ts";
 
 const updateCodes = {
@@ -21,6 +22,7 @@ const updateCodes = {
   unlock: 8,
   read: 9,
   patch: 10,
+  resolve: 11,
 } as const;
 const updateKinds = kindsByCode(updateCodes);
 const conditionKinds = [undefined, "absent", "present", "version", "unchanged"] as const;
@@ -28,6 +30,10 @@ const conditionKinds = [undefined, "absent", "present", "version", "unchanged"] 
 export function writeUpdate(writer: WireWriter, update: UpdateCommand["update"]): void {
   writer.u8(updateCodes[update.kind]);
   if (isStepOrRead(update)) writeStep(writer, update);
+  if (update.kind === "resolve") {
+    writeId.write(writer, update.id);
+    writer.varint(update.bucketEpoch);
+  }
   if (update.kind === "redis") writeRedisUpdate(writer, update);
   if (update.kind === "set" || update.kind === "delete") writeCondition(writer, update.condition);
   if (update.kind === "set") writer.block(update.value);
@@ -76,6 +82,8 @@ export function readUpdate(reader: WireReader): UpdateCommand["update"] {
       };
     case "expire":
       return { kind, ttlMs: reader.varint() };
+    case "resolve":
+      return { kind, id: writeId.read(reader), bucketEpoch: reader.varint() };
     case "redis":
       return readRedisUpdate(reader);
     case "lock":

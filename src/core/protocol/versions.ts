@@ -5,6 +5,7 @@
 
 import type { Actor } from "../base/ids.ts";
 import type { CountsRead } from "../updates/counter-base.ts";
+import { stampOf } from "../versions/ballots.ts";
 import { noOperations, type Operation, type OperationList } from "../versions/operations.ts";
 import { siblingRoles, withOptionalFields } from "../versions/sibling.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../versions/vector.ts";
@@ -19,6 +20,7 @@ import {
   payloadBytesOf,
   type Sibling,
   type Versions,
+  withReceipts,
 } from "../versions/versions.ts";
 import { encodedKeyBytesMin, readKey, writeKey } from "./key.ts";
 import { block, type Codec, oneOf, optional, struct } from "./layout.ts";
@@ -33,6 +35,8 @@ const counterBaseFlag = 16;
 const fieldFlag = 32;
 const roleFlag = 64;
 const sinceFlag = 128;
+/** No sibling has these flags. They mark receipts, which take the place of a first sibling. */
+const receiptsMarker = retriedFlag;
 const roleCodec = oneOf(siblingRoles, "sibling role");
 
 /** Minimum encoded sizes, used to validate list lengths. */
@@ -75,9 +79,13 @@ export function readContext(reader: WireReader): CausalContext {
 }
 
 export function writeVersions(writer: WireWriter, versions: Versions): void {
-  const { vector, siblings } = versions;
+  const { vector, siblings, receipts } = versions;
   writeContext(writer, versions);
-  writer.count(siblings.length);
+  writer.count(siblings.length + Number(receipts !== undefined));
+  if (receipts !== undefined) {
+    writer.u8(receiptsMarker);
+    writer.block(receipts);
+  }
   for (const sibling of siblings) {
     const { dot, operation, time, expiresAt, value } = sibling;
     const { expirySetAt, counterBase, field, role, since } = sibling;
@@ -106,8 +114,19 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
 }
 
 export function readVersions(reader: WireReader): Versions {
-  const { vector, dots, operations } = readContext(reader);
+  const context = readContext(reader);
   const count = reader.count(siblingBytesMin);
+  if (count === 0 || reader.bytes[reader.at] !== receiptsMarker)
+    return readSiblings(reader, context, count);
+  reader.u8();
+  const receipts = reader.block();
+  const versions = readSiblings(reader, context, count - 1);
+  if (stampOf(versions) === undefined) reader.fail("a record without a stamp has receipts");
+  return withReceipts(versions, receipts);
+}
+
+function readSiblings(reader: WireReader, context: CausalContext, count: number): Versions {
+  const { vector, dots, operations } = context;
   if (count === 0) {
     if (vector.length + dots.length + operations.length === 0) return noVersions;
     return { vector, dots, operations, siblings: noVersions.siblings };

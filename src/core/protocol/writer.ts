@@ -163,10 +163,16 @@ let spareWriter: WireWriter | undefined;
 
 /** Encodes a stored record: a version byte, then the fields that `write` adds. */
 export function encodeVersioned(version: number, write: (writer: WireWriter) => void): Uint8Array {
+  return encodeBytes((writer) => {
+    writer.u8(version);
+    write(writer);
+  });
+}
+
+export function encodeBytes(write: (writer: WireWriter) => void): Uint8Array {
   const writer = spareWriter ?? new WireWriter();
   spareWriter = undefined;
   writer.at = 0;
-  writer.u8(version);
   write(writer);
   if (writer.bytes.length <= slabAllocationBytesMax) spareWriter = writer;
   return copyToSlab(writer.bytes, writer.at);

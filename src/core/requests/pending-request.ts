@@ -4,7 +4,7 @@ import type { Failed } from "../base/failure.ts";
 import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { CallerId, Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import { hedgeOneIn, requestsMax } from "../base/limits.ts";
+import { hedgeOneIn, receiptsMax, requestsMax } from "../base/limits.ts";
 import { peerTimeoutMs } from "../base/timeouts.ts";
 import type { AtomicCommand, Command, CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
@@ -34,6 +34,8 @@ export const quorumDefaults = {
   forwardTimeoutMs: 1_500,
   /** Limit on unanswered reads, and on unanswered writes. */
   requestsMax,
+  /** Limit on the receipts of one consistent key. */
+  receiptsMax,
   /** Maximum requests that may keep waiting for replicas after the client has its result. */
   backgroundRequestsMax: 8_192,
   /** See `BacklogTuning`. */

@@ -85,6 +85,8 @@ const protocolOfFeature = {
   unmergedKeys: 6,
   /** A read may reserve its key for the write that follows it. */
   reservations: 6,
+  /** A consistent write has an ID, and leaves a receipt that `resolve` finds. */
+  receipts: 6,
 } as const;
 
 export type Feature = keyof typeof protocolOfFeature;

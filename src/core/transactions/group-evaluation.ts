@@ -6,10 +6,12 @@ import type { Millis } from "../base/ids.ts";
 import { toMapKey } from "../base/key.ts";
 import { transactionLimits } from "../base/limits.ts";
 import type { AtomicCommand, Result } from "../commands.ts";
+import { receiptOutcomeOf, usedIdFailure } from "../consistent/receipts.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import { checkValueBytes, type TransactionInput } from "../updates/atomic.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
 import { absentKey, type KeyState } from "../updates/update.ts";
+import { isUsed, type NewReceipt } from "../updates/write-id.ts";
 import { earlierKeyVersion } from "../versions/ballots.ts";
 import { expirySkewMsMax, partCountOf, type Transaction } from "./transaction.ts";
 
@@ -46,6 +48,8 @@ export interface EvaluationDeps {
 const redisWorkBytesMax = 4 << 20;
 /** After threads have taken this long, the remaining members wait for another group. */
 const evaluationMsMax = 250;
+/** Bounds the results in a commit record. */
+const commitReceiptBytesMax = 512 << 10;
 /** Differs from every revision that `WATCH` can have seen. */
 const expiredRevision = "expired";
 
@@ -124,6 +128,23 @@ export class GroupEvaluation {
     return { ...result, results, failures };
   }
 
+  /** Returns the members' receipts by their smallest keys. The group's primary differs between attempts. */
+  receiptsOf(writers: Iterable<Transaction>): Map<string, NewReceipt[]> {
+    const byKey = new Map<string, NewReceipt[]>();
+    let freeBytes = commitReceiptBytesMax;
+    for (const member of writers) {
+      const { command } = member;
+      const result = command.writeId && this.resultOf(member);
+      if (result?.kind !== "atomic") continue;
+      const outcome = receiptOutcomeOf(command, result, freeBytes);
+      freeBytes -= outcome.length;
+      const name = toMapKey(command.key);
+      if (!byKey.has(name)) byKey.set(name, []);
+      byKey.get(name)!.push({ id: command.writeId!, outcome });
+    }
+    return byKey;
+  }
+
   #evaluate(index: number, done: () => void): void {
     const { evaluate, bucketTtlMs, checkTimeToCommit, exclude } = this.#deps;
     const member = this.#members[index]!;
@@ -177,7 +198,7 @@ export class GroupEvaluation {
   }
 
   #write(name: string, state: KeyState, revision: string): void {
-    const { nextVersion, lockedAt, hasWaited } = this.#keys.get(name)!;
+    const { nextVersion, lockedAt, hasWaited, fences } = this.#keys.get(name)!;
     this.#keys.set(name, {
       state,
       revision,
@@ -185,15 +206,18 @@ export class GroupEvaluation {
       writtenAt: this.#now,
       lockedAt,
       hasWaited,
+      fences,
     });
     this.written.set(name, state);
   }
 
   /** The caller may have given up and written one of the keys. From now on, such a write would wait. */
   #checkLate({
-    command: { sent, redis, hasCallerClosed },
+    command: { key, writeId, sent, redis, hasCallerClosed },
     names,
   }: Transaction): Failed | undefined {
+    const fences = writeId && this.#keys.get(toMapKey(key))!.fences;
+    if (fences && isUsed(writeId, fences)) return usedIdFailure();
     const { lateCheck } = this.#deps;
     const writtenAt = Math.max(...names.map((name) => this.#keys.get(name)!.writtenAt));
     const write = { kind: "consistent", writtenAt, hasCallerClosed: hasCallerClosed?.() } as const;

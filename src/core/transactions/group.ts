@@ -370,9 +370,11 @@ export class Group {
   /** Runs without writes too, because only a commit shows that no lock was released as stale. */
   #commit(attempt: Attempt, evaluation: GroupEvaluation): void {
     const { keys, names, latest } = attempt;
+    const receipts = evaluation.receiptsOf(attempt.writers!);
     const writes = keys.map((key, i) => ({
       key: key.bytes,
       written: evaluation.written.get(names[i]!),
+      receipts: receipts.get(names[i]!),
     }));
     const hasWrites = attempt.writers!.size > 0;
     assert(attempt.phase !== "aborted", "an aborted attempt never commits");

@@ -4,8 +4,12 @@ import type { Millis } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
 import { deadlineMsDefault } from "../base/limits.ts";
 import type { ResultOf } from "../commands.ts";
-import type { AttemptId, KeyWrite, TransactionStep } from "../updates/transaction-step.ts";
-import type { KeyState } from "../updates/update.ts";
+import type {
+  AttemptId,
+  KeyChange,
+  KeyWrite,
+  TransactionStep,
+} from "../updates/transaction-step.ts";
 
 export type StepCallback = (result: ResultOf<"step"> | Failed) => void;
 
@@ -22,11 +26,17 @@ export function unlock(
   sender: StepSender,
   key: Key,
   attempt: AttemptId,
-  written: KeyState | undefined,
+  change: KeyChange | undefined,
   done: (isUnlocked: boolean) => void = () => {},
 ): void {
+  const step = {
+    kind: "unlock",
+    attempt,
+    written: change?.written,
+    receipts: change?.receipts,
+  } as const;
   const send = (triesLeft: number): void =>
-    sender.send(key, { kind: "unlock", attempt, written }, deadlineMsDefault, ({ kind }) => {
+    sender.send(key, step, deadlineMsDefault, ({ kind }) => {
       if (kind === "failed" && triesLeft > 1) send(triesLeft - 1);
       else done(kind !== "failed");
     });
@@ -47,12 +57,12 @@ export function finishCommit(
 ): void {
   let [pendingCount, areUnlocked] = [others.length, true];
   const unlockPrimary = (): void => {
-    unlock(sender, keyOf(bucket, primary!.key), attempt, primary!.written, done);
+    unlock(sender, keyOf(bucket, primary!.key), attempt, primary, done);
     onAllSent();
   };
   if (pendingCount === 0) unlockPrimary();
-  for (const { key, written } of others)
-    unlock(sender, keyOf(bucket, key), attempt, written, (isUnlocked) => {
+  for (const write of others)
+    unlock(sender, keyOf(bucket, write.key), attempt, write, (isUnlocked) => {
       areUnlocked &&= isUnlocked;
       if (--pendingCount > 0) return;
       if (areUnlocked) unlockPrimary();

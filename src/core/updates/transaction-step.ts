@@ -2,6 +2,7 @@
 import type { Millis } from "../base/ids.ts";
 import type { Operation } from "../versions/operations.ts";
 import type { KeyState } from "./update.ts";
+import type { LaneSequence, NewReceipt } from "./write-id.ts";
 
 /** Identifies one attempt of a transaction. It is random, and `at` is not a time. */
 export type AttemptId = Operation;
@@ -29,7 +30,7 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
       readonly writes: readonly KeyWrite[];
     }
   /** Does nothing unless the attempt holds the lock. */
-  | { readonly kind: "unlock"; readonly written: KeyState | undefined }
+  | ({ readonly kind: "unlock" } & KeyChange)
   /** Takes no lock, and waits for one as a get does. Needs protocol 5. */
   | {
       readonly kind: "read";
@@ -40,10 +41,15 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
     }
 );
 
-export interface KeyWrite {
-  readonly key: Uint8Array;
+export interface KeyChange {
   /** Undefined if the transaction leaves the key unchanged. */
   readonly written: KeyState | undefined;
+  /** Those of the group's members that have written, and whose smallest key this is. Needs protocol 6. */
+  readonly receipts?: readonly NewReceipt[] | undefined;
+}
+
+export interface KeyWrite extends KeyChange {
+  readonly key: Uint8Array;
 }
 
 /** A key as its leader found it in a `lock` or `read` step. */
@@ -59,6 +65,8 @@ export interface LockedKey {
   readonly lockedAt: Millis;
   /** True if another transaction held the key first. */
   readonly hasWaited: boolean;
+  /** The key's lanes with a cancellation. Set by a `lock`, if there are any. */
+  readonly fences?: readonly LaneSequence[] | undefined;
 }
 
 export const stepOutcomes = [
@@ -70,6 +78,9 @@ export const stepOutcomes = [
   "unlocked",
   "read",
   "unchanged",
+  // The results of a `resolve` that finds no result of its write.
+  "cancelled",
+  "unknown",
 ] as const;
 
 export interface StepResult {

@@ -137,7 +137,7 @@ export function nextExpiry(
 
 /** Any update that is not an `Update`, such as that of Redis commands. */
 interface OtherUpdate {
-  readonly kind: "redis" | "lock" | "decide" | "unlock" | "read";
+  readonly kind: "redis" | "lock" | "decide" | "unlock" | "read" | "resolve";
 }
 
 export function conditionOf(update: Update | OtherUpdate): Condition | undefined {

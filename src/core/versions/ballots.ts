@@ -120,7 +120,7 @@ function higherStamp(a: Dot | undefined, b: Dot | undefined): Dot | undefined {
   return b.actor > a.actor || b.counter > a.counter ? b : a;
 }
 
-function ballotOf(term: number, node: NodeId): Ballot {
+export function ballotOf(term: number, node: NodeId): Ballot {
   return ballotPrefix + term.toString(16).padStart(10, "0") + node.toString(16).padStart(4, "0");
 }
 
@@ -128,6 +128,6 @@ export function leaderOf(ballot: Ballot): NodeId {
   return Number.parseInt(ballot.slice(-4), 16);
 }
 
-function termOf(ballot: Ballot): number {
+export function termOf(ballot: Ballot): number {
   return Number.parseInt(ballot.slice(ballotPrefix.length, -4), 16);
 }

@@ -27,12 +27,12 @@ export function withoutFutureOperations(
   now: Millis,
   change?: Change,
 ): Versions {
-  const { vector, dots, operations, siblings } = versions;
+  const { operations, siblings } = versions;
   if (operations.length === 0 || operations[0]!.at <= now + operationAheadMsMax) return versions;
   const writes = change === undefined ? siblings : [change];
   const clientTimes = writes.flatMap(({ operation }) => operation?.at ?? []);
   if (clientTimes.length === 0) return versions;
   const limit = Math.max(now, ...clientTimes) + operationAheadMsMax;
   if (operations[0]!.at <= limit) return versions;
-  return { vector, dots, operations: operations.filter(({ at }) => at <= limit), siblings };
+  return { ...versions, operations: operations.filter(({ at }) => at <= limit) };
 }

@@ -29,6 +29,7 @@ import {
   vectorBelow,
   withOperation,
   withoutBallots,
+  withReceipts,
 } from "./versions.ts";
 
 export interface GcWatermark {
@@ -54,6 +55,9 @@ export interface WatermarkUpdate {
   readonly events: readonly Dot[];
   readonly expiredBefore: Millis;
 }
+
+/** Fewer bytes of receipts are not worth a rewrite of a live record. */
+const collectedReceiptBytesMin = 256;
 
 export const emptyWatermark: GcWatermark = { round: 0, events: new Map(), expiredBefore: 0 };
 
@@ -90,8 +94,9 @@ export function toSortedDots(events: ReadonlyMap<Actor, number>): readonly Dot[]
 
 /** Whether the key is a tombstone or has causal metadata that GC could remove. */
 export function hasCausalMetadata(versions: Versions): boolean {
-  const { vector, dots, operations, siblings } = versions;
+  const { vector, dots, operations, siblings, receipts } = versions;
   if (lockSiblingOf(versions) !== undefined) return false;
+  if (receipts !== undefined && receipts.length >= collectedReceiptBytesMin) return true;
   const isStripped =
     dots.length + operations.length === 0 &&
     ((vector.length === 1 && stampToKeep(versions)) || isVectorOfFields(versions));
@@ -233,5 +238,5 @@ function dropSiblings(versions: Versions, shouldDrop: (sibling: Sibling) => bool
   const operations = versions.operations.filter((one) => !containsOperation(patches, one));
   const vector = vectorBelow(versions.vector, removed);
   const dots = versions.dots.filter(({ actor, counter }) => counterOf(vector, actor) < counter);
-  return { vector, dots, operations, siblings };
+  return withReceipts({ vector, dots, operations, siblings }, versions.receipts);
 }

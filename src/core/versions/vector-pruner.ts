@@ -68,10 +68,9 @@ export class VectorPruner {
       tracked.filtersMergesUntil = now + this.#tuning.mergeFilterMs;
       tracked.snapshot = undefined;
     }
-    const { dots, operations, siblings } = versions;
     const isFiltering = now < tracked.filtersMergesUntil;
     const vector = isFiltering ? without(versions.vector, tracked.obsolete) : versions.vector;
-    const pruned = vector === versions.vector ? versions : { vector, dots, operations, siblings };
+    const pruned = vector === versions.vector ? versions : { ...versions, vector };
     if (this.isLong(pruned)) tracked.snapshot ??= takeSnapshot(pruned, now);
     return pruned;
   }

@@ -58,6 +58,11 @@ export interface CausalContext {
 export interface Versions extends CausalContext {
   /** The key's concurrent values, sorted by the actor and then the counter of their dots. */
   readonly siblings: readonly Sibling[];
+  /**
+   * The encoded receipts of a consistent key (consistent/receipts.ts). They belong to the record's stamp,
+   * and are never merged: a write on a minority must not count as applied. Digests omit them.
+   */
+  readonly receipts?: Uint8Array | undefined;
 }
 
 /** A write for the coordinator to apply. An undefined value means a delete. */
@@ -139,7 +144,17 @@ export function merge(a: Versions, b: Versions): Versions {
     dots = concat(dots, [...late].map(dotOf));
   }
   copyExpiryChanges(dropped, siblings);
-  return normalize(joinVectors(a.vector, b.vector), dots, operations, siblings);
+  const merged = normalize(joinVectors(a.vector, b.vector), dots, operations, siblings);
+  // Only a record with a stamp has receipts, and here both stamps are equal.
+  return withReceipts(merged, a.receipts ?? b.receipts);
+}
+
+export function withReceipts(versions: Versions, receipts: Uint8Array | undefined): Versions {
+  if (versions.receipts === receipts) return versions;
+  const { vector, dots, operations, siblings } = versions;
+  return receipts === undefined
+    ? { vector, dots, operations, siblings }
+    : { vector, dots, operations, siblings, receipts };
 }
 
 /** Orders the siblings at two positions by their dots. The end of a list comes last. */
@@ -682,7 +697,7 @@ export interface Entry {
 
 /** Returns the total size of the key and its values. */
 export function payloadBytesOf({ key, versions }: Entry): number {
-  let bytes = key.bytes.length;
+  let bytes = key.bytes.length + (versions.receipts?.length ?? 0);
   for (const { value, counterBase, field } of versions.siblings)
     bytes += value.length + (counterBase?.replaced.length ?? 0) + (field?.length ?? 0);
   return bytes;

@@ -29,6 +29,8 @@ export class NodeCounters {
   readonly sent = new CountsByKind();
   /** Internal events, such as a read repair or a new epoch. */
   readonly notices = new CountsByKind();
+  /** By outcome. */
+  readonly writesResolved = new CountsByKind();
   /** Hints that their target acknowledged. `notices` counts only the batches. */
   hintsDelivered = 0;
   /** Messages that ask another replica to read or write one or more keys. */

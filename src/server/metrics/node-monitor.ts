@@ -30,6 +30,7 @@ interface NodeSnapshot extends LocalStatus {
   readonly partitionsLed: number;
   readonly leaderChanges: number;
   readonly conditionsRefused: number;
+  readonly writesResolved: ReadonlyMap<string, number>;
   readonly transactionsRecovered: number;
   readonly snapshotsOpen: number;
   readonly snapshotHoldSeconds: number;
@@ -126,7 +127,8 @@ export class NodeMonitor {
   }
 
   #nodeMetrics(): Metric[] {
-    const read = (field: keyof NodeSnapshot): number => this.#snapshot?.[field] ?? 0;
+    const read = (field: Exclude<keyof NodeSnapshot, "writesResolved">): number =>
+      this.#snapshot?.[field] ?? 0;
     return [
       gauge("everwrite_build_info", "Everwrite release. The value is always 1.", () => [
         { labels: { version: releaseVersion }, value: 1 },
@@ -185,6 +187,15 @@ export class NodeMonitor {
         "everwrite_conditions_refused_total",
         "Writes that this node refused as leader, because their condition was false.",
         () => read("conditionsRefused"),
+      ),
+      counter(
+        "everwrite_writes_resolved_total",
+        "Consistent writes whose sender lost the reply, and asked this node as leader for the outcome.",
+        () =>
+          ["applied", "cancelled", "unknown"].map((outcome) => ({
+            labels: { outcome },
+            value: this.#snapshot?.writesResolved.get(outcome) ?? 0,
+          })),
       ),
       counter(
         "everwrite_transactions_recovered_total",

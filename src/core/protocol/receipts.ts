@@ -1,0 +1,149 @@
+/** Encodes and decodes the receipts of a consistent key, and the outcomes in them. */
+import type { ResultOf } from "../commands.ts";
+import type { LaneSequence } from "../updates/write-id.ts";
+import { ballotOf, leaderOf, termOf } from "../versions/ballots.ts";
+import type { Dot } from "../versions/versions.ts";
+import { operationResults, partFailures } from "./atomic.ts";
+import { tryDecode, type WireReader } from "./reader.ts";
+import { readRedisReplies, writeRedisReplies } from "./redis.ts";
+import { readInteger, writeInteger } from "./update.ts";
+import { encodeBytes, type WireWriter } from "./writer.ts";
+
+export interface Receipt extends LaneSequence {
+  /** The lane has had a cancellation, whose attempt may still arrive. */
+  readonly isFence: boolean;
+  /** The seconds for which it must stay, from the list's `clock`. */
+  remainingS: number;
+  outcome: Uint8Array;
+}
+
+export interface ReceiptList {
+  /** The second of the leader's monotonic clock in which it wrote the record, modulo `clockPeriodS`. */
+  clock: number;
+  /** For this many seconds, a receipt of up to `evictedSequence` may be missing. */
+  evictedForS: number;
+  evictedSequence: number;
+  /** Oldest first. */
+  receipts: Receipt[];
+}
+
+/** Keeps the clock within two bytes. */
+export const clockPeriodS = 1 << 14;
+
+/** What a receipt keeps of the result of an update. */
+export interface StoredOutcome extends Pick<ResultOf<"stored">, "count" | "replies"> {
+  readonly kind: "stored";
+  /** Undefined if the result reports no version. */
+  readonly dot: Dot | undefined;
+  readonly hasValue: boolean;
+}
+
+/** `unknown`: some parts of a batch were applied, and the results that tell which were too large. */
+export type Outcome =
+  | { readonly kind: "cancelled" | "unknown" | "too-large" }
+  | StoredOutcome
+  | ResultOf<"atomic">;
+
+const outcomeKinds = ["cancelled", "unknown", "too-large", "stored", "atomic"] as const;
+const kindMask = 7;
+const dotFlag = 8;
+const valueFlag = 16;
+const countFlag = 32;
+const repliesFlag = 64;
+const failuresFlag = 128;
+
+export function encodeReceipts(list: ReceiptList): Uint8Array {
+  return encodeBytes((writer) => {
+    writer.varint(list.clock);
+    writer.varint(list.evictedForS);
+    if (list.evictedForS > 0) writer.varint(list.evictedSequence);
+    for (const { sender, lane, sequence, isFence, remainingS, outcome } of list.receipts) {
+      writer.varint(sender);
+      writer.varint(lane);
+      writer.varint(sequence);
+      writer.u8(2 * remainingS + Number(isFence));
+      writer.block(outcome);
+    }
+  });
+}
+
+/** Returns undefined if the bytes are malformed. */
+export function decodeReceipts(bytes: Uint8Array): ReceiptList | undefined {
+  return tryDecode(bytes, (reader) => {
+    const [clock, evictedForS] = [reader.varint(), reader.varint()];
+    const evictedSequence = evictedForS > 0 ? reader.varint() : 0;
+    const receipts: Receipt[] = [];
+    while (reader.at < reader.end) receipts.push(readReceipt(reader));
+    return { clock, evictedForS, evictedSequence, receipts };
+  });
+}
+
+function readReceipt(reader: WireReader): Receipt {
+  const sender = reader.varint();
+  const lane = reader.varint();
+  const sequence = reader.varint();
+  const packed = reader.u8();
+  const isFence = (packed & 1) === 1;
+  return { sender, lane, sequence, isFence, remainingS: packed >> 1, outcome: reader.block() };
+}
+
+export function encodeOutcome(outcome: Outcome): Uint8Array {
+  return encodeBytes((writer) => {
+    const code = outcomeKinds.indexOf(outcome.kind);
+    if (outcome.kind === "stored") writeStored(writer, code, outcome);
+    else if (outcome.kind !== "atomic") writer.u8(code);
+    else {
+      const { results, failures, replies } = outcome;
+      writer.u8(code | (replies ? repliesFlag : 0) | (failures ? failuresFlag : 0));
+      operationResults.write(writer, results);
+      if (failures) partFailures.write(writer, failures);
+      if (replies) writeRedisReplies(writer, replies);
+    }
+  });
+}
+
+function writeStored(writer: WireWriter, code: number, outcome: StoredOutcome): void {
+  const { dot, hasValue, count, replies } = outcome;
+  writer.u8(
+    code |
+      (dot ? dotFlag : 0) |
+      (hasValue ? valueFlag : 0) |
+      (count === undefined ? 0 : countFlag) |
+      (replies ? repliesFlag : 0),
+  );
+  if (dot) {
+    writer.varint(termOf(dot.actor));
+    writer.varint(leaderOf(dot.actor));
+    writer.varint(dot.counter);
+  }
+  if (count !== undefined) writeInteger(writer, count);
+  if (replies) writeRedisReplies(writer, replies);
+}
+
+export function decodeOutcome(bytes: Uint8Array): Outcome {
+  return tryDecode(bytes, readOutcome) ?? { kind: "unknown" };
+}
+
+function readOutcome(reader: WireReader): Outcome {
+  const flags = reader.u8();
+  const kind = outcomeKinds[flags & kindMask] ?? "unknown";
+  const readIf = <T>(flag: number, read: (reader: WireReader) => T): T | undefined =>
+    (flags & flag) === 0 ? undefined : read(reader);
+  if (kind === "atomic") {
+    const results = operationResults.read(reader);
+    const failures = readIf(failuresFlag, partFailures.read);
+    return { kind, results, failures, replies: readIf(repliesFlag, readRedisReplies) };
+  }
+  if (kind !== "stored") return { kind };
+  return {
+    kind,
+    dot: readIf(dotFlag, readDot),
+    hasValue: (flags & valueFlag) !== 0,
+    count: readIf(countFlag, readInteger),
+    replies: readIf(repliesFlag, readRedisReplies),
+  };
+}
+
+function readDot(reader: WireReader): Dot {
+  return { actor: ballotOf(reader.varint(), reader.varint()), counter: reader.varint() };
+}
