@@ -5,10 +5,17 @@
  */
 
 import { performance, queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
+import type { SentWrite } from "../calls/write-once.ts";
 import { type Failed, lockTimeoutProblem } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
-import { silentMsMax } from "../core/base/timeouts.ts";
-import { type Command, isWrite, resultBytesOf } from "../core/commands.ts";
+import { silentMsMax, unresponsiveMs } from "../core/base/timeouts.ts";
+import {
+  type Command,
+  hasSmallResult,
+  isResolve,
+  isWrite,
+  resultBytesOf,
+} from "../core/commands.ts";
 import { type ClusterCode, ClusterError, withMessage } from "../errors.ts";
 import { AbandonedTransactions } from "./abandoned-transactions.ts";
 import { AbortWatch } from "./abort-watch.ts";
@@ -106,13 +113,14 @@ export class CallDispatcher {
     return this.#waitingCalls[lane]!.size >= waitingPerLaneMax;
   }
 
-  run(request: CallRequest): Promise<NodeReply> {
+  run(request: CallRequest, write?: SentWrite): Promise<NodeReply> {
     const { signal } = request;
     if (this.#isClosed) return Promise.reject(new ClusterError("CLOSED", "the client was closed"));
     if (signal?.aborted) return Promise.reject(abortedError(signal, "no"));
     return new Promise((resolve, reject) => {
       const now = performance.now();
       const call = new Call(request, resolve, reject);
+      call.write = write;
       call.index = this.#calls.length;
       this.#calls.push(call);
       if (signal !== undefined) this.#abortWatch.add(signal, call);
@@ -160,7 +168,8 @@ export class CallDispatcher {
     const isFull =
       call.attemptCount === 0 &&
       connection?.windows[lane]?.isFull === true &&
-      !endsReservation(call.request.command);
+      !endsReservation(call.request.command) &&
+      !isResolve(call.request.command);
     if (connection === undefined || isFull) {
       call.nextAttemptAt = 0;
       deadline.hasWaited ||= isFull;
@@ -177,7 +186,7 @@ export class CallDispatcher {
 
   /** A write that cannot finish in time is not sent, unless its outcome is unknown already. */
   #hasTime({ request, mayBeApplied }: Call, now: number): boolean {
-    if (mayBeApplied || !isWrite(request.command)) return true;
+    if (mayBeApplied || !isWrite(request.command) || isResolve(request.command)) return true;
     return this.progress[request.lane]!.hasTimeFor(request.deadline, now);
   }
 
@@ -425,8 +434,10 @@ export class CallDispatcher {
     const last = call.attempts.at(-1);
     if (last === undefined || !isServedByFirstOwner(call.request)) return false;
     const silentMs = Math.min(last.connection.checkSilence(now), now - last.sentAt);
-    if (silentMs < silentMsMax || isRepeatableCall(call) || this.#outageRetries !== undefined)
+    const isResolvable = call.write !== undefined && hasSmallResult(call.request.command);
+    if (silentMs < (isResolvable ? unresponsiveMs : silentMsMax) || isRepeatableCall(call))
       return false;
+    if (this.#outageRetries !== undefined && call.write === undefined) return false;
     // Failing early helps only if the caller's next call can go to another node.
     const next = this.#connections.choose(call.request, [last.connection], now);
     return next !== undefined && next !== last.connection;

@@ -3,6 +3,7 @@
  * "no"` if any attempt may have been applied.
  */
 
+import type { SentWrite } from "../calls/write-once.ts";
 import { type Failed, failed, isTransient } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
@@ -139,6 +140,8 @@ const none: readonly never[] = [];
  */
 export class Call {
   readonly request: CallRequest;
+  /** Set for a consistent write whose outcome can be resolved. */
+  write: SentWrite | undefined;
   readonly resolve: (answer: NodeReply) => void;
   readonly reject: (error: unknown) => void;
   /** Attempts that await a reply, oldest first. */
@@ -217,12 +220,15 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
   }
   if (!isWrite(command)) return { ...command, deadlineMs };
   const { at, nonce, retried } = command.operation;
-  if (command.kind === "atomic") return { ...command, deadlineMs, clientClock: now };
+  const writeId = call.write?.id;
+  call.write?.recordSend(now);
+  if (command.kind === "atomic") return { ...command, deadlineMs, clientClock: now, writeId };
   if (command.kind === "update") {
     const update = copyUpdate(command);
     update.operation = { at, nonce, retried: appliedStatusOf(call) !== "no" };
     update.deadlineMs = deadlineMs;
     update.clientClock = now;
+    update.writeId = writeId;
     return update;
   }
   // A set marked `retried` may leave the old value as a sibling, so mark it only if an earlier
@@ -234,6 +240,7 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
   put.operation = { at, nonce, retried: retried || isRetry };
   put.deadlineMs = deadlineMs;
   put.clientClock = now;
+  put.writeId = writeId;
   return put;
 }
 

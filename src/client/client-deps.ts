@@ -1,14 +1,15 @@
 /** The parts of a client that its calls use. */
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { CallRequest, CallScope } from "./call.ts";
-import type { CallDispatcher } from "./call-dispatcher.ts";
 import type { CallLimits, CallQueue } from "./call-queue.ts";
 import type { NodeReply } from "./connection.ts";
 import type { NameRange } from "./key-names.ts";
 import { keylessLane, laneOf } from "./lane.ts";
 import type { Transport } from "./transport.ts";
 
-export type CallRunner = Pick<CallDispatcher, "run">;
+export interface CallRunner {
+  run(request: CallRequest): Promise<NodeReply>;
+}
 
 /** A `clear` that has not reached the end of its range. */
 export interface PendingClear {

@@ -54,6 +54,7 @@ import {
 import { requireFeature } from "./key-requests.ts";
 import { OutageRetries } from "./outage-retries.ts";
 import { ConnectionPool } from "./pool.ts";
+import { ResolvingCalls } from "./resolving-calls.ts";
 import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
 import type { LocalDatabase, Transport } from "./transport.ts";
@@ -157,12 +158,17 @@ class ClusterClient
       },
     });
     const calls = new CallDispatcher({ connections: pool, hedge, outageRetries });
+    const runner = new ResolvingCalls({
+      calls,
+      ring: () => pool.ring,
+      hasNodeInThread: () => local !== undefined && transport?.directReader?.() !== undefined,
+    });
     const deps: UpdateDeps = {
       queue: new CallQueue(calls, { timeoutMs: options.timeoutMs, requestsMax }),
       clears: new Set(),
       calls: local?.runRequest
-        ? { run: (request) => local.runRequest!(() => calls.run(request)) }
-        : calls,
+        ? { run: (request) => local.runRequest!(() => runner.run(request)) }
+        : runner,
       timeoutMs,
       ring: () => pool.ring,
       directReader: transport?.directReader,

@@ -59,6 +59,7 @@ import {
   withoutContext,
   withSignedStates,
 } from "./client-results.ts";
+import { NodeWrites } from "./node-writes.ts";
 import { OverwriteRetries } from "./overwrite-retries.ts";
 import { databaseBuckets, RedisDatabases } from "./redis-databases.ts";
 import { PauseDetector, sendTime, WriteAgeEstimator } from "./request-age.ts";
@@ -127,6 +128,7 @@ export class RequestService {
   readonly #logRefusal: (fields: object) => void;
   readonly wallTime: () => Millis;
   readonly #pauses = new PauseDetector();
+  readonly #writes = new NodeWrites(this);
   /** The commands that the core has not answered yet. */
   readonly #submitted = new NumberTable<ClientRequest | ResultCallback>();
   /** The polls of watches, for which a drain does not wait. */
@@ -163,6 +165,10 @@ export class RequestService {
 
   get isDraining(): boolean {
     return this.#state !== "serving";
+  }
+
+  get isClosed(): boolean {
+    return this.#state === "closed";
   }
 
   get inFlightCount(): number {
@@ -218,7 +224,20 @@ export class RequestService {
       command.kind !== "admin" ||
       !this.node.handleLocally(command, by, (result) => this.#answer(request, result))
     )
-      this.submit(command, by, request);
+      this.#submitRequest(command, request);
+  }
+
+  #submitRequest(command: Command, request: ClientRequest): void {
+    const { by, id } = request.caller;
+    const write = this.#node && this.#writes.begin(command);
+    if (write === undefined) this.submit(command, by, request);
+    else
+      this.#writes.run(
+        command,
+        write,
+        (one, done) => this.submit(one, by, done, id),
+        (result) => this.#deliver(request, result),
+      );
   }
 
   /** Runs the poll of a watch. May call `answer` synchronously. */
@@ -254,7 +273,7 @@ export class RequestService {
       if (rest.kind === "put" && request.context && this.#predatesDatabase(rest))
         rest.context = contextFor(undefined);
       if (this.#state === "closed") this.#answer(request, stoppedFailure());
-      else this.submit(rest, by, request);
+      else this.#submitRequest(rest, request);
       this.release();
     });
   }
@@ -266,10 +285,14 @@ export class RequestService {
   }
 
   /** Passes a command to the core without checks. A callback receives the result unsigned. */
-  submit(command: Command, by: string, target: ClientRequest | ResultCallback): void {
+  submit(
+    command: Command,
+    by: string,
+    target: ClientRequest | ResultCallback,
+    caller = typeof target === "function" ? undefined : target.caller.id,
+  ): void {
     this.#lastRequestId += 1;
     this.#submitted.add(this.#lastRequestId, target);
-    const caller = typeof target === "function" ? undefined : target.caller.id;
     if (this.#batch !== undefined && isKeyCommand(command))
       this.#batch.push({ id: this.#lastRequestId, command, caller });
     else this.node.submit(this.#lastRequestId, command, by, caller);
@@ -313,14 +336,17 @@ export class RequestService {
     this.node.pubsub.call({ ...call, done } as PubSubCall);
   }
 
-  /** A bug in a listener leaves the core intact, so it fails one request and does not stop the node. */
   reply(id: RequestId, result: Result): void {
     const target = this.#submitted.take(id) ?? this.#polls.take(id);
-    if (target !== undefined && !this.#tryReply(target, result)) {
-      const message = "internal error; see the node's log for details";
-      this.#tryReply(target, failed("INTERNAL", message, { applied: "maybe" }));
-    }
+    if (target !== undefined) this.#deliver(target, result);
     if (this.inFlightCount === 0) this.#onDrained?.();
+  }
+
+  /** A bug in a listener leaves the core intact, so it fails one request and does not stop the node. */
+  #deliver(target: ClientRequest | ResultCallback, result: Result): void {
+    if (this.#tryReply(target, result)) return;
+    const message = "internal error; see the node's log for details";
+    this.#tryReply(target, failed("INTERNAL", message, { applied: "maybe" }));
   }
 
   #tryReply(target: ClientRequest | ResultCallback, result: Result): boolean {

@@ -1,0 +1,135 @@
+/**
+ * The sender's side of a write that applies exactly once (core/consistent/receipts.ts). A client is the
+ * sender of its writes, and a node is that of the writes that arrive without an ID.
+ */
+
+import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
+import type { Millis } from "../core/base/ids.ts";
+import type { Key } from "../core/base/key.ts";
+import { KeyTable } from "../core/base/key-table.ts";
+import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
+import { retryMs } from "../core/base/timeouts.ts";
+import {
+  type Command,
+  isReadOnly,
+  isWrite,
+  type Result,
+  type UpdateCommand,
+} from "../core/commands.ts";
+import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
+import { supports } from "../core/ring/features.ts";
+import type { RingState } from "../core/ring/ring-state.ts";
+import type { WriteId } from "../core/updates/write-id.ts";
+import { newOperation } from "./operation-ids.ts";
+
+/** These end when a majority of the key's owners answers again. */
+const outageCodes: ReadonlySet<string> = new Set([
+  "CONNECTION_LOST",
+  "DISK_FULL",
+  "NOT_READY",
+  "OVERLOADED",
+  "QUORUM_UNAVAILABLE",
+  "WRITE_TIMEOUT",
+]);
+/** Keeps a sequence within six bytes. */
+const sequenceOrigin = Date.UTC(2020, 0);
+
+export class WriteSender {
+  readonly #id = Math.floor(Math.random() * 2 ** 53);
+  /** For each key with an unfinished write, whether each lane is in use. */
+  readonly #lanes = new KeyTable<boolean[]>();
+  #sequence = 0;
+
+  /** Returns undefined unless the command is a write of a consistent bucket that keeps receipts. */
+  begin(command: Command, timeoutMs: Millis, ring: RingState | undefined): SentWrite | undefined {
+    if (!isWrite(command) || ring === undefined) return undefined;
+    const consistency = consistentBucketsOf(ring).get(command.key.bucket);
+    if (!consistency || isReadOnly(command) || !supports(ring, "receipts")) return undefined;
+    const lanes = this.#lanes.get(command.key) ?? [];
+    if (lanes.length === 0) this.#lanes.set(command.key, lanes);
+    const free = lanes.indexOf(false);
+    const lane = free < 0 ? lanes.length : free;
+    lanes[lane] = true;
+    // A key remembers the highest sequence that it has evicted. With the time in them, later writes
+    // of other senders are usually above it. Safety does not depend on that.
+    const wallTime = dateNow();
+    this.#sequence = Math.max(this.#sequence + 1, Math.floor(wallTime - sequenceOrigin));
+    const id = {
+      sender: this.#id,
+      lane,
+      sequence: this.#sequence,
+      timeoutMs: Math.ceil(Math.min(timeoutMs, deadlineMsMax)),
+    };
+    return new SentWrite(command.key, id, consistency.createdIn ?? 0, wallTime);
+  }
+
+  /** Frees the write's lane. */
+  end({ key, id }: SentWrite): void {
+    const lanes = this.#lanes.get(key)!;
+    lanes[id.lane] = false;
+    while (lanes.at(-1) === false) lanes.pop();
+    if (lanes.length === 0) this.#lanes.delete(key);
+  }
+}
+
+/** One write ID. It may be sent again only after a refusal that is certainly not applied. */
+export class SentWrite {
+  readonly key: Key;
+  readonly id: WriteId;
+  readonly #bucketEpoch: number;
+  #sentAt = Number.NEGATIVE_INFINITY;
+  #sentAtWallTime: Millis;
+
+  constructor(key: Key, id: WriteId, bucketEpoch: number, wallTime: Millis) {
+    this.key = key;
+    this.id = id;
+    this.#bucketEpoch = bucketEpoch;
+    this.#sentAtWallTime = wallTime;
+  }
+
+  /** `now` is on the `performance.now()` clock. */
+  recordSend(now: Millis): void {
+    this.#sentAt = now;
+    this.#sentAtWallTime = dateNow();
+  }
+
+  /**
+   * Finds the outcome after a reply with `applied: "maybe"`, or none. Returns the write's own reply if
+   * it was applied. `ask` sends one command, and never rejects.
+   */
+  async resolve<Reply extends { readonly result: Result }>(
+    ask: (command: UpdateCommand) => Promise<Reply>,
+    remainingMs: () => Millis,
+  ): Promise<Reply | "cancelled" | "unknown"> {
+    for (let leftMs = remainingMs(); leftMs >= deadlineMsMin; leftMs = remainingMs()) {
+      const reply = await ask(this.#resolveCommand(leftMs));
+      const { result } = reply;
+      if (result.kind === "step")
+        return result.outcome === "cancelled" && this.#isRecent ? "cancelled" : "unknown";
+      if (result.kind !== "failed" || result.applied === "yes") return reply;
+      if (!outageCodes.has(result.code) || remainingMs() < retryMs + deadlineMsMin) break;
+      await sleep(retryMs);
+    }
+    return "unknown";
+  }
+
+  /** Later, the receipt may have expired. The monotonic clock stops while a machine is suspended. */
+  get #isRecent(): boolean {
+    const elapsedMs = Math.max(performance.now() - this.#sentAt, dateNow() - this.#sentAtWallTime);
+    return elapsedMs <= this.id.timeoutMs;
+  }
+
+  #resolveCommand(timeoutMs: Millis): UpdateCommand {
+    return {
+      kind: "update",
+      key: this.key,
+      update: { kind: "resolve", id: this.id, bucketEpoch: this.#bucketEpoch },
+      operation: newOperation(),
+      r: undefined,
+      w: undefined,
+      strict: false,
+      deadlineMs: Math.floor(Math.min(timeoutMs, deadlineMsMax)),
+      trace: false,
+    };
+  }
+}

@@ -1,0 +1,177 @@
+/** Consistent writes whose leader, forwarder or coordinator fails at each step. */
+import { describe, expect, test } from "vitest";
+import { keyOf } from "../../../src/core/base/key.ts";
+import { atomicCommand } from "../../../src/core/commands.ts";
+import { sized } from "../../support/test-size.ts";
+import { type BucketScenario, runInBucket } from "./scenario.ts";
+
+const timeoutMs = 15_000;
+const callerCount = sized({ short: 8, long: 64 });
+const steps = sized({ short: [1, 2, 4, 6, 9], long: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 14] });
+const faults = {
+  crash: (s: BucketScenario, node: number) => s.cluster.crash(node),
+  pause: (s: BucketScenario, node: number) => s.cluster.freeze(node),
+};
+const requestKinds = ["forward", "forward-reply", "ballot-requests", "ballot-replies"];
+
+/** Fails the node as the `step`th message of a request is sent. */
+function failAt(s: BucketScenario, step: number, fail: () => void): void {
+  let count = 0;
+  s.cluster.intercept = (_from, _to, { kind }) => {
+    if (requestKinds.includes(kind) && ++count === step) s.cluster.timeline.after(0, fail);
+    return false;
+  };
+}
+
+const range = (count: number) => Array.from({ length: count }, (_, i) => i + 1);
+const resolvedCount = ({ cluster }: BucketScenario) =>
+  cluster.notices.filter(({ notice }) => notice.kind === "write-resolved").length;
+
+describe.each(Object.keys(faults))("after a %s", (fault) => {
+  describe.each(["leader", "forwarder"])("of the %s", (role) => {
+    const start = async (s: BucketScenario, step: number) => {
+      const [leader, , third] = s.ownersOf("a");
+      const buckets = [];
+      for (const _ of range(callerCount)) buckets.push(await s.via(s.cluster.ids, { timeoutMs }));
+      for (const key of ["a", "b"]) await s.settle(buckets[0].set(key, 0));
+      failAt(s, step, () => faults[fault](s, role === "leader" ? leader : third));
+      return buckets;
+    };
+
+    test.each(steps)("at message %i, each increment returns its own total", (step) =>
+      runInBucket("consistent", {}, async (s) => {
+        const buckets = await start(s, step);
+        const calls = buckets.map(async (one) => [
+          await one.increment("a"),
+          await one.increment("a"),
+        ]);
+        const totals = (await s.settle(Promise.all(calls))).flat();
+        expect(totals.sort((a, b) => a - b)).toEqual(range(2 * callerCount));
+        expect((await s.settle(buckets[0].get("a"))).value).toBe(2 * callerCount);
+      }),
+    );
+
+    test.each(steps)("at message %i, each transaction applies once", (step) =>
+      runInBucket("consistent", {}, async (s) => {
+        const buckets = await start(s, 2 * step);
+        const transfer = [
+          { type: "increment", key: "a", by: 1 },
+          { type: "increment", key: "b", by: -1 },
+        ];
+        const results = await s.settle(Promise.all(buckets.map((one) => one.atomic(transfer))));
+        const totals = results.map(([first]) => first.value);
+        expect(totals.sort((a, b) => a - b)).toEqual(range(callerCount));
+        const found = await s.settle(buckets[0].getMany(["a", "b"]));
+        expect(found.map(({ value }) => value)).toEqual([callerCount, -callerCount]);
+      }),
+    );
+  });
+});
+
+test.each([
+  ["applied", "forward-reply"],
+  ["cancelled", "forward"],
+])("a conditional set that was %s returns its version", (outcome, lost) =>
+  runInBucket("consistent", {}, async (s) => {
+    const [leader, , third] = s.ownersOf("k");
+    const bucket = await s.via([third]);
+    const first = await s.settle(bucket.set("k", 1));
+    s.cluster.intercept = (_from, _to, { kind }) => {
+      if (kind !== lost) return false;
+      s.cluster.intercept = () => false;
+      s.cluster.timeline.after(0, () => s.cluster.crash(leader));
+      return true;
+    };
+    const { version } = await s.settle(bucket.set("k", 2, { ifVersion: first.version }));
+    expect(await s.settle(bucket.get("k"))).toMatchObject({ value: 2, version });
+    const notices = s.cluster.notices.map(({ notice }) => notice);
+    expect(notices).toContainEqual({ kind: "write-resolved", outcome });
+  }),
+);
+
+test("below protocol 6, a write whose leader crashes has an unknown outcome", () =>
+  runInBucket("consistent", { protocol: 5 }, async (s) => {
+    const [leader, , third] = s.ownersOf("k");
+    const bucket = await s.via([third]);
+    await s.settle(bucket.set("k", 1));
+    failAt(s, 2, () => s.cluster.crash(leader));
+    await expect(s.settle(bucket.increment("k"))).rejects.toMatchObject({ applied: "maybe" });
+    expect(resolvedCount(s)).toBe(0);
+  }));
+
+describe("a write with an ID", () => {
+  const id = { sender: 7, lane: 0, sequence: 10, timeoutMs: 5_000 };
+  const increment = { kind: "increment", by: 1 };
+  let nonce = 0;
+  const operation = () => ({ at: 1, nonce: ++nonce, retried: false });
+  const key = (name = "k") => keyOf("consistent", Buffer.from(name));
+  const send = (s: BucketScenario, update, writeId?, node = s.cluster.live[0]) => {
+    const command = { kind: "update", key: key(), update, writeId, operation: operation() };
+    return s.settle(s.cluster.request(node, { ...command, deadlineMs: 5_000 }));
+  };
+  const transact = (s: BucketScenario, operations, writeId) => {
+    const command = { ...atomicCommand(operations, operation(), 5_000), writeId };
+    return s.settle(s.cluster.request(s.cluster.live[0], command));
+  };
+  const resolve = (s: BucketScenario, asked = id) => {
+    const { createdIn } = s.cluster.ring.buckets[0].consistency;
+    return send(s, { kind: "resolve", id: asked, bucketEpoch: createdIn });
+  };
+  const read = async (s: BucketScenario, name = "k") =>
+    (await s.settle((await s.via(s.cluster.live)).get(name))).value;
+
+  test("is refused after its cancellation, also after its repeat, a delete and a new leader", () =>
+    runInBucket("consistent", {}, async (s) => {
+      expect(await resolve(s)).toMatchObject({ outcome: "cancelled" });
+      expect(await send(s, increment, id)).toMatchObject({ kind: "failed" });
+      expect(await send(s, increment, { ...id, sequence: 11 })).toMatchObject({ count: 1 });
+      await s.cluster.run(30_000);
+      await send(s, { kind: "delete" });
+      s.cluster.crash(s.ownersOf("k")[0]);
+      await s.cluster.run(1_000);
+      expect(await read(s)).toBeUndefined();
+      expect(await send(s, increment, id)).toMatchObject({ kind: "failed" });
+      expect(await read(s)).toBeUndefined();
+    }));
+
+  test("is refused as a transaction after its cancellation", () =>
+    runInBucket("consistent", {}, async (s) => {
+      const operations = ["k", "z"].map((name) => ({ key: key(name), update: increment }));
+      expect(await resolve(s)).toMatchObject({ outcome: "cancelled" });
+      expect(await transact(s, operations, id)).toMatchObject({ kind: "failed" });
+      expect([await read(s), await read(s, "z")]).toEqual([undefined, undefined]);
+    }));
+
+  test("leaves a transaction's result on a smallest key that it only read", () =>
+    runInBucket("consistent", {}, async (s) => {
+      const operations = [{ key: key() }, { key: key("z"), update: increment }];
+      const { results } = await transact(s, operations, id);
+      expect(await resolve(s)).toMatchObject({ kind: "atomic", results });
+    }));
+
+  test("is reported as applied if its result was too large to keep", () =>
+    runInBucket("consistent", {}, async (s) => {
+      await send(s, { kind: "set", value: Buffer.alloc(5_000) });
+      await transact(s, [{ key: key() }, { key: key("z"), update: increment }], id);
+      expect(await resolve(s)).toMatchObject({ code: "RESULT_TOO_LARGE", applied: "yes" });
+    }));
+
+  test("keeps its result through other writes, a delete and a new leader", () =>
+    runInBucket("consistent", {}, async (s) => {
+      const { version } = await send(s, increment, id);
+      await send(s, increment, { ...id, sender: 8 });
+      await send(s, { kind: "delete" });
+      s.cluster.crash(s.ownersOf("k")[0]);
+      await s.cluster.run(1_000);
+      expect(await resolve(s)).toMatchObject({ kind: "stored", count: 1, version });
+    }));
+
+  test("leaves no receipt in a listing", () =>
+    runInBucket("consistent", {}, async (s) => {
+      await send(s, increment, id);
+      const range = { gte: new Uint8Array(), lt: undefined };
+      const command = { kind: "range", bucket: "consistent", range, limit: 9, deadlineMs: 5_000 };
+      const { entries } = await s.settle(s.cluster.request(1, command));
+      expect(entries.map(({ versions }) => versions.receipts)).toEqual([undefined]);
+    }));
+});
