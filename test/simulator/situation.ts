@@ -77,6 +77,8 @@ export interface Situation extends CallMix {
   readonly changesFollowFaults: boolean;
   /** Whether the callers start their calls at the same instants, so that the calls overlap. */
   readonly isLockstep: boolean;
+  /** Whether writes have a timeout of 15 s, with which consistent ones must outlast a failover. */
+  readonly isPatient: boolean;
   /** The one-way delay between data centres is up to this long. */
   readonly crossDcMsMax: number;
   /** Whether faults may destroy every acknowledged copy of a write. */
@@ -259,6 +261,9 @@ export function chooseSituation(options: RunOptions): Situation {
   const dcs = isUsual ? (shape.dcs ?? 1) : pick("dcs", [1, 2, 2, 3]);
   const firstDc = stream("first dc").below(dataCentres.length);
   const gc = pick<Situation["gc"]>("gc", ["default", isConsistent ? "eager" : "frequent"]);
+  // A cancellation needs a timeout of at most half of `restMs`, and no evicted receipt.
+  const receipts = pick("receipts", ["usual", "usual", "patient", "patient", "patient", "few"]);
+  const isPatient = receipts === "patient" && isNewest && gc === "default" && hasConsistent;
   const hasSteadyPhase = faults.length > 0 && n >= 3 && nodes >= 3 * dcs;
   const quorum = (n >> 1) + 1;
   const durability = pick("durability", ["sync", "sync", "sync", "os"] as const);
@@ -291,10 +296,13 @@ export function chooseSituation(options: RunOptions): Situation {
       selfHealing: pick("healing", [true, false, false]),
       gcTuning: gcTunings[gc],
       changeLogBytes: pick("change log", [4 * 64, 16 * 64, 64 << 10]),
-      quorumTuning: pick(
-        "backlog",
-        lasting === "sync-delay" ? [{}, slowSyncTuning] : [{}, {}, {}, smallBacklog],
-      ),
+      quorumTuning: {
+        ...pick(
+          "backlog",
+          lasting === "sync-delay" ? [{}, slowSyncTuning] : [{}, {}, {}, smallBacklog],
+        ),
+        ...(receipts === "few" && { receiptsMax: 2 }),
+      },
     },
     seconds,
     steadySeconds,
@@ -322,6 +330,7 @@ export function chooseSituation(options: RunOptions): Situation {
       ),
     },
     usesDefaultTimeout: pick("default timeout", [true, false]),
+    isPatient,
     impatientPercent: faults.length === 0 || lasting ? 0 : pick("impatience", [5, 25]),
     idleDays: options.idleDays ?? (gc === "default" && stream("idle").below(100) === 0 ? 1 : 0),
     clients: options.clients ?? pick("clients", [2, 2, 3]),

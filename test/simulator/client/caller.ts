@@ -16,6 +16,7 @@ import {
   type Observation,
 } from "../model/history.ts";
 import type { Model } from "../model/model.ts";
+import { patientTimeoutMs } from "../model/progress-exemptions.ts";
 import type { ClientNetwork } from "./client-network.ts";
 
 export type Target = readonly [ModelBucket, ModelKey];
@@ -158,7 +159,9 @@ export class Caller {
 
   newAttempt(operation: string, access: Attempt["access"]): Attempt {
     const isImpatient = this.chance(this.situation.impatientPercent);
-    const usualMs = this.situation.usesDefaultTimeout ? undefined : deadlineMsDefault;
+    const { isPatient, usesDefaultTimeout } = this.situation;
+    const givenMs = usesDefaultTimeout ? undefined : deadlineMsDefault;
+    const usualMs = isPatient && access !== "read" ? patientTimeoutMs : givenMs;
     const timeoutMs = isImpatient ? 100 + this.random.below(900) : usualMs;
     const { isFixedRate } = this.situation;
     return { operation, access, timeoutMs, isFixedRate, via: this.via, dc: this.#dc };

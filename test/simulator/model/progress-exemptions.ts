@@ -11,6 +11,8 @@ type Entries = Record<string, Exemption<[Circumstances]>>;
 
 /** Calls succeed, and meet the latency bound, from this long after a fault began. */
 export const graceMs = { success: 5_000, completeness: 5_000, latency: 10_000 } as const;
+/** With this timeout, a consistent write succeeds from the start of a fault. */
+export const patientTimeoutMs = 15_000;
 /** Twice the latency bound of an idle cluster. */
 const admittedTimeoutMsMin = 600;
 
@@ -91,6 +93,8 @@ export const faultExemptions = {
     promise: "Availability",
     applies: (at) => {
       const { call, promise } = at;
+      const isPatient = call.timeoutMs >= patientTimeoutMs && call.bucket?.isConsistent === true;
+      if (isPatient && promise === "success" && call.keys !== undefined) return false;
       const faults = at.atOwnNodes(at.faults);
       // The client repeats these calls on another node, and one failover fits into their timeout.
       const isRepeatable =
