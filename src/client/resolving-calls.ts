@@ -16,6 +16,8 @@ export interface ResolvingCallsDeps {
   hasNodeInThread(): boolean;
 }
 
+/** The default timeout restarts, as while a new holder opens the directory. Receipts allow for this many. */
+const defaultTimeoutsMax = 3;
 /** Bounds the repeats of a write that a node keeps failing while the default timeout restarts. */
 const cancellationsMax = 12;
 
@@ -30,10 +32,11 @@ export class ResolvingCalls {
   run(request: CallRequest, cancellationCount = 0): Promise<NodeReply> {
     const { calls, ring, hasNodeInThread } = this.#deps;
     const { command, deadline } = request;
+    const timeoutMs = deadline.timeoutMs * (deadline.isHard ? 1 : defaultTimeoutsMax);
     const write =
       command.kind === "get" || hasNodeInThread()
         ? undefined
-        : this.#sender.begin(command, deadline.timeoutMs, ring());
+        : this.#sender.begin(command, timeoutMs, ring());
     if (write === undefined) return calls.run(request);
     return calls.run(request, write).then(
       (reply) => {
