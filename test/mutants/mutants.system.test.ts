@@ -25,6 +25,7 @@ const sets = [
   "consistent",
   "transactions",
   "snapshots",
+  "receipts",
   "access",
   "client",
 ];
