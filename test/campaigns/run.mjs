@@ -9,6 +9,7 @@ const usingBuild = {
   chat: "./chat/main.mjs",
   "deploy-check": "./deploy.mjs",
   drill: "./drill.mjs",
+  failovers: "./failovers.mjs",
   linearizability: "./linearizability/main.mjs",
   macos: "./macos/main.mjs",
   nemesis: "../nemesis/run.mjs",

@@ -45,8 +45,11 @@ test("the contract holds at all four locations", async () => {
   expect(child.stdout.match(/^ok/gm)).toHaveLength(4);
 });
 
-test.each([true, false])("processes lose and repeat no write (kills: %s)", async (kills) => {
-  const result = await runSharing({ directory: newPath(), processes: 3, seconds: 6, kills });
+test.each([
+  ["close", "idle"],
+  ["exit", "kill"],
+])("no call fails and each write applies once as processes %s and %s", async (...endings) => {
+  const result = await runSharing({ directory: newPath(), processes: 3, seconds: 6, endings });
   expect([result.problems, result.acknowledged > 0]).toEqual([[], true]);
 });
 

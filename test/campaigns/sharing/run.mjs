@@ -6,13 +6,16 @@ import { TestProcess } from "../../support/kvctl-process.mjs";
 
 const script = join(import.meta.dirname, "worker.mjs");
 
+/** The ways in which a process ends. With the first two, a holder closes the directory. */
+export const allEndings = ["close", "idle", "exit", "kill"];
+
 /** Returns the totals, and a line for each broken promise. */
-export async function runSharing({ directory, processes, seconds, kills }) {
+export async function runSharing({ directory, processes, seconds, endings }) {
   const endsAt = Date.now() + 1000 * seconds;
   const runs = [];
   const runInTurn = async (slot) => {
     for (let turn = 0; Date.now() < endsAt; turn++) {
-      const ending = ["close", "exit", "kill"][Math.floor(Math.random() * (kills ? 3 : 2))];
+      const ending = endings[Math.floor(Math.random() * endings.length)];
       runs.push(await runWorker(directory, `${slot}-${turn}`, ending));
     }
   };
@@ -20,7 +23,7 @@ export async function runSharing({ directory, processes, seconds, kills }) {
   const db = await open(directory);
   try {
     const problems = [];
-    for (const run of runs) problems.push(...(await findProblems(db, run, kills)));
+    for (const run of runs) problems.push(...(await findProblems(db, run)));
     const accounts = await db.scan({ prefix: "account/", as: "number" }).toArray();
     const sum = accounts.reduce((total, [, { value }]) => total + value, 0);
     if (sum !== 0) problems.push(`the accounts sum to ${sum}`);
@@ -47,12 +50,11 @@ async function runWorker(directory, name, ending) {
   return { name, ending, code, stderr: worker.stderr, acks, failures };
 }
 
-async function findProblems(db, { name, ending, code, stderr, acks, failures }, kills) {
-  const unknown = failures.filter((line) => line.startsWith("maybe CONNECTION_LOST"));
-  const problems = failures.filter((line) => !kills || !unknown.includes(line));
+async function findProblems(db, { name, ending, code, stderr, acks, failures }) {
+  const problems = [...failures];
   if (stderr !== "" || (ending !== "kill" && code !== 0)) problems.push(`exit ${code}: ${stderr}`);
   const stored = (await db.getNumber(`count/${name}`)) ?? 0;
-  const storedMax = acks + unknown.length + Number(ending === "kill");
+  const storedMax = acks + Number(ending === "kill");
   if (stored < acks || stored > storedMax)
     problems.push(`${stored} writes, for ${acks} acknowledged`);
   return problems.map((problem) => `process ${name}: ${problem}`);

@@ -1,6 +1,6 @@
 /**
  * Increments its own counter and transfers between accounts in a shared directory, until its input
- * ends. Prints one line for each call. Arguments: DIRECTORY NAME close|exit
+ * ends. Prints one line for each call. Arguments: DIRECTORY NAME close|idle|exit
  */
 import { writeSync } from "node:fs";
 import { open } from "../../../dist/src/index.js";
@@ -29,3 +29,4 @@ while (!isStopping) {
   writeSync(1, `${outcome}\n`);
 }
 if (ending === "close") await db.close();
+if (ending === "exit") process.exit();
