@@ -129,18 +129,22 @@ test("the watcher check counts missing, outdated, conflicting and extra keys", (
 });
 
 describe("counter check", () => {
-  const result = { numbers: [1, 2, 4], uncertain: 2, failed: 1, total: 4 };
+  const result = { numbers: [1, 3, 2], uncertain: 0, failed: 1, total: 3 };
 
-  test("reports how many uncertain increments were applied", () => {
+  test("accepts a total that counts exactly the acknowledged increments", () => {
     expect(isExact(result)).toBe(true);
     expect(describeCounter(result)).toBe(
-      "3 increments acknowledged, 2 uncertain (1 of them applied), 1 failed, total 4",
+      "3 increments acknowledged, 0 uncertain, 1 failed, total 3",
     );
   });
 
   test("detects a repeated number, a lost increment and an extra one", () => {
-    for (const wrong of [{ numbers: [1, 2, 2] }, { total: 3 }, { total: 6 }])
+    for (const wrong of [{ numbers: [1, 2, 2] }, { total: 2 }, { total: 4 }])
       expect(isExact({ ...result, ...wrong })).toBe(false);
+  });
+
+  test("fails on an uncertain increment, whether or not it was applied", () => {
+    for (const total of [3, 4]) expect(isExact({ ...result, uncertain: 1, total })).toBe(false);
   });
 });
 

@@ -231,7 +231,7 @@ class ClusterDemo {
       const hasContinued = result.numbers.length > total / 2;
       await this.#reporter.check(isExact(result) && hasContinued, "counter", {
         pass: `kill -9 of a consistent counter's leader: ${describeCounter(result)}, no number twice`,
-        fail: `the consistent counter ${hasContinued ? "is wrong" : "stopped"}: ${describeCounter(result)}`,
+        fail: `the consistent counter ${hasContinued ? "is not exact" : "stopped"}: ${describeCounter(result)}`,
       });
     });
     return leader;

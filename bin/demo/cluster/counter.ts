@@ -48,19 +48,21 @@ export async function runCounter(
   return { numbers, uncertain, failed, total: (await bucket.getNumber(counterKey)) ?? 0 };
 }
 
-/** True if no number repeats, and the total counts every acknowledged increment and no failed one. */
+/** True if no outcome is unknown, and the acknowledged increments returned each of 1 to `total` once. */
 export function isExact({ numbers, uncertain, total }: CounterResult): boolean {
   return (
-    new Set(numbers).size === numbers.length &&
-    numbers.every((number) => number >= 1 && number <= total) &&
-    total <= numbers.length + uncertain
+    uncertain === 0 &&
+    total === numbers.length &&
+    new Set(numbers).size === total &&
+    numbers.every((number) => number >= 1 && number <= total)
   );
 }
 
 export function describeCounter({ numbers, uncertain, failed, total }: CounterResult): string {
-  const parts = [`${plural(numbers.length, "increment")} acknowledged`];
-  if (uncertain > 0)
-    parts.push(`${count(uncertain)} uncertain (${count(total - numbers.length)} of them applied)`);
+  const parts = [
+    `${plural(numbers.length, "increment")} acknowledged`,
+    `${count(uncertain)} uncertain`,
+  ];
   if (failed > 0) parts.push(`${count(failed)} failed`);
   return `${parts.join(", ")}, total ${count(total)}`;
 }
