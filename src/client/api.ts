@@ -710,8 +710,9 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * the same total while nodes disagree about which owners are live.
    *
    * Rejects with INVALID_ARGUMENT if the bucket uses `lww`, `resolve` is set, or the value is not a
-   * counter, which `isWrongTypeError` recognises. An increment that may have arrived is not repeated,
-   * and fails with `applied: "maybe"`.
+   * counter, which `isWrongTypeError` recognises. In a consistent bucket, an increment applies once,
+   * also if a node fails. In an ordinary bucket, one that may have arrived is not repeated, and fails
+   * with `applied: "maybe"`.
    */
   increment(key: BytesInput, by?: number, options?: IncrementOptions): Promise<number>;
   /**
@@ -751,8 +752,11 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    *
    * Rejects with PRECONDITION_FAILED for a false condition, and with WRONG_TYPE for an increment of a
    * value that is not a number. The error's `index` names the operation. Rejects with CONFLICT if other
-   * transactions hold the keys until the timeout. After `applied: "maybe"`, all of it takes effect or
-   * none; the client does not repeat it.
+   * transactions hold the keys until the timeout.
+   *
+   * It applies once, also if a node fails. Rejects with RESULT_TOO_LARGE and `applied: "yes"` if a reply
+   * of over 4 KiB was lost. After `applied: "maybe"`, as when no majority answers before the timeout,
+   * all of it takes effect or none.
    */
   atomic<const O extends readonly (AtomicOperation<V> | EncodedAtomicOperation)[]>(
     operations: O,

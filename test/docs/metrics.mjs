@@ -74,7 +74,8 @@ export async function metricsPage(everwrite) {
         ["`protocol`", "`native` (the Node client and kvctl), `http`, or `redis` with `--redis`"],
         [
           "`op`",
-          "`get`, `put`, `delete`, `increment`, `patch`, `expire`, `scan` (one page) or `admin`",
+          "`get`, `put`, `delete`, `increment`, `patch`, `expire`, `atomic`, " +
+            "`resolve` (a query for the outcome of a consistent write), `scan` (one page) or `admin`",
         ],
         [
           "`code`",
