@@ -1,10 +1,9 @@
-import { db, retry } from "./db.ts";
+import { db } from "./db.ts";
 
 await db.client.createBucket("rate-limits", { consistent: true });
 export const counters = db.client.bucket<number>("rate-limits");
 
 /** Allows `limit` calls for `key` in each window. */
 export async function isAllowed(key: string, limit: number, windowMs: number): Promise<boolean> {
-  // A repeated increment can count twice, but never admits an extra request.
-  return (await retry(() => counters.increment(key, 1, { initialTtlMs: windowMs }))) <= limit;
+  return (await counters.increment(key, 1, { initialTtlMs: windowMs })) <= limit;
 }

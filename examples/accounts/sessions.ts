@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { db, retry } from "./db.ts";
+import { db } from "./db.ts";
 
 const ttlMs = 30 * 60_000;
 
@@ -7,21 +7,18 @@ await db.client.createBucket("sessions", { consistent: true });
 export const sessions = db.client.bucket<{ name: string }>("sessions");
 
 /** Returns the session's token. Check the password first. */
-export function logIn(name: string): Promise<string> {
-  return retry(async () => {
-    // Each attempt has its own token, so that a delayed write cannot undo a logout.
-    const token = randomUUID();
-    await sessions.set(token, { name }, { ttlMs });
-    return token;
-  });
+export async function logIn(name: string): Promise<string> {
+  const token = randomUUID();
+  await sessions.set(token, { name }, { ttlMs });
+  return token;
 }
 
 /** Renews the session and returns its user's name, or undefined if the session has ended. */
 export async function authenticate(token: string): Promise<string | undefined> {
-  if (!(await retry(() => sessions.expire(token, ttlMs)))) return undefined;
+  if (!(await sessions.expire(token, ttlMs))) return undefined;
   return (await sessions.get(token)).value?.name;
 }
 
 export async function logOut(token: string): Promise<void> {
-  await retry(() => sessions.delete(token));
+  await sessions.delete(token);
 }

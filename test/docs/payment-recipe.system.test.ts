@@ -1,4 +1,4 @@
-/** Runs the payment recipe of the manual in the simulator, through commits whose outcome is unknown. */
+/** Runs the payment recipe of the manual in the simulator, through a lost commit or a lost reply. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import {
 } from "../simulator/consistent/transaction-scenario.ts";
 
 type Bank = Pick<Bucket<number>, "atomic">;
-let pay: (bank: Bank, id: string, from: string, to: string, amount: number) => Promise<boolean>;
+let pay: (bank: Bank, from: string, to: string, amount: number) => Promise<boolean>;
 
 beforeAll(async () => {
   const page = readFileSync(new URL("../../docs/transactions.md", import.meta.url), "utf8");
@@ -41,7 +41,7 @@ test.each([
       const bank: Bank = {
         atomic: ((operations) => {
           const call = bucket.atomic(operations);
-          if (operations.some(({ type }) => type === "set"))
+          if (operations.some(({ type }) => type === "increment"))
             call.then(
               () => outcomes.push("yes"),
               ({ applied }) => outcomes.push(applied),
@@ -56,15 +56,14 @@ test.each([
             message.result.kind === "step" &&
             message.result.outcome === "committed"
         : steps("commit");
-      const paid = pay(bank, "1", from, to, amount);
+      const paid = pay(bank, from, to, amount);
       await cluster.run(300);
       cluster.crash(coordinator, 1);
       cluster.intercept = () => false;
       await cluster.restart(coordinator);
       expect(await cluster.settle(paid)).toBe(true);
-      expect(await cluster.settle(pay(bank, "1", from, to, amount))).toBe(true);
-      expect(await cluster.settle(pay(bank, "2", from, to, 61))).toBe(false);
-      expect(outcomes).toEqual(isApplied ? ["maybe"] : ["maybe", "yes"]);
+      expect(await cluster.settle(pay(bank, from, to, 61))).toBe(false);
+      expect(outcomes).toEqual(["yes"]);
       const balances = await cluster.settle(bucket.getMany([from, to]));
       expect(balances.map(({ value }) => value)).toEqual([100 - amount, amount]);
     }),

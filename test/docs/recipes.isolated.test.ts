@@ -1,6 +1,6 @@
 /** Runs the recipes of Getting started as two application servers, each with its own client. */
-import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
-import { ClusterError, isClusterError } from "../../src/errors.ts";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { isClusterError } from "../../src/errors.ts";
 import { locationOf } from "../../src/open/location.ts";
 import { open } from "../../src/open/open.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
@@ -37,8 +37,6 @@ beforeAll(async () => {
   b = await loadServer(nodes[1]!.address);
   expect(a.db).not.toBe(b.db);
 });
-
-afterEach(() => vi.restoreAllMocks());
 
 afterAll(async () => {
   await Promise.all([a.db.close(), b.db.close()]);
@@ -94,56 +92,4 @@ test("two servers together admit the limit in each window", async () => {
   await a.counters.expire("ada", 1);
   await expect.poll(() => b.counters.has("ada")).toBe(false);
   expect(await countAllowed()).toBe(10);
-});
-
-describe('after applied: "maybe"', () => {
-  type Calls = Record<string, (...args: unknown[]) => Promise<unknown>>;
-
-  /** Fails the next call of `method`. `schedule` decides whether and when that call takes effect. */
-  function failOnce(
-    bucket: object,
-    method: string,
-    schedule: (apply: () => Promise<unknown>) => unknown,
-  ) {
-    const calls = bucket as Calls;
-    const original = calls[method]!.bind(bucket);
-    vi.spyOn(calls, method).mockImplementationOnce(async (...args) => {
-      await schedule(() => original(...args));
-      throw new ClusterError("WRITE_TIMEOUT", "no reply", { applied: "maybe" });
-    });
-  }
-
-  test("a sign-up recognizes its own write", async () => {
-    failOnce(a.users, "set", (apply) => apply());
-    expect(await a.signUp("barbara", "hash")).toBe(true);
-  });
-
-  test("a sign-up does not claim another server's write", async () => {
-    failOnce(a.users, "set", () => b.signUp("donald", "hash"));
-    expect(await a.signUp("donald", "hash")).toBe(false);
-  });
-
-  test("a repeated change applies once", async () => {
-    await a.signUp("leslie", "hash");
-    failOnce(a.users, "modify", (apply) => apply());
-    await a.subscribe("leslie", "clocks");
-    expect((await b.users.get("leslie")).value?.topics).toEqual(["clocks"]);
-  });
-
-  test("a lost logout is repeated, and a delayed login does not undo it", async () => {
-    const delayed: (() => Promise<unknown>)[] = [];
-    failOnce(a.sessions, "set", (apply) => delayed.push(apply));
-    const token = await a.logIn("ada");
-    failOnce(b.sessions, "delete", () => undefined);
-    await b.logOut(token);
-    await delayed[0]!();
-    expect(await a.authenticate(token)).toBeUndefined();
-  });
-
-  test("a request that counts twice admits no extra one", async () => {
-    failOnce(a.counters, "increment", (apply) => apply());
-    const answers = await compete(10, (server) => server.isAllowed("alan", 5, 3_600_000));
-    expect(await b.counters.getNumber("alan")).toBe(11);
-    expect(answers.filter(Boolean).length).toBeLessThanOrEqual(5);
-  });
 });
