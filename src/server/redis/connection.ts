@@ -336,7 +336,7 @@ export class RedisConnection {
       this.#runningCount -= 1;
       if (isWrite) this.#runningWriteCount -= 1;
       if (task.isPublish) this.#runningPublishCount -= 1;
-      if (isWrite && (!isEncodedError(text) || text.includes(" applied=maybe ")))
+      if (isWrite && (!isEncodedError(text) || / applied=(maybe|yes) /.test(text)))
         this.#lastWriteAt = Math.max(this.#lastWriteAt, position);
       this.#heldBytes += text.length - commandBytes;
       this.#recentReplyBytes = Math.max(text.length, 0.8 * this.#recentReplyBytes);

@@ -72,6 +72,7 @@ test("a failure is not CLUSTERDOWN if resending its pipeline or transaction woul
     const name = "bytes" in key && toBinary(key.bytes);
     if (name === "failing") refuse();
     else if (name === "slow") fail = refuse;
+    else if (name === "large") answer(failed("RESULT_TOO_LARGE", "lost", { applied: "yes" }));
     else
       runRedis.call(this, key, update, limits, (result) => {
         answer(result);
@@ -88,6 +89,11 @@ test("a failure is not CLUSTERDOWN if resending its pipeline or transaction woul
   // The failure comes first, while the write is running or waits for `PING`.
   client.write("INCR failing\r\nINCR n\r\n");
   expect([await client.read(), await client.read()]).toEqual([notResent, 3]);
+  client.write("INCR failing\r\nLPOP large\r\n");
+  expect([await client.read(), await client.read()]).toEqual([
+    notResent,
+    error(/^IOERR RESULT_TOO_LARGE applied=yes /),
+  ]);
   client.write("GET failing\r\nPING\r\nINCR n\r\n");
   expect([await client.read(), await client.read(), await client.read()]).toEqual([
     notResent,
