@@ -65,7 +65,7 @@ export class ResolvingCalls {
     this.#sender.end(write);
     if (outcome === "unknown") throw signal?.aborted ? abortedError(signal, "maybe") : error;
     if (outcome === "cancelled") {
-      if (cancellationCount < cancellationsMax) return this.run(request, cancellationCount + 1);
+      if (cancellationCount + 1 < cancellationsMax) return this.run(request, cancellationCount + 1);
       const message = `the write was cancelled ${cancellationsMax} times; check the nodes' health`;
       throw new ClusterError("QUORUM_UNAVAILABLE", message, { cause: error });
     }

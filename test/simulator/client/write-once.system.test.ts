@@ -2,7 +2,12 @@
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { atomicCommand } from "../../../src/core/commands.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { callerOf } from "../../../src/server/auth/authorization.ts";
+import { Operations } from "../../../src/server/requests/operations.ts";
 import { sized } from "../../support/test-size.ts";
+import { grant } from "./client-network.ts";
+import { openRedis } from "./listener-operations.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 const timeoutMs = 15_000;
@@ -89,6 +94,41 @@ test.each([
   }),
 );
 
+describe.each(Object.keys(faults))("a node resolves its callers' writes after a %s", (fault) => {
+  const key = keyOf("redis0", Buffer.from("n"));
+  const listeners = {
+    HTTP: async (requests) => {
+      const operations = new Operations(requests, callerOf(grant.principal, "client"));
+      const increment = { key, by: 1, hasCallerClosed: () => false };
+      return (await operations.increment(increment, {})).result.count;
+    },
+    Redis: async (requests, scriptCache) =>
+      Number((await openRedis(requests, scriptCache).run(["INCR", "n"])).slice(1)),
+  };
+
+  describe.each(Object.keys(listeners))("over %s", (name) =>
+    test.each(steps)("at message %i", (step) =>
+      runInBucket("consistent", {}, async (s) => {
+        const { cluster, network } = s;
+        await cluster.admin(1, "bucket-create", { name: key.bucket, consistent: true });
+        await cluster.run(2_000);
+        const ring = new Ring(cluster.ring, 0);
+        const [leader, , third] = ring.owners(ring.partitionOf(key));
+        const { scriptCache } = cluster.hostOf(third).incarnation;
+        const call = () =>
+          network.onNode(third, () =>
+            listeners[name](network.requestServiceOf(third), scriptCache),
+          );
+        expect(await s.settle(call())).toBe(1);
+        failAt(s, step, () => faults[fault](s, leader));
+        const totals = await s.settle(Promise.all(range(callerCount).map(call)));
+        expect(totals.sort((a, b) => a - b)).toEqual(range(callerCount + 1).slice(1));
+        expect(await s.settle(call())).toBe(callerCount + 2);
+      }),
+    ),
+  );
+});
+
 test("below protocol 6, a write whose leader crashes has an unknown outcome", () =>
   runInBucket("consistent", { protocol: 5 }, async (s) => {
     const [leader, , third] = s.ownersOf("k");
@@ -132,6 +172,19 @@ describe("a write with an ID", () => {
       expect(await read(s)).toBeUndefined();
       expect(await send(s, increment, id)).toMatchObject({ kind: "failed" });
       expect(await read(s)).toBeUndefined();
+    }));
+
+  test("keeps its result and its cancellation when the key moves to other nodes", () =>
+    runInBucket("consistent", { n: 1, r: 1, w: 1 }, async (s) => {
+      const [applied, [owner]] = [{ ...id, sender: 8 }, s.ownersOf("k")];
+      const other = s.cluster.ids.find((node) => node !== owner);
+      const { version } = await send(s, increment, applied);
+      expect(await resolve(s)).toMatchObject({ outcome: "cancelled" });
+      await s.cluster.admin(other, "leave", { node: owner });
+      expect(await s.cluster.pollUntil(() => !s.cluster.live.includes(owner), 30_000)).toBe(true);
+      expect(await resolve(s, applied)).toMatchObject({ count: 1, version });
+      expect(await send(s, increment, id)).toMatchObject({ kind: "failed" });
+      expect(await read(s)).toBe(1);
     }));
 
   test("is refused as a transaction after its cancellation", () =>
