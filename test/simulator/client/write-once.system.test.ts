@@ -181,7 +181,9 @@ describe("a write with an ID", () => {
       const { version } = await send(s, increment, applied);
       expect(await resolve(s)).toMatchObject({ outcome: "cancelled" });
       await s.cluster.admin(other, "leave", { node: owner });
-      expect(await s.cluster.pollUntil(() => !s.cluster.live.includes(owner), 30_000)).toBe(true);
+      const hasMoved = () => s.cluster.haveNewestRing && s.ownersOf("k")[0] !== owner;
+      expect(await s.cluster.pollUntil(hasMoved, 30_000)).toBe(true);
+      s.cluster.crash(owner);
       expect(await resolve(s, applied)).toMatchObject({ count: 1, version });
       expect(await send(s, increment, id)).toMatchObject({ kind: "failed" });
       expect(await read(s)).toBe(1);
