@@ -35,7 +35,8 @@ const outageCodes: ReadonlySet<string> = new Set([
 const sequenceOrigin = Date.UTC(2020, 0);
 
 export class WriteSender {
-  readonly #id = Math.floor(Math.random() * 2 ** 53);
+  /** Chosen at the first write, so that other programs do not load the random generator. */
+  #id: number | undefined;
   /** For each key with an unfinished write, whether each lane is in use. */
   readonly #lanes = new KeyTable<boolean[]>();
   #sequence = 0;
@@ -54,6 +55,7 @@ export class WriteSender {
     // of other senders are usually above it. Safety does not depend on that.
     const wallTime = dateNow();
     this.#sequence = Math.max(this.#sequence + 1, Math.floor(wallTime - sequenceOrigin));
+    this.#id ??= randomSender();
     const id = {
       sender: this.#id,
       lane,
@@ -70,6 +72,12 @@ export class WriteSender {
     while (lanes.at(-1) === false) lanes.pop();
     if (lanes.length === 0) this.#lanes.delete(key);
   }
+}
+
+/** Two senders with one ID would take each other's receipts. A program can seed or replace `Math.random`. */
+function randomSender(): number {
+  const bytes = crypto.getRandomValues(new Uint8Array(7));
+  return bytes.reduce((id, byte, i) => (i === 0 ? byte & 0x1f : 256 * id + byte), 0);
 }
 
 /** One write ID. It may be sent again only after a refusal that is certainly not applied. */

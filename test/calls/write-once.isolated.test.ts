@@ -32,6 +32,13 @@ test("a write takes the lowest lane that is free for its key, and a higher seque
   expect(writes.map(({ id }) => id.sequence - first.id.sequence)).toEqual([0, 1, 2, 3, 4]);
 });
 
+test("senders differ although a program has replaced Math.random", () => {
+  const random = vi.spyOn(Math, "random").mockReturnValue(0.5);
+  const senders = [send().id.sender, send().id.sender];
+  random.mockRestore();
+  expect(new Set(senders.filter(Number.isSafeInteger)).size).toBe(2);
+});
+
 test("no write has an ID in an ordinary bucket, or below protocol 6", () => {
   const sender = new WriteSender();
   expect(sender.begin(writeOf("k", "ordinary"), 5_000, ring)).toBeUndefined();

@@ -33,7 +33,8 @@ export async function restoreCluster(
     return undefined;
   const cluster = new SimCluster(situation.cluster, { ring, now: old.timeline.now + 60_000 });
   cluster.timeline.eventsMax = old.timeline.eventsMax;
-  const network = new ClientNetwork(cluster, situation.cluster.seed);
+  // With the same seed, its clients would have the sender IDs of the restored receipts.
+  const network = new ClientNetwork(cluster, situation.cluster.seed + 2 ** 30);
   const model = new Model(cluster.timeline, lost.conditions);
   model.buckets.push(...checkpoint.buckets.map((bucket) => bucketAt(checkpoint, bucket, lost)));
   model.isFinal = true;
