@@ -310,7 +310,13 @@ export class KeyPipeline {
     new Operations(this.#requests, caller).runRedis(
       isAtomic ? { keys, revisions: names.map((name) => watched?.get(name)) } : keys[0]!,
       update,
-      { timeoutMs, startWithinMs, hasCallerClosed: closedAt !== undefined, hasGivenUp },
+      {
+        timeoutMs,
+        outcomeTimeoutMs: deadlineAt - now,
+        startWithinMs,
+        hasCallerClosed: closedAt !== undefined,
+        hasGivenUp,
+      },
       (result) => {
         const batch = { queue, sent, update, isShared, startBy: now + startWithinMs };
         if (result.kind === "failed") this.#onFailed(batch, result);

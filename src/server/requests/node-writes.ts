@@ -37,14 +37,14 @@ export class NodeWrites {
   }
 
   /** Gives the command an ID if it needs one. The command must be this node's own copy. */
-  begin(command: Command): SentWrite | undefined {
+  begin(command: Command, timeoutMs = command.deadlineMs): SentWrite | undefined {
     if (!isWrite(command) || command.writeId !== undefined) return undefined;
     // An earlier attempt has another ID. A write without a deadline could outlast its cancellation.
     if (command.operation.retried || (command.sent?.caller ?? "unknown") === "unknown")
       return undefined;
     const { node } = this.#deps;
     if (isSoleMember(node.ring(), node.id)) return undefined;
-    const write = this.#sender.begin(command, command.deadlineMs, node.ring());
+    const write = this.#sender.begin(command, timeoutMs, node.ring());
     if (write !== undefined) (command as Mutable<WriteCommand>).writeId = write.id;
     return write;
   }
@@ -54,7 +54,7 @@ export class NodeWrites {
     write.recordSend(now);
     submit(command, (result) => {
       if (result.kind === "failed" && result.applied === "maybe" && !this.#deps.isClosed)
-        void this.#resolve(write, result, now + command.deadlineMs, submit, answer);
+        void this.#resolve(write, result, now + write.id.timeoutMs, submit, answer);
       else {
         this.#sender.end(write);
         answer(result);

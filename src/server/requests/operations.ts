@@ -373,6 +373,8 @@ export class Operations {
     update: RedisUpdate,
     options: {
       timeoutMs: number;
+      /** At least `timeoutMs`. */
+      outcomeTimeoutMs: number;
       startWithinMs: number;
       hasCallerClosed: boolean;
       /** A transaction that writes is refused if this returns true at its last lock. */
@@ -391,7 +393,7 @@ export class Operations {
       "revisions" in target
         ? { ...redisAtomicCommand(target, update, deadlineMs, sent), hasCallerClosed: hasGivenUp }
         : updateCommand(target, update, {}, deadlineMs, sent);
-    this.#run(command, undefined, answer);
+    this.#run(command, undefined, answer, options.outcomeTimeoutMs);
   }
 
   /** Resolves the siblings of a listed key as `get` would. */
@@ -529,13 +531,19 @@ export class Operations {
     );
   }
 
-  #run(command: Command, context: Uint8Array | undefined, answer: ClientRequest["answer"]): void {
+  #run(
+    command: Command,
+    context: Uint8Array | undefined,
+    answer: ClientRequest["answer"],
+    outcomeTimeoutMs?: number,
+  ): void {
     this.#requests.run({
       caller: this.#caller,
       command,
       context,
       receivedAt: performance.now(),
       writeAges: undefined,
+      outcomeTimeoutMs,
       concealsNextKey: true,
       protocol: protocolVersionMax,
       answer,

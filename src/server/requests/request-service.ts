@@ -97,6 +97,8 @@ export interface ClientRequest {
   readonly receivedAt: Millis;
   /** Estimates when the client sent a write. Undefined if this node built the command and its `sent`. */
   readonly writeAges: WriteAgeEstimator | undefined;
+  /** How long the caller waits for an uncertain write's outcome. Default: the command's deadline. */
+  readonly outcomeTimeoutMs?: Millis | undefined;
   /** True if the caller does not see the `next` key of a scan, which may be outside its scope. */
   readonly concealsNextKey: boolean;
   /** The client's protocol version, which decides the layout of its contexts and its error codes. */
@@ -229,7 +231,7 @@ export class RequestService {
 
   #submitRequest(command: Command, request: ClientRequest): void {
     const { by, id } = request.caller;
-    const write = this.#node && this.#writes.begin(command);
+    const write = this.#node && this.#writes.begin(command, request.outcomeTimeoutMs);
     if (write === undefined) this.submit(command, by, request);
     else
       this.#writes.run(

@@ -2,12 +2,15 @@
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { atomicCommand } from "../../../src/core/commands.ts";
+import { lockRecord } from "../../../src/core/protocol/transaction.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
+import { lockSiblingOf } from "../../../src/core/versions/locks.ts";
 import { callerOf } from "../../../src/server/auth/authorization.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
 import { sized } from "../../support/test-size.ts";
 import { grant } from "./client-network.ts";
 import { openRedis } from "./listener-operations.ts";
+import { openPipeline } from "./redis-pipeline.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 const timeoutMs = 15_000;
@@ -128,6 +131,34 @@ describe.each(Object.keys(faults))("a node resolves its callers' writes after a 
     ),
   );
 });
+
+test("pipelined Redis transactions wait for their outcome until their own timeout", () =>
+  runInBucket("consistent", {}, async (s) => {
+    const { cluster, network } = s;
+    await cluster.admin(1, "bucket-create", { name: "redis0", consistent: true });
+    await cluster.run(2_000);
+    const run = openPipeline(network.requestServiceOf(1), cluster.hostOf(1).incarnation.scriptCache);
+    const script = "redis.call('incr',KEYS[2]) return redis.call('incr',KEYS[1])";
+    const call = () => run(["EVAL", script, "2", "a", "b"]);
+    await s.settle(call());
+    // The commit is stored, but no majority confirms anything for over half of the timeout.
+    let heldUntil: number | undefined;
+    cluster.intercept = (_from, _to, message, send) => {
+      const { now } = cluster.timeline;
+      const isCommit = ({ versions }) => {
+        const lock = versions && lockSiblingOf(versions);
+        return lock && lockRecord.decode(lock.value).writes !== undefined;
+      };
+      if (message.kind === "ballot-requests" && message.requests.some(isCommit))
+        heldUntil ??= now + 3_000;
+      if (message.kind !== "ballot-replies" || now >= (heldUntil ?? 0)) return false;
+      cluster.timeline.after(heldUntil - now, send);
+      return true;
+    };
+    const replies = await s.settle(Promise.all(range(4).map(call)));
+    expect(replies).toEqual([2, 3, 4, 5].map((total) => `:${total}\r\n`));
+    expect(resolvedCount(s)).toBeGreaterThan(0);
+  }));
 
 test("below protocol 6, a write whose leader crashes has an unknown outcome", () =>
   runInBucket("consistent", { protocol: 5 }, async (s) => {
