@@ -5,6 +5,7 @@
 import { newOperation } from "../calls/operation-ids.ts";
 import { toMapKey } from "../core/base/key.ts";
 import {
+  batchReceiptBytesMax,
   groupOperationsMax,
   groupTransactionsMax,
   transactionLimits,
@@ -18,6 +19,7 @@ import {
   valueBytesIn,
 } from "../core/updates/atomic.ts";
 import { type PartFailure, splitIntoParts } from "../core/updates/atomic-batch.ts";
+import { conditionOf } from "../core/updates/update.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
 import type { CallScope } from "./call.ts";
 import type { ClientDeps } from "./client-deps.ts";
@@ -89,13 +91,18 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     const { timeoutMs, isHard } = first.deadline;
     let [partCount, operationCount] = [1, this.operations.length];
     let valueBytes = valueBytesIn(this.operations);
+    // Only the receipt of a batch tells which of its parts were applied, so it must hold all results.
+    const isResolvable = this.#deps.directReader?.() === undefined;
+    let resultBytes = resultBytesEstimateOf(this.operations);
     const add = (call: QueuedCall): boolean => {
       const { task, deadline } = call;
       if (!(task instanceof TransactionTask) || task.batchTag !== this.batchTag) return false;
       if (deadline.timeoutMs !== timeoutMs || deadline.isHard !== isHard) return false;
       const newNames = namesOf(call).filter((name) => !names.has(name));
       const bytes = valueBytesIn(task.operations);
+      const addedResultBytes = isResolvable ? resultBytesEstimateOf(task.operations) : 0;
       const fits =
+        resultBytes + addedResultBytes <= batchReceiptBytesMax &&
         partCount < groupTransactionsMax &&
         operationCount + task.operations.length <= groupOperationsMax &&
         names.size + newNames.length <= keysMax &&
@@ -104,6 +111,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
       partCount += 1;
       operationCount += task.operations.length;
       valueBytes += bytes;
+      resultBytes += addedResultBytes;
       for (const name of newNames) names.add(name);
       return true;
     };
@@ -185,6 +193,13 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
       this.#deps.queue.progressOf(lane).lateCommitAt = now;
     return result;
   }
+}
+
+/** Allows for a version and a total for each operation, a failure's message, and small values. */
+function resultBytesEstimateOf(operations: readonly KeyOperation[]): number {
+  const mayReturnText = ({ update }: KeyOperation): boolean =>
+    update === undefined || conditionOf(update) !== undefined;
+  return 1 + 42 * operations.length + 100 * operations.filter(mayReturnText).length;
 }
 
 function isLockTimeout(error: unknown): boolean {

@@ -132,6 +132,25 @@ describe.each(Object.keys(faults))("a node resolves its callers' writes after a 
   );
 });
 
+test("a burst of transactions succeeds although the reply to its largest batch is lost", () =>
+  runInBucket("consistent", {}, async (s) => {
+    const bucket = await s.via(s.cluster.ids);
+    const transfer = ["a", "b"].map((key) => ({ type: "increment", key, by: 1 }));
+    let hasCrashed = false;
+    s.cluster.intercept = (from, _to, message) => {
+      const writes = message.kind === "ballot-requests" ? message.requests : [];
+      const hasLargeLock = writes.some(({ versions }) => versions?.siblings.at(-1)?.value.length > 8_000);
+      if (!hasCrashed && hasLargeLock) {
+        hasCrashed = true;
+        s.cluster.timeline.after(1, () => s.cluster.crash(from));
+      }
+      return false;
+    };
+    const results = await s.settle(Promise.all(range(1_000).map(() => bucket.atomic(transfer))));
+    expect(results.map(([first]) => first.value)).toEqual(range(1_000));
+    expect(hasCrashed).toBe(true);
+  }));
+
 test("pipelined Redis transactions wait for their outcome until their own timeout", () =>
   runInBucket("consistent", {}, async (s) => {
     const { cluster, network } = s;
