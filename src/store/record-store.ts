@@ -237,7 +237,9 @@ export class RecordStore {
   #encode(versions: Versions): Uint8Array {
     const { actors } = this.#deps;
     // Under last-write-wins, the time of a delete decides whether it supersedes an unseen value.
-    const keepTimes = this.#deps.keepTimes || versions.siblings.length === 0;
+    // A sole member's immediate GC removes receipts by the time of their stamp.
+    const keepTimes =
+      this.#deps.keepTimes || versions.siblings.length === 0 || versions.receipts !== undefined;
     const record = encodeRecord(versions, actors, { keepTimes });
     if (record.length <= valueBytesMax) return record;
     throw new ClusterError(
