@@ -139,7 +139,9 @@ test("a burst of transactions succeeds although the reply to its largest batch i
     let hasCrashed = false;
     s.cluster.intercept = (from, _to, message) => {
       const writes = message.kind === "ballot-requests" ? message.requests : [];
-      const hasLargeLock = writes.some(({ versions }) => versions?.siblings.at(-1)?.value.length > 8_000);
+      const hasLargeLock = writes.some(
+        ({ versions }) => versions?.siblings.at(-1)?.value.length > 8_000,
+      );
       if (!hasCrashed && hasLargeLock) {
         hasCrashed = true;
         s.cluster.timeline.after(1, () => s.cluster.crash(from));
@@ -156,7 +158,10 @@ test("pipelined Redis transactions wait for their outcome until their own timeou
     const { cluster, network } = s;
     await cluster.admin(1, "bucket-create", { name: "redis0", consistent: true });
     await cluster.run(2_000);
-    const run = openPipeline(network.requestServiceOf(1), cluster.hostOf(1).incarnation.scriptCache);
+    const run = openPipeline(
+      network.requestServiceOf(1),
+      cluster.hostOf(1).incarnation.scriptCache,
+    );
     const script = "redis.call('incr',KEYS[2]) return redis.call('incr',KEYS[1])";
     const call = () => run(["EVAL", script, "2", "a", "b"]);
     await s.settle(call());
