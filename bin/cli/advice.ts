@@ -65,6 +65,7 @@ export const advice: Readonly<Record<string, string>> = {
     'start the nodes that "kvctl status" shows as down; if most are permanently lost, ' +
     'see "kvctl ring force"',
   READ_TIMEOUT: 'retry, or start the nodes that "kvctl status" shows as down',
+  IDEMPOTENCY_KEY_REUSED: "nothing was written; send a new key with each new request",
   RESULT_TOO_LARGE: "the write was applied; do not repeat it, but read its keys",
   RESOURCE_EXHAUSTED: "raise the limit named in the error message, then restart the node",
   SEED_UNREACHABLE: "start one of the seed nodes, or check the addresses in --join",

@@ -11,6 +11,7 @@ import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
 import type { PartFailure } from "./updates/atomic-batch.ts";
 import type { NumberVerdict } from "./updates/counter.ts";
 import type { CounterSibling, CountsRead } from "./updates/counter-base.ts";
+import type { Idempotency } from "./updates/idempotency.ts";
 import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
 import { isStepOrRead, type StepResult, type TransactionStep } from "./updates/transaction-step.ts";
 import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
@@ -139,6 +140,8 @@ export type Command =
       readonly partSizes?: readonly number[] | undefined;
       /** Runs in place of `operations`, which are then one get for each key. Sent only between nodes. */
       readonly redis?: RedisAtomic | undefined;
+      /** Makes the result report an operation's error in `failures`. Sent only between nodes. */
+      readonly idempotency?: Idempotency | undefined;
       /** Whether the caller has closed its connection since it sent the command. Not sent. */
       readonly hasCallerClosed?: (() => boolean) | undefined;
       readonly operation: Operation;
@@ -314,8 +317,10 @@ export type Result =
   | {
       readonly kind: "atomic";
       readonly results: readonly OperationResult[];
-      /** For a batch, one entry for each part. */
+      /** For a batch, one entry for each part. With `idempotency`, the error of an operation. */
       readonly failures?: readonly (PartFailure | undefined)[] | undefined;
+      /** The result is the stored response of an earlier request. Sent only between nodes. */
+      readonly isReplayed?: true | undefined;
       /** For the `redis` part of the command. */
       readonly replies?: readonly TransactionReplies[] | undefined;
     }
@@ -386,7 +391,10 @@ export const commandTraits = {
     access: "write",
     hedge: "if-silent",
     ops: ["atomic"],
-    protocol: ({ redis, partSizes }) => (partSizes ? 6 : redis?.update.allowsLargeMessages ? 5 : 4),
+    protocol: ({ redis, partSizes, idempotency }) => {
+      if (partSizes || idempotency) return 6;
+      return redis?.update.allowsLargeMessages ? 5 : 4;
+    },
   },
   scan: {
     access: "read",

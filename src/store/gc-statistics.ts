@@ -8,6 +8,7 @@ import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { collectableTimesOf, hasCausalMetadata } from "../core/versions/gc-watermark.ts";
 import { lockSiblingOf, withoutLock } from "../core/versions/locks.ts";
+import { responseExpiryOf } from "../core/versions/response-expiry.ts";
 import { prunerDefaults } from "../core/versions/vector-pruner.ts";
 import { type Dot, isDeleted, type Versions } from "../core/versions/versions.ts";
 import { BucketCounts, type SavedBucketCounts } from "./bucket-counts.ts";
@@ -202,11 +203,11 @@ export function adjustKeyCounts(stats: GcKeyCounts, versions: Versions, delta: n
   if (versions.vector.length > prunerDefaults.entriesMax) stats.longVectorCount += delta;
 }
 
-/** Returns the earliest time at which GC can remove an expired sibling, or 0 for never. */
+/** Returns the earliest time at which GC can remove an expired sibling or response, or 0 for never. */
 function earliestCollectableAt(versions: Versions): Millis {
   if (lockSiblingOf(versions) !== undefined) return 0;
   const collectableAt = collectableTimesOf(versions.siblings);
-  let first = 0;
+  let first = responseExpiryOf(versions);
   for (const sibling of versions.siblings) {
     const end = collectableAt(sibling);
     if (end > 0 && (first === 0 || end < first)) first = end;

@@ -34,6 +34,7 @@ export const clusterCodes = {
   MAJORITY_LIVE: info(4, "no", "ring force was refused because a majority of members is live"),
   CONFLICT: info(4, "no", "the key has unresolved siblings, or other writers kept it busy"),
   PRECONDITION_FAILED: info(4, "no", "the condition of a write is false"),
+  IDEMPOTENCY_KEY_REUSED: info(2, "no", "the Idempotency-Key came with another request"),
   WRONG_TYPE: info(4, "no", "the key's value is not of the type that the operation needs"),
   BUCKET_EXISTS: info(4, "no", "the bucket exists with different settings"),
   BUCKET_UNKNOWN: info(3, "no", "the bucket has not been created, or is not in the backup"),

@@ -201,7 +201,7 @@ class LockableKey {
     }
     const [value, time, reserved] = [this.#value, this.#time, term.nextDot(versionsPerLock)];
     this.lock = { bucketEpoch, primary, reserved, writes: undefined, attempt, time };
-    const { fences } = this.#receipts;
+    const { fences, response } = this.#receipts;
     return resultOf("locked", {
       state: value ? { values: [value.value], expiresAt: value.expiresAt } : absentKey,
       revision: revisionOf(value?.dot ?? this.#stamp),
@@ -210,6 +210,7 @@ class LockableKey {
       lockedAt: time,
       hasWaited,
       fences: fences.length > 0 ? fences : undefined,
+      response,
     });
   }
 
@@ -233,6 +234,7 @@ class LockableKey {
     if (lock === undefined) return resultOf("unlocked");
     this.lock = undefined;
     for (const { id, outcome } of step.receipts ?? []) this.#receipts.add(id, outcome);
+    if (step.response !== undefined) this.#receipts.storeResponse(step.response, this.#time);
     if (step.written !== undefined) {
       const { values, expiresAt } = step.written;
       const [dot, time] = [lock.reserved, this.#time];

@@ -23,6 +23,7 @@ import {
   type Receipt,
   type ReceiptList,
 } from "../protocol/receipts.ts";
+import { type IdempotentResponse, responseLifetimeMs } from "../updates/idempotency.ts";
 import { isSameLane, isUsed, type Resolve, type WriteId } from "../updates/write-id.ts";
 import { type Ballot, stampOf } from "../versions/ballots.ts";
 import type { Versions } from "../versions/versions.ts";
@@ -66,6 +67,17 @@ export class Receipts {
     return this.#list.receipts.filter(({ isFence }) => isFence);
   }
 
+  /** Ignores a response from a dropped bucket of the same name. */
+  get response(): IdempotentResponse | undefined {
+    const { response } = this.#list;
+    return response?.bucketEpoch === this.#options.bucketEpoch ? response : undefined;
+  }
+
+  storeResponse({ fingerprint, outcome }: IdempotentResponse, wallTime: Millis): void {
+    const [expiresAt, { bucketEpoch }] = [wallTime + responseLifetimeMs, this.#options];
+    this.#list.response = { fingerprint, outcome, expiresAt, bucketEpoch };
+  }
+
   refusalOf(id: WriteId): Failed | undefined {
     return isUsed(id, this.#list.receipts) ? usedIdFailure() : undefined;
   }
@@ -107,7 +119,7 @@ export class Receipts {
   /** Returns the field of a record that this term writes. */
   encode(): Uint8Array | undefined {
     const list = this.#list;
-    if (list.receipts.length === 0 && list.evictedForS === 0) return undefined;
+    if (list.receipts.length === 0 && list.evictedForS === 0 && !list.response) return undefined;
     this.#evictExcess();
     return encodeReceipts(list);
   }

@@ -57,7 +57,7 @@ export function toConsistentCommand(command: OwnerCommand | PutCommand): OwnerCo
   return {
     kind: "update",
     key,
-    update: updateOf(command),
+    update: updateOfPut(command),
     operation,
     sent,
     reservationId: command.reservationId,
@@ -79,7 +79,7 @@ function repeatRefusal(): Failed {
   return failed("WRITE_TIMEOUT", `${problem}; read the key to find out`, { applied: "maybe" });
 }
 
-function updateOf({ value, ttlMs, expiresAt, context }: PutCommand): Update {
+export function updateOfPut({ value, ttlMs, expiresAt, context }: PutCommand): Update {
   const condition = context && conditionOfContext(context);
   return value === undefined
     ? { kind: "delete", condition }

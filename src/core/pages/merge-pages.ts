@@ -109,7 +109,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
 function withoutCommitReceipts(versions: Versions): Versions {
   const sibling = lockSiblingOf(versions)!;
   const lock = lockRecord.decode(sibling.value);
-  if (!lock?.writes?.some(({ receipts }) => receipts)) return versions;
+  if (!lock?.writes?.some(({ receipts, response }) => receipts ?? response)) return versions;
   const writes = lock.writes.map(({ key, written }) => ({ key, written }));
   const value = lockRecord.encode({ ...lock, writes });
   return { ...versions, siblings: versions.siblings.with(-1, { ...sibling, value }) };

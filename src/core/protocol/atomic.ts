@@ -6,6 +6,7 @@ import { groupOperationsMax, groupTransactionsMax } from "../base/limits.ts";
 import { type AtomicCommand, atomicCommand } from "../commands.ts";
 import type { KeyOperation, OperationResult } from "../updates/atomic.ts";
 import type { PartFailure } from "../updates/atomic-batch.ts";
+import { isValueUpdate } from "../updates/update.ts";
 import { readBucket } from "./key.ts";
 import { block, list, optional, struct, text, varint } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
@@ -66,7 +67,6 @@ function readKeyOperation(reader: WireReader, bucket: string): KeyOperation {
   if (reader.u8Below(2, "update flag") === 0)
     return { key, update: undefined, condition: readCondition(reader) };
   const update = readUpdate(reader);
-  if (update.kind === "set" || update.kind === "delete" || update.kind === "increment")
-    return { key, update, condition: undefined };
+  if (isValueUpdate(update)) return { key, update, condition: undefined };
   return reader.fail(`a transaction may not contain an update of kind ${update.kind}`);
 }

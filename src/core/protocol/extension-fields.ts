@@ -38,7 +38,7 @@ import {
 import { readInteger, writeInteger } from "./update.ts";
 import { counterBaseCodec, countsRead, watermarkCounters } from "./versions.ts";
 import { stateReport } from "./watch-states.ts";
-import { laneSequences, writeId } from "./write-id.ts";
+import { idempotency, idempotentResponse, laneSequences, writeId } from "./write-id.ts";
 import type { WireWriter } from "./writer.ts";
 
 /** The messages that can have a field. */
@@ -252,6 +252,9 @@ export const extensionFields: readonly Field[] = [
   property(123, health, "fullForMs", varint),
   property(124, command("put", "update", "atomic"), "writeId", writeId),
   property(126, lockedKey, "fences", laneSequences),
+  property(127, { ...command("atomic"), kinds: ["forward"] }, "idempotency", idempotency),
+  property(127, { ...result("atomic"), kinds: ["forward-reply"] }, "isReplayed", flag),
+  property(127, lockedKey, "response", idempotentResponse),
 ];
 
 function field<T>(

@@ -1,12 +1,15 @@
 /** Encodes and decodes the receipts of a consistent key, and the outcomes in them. */
 import type { ResultOf } from "../commands.ts";
+import type { StoredResponse } from "../updates/idempotency.ts";
 import type { LaneSequence } from "../updates/write-id.ts";
 import { ballotOf, leaderOf, termOf } from "../versions/ballots.ts";
+import { responseFlag } from "../versions/response-expiry.ts";
 import type { Dot } from "../versions/versions.ts";
 import { operationResults, partFailures } from "./atomic.ts";
 import { tryDecode, type WireReader } from "./reader.ts";
 import { readRedisReplies, writeRedisReplies } from "./redis.ts";
 import { readInteger, writeInteger } from "./update.ts";
+import { idempotentResponse } from "./write-id.ts";
 import { encodeBytes, type WireWriter } from "./writer.ts";
 
 export interface Receipt extends LaneSequence {
@@ -25,6 +28,7 @@ export interface ReceiptList {
   evictedSequence: number;
   /** Oldest first. */
   receipts: Receipt[];
+  response?: StoredResponse | undefined;
 }
 
 /** Keeps the clock within two bytes. */
@@ -54,8 +58,9 @@ const failuresFlag = 128;
 
 export function encodeReceipts(list: ReceiptList): Uint8Array {
   return encodeBytes((writer) => {
+    writer.u8(2 * list.evictedForS + (list.response ? responseFlag : 0));
+    if (list.response) writeResponse(writer, list.response);
     writer.varint(list.clock);
-    writer.varint(list.evictedForS);
     if (list.evictedForS > 0) writer.varint(list.evictedSequence);
     for (const { sender, lane, sequence, isFence, remainingS, outcome } of list.receipts) {
       writer.varint(sender);
@@ -70,12 +75,26 @@ export function encodeReceipts(list: ReceiptList): Uint8Array {
 /** Returns undefined if the bytes are malformed. */
 export function decodeReceipts(bytes: Uint8Array): ReceiptList | undefined {
   return tryDecode(bytes, (reader) => {
-    const [clock, evictedForS] = [reader.varint(), reader.varint()];
+    const packed = reader.u8();
+    const response = (packed & responseFlag) === 0 ? undefined : readResponse(reader);
+    const [clock, evictedForS] = [reader.varint(), packed >> 1];
     const evictedSequence = evictedForS > 0 ? reader.varint() : 0;
     const receipts: Receipt[] = [];
     while (reader.at < reader.end) receipts.push(readReceipt(reader));
-    return { clock, evictedForS, evictedSequence, receipts };
+    return { clock, evictedForS, evictedSequence, receipts, response };
   });
+}
+
+function writeResponse(writer: WireWriter, response: StoredResponse): void {
+  writer.u32(Math.floor(response.expiresAt / 2 ** 32));
+  writer.u32(response.expiresAt % 2 ** 32);
+  writer.varint(response.bucketEpoch);
+  idempotentResponse.write(writer, response);
+}
+
+function readResponse(reader: WireReader): StoredResponse {
+  const expiresAt = reader.u32() * 2 ** 32 + reader.u32();
+  return { expiresAt, bucketEpoch: reader.varint(), ...idempotentResponse.read(reader) };
 }
 
 function readReceipt(reader: WireReader): Receipt {

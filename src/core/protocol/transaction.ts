@@ -25,7 +25,7 @@ import {
 } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import { readOperation } from "./versions.ts";
-import { newReceipts } from "./write-id.ts";
+import { idempotentResponse, newReceipts } from "./write-id.ts";
 import type { WireWriter } from "./writer.ts";
 
 /** The value of a lock's sibling. */
@@ -42,17 +42,23 @@ export interface LockContent {
 const keyState = struct<KeyState>({ values: list(block, 1, 1), expiresAt: varint });
 const writtenFlag = 1;
 const receiptsFlag = 2;
+const responseFlag = 4;
 const keyChange: Codec<KeyChange> = {
-  write(writer, { written, receipts }) {
-    writer.u8((written ? writtenFlag : 0) | (receipts ? receiptsFlag : 0));
+  write(writer, { written, receipts, response }) {
+    writer.u8(
+      (written ? writtenFlag : 0) | (receipts ? receiptsFlag : 0) | (response ? responseFlag : 0),
+    );
     if (written) keyState.write(writer, written);
     if (receipts) newReceipts.write(writer, receipts);
+    if (response) idempotentResponse.write(writer, response);
   },
   read(reader) {
-    const flags = reader.u8Below(2 * receiptsFlag, "write flags");
+    const flags = reader.u8Below(2 * responseFlag, "write flags");
     const written = (flags & writtenFlag) === 0 ? undefined : keyState.read(reader);
-    if ((flags & receiptsFlag) === 0) return { written };
-    return { written, receipts: newReceipts.read(reader) };
+    if (flags <= writtenFlag) return { written };
+    const receipts = (flags & receiptsFlag) === 0 ? undefined : newReceipts.read(reader);
+    const response = (flags & responseFlag) === 0 ? undefined : idempotentResponse.read(reader);
+    return { written, receipts, response };
   },
 };
 const keyWrite: Codec<KeyWrite> = {
@@ -77,7 +83,7 @@ export const lockRecord = storedRecord(
   }),
 );
 
-const lockedKey = struct<Omit<LockedKey, "fences">>({
+const lockedKey = struct<Omit<LockedKey, "fences" | "response">>({
   state: keyState,
   revision: text,
   nextVersion: text,

@@ -1,6 +1,7 @@
-/** Encodes and decodes the IDs of consistent writes. */
+/** Encodes and decodes the IDs and idempotency keys of consistent writes. */
+import type { Idempotency, IdempotentResponse } from "../updates/idempotency.ts";
 import type { LaneSequence, NewReceipt, WriteId } from "../updates/write-id.ts";
-import { block, type Codec, list, struct, varint } from "./layout.ts";
+import { block, type Codec, flag, list, struct, varint } from "./layout.ts";
 
 export const writeId: Codec<WriteId> = {
   write(writer, { sender, lane, sequence, timeoutMs }) {
@@ -23,3 +24,14 @@ export const laneSequences = list(
 );
 
 export const newReceipts = list(struct<NewReceipt>({ id: writeId, outcome: block }), 6);
+
+export const idempotency = struct<Idempotency>({
+  key: block,
+  fingerprint: block,
+  isKeyWrite: flag("write flag"),
+});
+
+export const idempotentResponse = struct<IdempotentResponse>({
+  fingerprint: block,
+  outcome: block,
+});

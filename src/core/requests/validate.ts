@@ -138,7 +138,10 @@ function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
   return error ?? validateTtl(update.ttlMs) ?? validateExpiry(update.expiresAt);
 }
 
-function validateAtomic({ operations, partSizes }: CommandOf<"atomic">): Failed | undefined {
+function validateAtomic(command: CommandOf<"atomic">): Failed | undefined {
+  const { operations, partSizes, idempotency } = command;
+  if (idempotency?.isKeyWrite && (operations.length > 1 || !operations[0]?.update))
+    return failed("INVALID_ARGUMENT", "a write of one key has one update");
   const refusal = partSizes
     ? checkBatchSize(operations, partSizes)
     : checkTransactionSize(operations);
@@ -146,6 +149,8 @@ function validateAtomic({ operations, partSizes }: CommandOf<"atomic">): Failed 
   for (const [index, { key, update }] of operations.entries()) {
     const error = validateKey(key) ?? (update && validateUpdate(update));
     if (error !== undefined) return withIndex(error, index);
+    if ((update?.kind === "patch" || update?.kind === "expire") && !idempotency?.isKeyWrite)
+      return withIndex(failed("INVALID_ARGUMENT", `a transaction has no ${update.kind}`), index);
   }
   return undefined;
 }

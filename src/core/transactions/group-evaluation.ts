@@ -1,5 +1,6 @@
 /** Evaluates the transactions of a group in order. Each sees the writes of the earlier ones. */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { toBinary } from "../base/binary.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
@@ -9,6 +10,7 @@ import type { AtomicCommand, Result } from "../commands.ts";
 import { receiptOutcomeOf, usedIdFailure } from "../consistent/receipts.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import { checkValueBytes, type TransactionInput } from "../updates/atomic.ts";
+import type { IdempotentResponse } from "../updates/idempotency.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
 import { absentKey, type KeyState } from "../updates/update.ts";
 import { isUsed, type NewReceipt } from "../updates/write-id.ts";
@@ -22,6 +24,8 @@ export interface Evaluation {
   readonly written: ReadonlyMap<string, KeyState>;
   /** For a batch, the versions of those states. Default: each key's `nextVersion`. */
   readonly versions?: ReadonlyMap<string, string>;
+  /** The key that must store the result, as the response to an idempotency key. */
+  readonly responseName?: string;
 }
 
 /** Calls `done` once, possibly synchronously. */
@@ -60,6 +64,8 @@ export class GroupEvaluation {
   readonly #keys: Map<string, LockedKey>;
   readonly #members: readonly Transaction[];
   readonly #evaluations = new Map<Transaction, Evaluation>();
+  /** The members whose results are stored as responses, by the keys that store them. */
+  readonly #responders = new Map<string, Transaction>();
   /** The time at which the whole group takes effect. */
   readonly #now: Millis;
   readonly #endsAt: Millis;
@@ -99,7 +105,7 @@ export class GroupEvaluation {
   }
 
   hasWritten(member: Transaction): boolean {
-    return this.#evaluations.get(member)!.written.size > 0;
+    return isWriting(this.#evaluations.get(member)!);
   }
 
   /** A key's last write is stored under the lock's version, which replaces its member's own here. */
@@ -113,7 +119,7 @@ export class GroupEvaluation {
     };
     if (result.kind === "failed" && result.index !== undefined)
       return { ...result, message: withStoredVersion(result.message, result.index) };
-    if (result.kind !== "atomic") return result;
+    if (result.kind !== "atomic" || result.isReplayed) return result;
     const results = result.results.map(({ value, version, count }, index) => {
       return { value, version: version && withStoredVersion(version, index), count };
     });
@@ -121,7 +127,7 @@ export class GroupEvaluation {
     let end = 0;
     const failures = result.failures.map((failure, part) => {
       const start = end;
-      end += member.command.partSizes![part]!;
+      end += member.command.partSizes?.[part] ?? 0;
       if (failure?.index === undefined) return failure;
       return { ...failure, message: withStoredVersion(failure.message, start + failure.index) };
     });
@@ -145,6 +151,17 @@ export class GroupEvaluation {
     return byKey;
   }
 
+  responses(): Map<string, IdempotentResponse> {
+    const responses = new Map<string, IdempotentResponse>();
+    for (const [name, member] of this.#responders) {
+      const [{ command }, result] = [member, this.resultOf(member)];
+      assert(result.kind === "atomic", "a stored error is a part of the result");
+      const { fingerprint } = command.idempotency!;
+      responses.set(name, { fingerprint, outcome: receiptOutcomeOf(command, result) });
+    }
+    return responses;
+  }
+
   #evaluate(index: number, done: () => void): void {
     const { evaluate, bucketTtlMs, checkTimeToCommit, exclude } = this.#deps;
     const member = this.#members[index]!;
@@ -156,7 +173,10 @@ export class GroupEvaluation {
     const refusal = checkValueBytes("old", oldBytes);
     const isFull =
       this.#redisWorkBytes + workBytes > redisWorkBytesMax || this.#deps.now() > this.#endsAt;
-    if (refusal !== undefined || (index > 0 && isFull)) {
+    // A later group finds the response that this one stores.
+    const isRepeat =
+      this.#responders.size > 0 && member.names.some((one) => this.#responders.has(one));
+    if (refusal !== undefined || isRepeat || (index > 0 && isFull)) {
       exclude(member, refusal);
       done();
       return;
@@ -168,13 +188,14 @@ export class GroupEvaluation {
         newBytes += bytesOf(state);
         groupBytes += bytesOf(state) - bytesOf(this.written.get(name));
       }
-      const late = evaluation.written.size === 0 ? undefined : this.#checkLate(member);
+      const late = isWriting(evaluation) ? this.#checkLate(member) : undefined;
       const failure = checkValueBytes("new", newBytes) ?? late ?? checkTimeToCommit(member);
       if (failure !== undefined || groupBytes > transactionLimits.valueBytes)
         exclude(member, failure);
       else {
         this.#writtenBytes = groupBytes;
         this.#evaluations.set(member, evaluation);
+        if (evaluation.responseName) this.#responders.set(evaluation.responseName, member);
         for (const [name, state] of evaluation.written)
           this.#write(name, state, evaluation.versions?.get(name) ?? keys.get(name)!.nextVersion);
       }
@@ -198,7 +219,7 @@ export class GroupEvaluation {
   }
 
   #write(name: string, state: KeyState, revision: string): void {
-    const { nextVersion, lockedAt, hasWaited, fences } = this.#keys.get(name)!;
+    const { nextVersion, lockedAt, hasWaited, fences, response } = this.#keys.get(name)!;
     this.#keys.set(name, {
       state,
       revision,
@@ -207,6 +228,7 @@ export class GroupEvaluation {
       lockedAt,
       hasWaited,
       fences,
+      response,
     });
     this.written.set(name, state);
   }
@@ -253,6 +275,10 @@ function redisWorkBytesOf({ command }: Transaction, keys: ReadonlyMap<string, Lo
   for (const { commands } of command.redis.update.transactions)
     for (const argv of commands) for (const argument of argv) bytes += sizes.get(argument) ?? 0;
   return bytes;
+}
+
+function isWriting({ written, responseName }: Evaluation): boolean {
+  return written.size > 0 || responseName !== undefined;
 }
 
 function bytesOf(state: KeyState | undefined): number {

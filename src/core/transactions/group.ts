@@ -371,10 +371,12 @@ export class Group {
   #commit(attempt: Attempt, evaluation: GroupEvaluation): void {
     const { keys, names, latest } = attempt;
     const receipts = evaluation.receiptsOf(attempt.writers!);
+    const responses = evaluation.responses();
     const writes = keys.map((key, i) => ({
       key: key.bytes,
       written: evaluation.written.get(names[i]!),
       receipts: receipts.get(names[i]!),
+      response: responses.get(names[i]!),
     }));
     const hasWrites = attempt.writers!.size > 0;
     assert(attempt.phase !== "aborted", "an aborted attempt never commits");

@@ -34,6 +34,7 @@ export function unlock(
     attempt,
     written: change?.written,
     receipts: change?.receipts,
+    response: change?.response,
   } as const;
   const send = (triesLeft: number): void =>
     sender.send(key, step, deadlineMsDefault, ({ kind }) => {

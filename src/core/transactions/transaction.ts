@@ -9,6 +9,7 @@ import { commitMarginMsMax } from "../base/timeouts.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
 import { valueBytesIn } from "../updates/atomic.ts";
 import { splitIntoParts } from "../updates/atomic-batch.ts";
+import { responseKeyOf } from "./idempotent.ts";
 
 /** The largest difference between leaders' clocks for which keys still expire together. */
 export const expirySkewMsMax = 1_000;
@@ -44,6 +45,8 @@ export class Transaction {
   constructor(now: Millis, sequence: number, command: AtomicCommand, answer: ResultCallback) {
     const { deadlineMs, operations, redis } = command;
     for (const { key } of operations) this.keys.set(toMapKey(key), key);
+    const responseKey = responseKeyOf(command);
+    if (responseKey !== undefined) this.keys.set(toMapKey(responseKey), responseKey);
     this.names = [...this.keys.keys()];
     this.partCount = command.partSizes?.length ?? 1;
     this.operationCount =

@@ -23,6 +23,7 @@ import type { TransactionStep } from "../updates/transaction-step.ts";
 import { Forwarding, type ForwardingDeps } from "./forwarding.ts";
 import type { GroupDeps } from "./group.ts";
 import type { Evaluate, Evaluation } from "./group-evaluation.ts";
+import { evaluateIdempotent } from "./idempotent.ts";
 import { ReadTransactions } from "./read-transactions.ts";
 import { Scheduler } from "./scheduler.ts";
 import { finishCommit, type StepCallback, unlock } from "./steps.ts";
@@ -203,10 +204,9 @@ export class Transactions {
 
 const none: readonly never[] = [];
 
-function evaluateOperations(
-  { operations, partSizes }: AtomicCommand,
-  input: TransactionInput,
-): Evaluation {
+function evaluateOperations(command: AtomicCommand, input: TransactionInput): Evaluation {
+  const { operations, partSizes, idempotency } = command;
+  if (idempotency !== undefined) return evaluateIdempotent(command, idempotency, input);
   if (partSizes === undefined) {
     const outcome = applyOperations(operations, input);
     if (outcome.kind === "failed") return { result: outcome, written: new Map() };

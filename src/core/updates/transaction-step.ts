@@ -1,6 +1,7 @@
 /** The updates with which a transaction changes one key, and their results. They need protocol 4. */
 import type { Millis } from "../base/ids.ts";
 import type { Operation } from "../versions/operations.ts";
+import type { IdempotentResponse } from "./idempotency.ts";
 import type { KeyState } from "./update.ts";
 import type { LaneSequence, NewReceipt } from "./write-id.ts";
 
@@ -46,6 +47,8 @@ export interface KeyChange {
   readonly written: KeyState | undefined;
   /** Those of the group's members that have written, and whose smallest key this is. Needs protocol 6. */
   readonly receipts?: readonly NewReceipt[] | undefined;
+  /** Set for the additional key of a member with an idempotency key. Needs protocol 6. */
+  readonly response?: IdempotentResponse | undefined;
 }
 
 export interface KeyWrite extends KeyChange {
@@ -67,6 +70,8 @@ export interface LockedKey {
   readonly hasWaited: boolean;
   /** The key's lanes with a cancellation. Set by a `lock`, if there are any. */
   readonly fences?: readonly LaneSequence[] | undefined;
+  /** The response that the key stores for an idempotency key. Set by a `lock`. */
+  readonly response?: IdempotentResponse | undefined;
 }
 
 export const stepOutcomes = [

@@ -78,6 +78,13 @@ export interface Applied {
 }
 
 export const absentKey: KeyState = { values: [], expiresAt: 0 };
+const valueUpdateKinds: ReadonlySet<string> = new Set<Update["kind"]>([
+  "set",
+  "delete",
+  "increment",
+  "patch",
+  "expire",
+]);
 
 export function applyUpdate(
   state: KeyState,
@@ -138,6 +145,10 @@ export function nextExpiry(
 /** Any update that is not an `Update`, such as that of Redis commands. */
 interface OtherUpdate {
   readonly kind: "redis" | "lock" | "decide" | "unlock" | "read" | "resolve";
+}
+
+export function isValueUpdate(update: Update | OtherUpdate): update is Update {
+  return valueUpdateKinds.has(update.kind);
 }
 
 export function conditionOf(update: Update | OtherUpdate): Condition | undefined {

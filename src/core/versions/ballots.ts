@@ -102,6 +102,11 @@ export function formatKeyVersion({ actor, counter }: Dot): string {
   return `${actor.slice(ballotPrefix.length)}${formatCounter(counter)}`;
 }
 
+export function parseKeyVersion(version: string): Dot {
+  const counter = Number.parseInt(version.slice(-counterDigits), 16);
+  return { actor: ballotPrefix + version.slice(0, -counterDigits), counter };
+}
+
 /** Returns the version of the same ballot whose counter is lower by `distance`. */
 export function earlierKeyVersion(version: string, distance: number): string {
   const counter = Number.parseInt(version.slice(-counterDigits), 16);

@@ -15,6 +15,7 @@ import { collectableAt } from "./last-write-wins.ts";
 import { expiresAsWhole, withWholeExpiry } from "./lifetimes.ts";
 import { lockSiblingOf } from "./locks.ts";
 import { containsOperation } from "./operations.ts";
+import { responseExpiryOf } from "./response-expiry.ts";
 import { isField } from "./sibling.ts";
 import { counterOf, emptyVector, type Vector, type VectorEntry } from "./vector.ts";
 import {
@@ -95,7 +96,7 @@ export function toSortedDots(events: ReadonlyMap<Actor, number>): readonly Dot[]
 /** Whether the key is a tombstone or has causal metadata that GC could remove. */
 export function hasCausalMetadata(versions: Versions): boolean {
   const { vector, dots, operations, siblings, receipts } = versions;
-  if (lockSiblingOf(versions) !== undefined) return false;
+  if (lockSiblingOf(versions) !== undefined || responseExpiryOf(versions) > 0) return false;
   if (receipts !== undefined && receipts.length >= collectedReceiptBytesMin) return true;
   const isStripped =
     dots.length + operations.length === 0 &&
@@ -109,13 +110,18 @@ export function hasCausalMetadata(versions: Versions): boolean {
 /**
  * Removes causal metadata and expired siblings if all of the key's writes are below the watermark.
  * Removing individual vector entries any earlier could resurrect deleted values. A locked key
- * stays as it is.
+ * stays as it is, and so does a stored response until it expires.
  */
 export function applyWatermark(versions: Versions, watermark: GcWatermark): Versions {
   if (watermark.round === 0 || isEmpty(versions) || lockSiblingOf(versions)) return versions;
   const { vector, dots, siblings } = versions;
   for (const entry of vector) if (!isBelowWatermark(watermark, entry)) return versions;
   for (const dot of dots) if (!isBelowWatermark(watermark, dot)) return versions;
+  const responseEnd = responseExpiryOf(versions);
+  if (responseEnd > 0)
+    return responseEnd <= (watermark.suspendedCutoff ?? watermark.expiredBefore)
+      ? noVersions
+      : versions;
   let isChanged = hasCausalMetadata(versions);
   const endOf = collectableTimesOf(siblings);
   const isCollectable = (sibling: Sibling): boolean => {

@@ -11,6 +11,7 @@ import {
 } from "./batch-handlers.ts";
 import { bucketBody, createBucket, dropBucket, setBucket } from "./bucket-handlers.ts";
 import { askToReconnect } from "./event-streams.ts";
+import { handleIdempotently, hasIdempotencyKey } from "./idempotency-key.ts";
 import {
   expireKey,
   incrementBody,
@@ -52,6 +53,7 @@ const table: readonly ApiRoute[] = [
     operationId: "putKey",
     summary: "Write a key",
     parameters: ["r", "w", "strict", "ttlMs", "blind", "bucket", "timeoutMs"],
+    takesIdempotencyKey: true,
     responses: responses.write,
     handle: writeKey,
   },
@@ -62,6 +64,7 @@ const table: readonly ApiRoute[] = [
     operationId: "deleteKey",
     summary: "Delete a key, if it exists",
     parameters: ["r", "w", "strict", "bucket", "timeoutMs"],
+    takesIdempotencyKey: true,
     responses: responses.write,
     handle: writeKey,
   },
@@ -73,6 +76,7 @@ const table: readonly ApiRoute[] = [
     summary: "Add to a counter",
     parameters: ["r", "w", "strict", "ttlMs", "bucket", "timeoutMs"],
     body: incrementBody,
+    takesIdempotencyKey: true,
     responses: responses.increment,
     handle: incrementKey,
   },
@@ -84,6 +88,7 @@ const table: readonly ApiRoute[] = [
     summary: "Change top-level fields of a JSON object",
     parameters: ["r", "w", "strict", "ttlMs", "initialTtlMs", "bucket", "timeoutMs"],
     body: patchBody,
+    takesIdempotencyKey: true,
     responses: responses.patch,
     handle: patchKey,
   },
@@ -94,6 +99,7 @@ const table: readonly ApiRoute[] = [
     operationId: "expireKey",
     summary: "Set the TTL of a key to ttlMs, which is required and at most ten years, or Infinity",
     parameters: ["ttlMs", "r", "w", "strict", "bucket", "timeoutMs"],
+    takesIdempotencyKey: true,
     responses: responses.expire,
     handle: expireKey,
   },
@@ -161,6 +167,7 @@ const table: readonly ApiRoute[] = [
     summary: "Apply operations on several keys of a consistent bucket, all or none",
     parameters: ["valueEncoding", "bucket", "timeoutMs"],
     body: atomicBody,
+    takesIdempotencyKey: true,
     responses: responses.atomic,
     handle: runAtomic,
   },
@@ -270,7 +277,13 @@ export function apiRoutes(): Route[] {
         const problem = `${route.method} ${route.path} does not take If-Match or If-None-Match`;
         throw invalidArgument(`${problem}; use them on a PUT or DELETE of one key`);
       }
-      return route.handle(request, parseQuery(request.query, route.parameters));
+      const query = parseQuery(request.query, route.parameters);
+      const isRead = route.method === "GET" || route.op === "get";
+      if (isRead || !hasIdempotencyKey(request.message)) return route.handle(request, query);
+      if (route.takesIdempotencyKey)
+        return handleIdempotently(route.operationId, request, query, route.handle);
+      const problem = `${route.method} ${route.path} does not take Idempotency-Key`;
+      throw invalidArgument(`${problem}; use it on a write of one key, or on POST /v1/atomic`);
     },
   }));
 }

@@ -6,6 +6,7 @@ import { fieldsMax, keyBytesMax, valueBytesMax } from "../../core/base/limits.ts
 import { releaseVersion } from "../../core/base/protocol-version.ts";
 import { valueTypes } from "../../core/updates/value-type.ts";
 import { atomicBodyBytesMax } from "./atomic-handler.ts";
+import { idempotencyKeyBytesMax } from "./idempotency-key.ts";
 import { jsonBodyBytesMax } from "./json-body.ts";
 import { describeParameter, type ParameterName } from "./parameters.ts";
 import { jsonResponse } from "./responses.ts";
@@ -17,6 +18,7 @@ export interface Operation extends Pick<Route, "method" | "path"> {
   readonly parameters: readonly ParameterName[];
   /** The schema of a JSON request body. */
   readonly body?: z.ZodType;
+  readonly takesIdempotencyKey?: true;
   /** OpenAPI response objects by status, without the errors that every route can return. */
   readonly responses: object;
 }
@@ -386,6 +388,18 @@ const ifNoneMatchParameter = {
     "On a read, entity tags or *. On a PUT in a consistent bucket, * requires that the key has no value.",
   schema: string,
 };
+const idempotencyKeyParameter = {
+  name: "Idempotency-Key",
+  in: "header",
+  description:
+    `1 to ${idempotencyKeyBytesMax} printable ASCII characters, with or without double quotes. Needs a consistent bucket. ` +
+    "For at least ten minutes, a repeated request gets the first response and is not applied.",
+  schema: { type: "string", pattern: "^[ -~]+$" },
+};
+const replayedHeader = {
+  description: "Set if an earlier request with this Idempotency-Key produced the response.",
+  schema: boolean,
+};
 const keyHeadersByMethod = {
   GET: [ifMatchParameter, ifNoneMatchParameter],
   PUT: [contextParameter, ifMatchParameter, ifNoneMatchParameter],
@@ -401,6 +415,8 @@ export function describeOperation(operation: Operation): object {
   if (path.endsWith("{key}")) parameters.unshift(keyParameter, keyHeaderParameter);
   if (isValueRoute) parameters.push(...keyHeadersByMethod[method]);
   if (path.endsWith("{name}")) parameters.unshift(nameParameter);
+  if (operation.takesIdempotencyKey) parameters.push(idempotencyKeyParameter);
+  const all = { ...commonErrors, ...operation.responses };
   const rawBody = isValueRoute && method === "PUT" ? { content: rawBytes } : undefined;
   const requestBody = operation.body ? describeJsonBody(operation.body) : rawBody;
   return {
@@ -408,8 +424,20 @@ export function describeOperation(operation: Operation): object {
     summary,
     parameters,
     requestBody,
-    responses: { ...commonErrors, ...operation.responses },
+    responses: operation.takesIdempotencyKey ? withReplays(all) : all,
   };
+}
+
+function withReplays(all: Record<string, { description: string; headers?: object }>): object {
+  const entries = Object.entries(all).map(([status, response]) => {
+    const headers = { ...response.headers, "Idempotent-Replayed": replayedHeader };
+    return [
+      status,
+      /^(2..|40[049]|41[23]|500)$/.test(status) ? { ...response, headers } : response,
+    ];
+  });
+  const reused = problem("The Idempotency-Key came with another request.");
+  return { ...Object.fromEntries(entries), 422: reused };
 }
 
 function describeJsonBody(body: z.ZodType): object {

@@ -30,6 +30,7 @@ const statusByCode: Partial<Record<ClusterCode, number>> = {
   PRECONDITION_FAILED: 412,
   VALUE_TOO_LARGE: 413,
   HOST_REFUSED: 421,
+  IDEMPOTENCY_KEY_REUSED: 422,
 };
 
 /** Other errors map by kvctl's exit code: 2 is bad usage, 6 is unavailable and 7 is a timeout. */

@@ -43,7 +43,7 @@ import type {
   UpdateCommand,
   WriteCommand,
 } from "../../core/commands.ts";
-import { atomicCommand } from "../../core/commands.ts";
+import { atomicCommand, isReadOnly } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { checkSupport, type Feature } from "../../core/ring/features.ts";
@@ -53,8 +53,9 @@ import type { Condition, Update } from "../../core/updates/update.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import type { Entry } from "../../core/versions/versions.ts";
-import { ClusterError, isClusterCode, isClusterError } from "../../errors.ts";
+import { ClusterError, invalidArgument, isClusterCode, isClusterError } from "../../errors.ts";
 import type { Caller } from "../auth/authorization.ts";
+import type { IdempotentCall } from "./idempotent-writes.ts";
 import { type Listing, type ListingPage, listPage } from "./key-listing.ts";
 import { databaseBuckets } from "./redis-databases.ts";
 import type { ClientRequest, RequestService, SignedResult } from "./request-service.ts";
@@ -142,10 +143,23 @@ export const halfCloseMsMax = 100;
 export class Operations {
   readonly #requests: RequestService;
   readonly #caller: Caller;
+  readonly #idempotentCall: IdempotentCall | undefined;
 
-  constructor(requests: RequestService, caller: Caller) {
+  constructor(requests: RequestService, caller: Caller, idempotentCall?: IdempotentCall) {
     this.#requests = requests;
     this.#caller = caller;
+    this.#idempotentCall = idempotentCall;
+  }
+
+  /** Returns operations for one write of a key, or one transaction, which applies once for `call.key`. */
+  withIdempotencyKey(bucket: string, call: IdempotentCall): Operations {
+    if (!this.mayBeConsistent(bucket)) {
+      const remedy =
+        'omit the header, or create one under an unused name with "kvctl bucket create NAME --consistent"';
+      throw invalidArgument(`Idempotency-Key needs a consistent bucket; ${remedy}`);
+    }
+    this.#requireFeature("receipts", "Idempotency-Key");
+    return new Operations(this.#requests, this.#caller, call);
   }
 
   async get(bucket: string, keyBytes: Uint8Array, options: CallOptions): Promise<Read> {
@@ -271,7 +285,7 @@ export class Operations {
     const choice = chooseWrite(this.#requests.node.ring(), {
       isDelete: value === undefined,
       hasCondition: condition !== undefined,
-      isConsistent: this.isConsistent(key.bucket),
+      isConsistent: this.#idempotentCall !== undefined || this.isConsistent(key.bucket),
       context,
       isBlind: write.isBlind,
       mayReadAtNode: true,
@@ -544,6 +558,9 @@ export class Operations {
       receivedAt: performance.now(),
       writeAges: undefined,
       outcomeTimeoutMs,
+      // A repeated read needs no record, and its caller may lack the role to write one.
+      idempotentCall:
+        this.#idempotentCall && isReadOnly(command) ? undefined : this.#idempotentCall,
       concealsNextKey: true,
       protocol: protocolVersionMax,
       answer,

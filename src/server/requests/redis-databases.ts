@@ -87,14 +87,14 @@ export class RedisDatabases {
   }
 
   /** Whether the command must be passed to `defer`, because its bucket is or should be created. */
-  mustWait(command: KeyCommand): boolean {
+  mustWait(command: KeyCommand, storesResponse = false): boolean {
     const { bucket } = command.key;
     const ring = bucketNames.has(bucket) ? this.#deps.ring() : undefined;
     if (ring === undefined) return false;
     if (this.#deferred.has(bucket)) return true;
     const record = findBucket(ring, bucket);
     if (record !== undefined) return record.consistency?.pending !== undefined;
-    return createsValue(command) && isDue(this.#nextScanAt, bucket);
+    return (storesResponse || createsValue(command)) && isDue(this.#nextScanAt, bucket);
   }
 
   /**

@@ -59,6 +59,11 @@ import {
   withoutContext,
   withSignedStates,
 } from "./client-results.ts";
+import {
+  fromIdempotentResult,
+  type IdempotentCall,
+  toIdempotentCommand,
+} from "./idempotent-writes.ts";
 import { NodeWrites } from "./node-writes.ts";
 import { OverwriteRetries } from "./overwrite-retries.ts";
 import { databaseBuckets, RedisDatabases } from "./redis-databases.ts";
@@ -99,6 +104,8 @@ export interface ClientRequest {
   readonly writeAges: WriteAgeEstimator | undefined;
   /** How long the caller waits for an uncertain write's outcome. Default: the command's deadline. */
   readonly outcomeTimeoutMs?: Millis | undefined;
+  /** Set for a write of a consistent bucket that has an idempotency key. */
+  readonly idempotentCall?: IdempotentCall | undefined;
   /** True if the caller does not see the `next` key of a scan, which may be outside its scope. */
   readonly concealsNextKey: boolean;
   /** The client's protocol version, which decides the layout of its contexts and its error codes. */
@@ -214,7 +221,10 @@ export class RequestService {
     const { by, principal } = request.caller;
     const command = this.#state === "closed" ? stoppedFailure() : this.#admit(request);
     if (command.kind === "failed") this.#answer(request, command);
-    else if (isKeyCommand(command) && this.redisDatabases.mustWait(command))
+    else if (
+      isKeyCommand(command) &&
+      this.redisDatabases.mustWait(command, request.idempotentCall !== undefined)
+    )
       this.#submitWhenBucketIsOpen(command, request);
     else if (command.kind === "scan" && principal.scopes && !request.concealsNextKey) {
       scanWithinScope(
@@ -229,8 +239,15 @@ export class RequestService {
       this.#submitRequest(command, request);
   }
 
-  #submitRequest(command: Command, request: ClientRequest): void {
+  #submitRequest(given: Command, request: ClientRequest): void {
     const { by, id } = request.caller;
+    const call = request.idempotentCall;
+    const command =
+      call && isWrite(given) ? toIdempotentCommand(given, call, this.node.ring()) : given;
+    if (command.kind === "failed") {
+      this.#answer(request, command);
+      return;
+    }
     const write = this.#node && this.#writes.begin(command, request.outcomeTimeoutMs);
     if (write === undefined) this.submit(command, by, request);
     else
@@ -439,8 +456,12 @@ export class RequestService {
     return put;
   }
 
-  #answer(request: ClientRequest, result: Result): void {
-    const { command, protocol } = request;
+  #answer(request: ClientRequest, given: Result): void {
+    const { command, protocol, idempotentCall: call } = request;
+    const result =
+      call && isWrite(command)
+        ? fromIdempotentResult(command, given, call, this.node.ring())
+        : given;
     if (result.kind === "failed" && result.code === "NOT_READY" && isWrite(command))
       request.writeAges?.recordRefusal(command.operation, performance.now());
     if (hasContext(result) && "key" in command)

@@ -1,0 +1,29 @@
+/**
+ * A transaction with an `Idempotency-Key` locks one more key. That key has no value. Its record stores
+ * the transaction's response, which a repeated request receives instead of running. Needs protocol 6.
+ */
+import type { Millis } from "../base/ids.ts";
+
+export interface Idempotency {
+  /** The additional key, in the transaction's bucket. */
+  readonly key: Uint8Array;
+  /** A hash of the request. */
+  readonly fingerprint: Uint8Array;
+  /** The one operation is a write of a single key, and has the result and the errors of that write. */
+  readonly isKeyWrite: boolean;
+}
+
+export interface IdempotentResponse {
+  readonly fingerprint: Uint8Array;
+  /** Encoded like that of a receipt (protocol/receipts.ts). */
+  readonly outcome: Uint8Array;
+}
+
+export interface StoredResponse extends IdempotentResponse {
+  /** Only tombstone GC compares this with a clock, so that one wrong clock cannot drop the response. */
+  readonly expiresAt: Millis;
+  /** The `createdIn` of the bucket, or 0. */
+  readonly bucketEpoch: number;
+}
+
+export const responseLifetimeMs = 600_000;

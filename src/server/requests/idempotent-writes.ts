@@ -1,0 +1,81 @@
+/** Runs a write that has an idempotency key as a transaction (core/updates/idempotency.ts). */
+
+import { assert } from "../../../native-free-engine/base/assert.ts";
+import { type Failed, failed } from "../../core/base/failure.ts";
+import {
+  type AtomicCommand,
+  atomicCommand,
+  type Result,
+  type WriteCommand,
+} from "../../core/commands.ts";
+import { contextFor } from "../../core/consistent/register.ts";
+import { updateOfPut } from "../../core/owner/to-owner-command.ts";
+import { validateCommand } from "../../core/requests/validate.ts";
+import {
+  consistentBucketsOf,
+  homeOwnersOf,
+  majorityOf,
+} from "../../core/ring/consistent-buckets.ts";
+import { Ring } from "../../core/ring/ring.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
+import { isValueUpdate } from "../../core/updates/update.ts";
+import { parseKeyVersion } from "../../core/versions/ballots.ts";
+
+/** One request with an idempotency key. */
+export interface IdempotentCall {
+  /** A hash of the caller's name and the idempotency key. */
+  readonly key: Uint8Array;
+  /** Returns a hash of the request. Called after its body has been read. */
+  fingerprint(): Uint8Array;
+  /** Set if the result is that of an earlier request. */
+  isReplayed: boolean;
+}
+
+export function toIdempotentCommand(
+  command: WriteCommand,
+  call: IdempotentCall,
+  ring: RingState,
+): AtomicCommand | Failed {
+  const isKeyWrite = command.kind !== "atomic";
+  const idempotency = { key: call.key, fingerprint: call.fingerprint(), isKeyWrite };
+  if (!isKeyWrite) return { ...command, idempotency };
+  // The transaction's own validation would name the index of an operation.
+  const refusal = validateCommand(command, { n: ring.n, partitions: ring.owners.length });
+  if (refusal !== undefined) return refusal;
+  const { key, operation, deadlineMs, sent } = command;
+  const update = command.kind === "put" ? updateOfPut(command) : command.update;
+  assert(isValueUpdate(update), "only an HTTP request has an idempotency key");
+  const operations = [{ key, update, condition: undefined }];
+  return { ...atomicCommand(operations, operation, deadlineMs), sent, idempotency };
+}
+
+/** Returns the result that `command` has without an idempotency key. */
+export function fromIdempotentResult(
+  command: WriteCommand,
+  result: Result,
+  call: IdempotentCall,
+  ring: RingState,
+): Result {
+  if (result.kind !== "atomic") return result;
+  call.isReplayed = result.isReplayed === true;
+  const failure = result.failures?.[0];
+  if (failure !== undefined) {
+    const { code, message, index } = failure;
+    const error = failed(code, message, { applied: code === "RESULT_TOO_LARGE" ? "yes" : "no" });
+    return command.kind === "atomic" ? { ...error, index } : error;
+  }
+  if (command.kind === "atomic") return result;
+  const { version, count } = result.results[0]!;
+  const isDelete =
+    command.kind === "put" ? command.value === undefined : command.update.kind === "delete";
+  const dot = version === undefined || isDelete ? undefined : parseKeyVersion(version);
+  const context = contextFor(dot && { dot });
+  const acks = majoritySizeOf(command, ring);
+  return { kind: "stored", context, fastest: 0, acks, count, version, trace: undefined };
+}
+
+function majoritySizeOf({ key }: WriteCommand, state: RingState): number {
+  const ring = new Ring(state, 0);
+  const home = consistentBucketsOf(state).get(key.bucket)?.home ?? "";
+  return majorityOf(homeOwnersOf(ring, ring.partitionOf(key), home));
+}

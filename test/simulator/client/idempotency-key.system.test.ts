@@ -1,0 +1,108 @@
+/** Writes with an idempotency key whose node fails, and the lifetime of their responses. */
+import { createHash } from "node:crypto";
+import { expect, test } from "vitest";
+import { keyOf } from "../../../src/core/base/key.ts";
+import { isEmpty } from "../../../src/core/versions/versions.ts";
+import { sized } from "../../support/test-size.ts";
+import { versionsAt } from "../harness/inspect.ts";
+import { idempotentOperations } from "./idempotent-requests.ts";
+import { type BucketScenario, runInBucket } from "./scenario.ts";
+
+const key = keyOf("consistent", Buffer.from("n"));
+const responseKey = keyOf("consistent", createHash("sha256").update("first").digest());
+const requestKinds = ["forward", "forward-reply", "ballot-requests", "ballot-replies"];
+const steps = sized({
+  short: [1, 5, 9, 13, 17, 21],
+  long: Array.from({ length: 30 }, (_, i) => i + 1),
+});
+
+function increment({ network }: BucketScenario, node: number) {
+  return network.onNode(node, async () => {
+    const { operations, call } = idempotentOperations(
+      network.requestServiceOf(node),
+      key.bucket,
+      "first",
+    );
+    const { result } = await operations.increment({ key, by: 1 }, { timeoutMs: 15_000 });
+    return { total: result.count, isReplayed: call.isReplayed };
+  });
+}
+
+const read = async (s: BucketScenario) =>
+  (await s.settle((await s.via(s.cluster.live)).get("n"))).value;
+
+async function countResponses({ cluster }: BucketScenario): Promise<number> {
+  let count = 0;
+  for (const node of cluster.live)
+    count += Number(!isEmpty(await versionsAt(cluster, node, responseKey)));
+  return count;
+}
+
+test.each([0, 2].flatMap((owner) => steps.map((step) => [owner, step])))(
+  "a write applies once if owner %i receives it and crashes at message %i",
+  (owner, step) =>
+    runInBucket("consistent", {}, async (s) => {
+      const node = s.ownersOf("n")[owner];
+      let count = 0;
+      s.cluster.intercept = (_from, _to, { kind }) => {
+        if (requestKinds.includes(kind) && ++count === step)
+          s.cluster.timeline.after(0, () => s.cluster.crash(node));
+        return false;
+      };
+      increment(s, node).catch(() => {});
+      await s.cluster.run(100);
+      expect(await s.settle(increment(s, s.ownersOf("n")[1]))).toMatchObject({ total: 1 });
+      expect(await read(s)).toBe(1);
+    }),
+);
+
+test("concurrent copies of a write through every node apply once", () =>
+  runInBucket("consistent", {}, async (s) => {
+    const nodes = Array.from({ length: 30 }, (_, i) => s.cluster.ids[i % 3]);
+    const results = await s.settle(Promise.all(nodes.map((node) => increment(s, node))));
+    expect(results.map(({ total }) => total)).toEqual(nodes.map(() => 1));
+    expect(results.filter(({ isReplayed }) => !isReplayed)).toHaveLength(1);
+    expect(await read(s)).toBe(1);
+  }));
+
+test.each([1, 3])(
+  "GC keeps a response for ten minutes, and then removes it, on %i nodes",
+  (nodes) =>
+    runInBucket("consistent", { nodes, n: nodes, r: 1, w: 1 }, async (s) => {
+      const bucket = await s.via(s.cluster.ids);
+      await s.settle(increment(s, 1));
+      // Tombstones start a round in each partition.
+      const names = Array.from({ length: 200 }, (_, i) => `k${i}`);
+      await s.settle(Promise.all(names.map((name) => bucket.set(name, 1))));
+      await s.settle(Promise.all(names.map((name) => bucket.delete(name))));
+      await s.cluster.run(590_000);
+      expect(await s.settle(increment(s, nodes))).toEqual({ total: 1, isReplayed: true });
+      expect(await countResponses(s)).toBe(nodes);
+      await s.cluster.run(500_000);
+      expect(await countResponses(s)).toBe(0);
+      expect(await s.settle(increment(s, 1))).toEqual({ total: 2, isReplayed: false });
+    }),
+);
+
+test("a response outlasts a leader whose clock is an hour ahead", () =>
+  runInBucket("consistent", {}, async (s) => {
+    await s.settle(increment(s, 1));
+    for (const node of s.cluster.ids) s.cluster.clockOf(node).jump(3_600_000);
+    expect(await s.settle(increment(s, 2))).toEqual({ total: 1, isReplayed: true });
+  }));
+
+test("a response moves with its partition", () =>
+  runInBucket("consistent", { n: 1, r: 1, w: 1 }, async (s) => {
+    await s.settle(increment(s, 1));
+    for (const node of [1, 2]) {
+      await s.cluster.admin(3, "leave", { node });
+      const hasLeft = () => s.cluster.ring.members.find(({ id }) => id === node)?.state === "left";
+      expect(await s.cluster.pollUntil(hasLeft, 60_000)).toBe(true);
+      expect(await s.settle(increment(s, 3))).toEqual({ total: 1, isReplayed: true });
+    }
+  }));
+
+test("an idempotency key is refused before protocol 6", () =>
+  runInBucket("consistent", { protocol: 5 }, async (s) => {
+    await expect(s.settle(increment(s, 1))).rejects.toMatchObject({ code: "PROTOCOL_UNSUPPORTED" });
+  }));

@@ -1,0 +1,80 @@
+/** HTTP writes with an idempotency key. Each goes to two nodes at once, and later to a third. */
+import { createHash } from "node:crypto";
+import { isClusterError } from "../../../src/errors.ts";
+import { callerOf } from "../../../src/server/auth/authorization.ts";
+import { Operations } from "../../../src/server/requests/operations.ts";
+import type { RequestService } from "../../../src/server/requests/request-service.ts";
+import type { ModelBucket } from "../model/history.ts";
+import type { Caller } from "./caller.ts";
+import { grant } from "./client-network.ts";
+
+type Send = <T>(request: (requests: RequestService) => Promise<T>) => Promise<T>;
+
+const twinDelayMsMax = 20;
+const repeatDelayMsMax = 4_000;
+
+/** Returns the operations of a request, and the call that tells whether its result was replayed. */
+export function idempotentOperations(requests: RequestService, bucket: string, name: string) {
+  const key = createHash("sha256").update(name).digest();
+  const call = { key, fingerprint: () => Buffer.from("request"), isReplayed: false };
+  const operations = new Operations(requests, callerOf(grant.principal, "client"));
+  return { operations: operations.withIdempotencyKey(bucket, call), call };
+}
+
+export function mayRepeatIn({ model, network }: Caller, bucket: ModelBucket): boolean {
+  return bucket.isConsistent && network.cluster.supports("receipts") && !model.mayLoseDisks;
+}
+
+/** The history has the write once, and every copy must have the same result. */
+export function sendIdempotently<T>(
+  caller: Caller,
+  bucket: ModelBucket,
+  [send, connectAgain]: readonly [Send, () => Send | undefined],
+  write: (operations: Operations) => Promise<T>,
+): Promise<T> {
+  const { model, network, random } = caller;
+  const { cluster } = network;
+  const name = `idempotency key ${model.newId()}`;
+  const answers: { text: string; isReplayed: boolean }[] = [];
+  const record = (answer: unknown, isReplayed: boolean): void => {
+    answers.push({ text: JSON.stringify(answer), isReplayed });
+    const runCount = answers.filter((one) => !one.isReplayed).length;
+    if (runCount > 1 || answers.at(-1)!.text !== answers[0]!.text)
+      model.violations.push(`${name} in ${bucket.name} gave ${JSON.stringify(answers)}`);
+  };
+  const run = (via: Send): Promise<T> =>
+    via(async (requests) => {
+      const { operations, call } = idempotentOperations(requests, bucket.name, name);
+      try {
+        const result = await write(operations);
+        record(result, call.isReplayed);
+        return result;
+      } catch (error) {
+        if (isClusterError(error, "PRECONDITION_FAILED")) record(error.message, call.isReplayed);
+        throw error;
+      }
+    });
+  const runCopy = async (): Promise<T> => run(connectAgain() ?? send);
+  const copies = [run(send), cluster.pause(random.below(twinDelayMsMax)).then(runCopy)];
+  const repeatDelayMs = random.below(repeatDelayMsMax);
+  void model.holding([bucket], async () => {
+    await Promise.allSettled(copies);
+    await cluster.pause(repeatDelayMs);
+    // Without an answer, the history has no call that lasts until now.
+    if (answers.length > 0 && !model.isFinal) await Promise.allSettled([runCopy()]);
+  });
+  return firstAnswerOf(copies);
+}
+
+/** Settles as the first copy that has a result or a false condition, or else as an uncertain one. */
+function firstAnswerOf<T>(copies: readonly Promise<T>[]): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const errors: unknown[] = [];
+    const isUncertain = (error: unknown) => !isClusterError(error) || error.applied !== "no";
+    const onError = (error: unknown): void => {
+      if (isClusterError(error, "PRECONDITION_FAILED")) reject(error);
+      else if (errors.push(error) === copies.length) reject(errors.find(isUncertain) ?? error);
+    };
+    for (const copy of copies) copy.then(resolve, onError);
+  });
+}
