@@ -14,9 +14,15 @@ import type { RequestService } from "../../../src/server/requests/request-servic
 import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
 import { pickNode } from "../faults/schedule.ts";
 import type { Attempt } from "../model/attempt.ts";
-import { type KeyRequest, numbersIn, type Observation } from "../model/history.ts";
+import {
+  type KeyRequest,
+  type ModelBucket,
+  numbersIn,
+  type Observation,
+} from "../model/history.ts";
 import type { Caller, Target } from "./caller.ts";
 import { grant } from "./client-network.ts";
+import { mayRepeatIn, sendIdempotently } from "./idempotent-requests.ts";
 import { mayIncrement, type Operation } from "./key-operations.ts";
 import { clear, list } from "./range-operations.ts";
 
@@ -62,7 +68,21 @@ export function connect(
     });
     return Promise.race([reply, timeout]);
   };
-  return { attempt, send };
+  const runHttp = <T>(run: (operations: Operations) => Promise<T>): Promise<T> =>
+    send((requests) => run(new Operations(requests, callerOf(grant.principal, "client"))));
+  const writeHttp = <T>(
+    bucket: ModelBucket,
+    write: (operations: Operations) => Promise<T>,
+  ): Promise<T> =>
+    mayRepeatIn(caller, bucket) && caller.chance(40)
+      ? sendIdempotently(
+          caller,
+          bucket,
+          [send, () => connect(caller, operation, kind)?.send],
+          write,
+        )
+      : runHttp(write);
+  return { attempt, send, runHttp, writeHttp };
 }
 
 /** Opens a connection. `run` returns the last command's reply, or throws the error that it holds. */
@@ -114,8 +134,7 @@ export function callOverHttp(
   const connection = connect(caller, "http", kind, nodes);
   if (connection === undefined) return undefined;
   const amount = kind === "set" || kind === "increment" ? key.nextAmount() : undefined;
-  const perform = async (requests: RequestService): Promise<Observation> => {
-    const operations = new Operations(requests, callerOf(grant.principal, "client"));
+  const perform = async (operations: Operations): Promise<Observation> => {
     const bytes = Buffer.from(key.name);
     if (kind === "get") {
       const { result, value } = await operations.get(bucket.name, bytes, {});
@@ -135,7 +154,7 @@ export function callOverHttp(
     return { isDegraded: (await operations.write({ ...write, value }, {})).result.degraded };
   };
   return caller.call(connection.attempt, [bucket, key], { kind, amount }, () =>
-    connection.send(perform),
+    kind === "get" ? connection.runHttp(perform) : connection.writeHttp(bucket, perform),
   );
 }
 

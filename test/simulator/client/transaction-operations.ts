@@ -1,12 +1,11 @@
 /** Transactions on groups of keys, through the client and over HTTP. Other calls use these keys too. */
 import type { AtomicOperation } from "../../../src/client/api.ts";
 import { isClusterError } from "../../../src/errors.ts";
-import { callerOf } from "../../../src/server/auth/authorization.ts";
 import {
   checkedOperations,
   type DecodedOperation,
 } from "../../../src/server/requests/atomic-operations.ts";
-import { Operations } from "../../../src/server/requests/operations.ts";
+import type { Operations } from "../../../src/server/requests/operations.ts";
 import type { Attempt } from "../model/attempt.ts";
 import {
   type KeyRequest,
@@ -16,7 +15,6 @@ import {
   type Observation,
 } from "../model/history.ts";
 import type { Caller } from "./caller.ts";
-import { grant } from "./client-network.ts";
 import { lastVersionOf, type Operation, readKeys } from "./key-operations.ts";
 import { connect } from "./listener-operations.ts";
 
@@ -196,15 +194,16 @@ export const transactionOperations: Record<string, Operation> = {
     const connection = bucket && connect(caller, name, "set");
     if (bucket === undefined || connection === undefined) return undefined;
     const parts = pickParts(caller, bucket);
+    const run = async (operations: Operations) => {
+      const decoded = checkedOperations(bucket.name, parts, toHttpOperation);
+      const results = await operations.atomic(decoded, () => false, {});
+      return results.map(({ value, count, version }, i) =>
+        observe(parts[i]!, { value: value ?? count, version }),
+      );
+    };
+    const isReadOnly = parts.every(({ kind }) => kind === "get" || kind === "check");
     return transact(caller, connection.attempt, bucket, parts, () =>
-      connection.send(async (requests) => {
-        const operations = new Operations(requests, callerOf(grant.principal, "client"));
-        const decoded = checkedOperations(bucket.name, parts, toHttpOperation);
-        const results = await operations.atomic(decoded, () => false, {});
-        return results.map(({ value, count, version }, i) =>
-          observe(parts[i]!, { value: value ?? count, version }),
-        );
-      }),
+      isReadOnly ? connection.runHttp(run) : connection.writeHttp(bucket, run),
     );
   },
 };
