@@ -5,7 +5,7 @@
  */
 
 import { runChildTask, sendToParent } from "../lib/child-process.ts";
-import { keyAt, Permutation, ValuePool, Xorshift32 } from "../lib/keys.ts";
+import { keyAt, keyBytes, Permutation, ValuePool, Xorshift32 } from "../lib/keys.ts";
 import { diskBytes } from "../lib/resources.ts";
 import { closedLoop, type LoadResult, openLoop } from "./load-generator.ts";
 import { counterDeltas } from "./node-stats.ts";
@@ -38,7 +38,7 @@ runChildTask(async (plan: ClientPlan) => {
   await preloadKeys(client, plan, values);
   for (const row of rows) {
     try {
-      const { run, verify } = await createWorkload(plan, row, { client, values });
+      const { run, verify } = await createWorkload(plan, row, { client, values, keys });
       if (plan.warmUpSeconds > 0) await run(plan.warmUpSeconds);
       const measurement = await measure(plan, client, () => run(plan.seconds));
       // Failed requests already invalidate the row, and leave the stored result uncertain.
@@ -85,24 +85,26 @@ async function preloadKeys(
 interface WorkloadDeps {
   readonly client: StoreClient;
   readonly values: ValuePool;
+  /** The client's keys. `insert` appends to them. */
+  readonly keys: string[];
 }
 
 async function createWorkload(
   plan: ClientPlan,
   { workload, callers }: ClusterRow,
-  { client, values }: WorkloadDeps,
+  deps: WorkloadDeps,
 ): Promise<Workload> {
   const random = new Xorshift32(7 * plan.round + callers);
   if (!isUpdateWorkload(workload))
-    return { run: createLoad(plan, { workload, callers }, { client, values, random }) };
-  const updates = client.updates!;
+    return { run: createLoad(plan, { workload, callers }, { ...deps, random }) };
+  const [updates, { values }] = [deps.client.updates!, deps];
   return createUpdateWorkload(workload, { updates, values, random, n: plan.n, callers });
 }
 
 function createLoad(
   plan: ClientPlan,
   { workload, callers }: ClusterRow & { workload: Exclude<ClusterWorkload, UpdateWorkload> },
-  { client, values, random }: WorkloadDeps & { readonly random: Xorshift32 },
+  { client, values, keys, random }: WorkloadDeps & { readonly random: Xorshift32 },
 ): Workload["run"] {
   const { n, valueBytes, rate, round } = plan;
   let version = 0;
@@ -126,6 +128,14 @@ function createLoad(
           seconds,
           onResult: ignore,
           operate: (caller) => write(pickKeyForCaller(caller), caller),
+        });
+    case "insert":
+      return (seconds) =>
+        closedLoop({
+          callers,
+          seconds,
+          onResult: ignore,
+          operate: (caller) => write(keys.push(newKeyAt(keys.length)) - 1, caller),
         });
     case "read":
     case "read-one": {
@@ -171,6 +181,11 @@ function createLoad(
         });
     }
   }
+}
+
+/** An odd factor permutes the 32-bit integers, so no key repeats. */
+function newKeyAt(index: number): string {
+  return `${Math.imul(index, 0x9e3779b1) >>> 0}`.padStart(keyBytes, "n");
 }
 
 /** A closed loop of batch calls that counts each key as one operation. */

@@ -15,8 +15,8 @@ import {
   batchCallers,
   type ClusterWorkload,
   keysPerBatch,
+  optionalWorkloads,
   speedWorkloads,
-  transactionWorkloads,
 } from "./plan.ts";
 import { allStores } from "./stores/all.ts";
 
@@ -95,7 +95,7 @@ bench cluster [PART…]  benchmark local clusters (default: speed, paced, costs 
 --baseline D           also run each selected Everwrite store with the build in package
                        directory D, as baseline and baseline-sync
 --workloads a,b        for speed: any of ${speedWorkloads.join(", ")}
-                       (the default), or the transactions ${transactionWorkloads.join(", ")}
+                       (the default), or ${optionalWorkloads.join(", ")}
 --n 300000             number of keys (default for costs and profile: 20000)
 --value 100            value size in bytes
 --rounds 3             number of rounds; stores are interleaved
@@ -175,7 +175,7 @@ export function parseClusterOptions(argv: readonly string[]): ClusterBenchOption
 
 function parseWorkloads(list: string | undefined): readonly ClusterWorkload[] {
   if (list === undefined) return speedWorkloads;
-  const known = [...speedWorkloads, ...transactionWorkloads];
+  const known = [...speedWorkloads, ...optionalWorkloads];
   return [...new Set(list.split(","))].map((name) => {
     const workload = known.find((candidate) => candidate === name);
     if (workload !== undefined) return workload;

@@ -4,7 +4,6 @@ import type { Percentiles } from "../lib/latency.ts";
 const singleKeyUpdates = ["set", "cas", "increment"] as const;
 /** The number of keys in a transaction of each uncontended workload. */
 export const keysPerTransaction = { "atomic-2": 2, "atomic-10": 10, "atomic-100": 100 } as const;
-/** These run only if `--workloads` names them. */
 export const transactionWorkloads = ["atomic-2", "atomic-10", "atomic-100", "atomic-hot"] as const;
 const updateWorkloads = [...singleKeyUpdates, ...transactionWorkloads] as const;
 export type UpdateWorkload = (typeof updateWorkloads)[number];
@@ -16,7 +15,12 @@ export const speedWorkloads = [
   "getMany",
   ...singleKeyUpdates,
 ] as const;
-export type ClusterWorkload = (typeof speedWorkloads)[number] | UpdateWorkload | "paced";
+/** These run only if `--workloads` names them. `insert` enlarges the data set of the later ones. */
+export const optionalWorkloads = [...transactionWorkloads, "insert"] as const;
+export type ClusterWorkload =
+  | (typeof speedWorkloads)[number]
+  | (typeof optionalWorkloads)[number]
+  | "paced";
 
 export const keysPerBatch = 100;
 /** Concurrent callers of the batch workloads and of the preload. */
@@ -85,6 +89,7 @@ export interface ClientResult extends ClusterRow {
 
 export const workloadDescriptions: Readonly<Record<ClusterWorkload, string>> = {
   write: "overwrites, acknowledged by two of three replicas if the store supports it",
+  insert: "writes of new keys, in random order",
   read: "reads from two of three replicas if the store supports it",
   "read-one": "reads from one replica; same as read if the store has no read quorum",
   putMany: `overwrites of ${keysPerBatch} keys per call; rate and costs per key, latency per call`,

@@ -17,6 +17,7 @@ export interface RunningStore {
 
 export interface StoreConnectOptions {
   readonly endpoints: readonly string[];
+  /** The workload `insert` appends to this array. */
   readonly keys: readonly string[];
   /** Maximum number of concurrent operations. */
   readonly callers: number;

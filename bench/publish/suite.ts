@@ -22,7 +22,7 @@ const headlines: readonly Headline[] = [
     name: "cluster",
     lines: [
       "cluster speed --stores everwrite-sync,everwrite-consistent,etcd,redis-wait --n 50000 --callers 64",
-      "--workloads write,putMany,read,getMany,atomic-2,atomic-10 --rounds 3 --warm-up 8 --seconds 8",
+      "--workloads write,putMany,read,getMany,atomic-2,atomic-10,insert --rounds 1 --warm-up 20 --seconds 30",
     ],
     chartFile: "cluster.svg",
   },

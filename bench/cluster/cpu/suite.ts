@@ -2,12 +2,14 @@
 import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { Client } from "../../../src/index.ts";
 import { parseBenchArguments, parseIntegerFlag, UsageError } from "../../lib/arguments.ts";
 import { withTempDirectory } from "../../lib/cleanup.ts";
 import { medianAndRange } from "../../lib/measurement.ts";
 import type { BenchOutput } from "../../lib/output.ts";
 import { captureEnvironment, describeEnvironment } from "../../report/environment.ts";
 import { alignColumns, formatFigure } from "../../report/table.ts";
+import { HttpConnection } from "../http-connection.ts";
 import { closedLoop, type LoadResult } from "../load-generator.ts";
 import { readProcessUsage } from "../process-usage.ts";
 import { RedisConnection } from "../redis/connection.ts";
@@ -20,6 +22,7 @@ import {
   useBaselineBuild,
 } from "../stores/everwrite-build.ts";
 import { degradedWorkloads } from "./degraded.ts";
+import { hotKeyWorkloads } from "./hot-keys.ts";
 import { addedRoundsMax, decidingLead, needsRound, rowsOver } from "./limit.ts";
 import { countReplicatedWrites, writeCountingFlags } from "./replicated-writes.ts";
 import { compareRestores, restoreWorkload } from "./restore.ts";
@@ -37,6 +40,7 @@ import {
 const allWorkloads = [
   ...transactionWorkloads,
   ...cpuWorkloads,
+  ...hotKeyWorkloads,
   ...degradedWorkloads,
   ...growingWorkloads,
 ];
@@ -210,6 +214,11 @@ async function withCluster(
   );
   const servers = nodes.map(({ server }) => server);
   const redis: RedisConnection[] = [];
+  const others: (Client | HttpConnection)[] = [];
+  const track = <T extends Client | HttpConnection>(connection: T): T => {
+    others.push(connection);
+    return connection;
+  };
   try {
     for (const { redisUrl } of [nodes[0]!, nodes.at(-1)!]) {
       const port = Number(new URL(redisUrl!).port);
@@ -224,11 +233,14 @@ async function withCluster(
       endpoints,
       directory,
       pids: servers.map(({ pid }) => pid),
+      openClient: async () => track(await build.connect(endpoints)),
+      openHttp: () => track(new HttpConnection(endpoints[0]!)),
       nextNewIndex: () => newIndex++,
     };
     await use(cluster).finally(() => client.close());
   } finally {
     for (const connection of redis) connection.close();
+    await Promise.all(others.map((one) => one.close()));
     await stopAll(servers);
   }
 }

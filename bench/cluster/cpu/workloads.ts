@@ -1,6 +1,7 @@
 /** The workloads of `bench cpu`. All but putMany use a fixed set of keys. */
 import type { Client } from "../../../src/index.ts";
 import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
+import type { HttpConnection } from "../http-connection.ts";
 import { batchCallers, keysPerBatch } from "../plan.ts";
 import type { RedisConnection } from "../redis/connection.ts";
 
@@ -12,6 +13,9 @@ export interface CpuTarget {
   readonly directory: string;
   /** `redisCallers` connections to the first node, and then as many to the last. */
   readonly redis: readonly RedisConnection[];
+  /** These open further connections, which close with the cluster. HTTP goes to the first node. */
+  openClient(): Promise<Client>;
+  openHttp(): HttpConnection;
   /** Returns a key index that the cluster has not seen. */
   nextNewIndex(): number;
 }

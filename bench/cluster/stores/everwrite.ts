@@ -245,6 +245,7 @@ export class EverwriteClient implements StoreClient {
   readonly #bucket: Bucket;
   readonly #endpoints: readonly string[];
   readonly #keys: readonly Buffer[];
+  readonly #keyNames: readonly string[];
   readonly #contexts: (Context | undefined)[];
 
   constructor(
@@ -256,6 +257,7 @@ export class EverwriteClient implements StoreClient {
     this.#bucket = bucket;
     this.#endpoints = endpoints;
     this.#keys = keys.map((key) => Buffer.from(key));
+    this.#keyNames = keys;
     this.#contexts = new Array(keys.length).fill(undefined);
   }
 
@@ -288,7 +290,8 @@ export class EverwriteClient implements StoreClient {
   async write({ index }: Pick<StoreOperation, "index">, value: Buffer): Promise<void> {
     const context = this.#contexts[index];
     const stored = await this.#bucket.put(this.#key(index), value, { context });
-    this.#contexts[index] = stored.context;
+    // An inserted key is not written again.
+    if (index < this.#contexts.length) this.#contexts[index] = stored.context;
   }
 
   read({ index }: Pick<StoreOperation, "index">, replicas: number): Promise<Found> {
@@ -349,8 +352,8 @@ export class EverwriteClient implements StoreClient {
   }
 
   #key(index: number): Buffer {
-    const key = this.#keys[index];
+    const key = this.#keys[index] ?? this.#keyNames[index];
     if (key === undefined) throw new Error(`key index ${index} is out of range`);
-    return key;
+    return typeof key === "string" ? Buffer.from(key) : key;
   }
 }

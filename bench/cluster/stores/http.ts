@@ -12,7 +12,7 @@ export const httpStores: readonly StoreAdapter[] = [
   {
     name: "everwrite-http",
     notes: [...syncStore.notes, "each PUT sends the key's last causal context"],
-    unsupportedWorkloads: ["paced"],
+    unsupportedWorkloads: ["paced", "insert"],
     durability: syncStore.durability,
     start: syncStore.start,
     connect: connectEverwriteHttp,
@@ -20,7 +20,7 @@ export const httpStores: readonly StoreAdapter[] = [
   {
     ...etcdServers,
     name: "etcd-http",
-    unsupportedWorkloads: ["paced", "read-one"],
+    unsupportedWorkloads: ["paced", "read-one", "insert"],
     connect: connectEtcdGateway,
   },
 ];
