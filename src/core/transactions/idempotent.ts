@@ -2,7 +2,7 @@
 
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import { type Key, keyOf, toMapKey } from "../base/key.ts";
+import { toMapKey } from "../base/key.ts";
 import { receiptBytesMax } from "../base/limits.ts";
 import type { AtomicCommand, ResultOf } from "../commands.ts";
 import { decodeOutcome } from "../protocol/receipts.ts";
@@ -16,10 +16,7 @@ import { addToDecimal } from "../updates/counter.ts";
 import type { Idempotency, IdempotentResponse } from "../updates/idempotency.ts";
 import { applyUpdate } from "../updates/update.ts";
 import type { Evaluation } from "./group-evaluation.ts";
-
-export function responseKeyOf({ key, idempotency }: AtomicCommand): Key | undefined {
-  return idempotency && keyOf(key.bucket, idempotency.key);
-}
+import { responseKeyOf } from "./transaction.ts";
 
 /** An error of an operation becomes a part of the result, so that it is stored too. */
 export function evaluateIdempotent(

@@ -4,12 +4,11 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { unknownCaller } from "../base/caller-counts.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { CallerId, Millis } from "../base/ids.ts";
-import { type Key, toMapKey } from "../base/key.ts";
+import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { commitMarginMsMax } from "../base/timeouts.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
 import { valueBytesIn } from "../updates/atomic.ts";
 import { splitIntoParts } from "../updates/atomic-batch.ts";
-import { responseKeyOf } from "./idempotent.ts";
 
 /** The largest difference between leaders' clocks for which keys still expire together. */
 export const expirySkewMsMax = 1_000;
@@ -83,6 +82,10 @@ export class Transaction {
     this.#answer = undefined;
     answer(result);
   }
+}
+
+export function responseKeyOf({ key, idempotency }: AtomicCommand): Key | undefined {
+  return idempotency && keyOf(key.bucket, idempotency.key);
 }
 
 export function partCountOf(members: readonly Transaction[]): number {
