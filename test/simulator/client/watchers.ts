@@ -1,7 +1,8 @@
 /** The watches of a random run. Each keeps a view of its keys, which must end equal to the cluster's. */
 import type { Client, Found, Watch, WatchEvent } from "../../../src/client/api.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
-import { isPnCounter } from "../../../src/core/updates/counter.ts";
+import { pnCounter } from "../../../src/core/crdt/pn-counter.ts";
+import { isPnCounter, startOf } from "../../../src/core/updates/counter.ts";
 import { settleMs } from "../model/conditions.ts";
 import type { ModelBucket, ModelKey } from "../model/history.ts";
 import type { MayLose, ModelWatcher } from "../model/model.ts";
@@ -187,10 +188,11 @@ class SimWatcher implements ModelWatcher {
     if (!this.#selects(event.key)) this.#fail(`${event.key} is not selected`);
     const found = event.type === "put" ? event : undefined;
     this.#checkExpiry(event.key);
+    const hasCounted = addsCounts(this.#view.get(event.key), found);
     this.#view.set(event.key, found);
     this.#eventAt.set(event.key, this.#now);
     this.#readAt.set(event.key, this.#now - this.#pausedMs - deadlineMsDefault);
-    this.#checkOrder(event.key, state, writesIn(found));
+    this.#checkOrder(event.key, state, writesIn(found), hasCounted);
     this.#recordRead(event.key, found);
   }
 
@@ -240,7 +242,7 @@ class SimWatcher implements ModelWatcher {
   }
 
   /** A whole state may recur, if a sibling or a TTL is added and removed. A replaced write may not. */
-  #checkOrder(key: string, state: string, writes: string[]): void {
+  #checkOrder(key: string, state: string, writes: string[], hasCounted: boolean): void {
     const last = this.#states.get(key);
     const replacedAt = last?.replacedAt ?? new Map<string, number>();
     for (const one of last?.writes ?? [])
@@ -252,6 +254,8 @@ class SimWatcher implements ModelWatcher {
       const from = replacedAt.get(one);
       if (from === undefined) continue;
       replacedAt.delete(one);
+      // A counter reports the time of its start value again if a slow clock has timed its last increment.
+      if (hasCounted) continue;
       const description = this.#describe(`${key} went back`);
       const bucket = this.#bucket.name;
       this.#regressions.push({ bucket, key, from, to: this.#now, isConsistent, description });
@@ -326,6 +330,17 @@ function writesIn(found: Found<string> | undefined): string[] {
     // The counts that a counter shows depend on its siblings.
     return `${isPnCounter(Buffer.from(value)) ? actor : value} ${found.version ?? time}`;
   });
+}
+
+/** True if both are one counter with the same start value, and the later has every count of the earlier. */
+function addsCounts(...states: readonly (Found<string> | undefined)[]): boolean {
+  const [earlier, later] = states.map((one) =>
+    one?.values.length === 1 ? pnCounter.decode(Buffer.from(one.values[0]!)) : undefined,
+  );
+  if (earlier === undefined || later === undefined) return false;
+  const isKept = ([writer, count]: [string, number]) => (later.up.get(writer) ?? 0) >= count;
+  const start = startOf(earlier);
+  return start !== 0 && start === startOf(later) && [...earlier.up].every(isKept);
 }
 
 function describeState(found: Found<string> | undefined): string {
