@@ -268,6 +268,7 @@ export class Node implements EffectSink {
       receiptLimits: {
         receiptsMax: options.quorumTuning?.receiptsMax ?? quorumDefaults.receiptsMax,
         restMs: gcTuning?.restMs ?? gcDefaults.restMs,
+        clockLagMs: () => this.#peers.pings.clockSkew.lagMs(),
       },
       isRingOutdated: () => this.#epochs.isRingOutdated,
       isWatermarkInstalled: (partition) => watermarks.isInstalled(partition),

@@ -32,6 +32,8 @@ export interface ReceiptLimits {
   readonly receiptsMax: number;
   /** Tombstone GC removes a record's receipts no sooner than this after its write. */
   readonly restMs: Millis;
+  /** How far this node's wall clock is behind the median of the cluster, or 0. */
+  clockLagMs(): Millis;
 }
 
 export interface ReceiptOptions {
@@ -74,7 +76,8 @@ export class Receipts {
   }
 
   storeResponse({ fingerprint, outcome }: IdempotentResponse, wallTime: Millis): void {
-    const [expiresAt, { bucketEpoch }] = [wallTime + responseLifetimeMs, this.#options];
+    const { bucketEpoch, receiptLimits } = this.#options;
+    const expiresAt = wallTime + receiptLimits.clockLagMs() + responseLifetimeMs;
     this.#list.response = { fingerprint, outcome, expiresAt, bucketEpoch };
   }
 

@@ -57,6 +57,11 @@ export class ClockSkew {
     return new Map([...skews].map(([node, skewMs]) => [node, skewMs - median]));
   }
 
+  /** Returns how far this node's clock is behind the median clock, or 0. */
+  lagMs(): Millis {
+    return Math.max(0, -this.fromMedian().get(this.#context.self)!);
+  }
+
   #fromSelf(): ReadonlyMap<NodeId, Millis> {
     const skews = new Map([[this.#context.self, 0]]);
     for (const [node, offset] of this.#peerOffsets)
