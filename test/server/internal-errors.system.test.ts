@@ -24,19 +24,16 @@ function fail(): never {
   throw new Error("injected bug");
 }
 
-test("after an exception in the leader's commit, the key is readable within 5 s", async () => {
+test("after an exception in the leader's commit, the next leader applies the write", async () => {
   const { nodes } = await fixture.startCluster();
   const client = await fixture.connect(nodes[0]!);
   await client.admin("bucket-create", { name: "locks", consistent: true });
   const locks = client.bucket("locks");
   await locks.set("key", "old");
   vi.mocked(applyBatch).mockImplementationOnce(fail);
-  await expect(locks.set("key", "new")).rejects.toMatchObject({
-    code: expect.any(String),
-    applied: "maybe",
-  });
+  await locks.set("key", "new");
   const { value } = await locks.get("key", { timeoutMs: 5_000 });
-  expect(Buffer.from(value!).toString()).toBe("old");
+  expect(Buffer.from(value!).toString()).toBe("new");
   const fatal = await Promise.race(nodes.map(({ died }) => died));
   expect(fatal).toMatchObject({ code: "INTERNAL", cause: { message: "injected bug" } });
   await locks.set("key", "newer");
