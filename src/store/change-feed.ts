@@ -18,6 +18,7 @@ import type { LogPosition, Poll } from "../core/base/watch-poll.ts";
 import { staleLockMs } from "../core/consistent/lock-steps.ts";
 import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { RingView } from "../core/ring/ring.ts";
+import { isResponseKey } from "../core/updates/idempotency.ts";
 import { lockSiblingOf } from "../core/versions/locks.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ChangedRecords, type ChangedRecordsDeps } from "./changed-records.ts";
@@ -84,7 +85,7 @@ export class ChangeFeed {
     const log = this.#log;
     if (log === undefined) return;
     const bucket = this.#buckets.get(key.bucket);
-    if (bucket === undefined) return;
+    if (bucket === undefined || isResponseKey(key)) return;
     if (bucket.waitingCount === 0 && bucket.polledAt < log.first) this.#stopAbandonedBuckets(log);
     else if (this.#ownedSince.has(partitionOf(key, this.#deps.partitions)))
       log.append(toLatin1Name(key));
@@ -107,6 +108,7 @@ export class ChangeFeed {
    * a transaction whose coordinator has failed.
    */
   #trackLock(key: Key): void {
+    if (isResponseKey(key)) return;
     this.#locked.set(key, key);
     if (!this.#buckets.has(key.bucket)) return;
     const name = toMapKey(key);

@@ -8,6 +8,7 @@ import { lockRecord } from "../protocol/transaction.ts";
 import { viewOf, withOneValue, withoutHidden } from "../requests/visible.ts";
 import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
 import { countsReadFrom } from "../updates/counter-base.ts";
+import { isResponseKey } from "../updates/idempotency.ts";
 import { lockSiblingOf, withoutLock } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { type Entry, noVersions, type Versions, withReceipts } from "../versions/versions.ts";
@@ -89,6 +90,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const view = viewOf(withoutLock(versions).siblings, { now, resolver });
     const isListed = view.values.length > 0 || options.withDeleted === true || isLocked;
     if (!isListed || options.isWanted?.(key) === false) continue;
+    if (options.withDeleted && isResponseKey(key)) continue;
     if (!options.isFromKeyIndex && !hasOwnToken(key)) continue;
     if (isLocked && options.isSnapshot) {
       merged.push({ key, versions: withoutCommitReceipts(versions) });

@@ -3,6 +3,8 @@
  * the transaction's response, which a repeated request receives instead of running. Needs protocol 6.
  */
 import type { Millis } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
+import { hasPrefix } from "../base/key-range.ts";
 
 export interface Idempotency {
   /** The additional key, in the transaction's bucket. */
@@ -27,3 +29,19 @@ export interface StoredResponse extends IdempotentResponse {
 }
 
 export const responseLifetimeMs = 600_000;
+
+/** Sorts after most keys, so that the transaction's smallest key stays its primary. */
+const responseKeyPrefix = Uint8Array.of(0xff, 0x00, 0x65, 0x77, 0x69, 0x6b, 0x00);
+const hashBytes = 32;
+
+/** `hash` is a SHA-256. */
+export function toResponseKey(hash: Uint8Array): Uint8Array {
+  return Uint8Array.of(...responseKeyPrefix, ...hash);
+}
+
+/** Watches omit these keys. A locked key or a tombstone would otherwise be reported as deleted. */
+export function isResponseKey({ bytes }: Key): boolean {
+  return (
+    bytes.length === responseKeyPrefix.length + hashBytes && hasPrefix(bytes, responseKeyPrefix)
+  );
+}

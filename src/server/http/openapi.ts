@@ -437,7 +437,8 @@ function withReplays(all: Record<string, { description: string; headers?: object
     ];
   });
   const reused = problem("The Idempotency-Key came with another request.");
-  return { ...Object.fromEntries(entries), 422: reused };
+  const conflict = problem("Other requests held the key until the timeout.");
+  return { 409: conflict, ...Object.fromEntries(entries), 422: reused };
 }
 
 function describeJsonBody(body: z.ZodType): object {

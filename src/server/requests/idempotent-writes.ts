@@ -18,12 +18,13 @@ import {
 } from "../../core/ring/consistent-buckets.ts";
 import { Ring } from "../../core/ring/ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
+import { toResponseKey } from "../../core/updates/idempotency.ts";
 import { isValueUpdate } from "../../core/updates/update.ts";
 import { parseKeyVersion } from "../../core/versions/ballots.ts";
 
 /** One request with an idempotency key. */
 export interface IdempotentCall {
-  /** A hash of the caller's name and the idempotency key. */
+  /** The SHA-256 of the caller's name and the idempotency key. */
   readonly key: Uint8Array;
   /** Returns a hash of the request. Called after its body has been read. */
   fingerprint(): Uint8Array;
@@ -37,7 +38,7 @@ export function toIdempotentCommand(
   ring: RingState,
 ): AtomicCommand | Failed {
   const isKeyWrite = command.kind !== "atomic";
-  const idempotency = { key: call.key, fingerprint: call.fingerprint(), isKeyWrite };
+  const idempotency = { key: toResponseKey(call.key), fingerprint: call.fingerprint(), isKeyWrite };
   if (!isKeyWrite) return { ...command, idempotency };
   // The transaction's own validation would name the index of an operation.
   const refusal = validateCommand(command, { n: ring.n, partitions: ring.owners.length });

@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
+import { toResponseKey } from "../../../src/core/updates/idempotency.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { sized } from "../../support/test-size.ts";
 import { versionsAt } from "../harness/inspect.ts";
@@ -9,7 +10,10 @@ import { idempotentOperations } from "./idempotent-requests.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 const key = keyOf("consistent", Buffer.from("n"));
-const responseKey = keyOf("consistent", createHash("sha256").update("first").digest());
+const responseKey = keyOf(
+  "consistent",
+  toResponseKey(createHash("sha256").update("first").digest()),
+);
 const requestKinds = ["forward", "forward-reply", "ballot-requests", "ballot-replies"];
 const steps = sized({
   short: [1, 5, 9, 13, 17, 21],
@@ -28,6 +32,15 @@ function increment({ network }: BucketScenario, node: number) {
   });
 }
 
+function crashAt({ cluster }: BucketScenario, step: number, node: number): void {
+  let count = 0;
+  cluster.intercept = (_from, _to, { kind }) => {
+    if (requestKinds.includes(kind) && ++count === step)
+      cluster.timeline.after(0, () => cluster.crash(node));
+    return false;
+  };
+}
+
 const read = async (s: BucketScenario) =>
   (await s.settle((await s.via(s.cluster.live)).get("n"))).value;
 
@@ -43,17 +56,32 @@ test.each([0, 2].flatMap((owner) => steps.map((step) => [owner, step])))(
   (owner, step) =>
     runInBucket("consistent", {}, async (s) => {
       const node = s.ownersOf("n")[owner];
-      let count = 0;
-      s.cluster.intercept = (_from, _to, { kind }) => {
-        if (requestKinds.includes(kind) && ++count === step)
-          s.cluster.timeline.after(0, () => s.cluster.crash(node));
-        return false;
-      };
+      crashAt(s, step, node);
       increment(s, node).catch(() => {});
       await s.cluster.run(100);
       expect(await s.settle(increment(s, s.ownersOf("n")[1]))).toMatchObject({ total: 1 });
       expect(await read(s)).toBe(1);
     }),
+);
+
+test.each([3, 7, 11, 15])("a watch shows no response key after a crash at message %i", (step) =>
+  runInBucket("consistent", {}, async (s) => {
+    const [leader, second] = s.ownersOf("n");
+    const watch = (await s.via(s.cluster.ids)).watch({ prefix: "", keyEncoding: "view" });
+    const keys = new Set<string>();
+    const reading = (async () => {
+      for await (const event of watch) if (event.key) keys.add(Buffer.from(event.key).toString());
+    })();
+    await s.cluster.run(500);
+    crashAt(s, step, leader);
+    increment(s, leader).catch(() => {});
+    await s.cluster.run(5_000);
+    await s.settle(increment(s, second));
+    await s.cluster.run(5_000);
+    await s.settle(watch.return());
+    await s.settle(reading);
+    expect([...keys]).toEqual(["n"]);
+  }),
 );
 
 test("concurrent copies of a write through every node apply once", () =>

@@ -185,6 +185,7 @@ class SimWatcher implements ModelWatcher {
       if (this.#isReady) this.#readyAt ??= this.#now;
       return;
     }
+    if (event.key.includes("\0")) this.#fail("an internal key was reported");
     if (!this.#selects(event.key)) this.#fail(`${event.key} is not selected`);
     const found = event.type === "put" ? event : undefined;
     this.#checkExpiry(event.key);
