@@ -28,6 +28,8 @@ export interface ClientDeps {
   readonly timeoutMs: number;
   ring(): RingState | undefined;
   readonly directReader?: Transport["directReader"] | undefined;
+  /** Replies of such a node cannot be lost, so its writes need no receipts. */
+  readonly hasNodeInThread?: () => boolean;
 }
 
 /** The memory that a listing holds while its page waits. */

@@ -158,11 +158,8 @@ class ClusterClient
       },
     });
     const calls = new CallDispatcher({ connections: pool, hedge, outageRetries });
-    const runner = new ResolvingCalls({
-      calls,
-      ring: () => pool.ring,
-      hasNodeInThread: () => local !== undefined && transport?.directReader?.() !== undefined,
-    });
+    const hasNodeInThread = () => local !== undefined && transport?.directReader?.() !== undefined;
+    const runner = new ResolvingCalls({ calls, ring: () => pool.ring, hasNodeInThread });
     const deps: UpdateDeps = {
       queue: new CallQueue(calls, { timeoutMs: options.timeoutMs, requestsMax }),
       clears: new Set(),
@@ -172,6 +169,7 @@ class ClusterClient
       timeoutMs,
       ring: () => pool.ring,
       directReader: transport?.directReader,
+      hasNodeInThread,
       checkClock: () => pool.clock.check(),
       incrementer: new Incrementer(),
       watches: new ClientWatches(pool),

@@ -92,7 +92,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     let [partCount, operationCount] = [1, this.operations.length];
     let valueBytes = valueBytesIn(this.operations);
     // Only the receipt of a batch tells which of its parts were applied, so it must hold all results.
-    const isResolvable = this.#deps.directReader?.() === undefined;
+    const resultBytesMax = this.#deps.hasNodeInThread?.() ? Infinity : batchReceiptBytesMax;
     let resultBytes = resultBytesEstimateOf(this.operations);
     const add = (call: QueuedCall): boolean => {
       const { task, deadline } = call;
@@ -100,9 +100,9 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
       if (deadline.timeoutMs !== timeoutMs || deadline.isHard !== isHard) return false;
       const newNames = namesOf(call).filter((name) => !names.has(name));
       const bytes = valueBytesIn(task.operations);
-      const addedResultBytes = isResolvable ? resultBytesEstimateOf(task.operations) : 0;
+      const addedResultBytes = resultBytesEstimateOf(task.operations);
       const fits =
-        resultBytes + addedResultBytes <= batchReceiptBytesMax &&
+        resultBytes + addedResultBytes <= resultBytesMax &&
         partCount < groupTransactionsMax &&
         operationCount + task.operations.length <= groupOperationsMax &&
         names.size + newNames.length <= keysMax &&
