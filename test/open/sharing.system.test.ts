@@ -393,21 +393,24 @@ test("a write after the holder exited during synchronous work takes over", needs
   expect([await opener.exited, opener.output]).toEqual([0, "2\n"]);
 });
 
-test("a write in flight names the exit of the holder", skipOnWindows("no SIGSTOP"), async () => {
-  const path = newPath();
-  const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');
-  await holder.prints("open");
-  await using db = await open(path);
-  await db.set("n", 1);
-  holder.child.kill("SIGSTOP");
-  const write = db.increment("n", 1, { timeoutMs: 30_000 }).catch((error) => error);
-  await expect(db.get("other", { timeoutMs: 200 })).rejects.toThrow("did not answer within 200 ms");
-  await holder.end("SIGKILL");
-  expect(await write).toMatchObject({
-    code: "CONNECTION_LOST",
-    message: `the process that held ${path} exited or disconnected before it replied; the write may have been applied`,
-  });
-});
+test(
+  "a write in flight applies once after the holder is killed",
+  skipOnWindows("no SIGSTOP"),
+  async () => {
+    const path = newPath();
+    const holder = program(path, 'console.log("open"); setInterval(() => {}, 1000)');
+    await holder.prints("open");
+    await using db = await open(path);
+    await db.set("n", 1);
+    holder.child.kill("SIGSTOP");
+    const write = db.increment("n", 1, { timeoutMs: 30_000 });
+    await expect(db.get("other", { timeoutMs: 200 })).rejects.toThrow(
+      "did not answer within 200 ms",
+    );
+    await holder.end("SIGKILL");
+    expect([await write, (await db.get("n")).value]).toEqual([2, 2]);
+  },
+);
 
 test("a directory can be copied after process.exit()", async () => {
   const [path, copy] = [newPath(), newPath()];

@@ -149,23 +149,34 @@ test.each(["DEL lock", "PUBLISH channel done"])(
     }),
 );
 
-test("a script that only a failed leader stored does not appear after the next command", () =>
-  runRedis(async (s) => {
-    const [{ cluster }, [leader = 0, , third = 0]] = [s, s.owners];
-    await s.call("GET a");
-    cluster.intercept = (from, _to, message: Message) => from === leader && carriesRecords(message);
-    const replies = s.send(`${increment} a; DEL lock`);
-    await cluster.run(100);
-    cluster.crash(leader);
-    expect(await s.settle(replies)).toEqual([expect.stringMatching(/maybe/), "0"]);
-    expect(await s.call("GET a")).toEqual(["nil"]);
-    cluster.intercept = () => false;
-    await cluster.restart(leader);
-    await cluster.run(3_000);
-    cluster.crash(third);
-    await cluster.run(15_000);
-    expect(await s.call("GET a")).toEqual(["nil"]);
-  }));
+test.each([
+  [5, /maybe/, "nil"],
+  [6, /^1$/, "1"],
+])(
+  "a script that only a failed leader stored does not appear after the next command (protocol %i)",
+  (protocol, reply, value) =>
+    runRedis(
+      async (s) => {
+        const [{ cluster }, [leader = 0, , third = 0]] = [s, s.owners];
+        await s.call("GET a");
+        const { intercept } = cluster;
+        cluster.intercept = (from, to, message: Message, send) =>
+          (from === leader && carriesRecords(message)) || intercept?.(from, to, message, send);
+        const replies = s.send(`${increment} a; DEL lock`);
+        await cluster.run(100);
+        cluster.crash(leader);
+        expect(await s.settle(replies)).toEqual([expect.stringMatching(reply), "0"]);
+        expect(await s.call("GET a")).toEqual([value]);
+        cluster.intercept = intercept;
+        await cluster.restart(leader);
+        await cluster.run(3_000);
+        cluster.crash(third);
+        await cluster.run(15_000);
+        expect(await s.call("GET a")).toEqual([value]);
+      },
+      { protocol },
+    ),
+);
 
 test.each([
   ["MSET a# 1 b# 1", "OK"],

@@ -164,7 +164,7 @@ test("pipelined Redis transactions wait for their outcome until their own timeou
     );
     const script = "redis.call('incr',KEYS[2]) return redis.call('incr',KEYS[1])";
     const call = () => run(["EVAL", script, "2", "a", "b"]);
-    await s.settle(call());
+    for (const _ of range(5)) await s.settle(call());
     // The commit is stored, but no majority confirms anything for over half of the timeout.
     let heldUntil: number | undefined;
     cluster.intercept = (_from, _to, message, send) => {
@@ -180,7 +180,7 @@ test("pipelined Redis transactions wait for their outcome until their own timeou
       return true;
     };
     const replies = await s.settle(Promise.all(range(4).map(call)));
-    expect(replies).toEqual([2, 3, 4, 5].map((total) => `:${total}\r\n`));
+    expect(replies).toEqual([6, 7, 8, 9].map((total) => `:${total}\r\n`));
     expect(resolvedCount(s)).toBeGreaterThan(0);
   }));
 

@@ -227,8 +227,9 @@ describe("a client", () => {
         return sizes.splice(0);
       };
       expect(await run(200, (i) => [add("hot"), add(`new-${i}`)])).toEqual([99, 99, 2]);
-      expect(await run(1_030, () => [add("hot")])).toEqual([1_024, 6]);
-      expect(await run(6, () => times(1_000, () => add("hot")))).toEqual([4, 2]);
+      // The results must fit in a receipt.
+      expect(await run(600, () => [add("hot")])).toEqual([571, 29]);
+      expect(await run(6, () => times(140, () => add("hot")))).toEqual([4, 2]);
       expect(await run(6, () => [set("hot", "x".repeat(1 << 20))])).toEqual([4, 2]);
     }));
 
@@ -304,22 +305,44 @@ describe("a client", () => {
       expect(await aborted).toBe("ABORTED applied=maybe");
     }));
 
-  test("repeats no write of an unconfirmed batch, and no read that could see a later write", () =>
-    runTransactions(async (s) => {
+  describe("after the coordinator of its batch has crashed", () => {
+    const crashDuringCommit = async (s: TransactionScenario, isCommitSent: boolean) => {
       const db = await connectToCoordinator(s);
       const key = keyOf(s.names[0]);
       const release = s.hold(steps("commit"));
       const calls = [add, get, add, get].map((create) => outcomeOfCall(db.atomic([create(key)])));
       await s.cluster.run(200);
-      release();
+      if (isCommitSent) release();
+      else s.cluster.intercept = () => false;
       s.cluster.crash(coordinator, 1);
       await s.cluster.restart(coordinator);
-      expect(await s.cluster.settle(Promise.all(calls))).toEqual([
-        "CONNECTION_LOST applied=maybe",
-        "CONNECTION_LOST applied=no",
-        "CONNECTION_LOST applied=maybe",
-        "ok",
-      ]);
-      expect([undefined, "2"]).toContain((await s.cluster.settle(db.get(key))).value);
-    }));
+      const outcomes = await s.cluster.settle(Promise.all(calls));
+      return { outcomes, value: (await s.cluster.settle(db.get(key))).value };
+    };
+
+    test.each([true, false])("applies each part once (commit sent: %s)", (isCommitSent) =>
+      runTransactions(async (s) => {
+        expect(await crashDuringCommit(s, isCommitSent)).toEqual({
+          outcomes: ["ok", "ok", "ok", "ok"],
+          value: "2",
+        });
+      }),
+    );
+
+    test("repeats no write of an unresolved batch, and no read that could see a later write", () =>
+      runTransactions(
+        async (s) => {
+          const { outcomes, value } = await crashDuringCommit(s, false);
+          expect(outcomes).toEqual([
+            "CONNECTION_LOST applied=maybe",
+            "CONNECTION_LOST applied=no",
+            "CONNECTION_LOST applied=maybe",
+            "ok",
+          ]);
+          expect(value).toBeUndefined();
+        },
+        // GC could have removed the receipt, so nothing is cancelled.
+        { gcTuning: { restMs: 1_000 } },
+      ));
+  });
 });
