@@ -20,12 +20,12 @@ const steps = sized({
   long: Array.from({ length: 30 }, (_, i) => i + 1),
 });
 
-function increment({ network }: BucketScenario, node: number) {
+function increment({ network }: BucketScenario, node: number, name = "first") {
   return network.onNode(node, async () => {
     const { operations, call } = idempotentOperations(
       network.requestServiceOf(node),
       key.bucket,
-      "first",
+      name,
     );
     const { result } = await operations.increment({ key, by: 1 }, { timeoutMs: 15_000 });
     return { total: result.count, isReplayed: call.isReplayed };
@@ -87,10 +87,13 @@ test.each([3, 7, 11, 15])("a watch shows no response key after a crash at messag
 test("concurrent copies of a write through every node apply once", () =>
   runInBucket("consistent", {}, async (s) => {
     const nodes = Array.from({ length: 30 }, (_, i) => s.cluster.ids[i % 3]);
+    // The copies wait for these writes, and so share a group.
+    const others = s.cluster.ids.map((node) => increment(s, node, `other ${node}`));
     const results = await s.settle(Promise.all(nodes.map((node) => increment(s, node))));
-    expect(results.map(({ total }) => total)).toEqual(nodes.map(() => 1));
+    await s.settle(Promise.all(others));
+    expect(new Set(results.map(({ total }) => total)).size).toBe(1);
     expect(results.filter(({ isReplayed }) => !isReplayed)).toHaveLength(1);
-    expect(await read(s)).toBe(1);
+    expect(await read(s)).toBe(4);
   }));
 
 test.each([1, 3])(
