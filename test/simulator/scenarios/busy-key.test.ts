@@ -12,12 +12,15 @@ test("a busy key's context stays bounded while its coordinator restarts", async 
   let context = emptyContext;
   let writes = 0;
   let entriesMax = 0;
-  /** Each put uses the context that the previous put returned. */
+  const actors = new Set<string>();
+  /** Each put uses the context that the previous put returned. A node that has just started forwards it. */
   const writeFor = async (ms: number): Promise<void> => {
-    for (const end = cluster.timeline.now + ms; cluster.timeline.now < end; ) {
+    const [end, { size }] = [cluster.timeline.now + ms, actors];
+    while (cluster.timeline.now < end || actors.size === size) {
       const result = await put(cluster, 3, "busy", `value ${++writes}`, { context });
       if (result?.kind !== "stored") throw new Error(JSON.stringify(result));
       context = result.context;
+      for (const { actor } of context.vector) actors.add(actor);
       entriesMax = Math.max(entriesMax, context.vector.length);
       await cluster.run(400);
     }
