@@ -87,7 +87,9 @@ export class HistoryLoad {
     } catch (error) {
       if (error.code === "PRECONDITION_FAILED") add({ outcome: "refused", index: error.index });
       else {
-        this.failures.push(`${operation.kind}: ${error.code}: ${error.message}`);
+        this.failures.push(
+          `${operation.kind}: ${error.code} applied=${error.applied}: ${error.message}`,
+        );
         if (operation.kind !== "get" && error.applied !== "no") add({ outcome: "maybe" });
       }
       return undefined;

@@ -1,7 +1,7 @@
 /**
  * `npm run campaign -- linearizability` uses a consistent bucket on real processes under faults, and
  * checks the history with Porcupine. It needs Go. It also fails if a request fails during a rolling
- * restart, or if a race has an inexact result. Failover times depend on the machine's load, so they
+ * restart, if a write is uncertain after one kill or pause, or if a race has an inexact result. Failover times depend on the machine's load, so they
  * are only printed.
  *
  * With `--faults lasting`, it injects the lasting faults of `bench cluster faults` instead, which
@@ -90,7 +90,8 @@ async function runLastingFault(fault, bucket) {
 async function runProcessFaults(step, admin, bucket) {
   const failures = await step("restart one node at a time", () => cluster.restartEach());
   if (failures.length > 0) problems.push(`the rolling restart failed:\n${failures.join("\n")}`);
-  await step("kill one node, then freeze one", () => measureFailovers(bucket));
+  const inFailovers = await step("kill one node, then freeze one", () => measureFailovers(bucket));
+  problems.push(...inFailovers.filter((failure) => failure.includes("applied=maybe")));
   await step(`race ${racers} clients through two kills and a join`, () => race(admin));
   await step("wipe a node", wipeNode);
   await step("freeze nodes, alone and in pairs", freezeNodes);

@@ -119,7 +119,7 @@ export class AccountLoad {
     } catch ({ code, applied, message }) {
       count(applied === "no" ? code : `${code} (${applied})`);
       if (code === "PRECONDITION_FAILED") return undefined;
-      this.failures.push(`${kind}: ${code}: ${message}`);
+      this.failures.push(`${kind}: ${code} applied=${applied}: ${message}`);
       await sleep(retryMs);
       return undefined;
     }

@@ -4,6 +4,7 @@
  * needs Go. It fails if:
  * - an audit or the final scan sees another sum, or fewer than half of the audits succeed
  * - a transaction fails during a rolling restart
+ * - a write is uncertain after one kill or pause
  * - a lock remains after the final scan
  * - Porcupine rejects the history of a group of keys
  *
@@ -143,8 +144,11 @@ async function injectFaults(step, admin, round) {
     problems.push(
       `${failures.length} requests failed in the rolling restart of round ${round + 1}`,
     );
-  await step("kill a node", () => killAndMeasure(nodeAt(0), admin.bucket("accounts")));
-  await step("pause a node", () => pause([nodeAt(1)]));
+  const inFailovers = [
+    ...(await step("kill a node", () => killAndMeasure(nodeAt(0), admin.bucket("accounts")))),
+    ...(await step("pause a node", () => pause([nodeAt(1)]))),
+  ];
+  problems.push(...summarize(inFailovers.filter((failure) => failure.includes("applied=maybe"))));
   await step("wipe a node", () => wipe(nodeAt(2)));
   await step("join a node", () => cluster.join(admin));
   await step("pause two of four nodes", () => pause([nodeAt(0), nodeAt(3)]));
