@@ -98,6 +98,8 @@ test("a timed-out write stays once it was read", async () => {
   await scenario.call(a, set(10));
   scenario.drop((_from, _to, message) => carriesRecords(message));
   expect(await scenario.call(a, set(20), 300)).toMatchObject({ outcome: "unknown" });
+  // The write's round outlasts its call.
+  await scenario.cluster.run(2_000);
   scenario.drop((_from, _to, message) => "entries" in message);
   await scenario.call(a, get);
   scenario.block((_, to, message) => (to === a ? isRequestOrData(message) : "entries" in message));
