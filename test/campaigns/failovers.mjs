@@ -1,7 +1,7 @@
 /**
  * `npm run campaign -- failovers [--faults 100] [--callers 64] [--timeout-ms 15000]` kills or pauses
- * one of three nodes at a time, while callers increment and transfer in a consistent bucket. Every node
- * leads some keys and forwards others. Exits 1 if a call fails, or a total is not exact.
+ * one of three nodes at a time, while callers increment and transfer in a consistent bucket. It picks
+ * the node at random, so only some faults meet the leader. Exits 1 if a call fails, or a total is not exact.
  *
  * `--timeout-ms 0` uses the default timeout. Failed calls are then only counted.
  */
@@ -44,8 +44,6 @@ async function run() {
   await cluster.add(3);
   const clients = await cluster.connect(Number(values.callers), { timeoutMs });
   await clients[0].createBucket("exact", { consistent: true });
-  // The other clients learn the bucket's kind with the next ring.
-  await sleep(500);
   const callers = clients.map((client) => callInLoop(client.bucket("exact")));
   try {
     for (let i = 0; i < Number(values.faults); i++) await injectFault(i);
