@@ -28,7 +28,7 @@ export interface ClientDeps {
   readonly timeoutMs: number;
   ring(): RingState | undefined;
   readonly directReader?: Transport["directReader"] | undefined;
-  /** Replies of such a node cannot be lost, so its writes need no receipts. */
+  /** True while the node runs in this thread. Its replies cannot be lost, so writes need no receipts. */
   readonly hasNodeInThread?: () => boolean;
 }
 

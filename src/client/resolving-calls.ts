@@ -12,7 +12,7 @@ import type { NodeReply } from "./connection.ts";
 export interface ResolvingCallsDeps {
   readonly calls: Pick<CallDispatcher, "run">;
   ring(): RingState | undefined;
-  /** Such a node cannot fail without its caller, and is itself the sender to any other. */
+  /** A node in this thread cannot fail without its caller, and assigns the write IDs itself. */
   hasNodeInThread(): boolean;
 }
 

@@ -6,7 +6,7 @@ import type { Versions } from "./versions.ts";
 /** In the first byte of the receipts. The expiry time follows as two 32-bit halves, the high one first. */
 export const responseFlag = 1;
 
-/** Returns 0 if the record has no stored response. A record with a value or a lock counts as that. */
+/** Returns 0 if the record has no stored response, or has a value or a lock. */
 export function responseExpiryOf({ receipts, siblings }: Versions): Millis {
   if (receipts === undefined || siblings.length > 0 || (receipts[0]! & responseFlag) === 0)
     return 0;

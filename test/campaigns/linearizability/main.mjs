@@ -1,8 +1,8 @@
 /**
  * `npm run campaign -- linearizability` uses a consistent bucket on real processes under faults, and
  * checks the history with Porcupine. It needs Go. It also fails if a request fails during a rolling
- * restart, if a write is uncertain after one kill or pause, or if a race has an inexact result. Failover times depend on the machine's load, so they
- * are only printed.
+ * restart, if a write is uncertain after one kill or pause, or if a race has an inexact result.
+ * Failover times depend on the machine's load, so they are only printed.
  *
  * With `--faults lasting`, it injects the lasting faults of `bench cluster faults` instead, which
  * needs Linux. `--faults PREFIX,…` selects some of them.

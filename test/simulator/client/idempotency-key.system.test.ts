@@ -115,7 +115,7 @@ test.each([1, 3])(
     }),
 );
 
-test("a response outlasts a leader whose clock is an hour ahead", () =>
+test("a response is still replayed after the clocks jump an hour ahead", () =>
   runInBucket("consistent", {}, async (s) => {
     await s.settle(increment(s, 1));
     for (const node of s.cluster.ids) s.cluster.clockOf(node).jump(3_600_000);
