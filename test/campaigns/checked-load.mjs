@@ -27,7 +27,7 @@ export function isTransient({ code }) {
 class CheckedLoad {
   /** Successful operations, by worker. */
   completed = {};
-  /** Messages of the failed operations that the workload tolerates. */
+  /** The failed operations that the workload tolerates: `{ worker, error, sentAt, failedAt }`. */
   failures = [];
   /**
    * Maps each key to its writes, oldest first: `{ value, sentAt, ackedAt }`. A delete has no value,
@@ -101,12 +101,13 @@ class CheckedLoad {
   async #work(name, operation) {
     this.completed[name] = 0;
     while (this.#isRunning && !this.#fatalError) {
+      const sentAt = performance.now();
       try {
         await operation(String(this.#sequence++));
         this.completed[name]++;
       } catch (cause) {
         if (this.#options.isTolerated(cause))
-          this.failures.push(`${name}: ${cause.code}: ${cause.message}`);
+          this.failures.push({ worker: name, error: cause, sentAt, failedAt: performance.now() });
         else this.#fatalError ??= new Error(`${name} failed`, { cause });
       }
       await setTimeout(this.#options.pauseMs);

@@ -108,9 +108,11 @@ export class ConsistentLoad {
     const redis = await RespClient.connect(`redis://${address}`).catch(() => undefined);
     const reply = await redis?.call(...command);
     await redis?.close();
-    if (reply === undefined) throw codedError("CONNECTION_LOST", `no reply from ${address}`);
-    if (reply?.type === "-") throw codedError(reply.text.split(" ")[1], reply.text);
-    return reply;
+    if (reply === undefined)
+      throw errorOf(`no reply from ${address}`, { code: "CONNECTION_LOST", address });
+    if (reply?.type !== "-") return reply;
+    const [, code, applied] = /^\S+ (\S+)(?: applied=(\w+))?/.exec(reply.text) ?? [];
+    throw errorOf(reply.text, { code, applied });
   }
 }
 
@@ -122,6 +124,6 @@ function randomKey(prefix) {
   return `${prefix}/${Math.floor(Math.random() * keyCount)}`;
 }
 
-function codedError(code, message) {
-  return Object.assign(new Error(message), { code });
+function errorOf(message, fields) {
+  return Object.assign(new Error(message), fields);
 }

@@ -1,9 +1,9 @@
 /**
  * `npm run campaign -- upgrade [VERSION...]` tests a rolling upgrade of three nodes from each
  * given release (default: all), under load from old and new clients. It also rolls one node back,
- * and verifies every acknowledged write. From 0.3.0, the load includes a consistent bucket and
- * Redis values. From 0.4.0, it includes transactions, watches, and ordinary counters that are
- * set, deleted and expired.
+ * verifies every acknowledged write, and requires a cause for every failed call. From 0.3.0, the load
+ * includes a consistent bucket and Redis values. From 0.4.0, it includes transactions, watches, and
+ * ordinary counters that are set, deleted and expired.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -25,6 +25,7 @@ import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
 import { ConsistentLoad } from "./consistent-load.mjs";
 import { CounterLoad } from "./counter-load.mjs";
 import { TransactionLoad } from "./transaction-load.mjs";
+import { explainFailures } from "./upgrade-failures.mjs";
 
 const versions = process.argv.length > 2 ? process.argv.slice(2) : releasedVersions;
 if (!versions.every((version) => releasedVersions.includes(version))) {
@@ -84,6 +85,17 @@ async function run(secretFile) {
   await counterLoad?.start(load);
   await load.progress(20);
 
+  const stops = [];
+  /** Stops a node, and records the time until `restart` has started it again. */
+  const withStopped = async (step, id, signal, restart) => {
+    log(step);
+    const stop = { step, signal, redisAddress: redisAddresses[id - 1], hasReceipts: isUpgraded() };
+    stop.stoppedAt = performance.now();
+    await cluster.stop(cluster.nodes[id - 1], signal);
+    await restart(cluster.nodes[id - 1]);
+    stops.push({ ...stop, startedAt: performance.now() });
+  };
+
   // SIGKILL skips the clean shutdown, so an upgraded or rolled-back node must replay the WAL
   // written by the other release.
   for (const [action, id, version, signal] of [
@@ -94,13 +106,12 @@ async function run(secretFile) {
     ["upgrade", 1, "new", "SIGTERM"],
     ["restart", 2, "new", "SIGKILL"],
   ]) {
-    log(`${action} node ${id} (${signal})`);
-    const node = cluster.nodes[id - 1];
-    await cluster.stop(node, signal);
-    await load.progress(10);
-    // The stopped node misses this round, and receives it from nodes of another release.
-    await counterLoad?.runRound();
-    await spawn(node, version);
+    await withStopped(`${action} node ${id} (${signal})`, id, signal, async (node) => {
+      await load.progress(10);
+      // The stopped node misses this round, and receives it from nodes of another release.
+      await counterLoad?.runRound();
+      await spawn(node, version);
+    });
     log(`  node ${id} runs ${builds[version].manifest.version}`);
     await cluster.waitUntilHealthy();
     log(`  node ${id} has caught up`);
@@ -115,7 +126,8 @@ async function run(secretFile) {
     await checkTransactions();
   }
 
-  await checkLateRollback();
+  await withStopped("try to roll back node 3 after the upgrade", 3, "SIGTERM", checkLateRollback);
+  await cluster.waitUntilHealthy();
   await load.stop();
   await waitForConvergence(clients.new);
   log(`verified ${await load.verify()} keys with both clients`);
@@ -123,7 +135,9 @@ async function run(secretFile) {
   if (transactionLoad) log(`verified ${await transactionLoad.verify()} transfers and both watches`);
   if (counterLoad) log(`verified ${await counterLoad.verify()}`);
   log("completed operations:", load.completed);
-  log(`${load.failures.length} failed operations:`, new Set(load.failures));
+  const { counts, unexplained } = explainFailures(load.failures, stops);
+  log(`${load.failures.length} failed operations:`, counts);
+  assert.deepEqual(unexplained, [], "no stop of a node explains these failed calls");
   await checkOldKvctl();
   for (const client of Object.values(clients)) await client.close();
   for (const node of cluster.nodes) await cluster.stop(node, "SIGTERM");
@@ -277,10 +291,7 @@ async function checkTransactions() {
  * Checks that the old release refuses a data directory after a switch to a newer protocol, and runs
  * on it otherwise. The new build must open the directory afterwards.
  */
-async function checkLateRollback() {
-  log("try to roll back node 3 after the upgrade");
-  const node = cluster.nodes[2];
-  await cluster.stop(node, "SIGTERM");
+async function checkLateRollback(node) {
   if (protocols.new > protocols.old) {
     await assert.rejects(spawn(node, "old"), /FORMAT_TOO_NEW/);
   } else {
@@ -289,7 +300,6 @@ async function checkLateRollback() {
     await cluster.stop(node, "SIGTERM");
   }
   await spawn(node, "new");
-  await cluster.waitUntilHealthy();
 }
 
 async function checkOldKvctl() {
