@@ -48,6 +48,7 @@ import { LaneProgress, laneCount, showsProgress } from "./lane.ts";
 import type { OutageRetries } from "./outage-retries.ts";
 import { isLate } from "./request-window.ts";
 import { endsReservation } from "./reservation.ts";
+import { resolveWrite } from "./resolve-write.ts";
 
 /**
  * A lane starts no further call while this many of its requests wait for a connection. More than one
@@ -128,6 +129,14 @@ export class CallDispatcher {
       this.#hedging.budget.recordRead();
       if (this.#abandoned.mayUndo(call)) this.#heldCalls.add(call);
       else this.#tryDispatch(call, now);
+    });
+  }
+
+  /** Holds later writes of a transaction's keys until it is committed or cancelled, or its timeout ends. */
+  resolveAbandoned(request: CallRequest, write: SentWrite): void {
+    if (!this.#abandoned.holdKeys(request.command)) return;
+    void resolveWrite(this, { ...request, signal: undefined }, write).then(() => {
+      if (this.#abandoned.releaseKeys(request.command)) this.#releaseHeldCalls();
     });
   }
 
@@ -281,6 +290,10 @@ export class CallDispatcher {
 
   #onFailure(call: Call, attempt: CallAttempt, failed: Failed, now: number): void {
     const { deadline } = call.request;
+    if (failed.applied === "no" && this.#abandoned.has(call)) {
+      this.#finish(call);
+      return;
+    }
     call.lastFailure = failed;
     if (failed.applied !== "no") call.mayBeApplied = true;
     const maySendAgain = !call.mayBeApplied || isRepeatableCall(call);
@@ -351,6 +364,8 @@ export class CallDispatcher {
   }
 
   #fail(call: Call, error: ClusterError): void {
+    if (call.write !== undefined && this.#abandoned.has(call))
+      this.resolveAbandoned(call.request, call.write);
     if (this.#finish(call)) call.reject(this.#explained(error));
   }
 

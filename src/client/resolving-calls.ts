@@ -1,16 +1,15 @@
 /** Runs requests, and finds the outcome of a consistent write whose reply is uncertain or missing. */
 
 import { type SentWrite, WriteSender } from "../calls/write-once.ts";
-import { failed } from "../core/base/failure.ts";
-import type { UpdateCommand } from "../core/commands.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import { abortedError, type CallRequest } from "./call.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
 import type { NodeReply } from "./connection.ts";
+import { resolveWrite } from "./resolve-write.ts";
 
 export interface ResolvingCallsDeps {
-  readonly calls: Pick<CallDispatcher, "run">;
+  readonly calls: Pick<CallDispatcher, "run" | "resolveAbandoned">;
   ring(): RingState | undefined;
   /** A node in this thread cannot fail without its caller, and assigns the write IDs itself. */
   hasNodeInThread(): boolean;
@@ -53,17 +52,19 @@ export class ResolvingCalls {
     error: unknown,
     cancellationCount: number,
   ): Promise<NodeReply> {
-    const { deadline, signal } = request;
+    const { calls } = this.#deps;
+    const { signal } = request;
     if (!isClusterError(error) || error.applied !== "maybe" || signal?.aborted) {
       this.#sender.end(write);
       throw error;
     }
-    const outcome = await write.resolve(
-      (command) => this.#ask(request, command),
-      () => deadline.remainingMs(),
-    );
+    const outcome = await resolveWrite(calls, request, write);
     this.#sender.end(write);
-    if (outcome === "unknown") throw signal?.aborted ? abortedError(signal, "maybe") : error;
+    if (outcome === "unknown") {
+      if (!signal?.aborted) throw error;
+      calls.resolveAbandoned(request, write);
+      throw abortedError(signal, "maybe");
+    }
     if (outcome === "cancelled") {
       if (cancellationCount + 1 < cancellationsMax) return this.run(request, cancellationCount + 1);
       const message = `the write was cancelled ${cancellationsMax} times; check the nodes' health`;
@@ -72,23 +73,5 @@ export class ResolvingCalls {
     const { result } = outcome;
     if (result.kind !== "failed") return outcome;
     throw new ClusterError(result.code, result.message, { applied: result.applied });
-  }
-
-  async #ask(request: CallRequest, command: UpdateCommand): Promise<NodeReply> {
-    const { position, bucket, lane, deadline, signal } = request;
-    const scope = { position, bucket, lane, deadline, signal };
-    try {
-      return await this.#deps.calls.run({
-        command,
-        signedContext: undefined,
-        preferred: 0,
-        ...scope,
-      });
-    } catch (error) {
-      const result = isClusterError(error)
-        ? failed(error.code, error.message, { applied: error.applied })
-        : failed("INTERNAL", String(error));
-      return { result, signedContext: undefined };
-    }
   }
 }
