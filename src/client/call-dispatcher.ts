@@ -8,12 +8,12 @@ import { performance, queueMicrotask } from "../../native-free-engine/base/real-
 import type { SentWrite } from "../calls/write-once.ts";
 import { type Failed, lockTimeoutProblem } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
-import { silentMsMax, unresponsiveMs } from "../core/base/timeouts.ts";
+import { silentMsMax } from "../core/base/timeouts.ts";
 import {
   type Command,
-  hasSmallResult,
   isResolve,
   isWrite,
+  resolveDelayMsOf,
   resultBytesOf,
 } from "../core/commands.ts";
 import { type ClusterCode, ClusterError, withMessage } from "../errors.ts";
@@ -39,6 +39,7 @@ import {
   type NodeConnection,
   retryPolicyOf,
   silentNodeError,
+  unhealthyNodeError,
 } from "./call.ts";
 import { CallClock } from "./call-clock.ts";
 import type { NodeReply } from "./connection.ts";
@@ -421,6 +422,7 @@ export class CallDispatcher {
       this.#nextCheckAt = Math.min(this.#nextCheckAt, now + remainingMs);
       if (remainingMs <= 0) this.#onTimeout(call, now);
       else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
+      else if (this.#isNodePassedOver(call, now)) this.#fail(call, unhealthyNodeError());
       else {
         const target = this.#hedging.chooseTarget(call, now, this.isSaturated(call.request.lane));
         if (target !== undefined) this.#send(call, target, now);
@@ -449,13 +451,23 @@ export class CallDispatcher {
     const last = call.attempts.at(-1);
     if (last === undefined || !isServedByFirstOwner(call.request)) return false;
     const silentMs = Math.min(last.connection.checkSilence(now), now - last.sentAt);
-    const isResolvable = call.write !== undefined && hasSmallResult(call.request.command);
-    if (silentMs < (isResolvable ? unresponsiveMs : silentMsMax) || isRepeatableCall(call))
-      return false;
+    const limitMs = call.write === undefined ? silentMsMax : resolveDelayMsOf(call.request.command);
+    if (silentMs < limitMs || isRepeatableCall(call)) return false;
     if (this.#outageRetries !== undefined && call.write === undefined) return false;
     // Failing early helps only if the caller's next call can go to another node.
     const next = this.#connections.choose(call.request, [last.connection], now);
     return next !== undefined && next !== last.connection;
+  }
+
+  /** A slow node answers pings, but can keep a write until its timeout. A healthy one can resolve it. */
+  #isNodePassedOver({ write, attempts, request }: Call, now: number): boolean {
+    const last = attempts.at(-1);
+    if (write === undefined || last === undefined) return false;
+    const connections = this.#connections;
+    if (now - last.sentAt < resolveDelayMsOf(request.command)) return false;
+    if (!connections.isReportedDown?.(last.connection)) return false;
+    const next = connections.choose(request, [last.connection], now);
+    return next !== undefined && !connections.isReportedDown(next);
   }
 
   #onTimeout(call: Call, now: number): void {

@@ -45,6 +45,7 @@ export interface CallRequest extends CallScope {
 
 /** The subset of `Connection` that the call dispatcher needs. */
 export interface NodeConnection {
+  readonly address: string;
   /** Moving average of the reply latency. */
   readonly latencyMs: number;
   /** Arrival time of the latest frame. During `onReply`, it is the time of that reply. */
@@ -69,6 +70,8 @@ export interface ConnectionSource {
     tried: readonly NodeConnection[],
     now: number,
   ): NodeConnection | undefined;
+  /** Whether most endpoints report the connection's node as down or passed over. */
+  isReportedDown?(connection: NodeConnection): boolean;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
   /** Gives the message for a failure, which differs for a local database. */
@@ -256,6 +259,11 @@ export function isRepeatableCall({ request: { command, bucket } }: Call): boolea
 
 export function silentNodeError(): ClusterError {
   const message = "the node stopped responding; the write may still be applied";
+  return new ClusterError("WRITE_TIMEOUT", message);
+}
+
+export function unhealthyNodeError(): ClusterError {
+  const message = "the node became unhealthy before it replied; the write may still be applied";
   return new ClusterError("WRITE_TIMEOUT", message);
 }
 

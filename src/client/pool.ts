@@ -121,6 +121,10 @@ export class ConnectionPool implements ConnectionSource {
     return this.#router.choose(request, tried, now);
   }
 
+  isReportedDown(connection: NodeConnection): boolean {
+    return this.#router.isReportedDown(connection);
+  }
+
   get startProgressAt(): number | undefined {
     return this.#options.transport?.local?.startProgressAt;
   }

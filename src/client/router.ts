@@ -85,6 +85,10 @@ export class Router {
     return this.#nodeByAddress.has(address);
   }
 
+  isReportedDown({ address }: NodeConnection): boolean {
+    return this.#downNodes.has(this.#nodeByAddress.get(address) ?? 0);
+  }
+
   /** Returns the connection to the node, or else to one that can forward a poll. Ignores load. */
   connectionForPoll(node: NodeId): Connection | undefined {
     const direct = this.#endpointOf(node)?.connection;

@@ -256,7 +256,11 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       deadlineAt,
       caller,
       path,
-      toOwner: { isRepeatable: this.#isRepeatable || this.#isResolvable, sendBy: deadlineAt },
+      toOwner: {
+        isRepeatable: this.#isRepeatable || this.#isResolvable,
+        sendBy: deadlineAt,
+        nextOwner: () => this.#chooseOwner(this.#triedNodes),
+      },
       onSent: (later) => {
         this.#recordAttempt(later, "forwarded to the leader");
         this.mayBeApplied = true;

@@ -6,7 +6,14 @@
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
-import { type Command, isKeyCommand, isReadOnly, type Result } from "../commands.ts";
+import {
+  type Command,
+  isKeyCommand,
+  isReadOnly,
+  isWrite,
+  type Result,
+  resolveDelayMsOf,
+} from "../commands.ts";
 import type { ForwardPath } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
@@ -33,7 +40,12 @@ export interface ForwardSpec {
    * Set for a command that only this node can serve. It is sent only after a recent reply, and not
    * after `sendBy`. It is lost when the node is unresponsive, or later if it cannot be repeated.
    */
-  readonly toOwner?: { readonly isRepeatable: boolean; readonly sendBy: Millis };
+  readonly toOwner?: {
+    readonly isRepeatable: boolean;
+    readonly sendBy: Millis;
+    /** The node that would replace `to`. A write with an ID is also lost once that one is healthier. */
+    nextOwner(): NodeId | undefined;
+  };
   onSent?(now: Millis): void;
   /** Is never called during `start`. */
   onOutcome(now: Millis, outcome: ForwardOutcome): void;
@@ -46,6 +58,7 @@ export interface Forward {
   readonly via: NodeId;
   /** The start time of the process that was sent the command. Undefined until then. */
   receiver: Millis | undefined;
+  sentAt: Millis;
 }
 
 export class Forwarder {
@@ -70,7 +83,7 @@ export class Forwarder {
     const { peers, probes, startedOf } = this.#deps;
     const via = (spec.path && peers.routeTo(spec.to)) ?? spec.to;
     const id = this.#deps.nextRequestId();
-    const forward: Forward = { id, spec, via, receiver: undefined };
+    const forward: Forward = { id, spec, via, receiver: undefined, sentAt: Infinity };
     this.#pending.set(id, forward);
     const receiver = spec.toOwner ? probes.startedOf(now, via) : (startedOf(via) ?? 0);
     if (receiver !== undefined) this.#send(now, forward, receiver);
@@ -103,7 +116,8 @@ export class Forwarder {
       this.#giveUp(now, forward);
   }
 
-  #hasFailed(now: Millis, { spec, via, receiver }: Forward): boolean {
+  #hasFailed(now: Millis, forward: Forward): boolean {
+    const { spec, via, receiver } = forward;
     const { peers, probes, loop, startedOf } = this.#deps;
     const hasRestarted = !!receiver && (startedOf(via) ?? 0) > receiver;
     if (!peers.isUp(via) || hasRestarted || loop.hasExpired(now, spec.deadlineAt)) return true;
@@ -111,7 +125,15 @@ export class Forwarder {
     const silentMs = probes.watch(now, via);
     const isResponsive = peers.isWorthWaiting(via, "reply");
     if (receiver === undefined) return !isResponsive || now > spec.toOwner.sendBy;
+    if (this.#isPassedOver(now, forward)) return true;
     return !isResponsive && (spec.toOwner.isRepeatable || silentMs >= silentMsMax);
+  }
+
+  /** A slow owner answers pings, but can keep a write until its timeout. The next owner can resolve it. */
+  #isPassedOver(now: Millis, { spec: { command, to, toOwner }, sentAt }: Forward): boolean {
+    if (!isWrite(command) || command.writeId === undefined) return false;
+    const next = now - sentAt < resolveDelayMsOf(command) ? undefined : toOwner?.nextOwner();
+    return next !== undefined && this.#deps.peers.isHealthier(next, to);
   }
 
   #onProbeReply(now: Millis, forward: Forward): void {
@@ -132,6 +154,7 @@ export class Forwarder {
     const command = isKeyCommand(timed) ? new LateCheck(this.#deps, now).withoutWait(timed) : timed;
     const fields = peerClocks.toForward(now, via, command);
     forward.receiver = receiver;
+    forward.sentAt = now;
     spec.onSent?.(now);
     effects.send(via, { kind: "forward", request, started, receiver, path, caller, ...fields });
   }

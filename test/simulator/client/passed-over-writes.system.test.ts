@@ -1,0 +1,114 @@
+/** Consistent writes that wait at a slow node, which answers pings but never finishes them. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import { type BucketScenario, runInBucket } from "./scenario.ts";
+
+const options = { diskMsMax: 2, partitions: 4, groupsFirstOwners: true };
+const timeoutMs = 15_000;
+/** The verdict on a slow node takes about 3 s. */
+const failoverMsMax = 7_000;
+const transfer = ["a", "b"].map((key) => ({ type: "increment", key, by: 1 }));
+
+const isRoundReply = ({ kind }: Message) => kind === "ballot-replies";
+const isForward = (kind: string) => (message: Message) =>
+  message.kind === "forward" && message.command.kind === kind;
+
+/** Makes the node slow, and holds the matching messages to it. The result delivers them. */
+function slowDown({ cluster }: BucketScenario, node: NodeId, isHeld: (one: Message) => boolean) {
+  const held: (() => void)[] = [];
+  cluster.network.nodeDelays.set(node, 200);
+  cluster.intercept = (_from, to, message, send) =>
+    to === node && isHeld(message) && held.push(send) > 0;
+  return async () => {
+    expect(held).not.toEqual([]);
+    cluster.intercept = () => false;
+    cluster.network.nodeDelays.delete(node);
+    for (const send of held) send();
+    await cluster.run(2_000);
+  };
+}
+
+async function duringFailover<T>(s: BucketScenario, call: Promise<T>): Promise<T> {
+  const startedAt = s.cluster.timeline.now;
+  const result = await s.settle(call);
+  expect(s.cluster.timeline.now - startedAt).toBeLessThan(failoverMsMax);
+  return result;
+}
+
+/** Returns a bucket whose next transaction the key's third owner forwards to the leader. */
+async function contendedBucket(s: BucketScenario) {
+  const buckets = [];
+  for (const node of s.ownersOf("a")) buckets.push(await s.via([node], { timeoutMs }));
+  for (let i = 0; i < 3; i++) await s.settle(Promise.all(buckets.map((b) => b.atomic(transfer))));
+  await s.cluster.run(100);
+  return buckets[2];
+}
+
+test.each([
+  ["set", (bucket) => bucket.set("a", 1)],
+  ["increment", (bucket) => bucket.increment("a")],
+  ["transaction", (bucket) => bucket.atomic(transfer)],
+])("a client resolves its %s once the leader is passed over", (_name, write) =>
+  runInBucket("consistent", options, async (s) => {
+    const bucket = await s.via(s.cluster.ids, { routing: "aware", timeoutMs });
+    await s.settle(bucket.set("a", 0));
+    const heal = slowDown(s, s.ownersOf("a")[0], isRoundReply);
+    await duringFailover(s, write(bucket));
+    await heal();
+    expect((await s.settle(bucket.get("a"))).value).toBe(1);
+  }),
+);
+
+test("a forwarded write is resolved once the leader is passed over", () =>
+  runInBucket("consistent", options, async (s) => {
+    const [leader, , third] = s.ownersOf("a");
+    const bucket = await s.via([third], { timeoutMs });
+    await s.settle(bucket.set("a", 0));
+    const heal = slowDown(s, leader, isForward("update"));
+    expect(await duringFailover(s, bucket.increment("a"))).toBe(1);
+    await heal();
+    expect((await s.settle(bucket.get("a"))).value).toBe(1);
+  }));
+
+test("a forwarded transaction is resolved once its coordinator is passed over", () =>
+  runInBucket("consistent", options, async (s) => {
+    const bucket = await contendedBucket(s);
+    const heal = slowDown(s, s.ownersOf("a")[0], isForward("atomic"));
+    await duringFailover(s, bucket.atomic(transfer));
+    await heal();
+    expect((await s.settle(bucket.get("b"))).value).toBe(10);
+  }));
+
+test.each(["at once", "during its resolve"])(
+  "a transaction that is aborted %s is cancelled before the next write of its keys",
+  (when) =>
+    runInBucket("consistent", options, async (s) => {
+      const { cluster } = s;
+      const bucket = await contendedBucket(s);
+      const heal = slowDown(s, s.ownersOf("a")[0], isForward("atomic"));
+      const controller = new AbortController();
+      const abort = () => controller.abort();
+      if (when === "at once") cluster.timeline.after(5, abort);
+      // The delay lets a write that did not wait for the cancellation end before it.
+      const hold = cluster.intercept;
+      let isCancelled = false;
+      cluster.intercept = (from, to, message, send) => {
+        if (!isForward("update")(message) || message.command.update.kind !== "resolve")
+          return hold(from, to, message, send);
+        cluster.timeline.after(0, abort);
+        cluster.timeline.after(500, () => {
+          isCancelled = true;
+          send();
+        });
+        return true;
+      };
+      const call = bucket.atomic(transfer, { signal: controller.signal });
+      await expect(s.settle(call)).rejects.toMatchObject({ code: "ABORTED", applied: "maybe" });
+      await duringFailover(s, bucket.set("b", 0));
+      expect(isCancelled).toBe(true);
+      await heal();
+      const found = await s.settle(bucket.getMany(["a", "b"]));
+      expect(found.map(({ value }) => value)).toEqual([9, 0]);
+    }),
+);
