@@ -103,8 +103,9 @@ function parseBucketUpdate(args: AdminArguments): BucketUpdate | Failed {
   if (home !== undefined && typeof home !== "string")
     return invalid("bucket property home must be the name of a data centre");
   const known = resolverNames.find((one) => one === resolver);
+  const keepsOrdinary = args.keepsOrdinary === true;
   if (resolver === undefined || known !== undefined)
-    return { name, r, w, resolver: known, ttlMs, consistent, home };
+    return { name, r, w, resolver: known, ttlMs, consistent, home, keepsOrdinary };
   return invalid(`resolver must be one of ${resolverNames.join(", ")}`);
 }
 

@@ -16,6 +16,8 @@ export interface BucketUpdate {
   readonly ttlMs?: number | undefined;
   readonly consistent?: boolean | undefined;
   readonly home?: string | undefined;
+  /** Keeps an ordinary bucket that has a record from becoming consistent. */
+  readonly keepsOrdinary?: boolean;
 }
 
 export const bucketDefaults = { r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;

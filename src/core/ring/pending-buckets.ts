@@ -38,6 +38,7 @@ export function beginCreation(
     const isSameHome = update.home === undefined || home === existing.consistency.home;
     return isSameHome && ttlMs === existing.ttlMs ? state : bucketExists(existing);
   }
+  if (existing !== undefined && update.keepsOrdinary) return bucketExists(existing);
   const dcs = new Set(state.members.filter((one) => one.state === "member").map(({ dc }) => dc));
   if (!dcs.has(home)) {
     const problem = `there is no data centre ${JSON.stringify(home)}`;

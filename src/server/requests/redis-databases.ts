@@ -135,7 +135,8 @@ export class RedisDatabases {
       {
         kind: "admin",
         name: "bucket-create",
-        arguments: JSON.stringify({ name, consistent: true }),
+        // This node's ring may be outdated, or the bucket may get settings before the change runs.
+        arguments: JSON.stringify({ name, consistent: true, keepsOrdinary: true }),
         deadlineMs: deadlineMsDefault,
       },
       by,
