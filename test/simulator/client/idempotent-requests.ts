@@ -1,10 +1,11 @@
 /** HTTP writes with an idempotency key. Each goes to two nodes at once, and later to a third. */
 import { createHash } from "node:crypto";
+import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { isClusterError } from "../../../src/errors.ts";
 import { callerOf } from "../../../src/server/auth/authorization.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
 import type { RequestService } from "../../../src/server/requests/request-service.ts";
-import type { ModelBucket } from "../model/history.ts";
+import type { ModelBucket, ModelKey } from "../model/history.ts";
 import type { Caller } from "./caller.ts";
 import { grant } from "./client-network.ts";
 
@@ -29,12 +30,14 @@ export function mayRepeatIn({ model, network }: Caller, bucket: ModelBucket): bo
 export function sendIdempotently<T>(
   caller: Caller,
   bucket: ModelBucket,
+  keys: readonly ModelKey[],
   [send, connectAgain]: readonly [Send, () => Send | undefined],
   write: (operations: Operations) => Promise<T>,
 ): Promise<T> {
   const { model, network, random } = caller;
   const { cluster } = network;
-  const name = `idempotency key ${model.newId()}`;
+  const id = model.newId();
+  const name = `idempotency key ${id}`;
   const answers: { text: string; isReplayed: boolean }[] = [];
   const record = (answer: unknown, isReplayed: boolean): void => {
     answers.push({ text: JSON.stringify(answer), isReplayed });
@@ -42,7 +45,22 @@ export function sendIdempotently<T>(
     if (runCount > 1 || answers.at(-1)!.text !== answers[0]!.text)
       model.violations.push(`${name} in ${bucket.name} gave ${JSON.stringify(answers)}`);
   };
-  const run = (via: Send): Promise<T> =>
+  let isAnswered = false;
+  const addLateCopy = (start: number, outcome: "ok" | "failed"): void => {
+    const request = { kind: "get", operation: name, timeoutMs: deadlineMsDefault } as const;
+    const copy = { ...request, start, end: cluster.timeline.now, outcome, transaction: id };
+    if (isAnswered) for (const key of keys) key.lateCopies.push(copy);
+  };
+  const run = (via: Send): Promise<T> => {
+    const start = cluster.timeline.now;
+    const reply = runOn(via);
+    reply.then(
+      () => addLateCopy(start, "ok"),
+      (error) => addLateCopy(start, isClusterError(error, "PRECONDITION_FAILED") ? "ok" : "failed"),
+    );
+    return reply;
+  };
+  const runOn = (via: Send): Promise<T> =>
     via(async (requests) => {
       const { operations, call } = idempotentOperations(requests, bucket.name, name);
       try {
@@ -63,7 +81,9 @@ export function sendIdempotently<T>(
     // Without an answer, the history has no call that lasts until now.
     if (answers.length > 0 && !model.isFinal) await Promise.allSettled([runCopy()]);
   });
-  return firstAnswerOf(copies);
+  return firstAnswerOf(copies).finally(() => {
+    isAnswered = true;
+  });
 }
 
 /** Settles as the first copy that has a result or a false condition, or else as an uncertain one. */

@@ -72,12 +72,14 @@ export function connect(
     send((requests) => run(new Operations(requests, callerOf(grant.principal, "client"))));
   const writeHttp = <T>(
     bucket: ModelBucket,
+    keys: readonly ModelKey[],
     write: (operations: Operations) => Promise<T>,
   ): Promise<T> =>
     mayRepeatIn(caller, bucket) && caller.chance(40)
       ? sendIdempotently(
           caller,
           bucket,
+          keys,
           [send, () => connect(caller, operation, kind)?.send],
           write,
         )
@@ -154,7 +156,7 @@ export function callOverHttp(
     return { isDegraded: (await operations.write({ ...write, value }, {})).result.degraded };
   };
   return caller.call(connection.attempt, [bucket, key], { kind, amount }, () =>
-    kind === "get" ? connection.runHttp(perform) : connection.writeHttp(bucket, perform),
+    kind === "get" ? connection.runHttp(perform) : connection.writeHttp(bucket, [key], perform),
   );
 }
 

@@ -203,7 +203,9 @@ export const transactionOperations: Record<string, Operation> = {
     };
     const isReadOnly = parts.every(({ kind }) => kind === "get" || kind === "check");
     return transact(caller, connection.attempt, bucket, parts, () =>
-      isReadOnly ? connection.runHttp(run) : connection.writeHttp(bucket, run),
+      isReadOnly
+        ? connection.runHttp(run)
+        : connection.writeHttp(bucket, [...new Set(parts.map(({ key }) => key))], run),
     );
   },
 };

@@ -76,6 +76,8 @@ export class ModelKey {
   /** The amounts below this one were written before the bucket was dropped. */
   readonly firstAmount: number;
   readonly calls: KeyCall[] = [];
+  /** The copies of idempotent requests that ended after the first answer. They only lock the key. */
+  readonly lateCopies: KeyCall[] = [];
   /** Whether the dropped bucket was consistent, so that a majority has the key's tombstone. */
   wasConsistent = false;
   #nextAmount: number;

@@ -20,8 +20,8 @@ export function rivalsOf({
   end,
 }: FinishedCall): KeyCall[] {
   const endOf = (other: KeyCall): number => other.end + (hasFailed(other) ? deadlineMsDefault : 0);
-  return keys.flatMap(({ calls }) =>
-    calls.filter(
+  return keys.flatMap(({ calls, lateCopies }) =>
+    [...calls, ...lateCopies].filter(
       (other) =>
         other.kind !== "list" &&
         other.operation !== "watch" &&
