@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { type EverwriteDriver, everwriteDriver } from "../../src/adapters/unstorage.ts";
 import { ClusterError, open } from "../../src/index.ts";
+import { skipOnWindows } from "../support/skips.ts";
 // Compiles the server before the first test, whose timeout would otherwise include that.
 import "../../src/server/server.ts";
 
@@ -173,19 +174,23 @@ test("an old value that cannot be deleted is hidden until the key is written", a
   expect([await driver.getItem("a"), await driver.getItem("b")]).toEqual(["new", "new"]);
 });
 
-test("drivers reopen a deleted directory without a failed call, and their watches continue", async () => {
-  const parent = mkdtempSync(join(tmpdir(), "everwrite-adapter-"));
-  onTestFinished(() => rmSync(parent, { recursive: true }));
-  const location = join(parent, "cache");
-  const [holder, opener] = [driverOf(location), driverOf(location)];
-  await holder.setItem("old", "1");
-  const events: string[] = [];
-  await opener.watch((change, key) => events.push(`${change} ${key}`));
-  rmSync(location, { recursive: true });
-  const writes = ["1", "2", "3"].map((value) => holder.setItem("new", value));
-  const reads = ["old", "new"].map((key) => holder.getItem(key));
-  expect((await Promise.all([...reads, ...writes])).slice(0, 2)).toEqual([null, "3"]);
-  await holder.setItem("last", "1");
-  expect(await opener.getItem("last")).toBe("1");
-  await expect.poll(() => events).toEqual(expect.arrayContaining(["remove old", "update last"]));
-});
+test(
+  "drivers reopen a deleted directory without a failed call, and their watches continue",
+  skipOnWindows("open files cannot be deleted"),
+  async () => {
+    const parent = mkdtempSync(join(tmpdir(), "everwrite-adapter-"));
+    onTestFinished(() => rmSync(parent, { recursive: true }));
+    const location = join(parent, "cache");
+    const [holder, opener] = [driverOf(location), driverOf(location)];
+    await holder.setItem("old", "1");
+    const events: string[] = [];
+    await opener.watch((change, key) => events.push(`${change} ${key}`));
+    rmSync(location, { recursive: true });
+    const writes = ["1", "2", "3"].map((value) => holder.setItem("new", value));
+    const reads = ["old", "new"].map((key) => holder.getItem(key));
+    expect((await Promise.all([...reads, ...writes])).slice(0, 2)).toEqual([null, "3"]);
+    await holder.setItem("last", "1");
+    expect(await opener.getItem("last")).toBe("1");
+    await expect.poll(() => events).toEqual(expect.arrayContaining(["remove old", "update last"]));
+  },
+);

@@ -179,7 +179,8 @@ test("a patch is not sent to an older cluster", async () => {
 
 const cycle: Record<string, unknown> = {};
 cycle["self"] = cycle;
-const deep = range(2_000).reduce<unknown>((inner) => [inner], 0);
+// Just over the limit. With the smaller stack of Windows, 2,000 levels fail in `JSON.stringify`.
+const deep = range(1_001).reduce<unknown>((inner) => [inner], 0);
 
 test.each([
   ["an array", [1], "INVALID_ARGUMENT", /got Array; pass \{ name: value \}/],
