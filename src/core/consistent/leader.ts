@@ -54,7 +54,7 @@ import {
 } from "./failed-writes.ts";
 import { applySteps, isStale, type Lock, lockOf, passesLock, stepOf } from "./lock-steps.ts";
 import type { Promises } from "./promises.ts";
-import type { ReceiptLimits } from "./receipts.ts";
+import { type ReceiptLimits, Receipts } from "./receipts.ts";
 import {
   applyBatch,
   type BatchOptions,
@@ -516,15 +516,16 @@ export class Leader {
     options: BatchOptions,
   ): BatchOutcome | undefined {
     const commands = batch.tasks.map(({ command }) => command);
-    const input = evaluatorInputOf(batch.queue.key, stored.versions, commands, options);
+    const receipts = new Receipts(stored.versions, options);
+    const input = evaluatorInputOf(batch.queue.key, stored.versions, receipts, commands, options);
     const steps = this.#evaluatorOf(batch.tasks[0]).evaluate(input, (laterSteps, later) => {
       // A task that has timed out was reported as not applied, so the outcome must not be stored.
       if (!this.#isLeading(batch) || batch.tasks.some(({ isAnswered }) => isAnswered))
         return this.#retry(batch);
-      const outcome = this.#commit(later, batch, stored, options, laterSteps);
+      const outcome = this.#commit(later, batch, stored, receipts, options, laterSteps);
       if (outcome !== undefined) this.#confirm(later, [[batch, outcome]]);
     });
-    return steps && this.#commit(now, batch, stored, options, steps);
+    return steps && this.#commit(now, batch, stored, receipts, options, steps);
   }
 
   /** Writes the interrupted record under this term's ballot. `stored` is the merge of a majority. */
@@ -578,13 +579,14 @@ export class Leader {
     now: Millis,
     batch: Batch,
     { versions, round }: Stored,
+    receipts: Receipts,
     options: BatchOptions,
     steps: Steps,
   ): BatchOutcome | undefined {
     assert(steps.length > 0 || batch.tasks.length === 0, "an evaluator makes progress");
     if (steps.length < batch.tasks.length)
       batch.queue.tasks = [...batch.tasks.splice(steps.length), ...batch.queue.tasks];
-    const outcome = applyBatch(versions, batch.tasks, steps, options);
+    const outcome = applyBatch(versions, receipts, batch.tasks, steps, options);
     if (outcome.record === undefined) return outcome;
     this.#write(now, batch, outcome, outcome.record, round);
     return undefined;

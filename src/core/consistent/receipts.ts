@@ -56,12 +56,19 @@ const tooLargeOutcome = encodeOutcome({ kind: "too-large" }).slice();
 export class Receipts {
   /** True once `resolve` has added a cancellation, which must be written before it is revealed. */
   hasCancelled = false;
+  readonly #stored: Versions;
   readonly #options: ReceiptOptions;
-  readonly #list: ReceiptList;
+  #decoded: ReceiptList | undefined;
 
   constructor(stored: Versions, options: ReceiptOptions) {
+    this.#stored = stored;
     this.#options = options;
-    this.#list = liveReceiptsOf(stored, options);
+  }
+
+  /** Decoded on first use, because a read needs no receipt. */
+  get #list(): ReceiptList {
+    this.#decoded ??= liveReceiptsOf(this.#stored, this.#options);
+    return this.#decoded;
   }
 
   /** The lanes whose cancelled attempts may still arrive. */
@@ -121,6 +128,7 @@ export class Receipts {
 
   /** Returns the field of a record that this term writes. */
   encode(): Uint8Array | undefined {
+    if (this.#decoded === undefined && this.#stored.receipts === undefined) return undefined;
     const list = this.#list;
     if (list.receipts.length === 0 && list.evictedForS === 0 && !list.response) return undefined;
     this.#evictExcess();

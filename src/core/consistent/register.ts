@@ -99,15 +99,15 @@ export function batchUpdateOf(command: OwnerCommand): BatchUpdate {
   return update.kind === "resolve" || isStepOrRead(update) ? undefined : update;
 }
 
-/** Pass the evaluator's steps to `applyBatch`, with the same options. */
+/** Pass the evaluator's steps to `applyBatch`, with the same receipts and options. */
 export function evaluatorInputOf(
   key: Key,
   stored: Versions,
+  receipts: Receipts,
   commands: readonly OwnerCommand[],
   options: BatchOptions,
 ): EvaluatorInput {
   const { term, wallTime, lateCheck, bucketTtlMs } = options;
-  const receipts = stored.receipts && new Receipts(stored, options);
   const time = Math.floor(wallTime);
   const found = storedValueOf(stored);
   const hasExpired = found !== undefined && isExpired(found, time);
@@ -127,7 +127,7 @@ export function evaluatorInputOf(
       const command = commands[index]!;
       if (command.kind !== "update") return undefined;
       const { sent, writeId } = command;
-      const refusal = writeId && receipts?.refusalOf(writeId);
+      const refusal = writeId && receipts.refusalOf(writeId);
       if (refusal !== undefined) return refusal;
       const writtenAt = followsWrite ? time : writeTimeOf(stored);
       const isLate =
@@ -143,6 +143,7 @@ export function evaluatorInputOf(
  */
 export function applyBatch(
   stored: Versions,
+  receipts: Receipts,
   tasks: readonly Pick<KeyTask, "command" | "hasMetLock">[],
   steps: Steps,
   options: BatchOptions,
@@ -164,7 +165,6 @@ export function applyBatch(
     if (mustRestamp) lastWrite ??= term.nextDot();
     return revisionOf(current?.dot ?? lastWrite ?? term.absentRevisions.get(stampOf(stored)));
   };
-  const receipts = new Receipts(stored, options);
   const results = steps.map((step, index): Result => {
     if (step.kind === "failed") return step;
     const { command, hasMetLock } = tasks[index]!;
@@ -190,9 +190,10 @@ export function applyBatch(
     return { kind: "stored", context, fastest: leader, acks, count, version, replies, trace };
   });
   // Each `resolve` follows all writes of the batch, which were evaluated without its cancellation.
-  for (const [index, { command }] of tasks.entries())
+  tasks.forEach(({ command }, index) => {
     if (command.kind === "update" && command.update.kind === "resolve")
       results[index] = resultOfOutcome(receipts.resolve(command.update), options);
+  });
   const stamp = lastWrite ?? (mustRestamp || receipts.hasCancelled ? term.nextDot() : undefined);
   if (stamp === undefined) return { results, hasChanged, record: undefined };
   // A cancellation must not abort a `WATCH` of an absent key.
