@@ -6,17 +6,21 @@
 import { assert } from "../../native-free-engine/base/assert.ts";
 import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
 import { writeLongVarint } from "../core/base/bytes.ts";
+import { copyRange } from "../core/base/slab.ts";
 
 const noBytes = new Uint8Array(0);
 
 export class RecordReader {
   #bytes: Uint8Array = noBytes;
+  /** Caches `#bytes.buffer`, whose getter is a call into the V8 runtime. */
+  #buffer: ArrayBufferLike | undefined;
   #offset = 0;
   #firstError: string | undefined;
   #varintContinues = false;
 
   reset(bytes: Uint8Array): void {
     this.#bytes = bytes;
+    this.#buffer = undefined;
     this.#offset = 0;
     this.#firstError = undefined;
   }
@@ -29,6 +33,7 @@ export class RecordReader {
   finish(): string | undefined {
     if (this.remainingBytes > 0) this.fail(`${this.remainingBytes} trailing bytes`);
     this.#bytes = noBytes;
+    this.#buffer = undefined;
     return this.#firstError;
   }
 
@@ -73,9 +78,9 @@ export class RecordReader {
       return noBytes;
     }
     this.#offset += length;
-    const { buffer, byteOffset } = this.#bytes;
+    this.#buffer ??= this.#bytes.buffer;
     // Constructing the view directly is three times as fast as `subarray`.
-    return new Uint8Array(buffer, byteOffset + this.#offset - length, length);
+    return new Uint8Array(this.#buffer, this.#bytes.byteOffset + this.#offset - length, length);
   }
 
   /** Reads up to four varint bytes, and sets `#varintContinues` if the varint has more. */
@@ -145,7 +150,7 @@ export class RecordWriter {
   }
 
   bytes(value: Uint8Array): void {
-    this.#buffer.set(value, this.#offset);
+    copyRange(value, 0, value.length, this.#buffer, this.#offset);
     this.#offset += value.length;
   }
 }

@@ -64,6 +64,11 @@ export class Round {
     return undefined;
   }
 
+  hasAsked(nodes: readonly NodeId[]): boolean {
+    for (const node of nodes) if (this.voteOf(node) === undefined) return false;
+    return true;
+  }
+
   /**
    * Returns the owner's reply, unless it comes from a newer ring. The partition may have moved in that
    * ring, and the majorities of its old and new owners need not intersect.
@@ -90,14 +95,16 @@ export class Round {
   }
 }
 
-export function hasJointMajority(
-  { owners, pending }: Quorums,
-  counts: (node: NodeId, mustBeComplete: boolean) => boolean,
-): boolean {
-  const isMajority = (group: readonly NodeId[], mustBeComplete: boolean): boolean => {
-    let count = 0;
-    for (const node of group) if (counts(node, mustBeComplete)) count += 1;
-    return count >= majorityOf(group);
-  };
-  return isMajority(owners, true) && pending.every((group) => isMajority(group, false));
+type Counts = (node: NodeId, mustBeComplete: boolean) => boolean;
+
+export function hasJointMajority({ owners, pending }: Quorums, counts: Counts): boolean {
+  if (!isMajority(owners, counts, true)) return false;
+  for (const group of pending) if (!isMajority(group, counts, false)) return false;
+  return true;
+}
+
+function isMajority(group: readonly NodeId[], counts: Counts, mustBeComplete: boolean): boolean {
+  let count = 0;
+  for (const node of group) if (counts(node, mustBeComplete)) count += 1;
+  return count >= majorityOf(group);
 }

@@ -125,6 +125,8 @@ export class Rounds {
     const { request, asksMajorityFirst, others, only } = round.spec;
     const { owners, pending } = round.quorumsIn(ring);
     let asked = pending.reduce(unionOf, others ? [...owners, ...others] : owners);
+    // Each tick comes here for every write, which has usually gone to all owners at its start.
+    if (only === undefined && !asksMajorityFirst && round.hasAsked(asked)) return;
     if (only !== undefined) asked = [only];
     else if (asksMajorityFirst && pending.length === 0) {
       if (now - round.startedAt < askAllAfterMs)

@@ -115,8 +115,15 @@ export function earlierKeyVersion(version: string, distance: number): string {
 
 const counterDigits = 14;
 
+const hexOfByte = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
+const zerosAbove24Bits = "0".repeat(counterDigits - 6);
+
+/** `toString(16)` is a call into the V8 runtime, and each write formats up to three versions. */
 function formatCounter(counter: number): string {
-  return counter.toString(16).padStart(counterDigits, "0");
+  if (counter >= 1 << 24 || counter < 0) return counter.toString(16).padStart(counterDigits, "0");
+  const low =
+    hexOfByte[counter >> 16]! + hexOfByte[(counter >> 8) & 255] + hexOfByte[counter & 255];
+  return zerosAbove24Bits + low;
 }
 
 function higherStamp(a: Dot | undefined, b: Dot | undefined): Dot | undefined {
@@ -130,9 +137,19 @@ export function ballotOf(term: number, node: NodeId): Ballot {
 }
 
 export function leaderOf(ballot: Ballot): NodeId {
-  return Number.parseInt(ballot.slice(-4), 16);
+  return parseHex(ballot, ballot.length - 4, ballot.length);
 }
 
 export function termOf(ballot: Ballot): number {
-  return Number.parseInt(ballot.slice(ballotPrefix.length, -4), 16);
+  return parseHex(ballot, ballotPrefix.length, ballot.length - 4);
+}
+
+/** Unlike `parseInt`, needs no substring. Each receipt parses a ballot. */
+function parseHex(text: string, start: number, end: number): number {
+  let value = 0;
+  for (let at = start; at < end; at++) {
+    const code = text.charCodeAt(at);
+    value = 16 * value + (code & 15) + 9 * (code >>> 6);
+  }
+  return value;
 }

@@ -218,6 +218,16 @@ function compareStamps(a: StampedRecord, b: StampedRecord): number {
 
 /** Removes what the leaders of a consistent bucket wrote (ballots.ts). */
 export function withoutBallots({ vector, dots, operations, siblings }: Versions): Versions {
+  // Ballots sort last. This saves three lists in each merge of a consistent key.
+  const isOrdinary = (first: Dot | undefined): boolean =>
+    first !== undefined && !isBallot(first.actor);
+  if (
+    operations.length === 0 &&
+    !isOrdinary(vector[0]) &&
+    !isOrdinary(dots[0]) &&
+    !isOrdinary(siblings[0]?.dot)
+  )
+    return noVersions;
   return {
     vector: vector.filter(({ actor }) => !isBallot(actor)),
     dots: dots.filter(({ actor }) => !isBallot(actor)),

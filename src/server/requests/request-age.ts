@@ -90,8 +90,8 @@ export class WriteAgeEstimator {
   #baseOffsetMs: Millis;
   #windowOffsetMs = Number.POSITIVE_INFINITY;
   #windowEndsAt = Number.POSITIVE_INFINITY;
-  /** When each recently refused operation was refused, oldest first. */
-  readonly #refusedAt = new Map<string, Millis>();
+  /** The recently refused operations by nonce, oldest first. */
+  readonly #refusals = new Map<number, { operationAt: Millis; refusedAt: Millis }>();
 
   /** Until it knows better, the estimator assumes that the client's clock shows `wallTime`. */
   constructor(pauses: PauseDetector, now: Millis, wallTime: Millis) {
@@ -103,7 +103,8 @@ export class WriteAgeEstimator {
   /** The result's times are relative to `now`. */
   sendTimeOf(write: WriteCommand, now: Millis): SendTime {
     const { operation, deadlineMs, clientClock } = write;
-    const refusedAt = this.#refusedAt.size === 0 ? undefined : this.#refusedAt.get(idOf(operation));
+    const refusal = this.#refusals.get(operation.nonce);
+    const refusedAt = refusal?.operationAt === operation.at ? refusal.refusedAt : undefined;
     // A client repeats an operation on a connection only after the reply.
     if (clientClock !== undefined) {
       if (refusedAt === undefined) this.#clientClock.recordMessage(clientClock, now);
@@ -144,7 +145,8 @@ export class WriteAgeEstimator {
 
   /** Records that the node asked the client to retry the operation. */
   recordRefusal(operation: Operation, now: Millis): void {
-    setBounded(this.#refusedAt, idOf(operation), now, refusalsMax);
+    const refusal = { operationAt: operation.at, refusedAt: now };
+    setBounded(this.#refusals, operation.nonce, refusal, refusalsMax);
   }
 
   #recordOffset(offsetMs: Millis, now: Millis): void {
@@ -169,8 +171,4 @@ function valueBytesOf(write: WriteCommand): number {
   if (write.kind === "put") return write.value?.length ?? 0;
   if (write.kind === "atomic") return valueBytesIn(write.operations);
   return write.update.kind === "set" ? write.update.value.length : 0;
-}
-
-function idOf({ at, nonce }: Operation): string {
-  return `${at} ${nonce}`;
 }
