@@ -85,7 +85,7 @@ export class ChangeFeed {
     const log = this.#log;
     if (log === undefined) return;
     const bucket = this.#buckets.get(key.bucket);
-    if (bucket === undefined || isResponseKey(key)) return;
+    if (bucket === undefined) return;
     if (bucket.waitingCount === 0 && bucket.polledAt < log.first) this.#stopAbandonedBuckets(log);
     else if (this.#ownedSince.has(partitionOf(key, this.#deps.partitions)))
       log.append(toLatin1Name(key));
@@ -96,8 +96,9 @@ export class ChangeFeed {
     this.#expiries.onWrite(key, versions);
     if (!this.#records.isEmpty && this.#buckets.has(key.bucket))
       this.#records.onWrite(toLatin1Name(key));
-    if (lockSiblingOf(versions) !== undefined) this.#trackLock(key);
-    else if (!isPending && !this.#locked.isEmpty) {
+    if (lockSiblingOf(versions) !== undefined) {
+      if (versions.siblings.length > 1 || !isResponseKey(key)) this.#trackLock(key);
+    } else if (!isPending && !this.#locked.isEmpty) {
       this.#locked.delete(key);
       if (this.#freshLocks.size > 0) this.#freshLocks.delete(toMapKey(key));
     }
@@ -108,7 +109,6 @@ export class ChangeFeed {
    * a transaction whose coordinator has failed.
    */
   #trackLock(key: Key): void {
-    if (isResponseKey(key)) return;
     this.#locked.set(key, key);
     if (!this.#buckets.has(key.bucket)) return;
     const name = toMapKey(key);

@@ -90,7 +90,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const view = viewOf(withoutLock(versions).siblings, { now, resolver });
     const isListed = view.values.length > 0 || options.withDeleted === true || isLocked;
     if (!isListed || options.isWanted?.(key) === false) continue;
-    if (options.withDeleted && isResponseKey(key)) continue;
+    if (options.withDeleted && view.values.length === 0 && isResponseKey(key)) continue;
     if (!options.isFromKeyIndex && !hasOwnToken(key)) continue;
     if (isLocked && options.isSnapshot) {
       merged.push({ key, versions: withoutCommitReceipts(versions) });

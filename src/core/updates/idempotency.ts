@@ -39,7 +39,7 @@ export function toResponseKey(hash: Uint8Array): Uint8Array {
   return Uint8Array.of(...responseKeyPrefix, ...hash);
 }
 
-/** Watches omit these keys, which have no value and would be reported as deleted. */
+/** Watches omit such a key while it has no value. Its locks would be reported as deletes. */
 export function isResponseKey({ bytes }: Key): boolean {
   return (
     bytes.length === responseKeyPrefix.length + hashBytes && hasPrefix(bytes, responseKeyPrefix)

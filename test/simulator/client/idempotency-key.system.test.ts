@@ -84,6 +84,24 @@ test.each([3, 7, 11, 15])("a watch shows no response key after a crash at messag
   }),
 );
 
+test("a watch shows an application's key that has the form of a response key", () =>
+  runInBucket("consistent", {}, async (s) => {
+    const bucket = await s.via(s.cluster.ids);
+    const watch = bucket.watch({ prefix: "", keyEncoding: "view" });
+    const values: unknown[] = [];
+    const reading = (async () => {
+      for await (const event of watch) if (event.key) values.push(event.value);
+    })();
+    await s.cluster.run(500);
+    await s.settle(bucket.set(responseKey.bytes, 1));
+    await s.cluster.run(500);
+    await s.settle(bucket.delete(responseKey.bytes));
+    await s.cluster.run(500);
+    await s.settle(watch.return());
+    await s.settle(reading);
+    expect(values).toEqual([1, undefined]);
+  }));
+
 test("concurrent copies of a write through every node apply once", () =>
   runInBucket("consistent", {}, async (s) => {
     const nodes = Array.from({ length: 30 }, (_, i) => s.cluster.ids[i % 3]);
