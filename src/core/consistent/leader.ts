@@ -13,7 +13,8 @@
  * While a transaction has locked the key, only steps that pass the lock run (lock-steps.ts).
  *
  * A fence can interrupt step 3, as during a move. The leader then resumes the write in its next term,
- * unless another leader has changed the key meanwhile.
+ * unless another leader has changed the key meanwhile. A write without an ID would otherwise fail,
+ * and no write has one below protocol 6.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";

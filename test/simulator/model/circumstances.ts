@@ -89,6 +89,9 @@ export class Circumstances {
   atOwnNodes(spans: readonly Span[]): readonly Span[] {
     const { bucket, keys, via = [], access, scriptHolders, end } = this.call;
     if (spans.length === 0 || !keys || access === "admin" || scriptHolders) return spans;
+    // Any node can coordinate a snapshot. If it fails, the owners' hold lasts 500 ms.
+    const isHeld = this.promise === "latency" && bucket?.isConsistent;
+    if (isHeld && this.conditions.endsSnapshotHold(this.call.start, end)) return spans;
     const nodes = linkedKeysOf(this.call).flatMap(({ name }) =>
       this.conditions.nodesOf(keyOf(bucket!.name, Buffer.from(name)), this.#from, end),
     );

@@ -154,6 +154,13 @@ export class Conditions {
     return runs.reduce((sum, { ms }) => sum + ms, 0);
   }
 
+  /** Whether a node withheld its acknowledgements for a snapshot, in a hold that ended in the interval. */
+  endsSnapshotHold(from: number, to: number): boolean {
+    return this.#cluster.notices.some(
+      ({ at, notice }) => notice.kind === "snapshot-hold" && at >= from && at <= to,
+    );
+  }
+
   ringsDuring(from: number, to: number): RingState[] {
     return this.#rings.filter((one) => one.from <= to && one.to >= from).map(({ ring }) => ring);
   }
