@@ -78,11 +78,7 @@ export class Forwarding {
       command,
       deadlineAt,
       caller,
-      toOwner: {
-        isRepeatable: false,
-        sendBy: sendByOf(transaction),
-        nextOwner: () => this.#leaderOf(transaction),
-      },
+      toOwner: { isRepeatable: false, sendBy: sendByOf(transaction) },
       onOutcome: (later, outcome) => {
         for (const contention of joined) contention.runningCount -= 1;
         this.#onOutcome(later, transaction, leader, outcome);
@@ -163,18 +159,14 @@ export class Forwarding {
     return dc !== home && dc !== servingDcOf(ring, ring.owners(ring.partitionOf(key)), home);
   }
 
-  #otherLeaderOf(transaction: Transaction): NodeId | undefined {
+  #otherLeaderOf({ command: { key } }: Transaction): NodeId | undefined {
     const { self, peers } = this.#deps;
-    const leader = this.#leaderOf(transaction) ?? self;
-    return leader !== self && peers.isWorthWaiting(leader, "reply") ? leader : undefined;
-  }
-
-  #leaderOf({ command: { key } }: Transaction): NodeId | undefined {
     const ring = this.#deps.ring();
     const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
     if (home === undefined) return undefined;
     const partition = ring.partitionOf(keyOf(key.bucket, emptyKey));
-    return this.#deps.peers.order(homeOwnersOf(ring, partition, home), "lead")[0];
+    const leader = peers.order(homeOwnersOf(ring, partition, home), "lead")[0] ?? self;
+    return leader !== self && peers.isWorthWaiting(leader, "reply") ? leader : undefined;
   }
 }
 

@@ -2,7 +2,7 @@
 import { keyOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Circumstances } from "./circumstances.ts";
-import { type Span, settleMs } from "./conditions.ts";
+import { faultConditions, type Span, settleMs } from "./conditions.ts";
 import type { Exemption } from "./exemptions.ts";
 import { isReadThenWrite, isWrite, type KeyCall, mayBeApplied } from "./history.ts";
 import { blockersOf, hasFailed, rivalsOf, unlockMs } from "./rivals.ts";
@@ -201,6 +201,19 @@ export const failureExemptions = {
         unhealthyIn(at).some(({ node, peer }) => node === id || peer === id);
       return at.mayHaveCode(/^NOT_FOUND/) && at.call.scriptHolders?.every(isUnhealthy) === true;
     },
+  },
+  "earlier-call": {
+    knownLimit: "waiting-call",
+    // A client keeps the order of a key's calls. An earlier one with a longer timeout can outlast this call.
+    applies: (at) =>
+      at.call.error?.message.includes("earlier calls of this key") === true &&
+      blockersOf(at.call).some(
+        ({ start, end, timeoutMs }) =>
+          timeoutMs > at.call.timeoutMs &&
+          start <= at.call.start &&
+          end >= at.call.end &&
+          at.conditions.during(faultConditions, start, start).length > 0,
+      ),
   },
   "lock-queue": {
     knownLimit: "lock-queue",
