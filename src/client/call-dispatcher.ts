@@ -8,12 +8,12 @@ import { performance, queueMicrotask } from "../../native-free-engine/base/real-
 import type { SentWrite } from "../calls/write-once.ts";
 import { type Failed, lockTimeoutProblem } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
-import { silentMsMax } from "../core/base/timeouts.ts";
+import { silentMsMax, unresponsiveMs } from "../core/base/timeouts.ts";
 import {
   type Command,
+  hasSmallResult,
   isResolve,
   isWrite,
-  resolveDelayMsOf,
   resultBytesOf,
 } from "../core/commands.ts";
 import { type ClusterCode, ClusterError, withMessage } from "../errors.ts";
@@ -370,12 +370,18 @@ export class CallDispatcher {
     if (this.#finish(call)) call.reject(this.#explained(error));
   }
 
-  /** Like `fail`, but a transaction that was sent stays pending until its node has ended it. */
+  /** Like `fail`, but a transaction that was sent stays pending until its node or a `resolve` ends it. */
   #abandon(call: Call, error: ClusterError): void {
     if (this.#abandoned.add(call)) {
       // This also prevents further attempts.
       call.mayBeApplied = true;
       call.reject(this.#explained(error));
+      if (call.write === undefined) return;
+      void resolveWrite(this, { ...call.request, signal: undefined }, call.write).then(
+        (outcome) => {
+          if (outcome !== "unknown") this.#finish(call);
+        },
+      );
     } else this.#fail(call, error);
   }
 
@@ -451,7 +457,7 @@ export class CallDispatcher {
     const last = call.attempts.at(-1);
     if (last === undefined || !isServedByFirstOwner(call.request)) return false;
     const silentMs = Math.min(last.connection.checkSilence(now), now - last.sentAt);
-    const limitMs = call.write === undefined ? silentMsMax : resolveDelayMsOf(call.request.command);
+    const limitMs = isResolvable(call) ? unresponsiveMs : silentMsMax;
     if (silentMs < limitMs || isRepeatableCall(call)) return false;
     if (this.#outageRetries !== undefined && call.write === undefined) return false;
     // Failing early helps only if the caller's next call can go to another node.
@@ -460,13 +466,13 @@ export class CallDispatcher {
   }
 
   /** A slow node answers pings, but can keep a write until its timeout. A healthy one can resolve it. */
-  #isNodePassedOver({ write, attempts, request }: Call, now: number): boolean {
-    const last = attempts.at(-1);
-    if (write === undefined || last === undefined) return false;
+  #isNodePassedOver(call: Call, now: number): boolean {
+    const last = call.attempts.at(-1);
+    if (last === undefined || now - last.sentAt < unresponsiveMs || !isResolvable(call))
+      return false;
     const connections = this.#connections;
-    if (now - last.sentAt < resolveDelayMsOf(request.command)) return false;
     if (!connections.isReportedDown?.(last.connection)) return false;
-    const next = connections.choose(request, [last.connection], now);
+    const next = connections.choose(call.request, [last.connection], now);
     return next !== undefined && !connections.isReportedDown(next);
   }
 
@@ -510,6 +516,11 @@ export class CallDispatcher {
   #explained(error: ClusterError): ClusterError {
     return withMessage(error, this.#connections.explain?.(error) ?? error.message);
   }
+}
+
+/** True if a `resolve` can replace the reply. A transaction's is slower, and can lack a large result. */
+function isResolvable({ write, request }: Call): boolean {
+  return write !== undefined && hasSmallResult(request.command);
 }
 
 /** Exponential backoff with jitter, so that failed calls do not all retry at the same time. */

@@ -6,7 +6,6 @@ import type { Actor, Hash, Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { KeyRange } from "./base/key-range.ts";
 import type { SnapshotPlan } from "./base/snapshot.ts";
-import { silentMsMax, unresponsiveMs } from "./base/timeouts.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { KeyOperation, OperationResult } from "./updates/atomic.ts";
 import type { PartFailure } from "./updates/atomic-batch.ts";
@@ -455,11 +454,6 @@ export function isResolve(command: Command): boolean {
 /** True if a receipt always has the write's whole result, so that nothing is lost with its reply. */
 export function hasSmallResult(command: Command): boolean {
   return command.kind === "put" || (command.kind === "update" && command.update.kind !== "redis");
-}
-
-/** How long a write with an ID waits for a silent or passed-over node, before its sender resolves it. */
-export function resolveDelayMsOf(command: Command): Millis {
-  return hasSmallResult(command) ? unresponsiveMs : silentMsMax;
 }
 
 /** The commands that a batch can carry. */

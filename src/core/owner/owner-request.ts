@@ -259,7 +259,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       toOwner: {
         isRepeatable: this.#isRepeatable || this.#isResolvable,
         sendBy: deadlineAt,
-        nextOwner: () => this.#chooseOwner(this.#triedNodes),
+        nextOwner: this.#isResolvable ? () => this.#chooseOwner(this.#triedNodes) : undefined,
       },
       onSent: (later) => {
         this.#recordAttempt(later, "forwarded to the leader");

@@ -5,15 +5,14 @@
 
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
 import {
-  type Command,
-  isKeyCommand,
-  isReadOnly,
-  isWrite,
-  type Result,
-  resolveDelayMsOf,
-} from "../commands.ts";
+  lockReplyMarginMs,
+  replyMarginMs,
+  retryMs,
+  silentMsMax,
+  unresponsiveMs,
+} from "../base/timeouts.ts";
+import { type Command, isKeyCommand, isReadOnly, type Result } from "../commands.ts";
 import type { ForwardPath } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
@@ -43,8 +42,8 @@ export interface ForwardSpec {
   readonly toOwner?: {
     readonly isRepeatable: boolean;
     readonly sendBy: Millis;
-    /** The node that would replace `to`. A write with an ID is also lost once that one is healthier. */
-    nextOwner(): NodeId | undefined;
+    /** The node that would replace `to`. If given, the command is also lost once that one is healthier. */
+    readonly nextOwner?: (() => NodeId | undefined) | undefined;
   };
   onSent?(now: Millis): void;
   /** Is never called during `start`. */
@@ -130,9 +129,8 @@ export class Forwarder {
   }
 
   /** A slow owner answers pings, but can keep a write until its timeout. The next owner can resolve it. */
-  #isPassedOver(now: Millis, { spec: { command, to, toOwner }, sentAt }: Forward): boolean {
-    if (!isWrite(command) || command.writeId === undefined) return false;
-    const next = now - sentAt < resolveDelayMsOf(command) ? undefined : toOwner?.nextOwner();
+  #isPassedOver(now: Millis, { spec: { to, toOwner }, sentAt }: Forward): boolean {
+    const next = now - sentAt < unresponsiveMs ? undefined : toOwner?.nextOwner?.();
     return next !== undefined && this.#deps.peers.isHealthier(next, to);
   }
 

@@ -48,7 +48,6 @@ async function contendedBucket(s: BucketScenario) {
 test.each([
   ["set", (bucket) => bucket.set("a", 1)],
   ["increment", (bucket) => bucket.increment("a")],
-  ["transaction", (bucket) => bucket.atomic(transfer)],
 ])("a client resolves its %s once the leader is passed over", (_name, write) =>
   runInBucket("consistent", options, async (s) => {
     const bucket = await s.via(s.cluster.ids, { routing: "aware", timeoutMs });
@@ -71,13 +70,21 @@ test("a forwarded write is resolved once the leader is passed over", () =>
     expect((await s.settle(bucket.get("a"))).value).toBe(1);
   }));
 
-test("a forwarded transaction is resolved once its coordinator is passed over", () =>
+test("a forwarded transaction returns a large result from a passed-over coordinator", () =>
   runInBucket("consistent", options, async (s) => {
+    const [leader] = s.ownersOf("a");
     const bucket = await contendedBucket(s);
-    const heal = slowDown(s, s.ownersOf("a")[0], isForward("atomic"));
-    await duringFailover(s, bucket.atomic(transfer));
-    await heal();
-    expect((await s.settle(bucket.get("b"))).value).toBe(10);
+    const value = "x".repeat(5_000);
+    await s.settle(bucket.set("c", value));
+    const held: (() => void)[] = [];
+    s.cluster.network.nodeDelays.set(leader, 200);
+    s.cluster.intercept = (from, _to, message, send) =>
+      from === leader && message.result?.kind === "atomic" && held.push(send) > 0;
+    const call = bucket.atomic([...transfer, { type: "get", key: "c" }]);
+    await s.cluster.run(failoverMsMax);
+    expect(held).not.toEqual([]);
+    for (const send of held) send();
+    expect((await s.settle(call)).at(-1).value).toBe(value);
   }));
 
 test.each(["at once", "during its resolve"])(
@@ -90,6 +97,7 @@ test.each(["at once", "during its resolve"])(
       const controller = new AbortController();
       const abort = () => controller.abort();
       if (when === "at once") cluster.timeline.after(5, abort);
+      else cluster.network.nodeDelays.set(s.ownersOf("a")[0], 2_000);
       // The delay lets a write that did not wait for the cancellation end before it.
       const hold = cluster.intercept;
       let isCancelled = false;
