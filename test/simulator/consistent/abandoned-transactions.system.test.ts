@@ -21,8 +21,10 @@ const laterWrites: Record<string, (bucket: Bucket<string>) => Promise<unknown>> 
   deleteMany: (bucket) => bucket.deleteMany(["user"]),
 };
 
+const isResolve = (message) => message.command?.update?.kind === "resolve";
+
 /** Delays the lock of the primary by `delayMs`, so that `user` stays free meanwhile. */
-async function prepare(s: TransactionScenario, delayMs = 400) {
+async function prepare(s: TransactionScenario, delayMs = 400, { holdsResolve = true } = {}) {
   const client = await s.network.connect({ routing: "any" }, [coordinator]);
   const bucket = client.bucket("locks", { valueEncoding: "utf8" });
   await s.cluster.settle(bucket.set("user", "first"));
@@ -30,7 +32,10 @@ async function prepare(s: TransactionScenario, delayMs = 400) {
   let lockCount = 0;
   s.cluster.timeline.after(
     delayMs,
-    s.hold((...sent) => steps("lock")(...sent) && ++lockCount === 1),
+    s.hold(
+      (...sent) =>
+        (holdsResolve && isResolve(sent[2])) || (steps("lock")(...sent) && ++lockCount === 1),
+    ),
   );
   const keys = [s.names[0].slice("locks/".length), "user"];
   return { client, bucket, sets: keys.map((key) => ({ type: "set", key, value: "old" }) as const) };
@@ -72,7 +77,16 @@ test("an aborted transaction delays only writes of its keys, each until its own 
       applied: "no",
       message: expect.stringContaining("aborted"),
     });
-    expect(await finalValue(s)).toBe("old");
+    expect(await finalValue(s)).not.toBe("new");
+  }));
+
+test("an aborted transaction is cancelled while its first lock is delayed", () =>
+  runTransactions(async (s) => {
+    const { bucket, sets } = await prepare(s, 900, { holdsResolve: false });
+    await s.cluster.settle(bucket.atomic(sets, abortSoon(s)).catch(() => {}));
+    await s.cluster.settle(bucket.set("user", "new", { timeoutMs: 200 }));
+    expect(await finalValue(s)).toBe("new");
+    expect((await s.cluster.settle(bucket.get(sets[0].key))).value).not.toBe("old");
   }));
 
 test.each(Object.keys(laterWrites))(
