@@ -14,7 +14,9 @@ export function explainFailures(failures, stops) {
     const stop = stops.find((one) => causeOf(failure, one) !== undefined);
     if (stop === undefined) {
       const step = stops.findLast(({ stoppedAt }) => stoppedAt <= failure.failedAt)?.step;
-      unexplained.push(`after ${step ?? "the start"}: ${failure.worker}: ${failure.error.message}`);
+      const { worker, error, sentAt, failedAt } = failure;
+      const tookMs = Math.round(failedAt - sentAt);
+      unexplained.push(`after ${step ?? "the start"}: ${worker}, ${tookMs} ms: ${error.message}`);
       continue;
     }
     const explanation = `${stop.step}: ${causeOf(failure, stop)}`;
