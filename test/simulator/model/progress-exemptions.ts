@@ -54,6 +54,10 @@ function isBusy(at: Circumstances): boolean {
   return rivalsOf(at.call).some((call) => isWrite(call) || call.transaction);
 }
 
+function hasWaitedInClient({ call }: Circumstances): boolean {
+  return call.error?.message.includes("earlier calls of this key") === true;
+}
+
 /** These apply to every promise. */
 export const faultExemptions = {
   "lossy-network": {
@@ -206,7 +210,7 @@ export const failureExemptions = {
     knownLimit: "waiting-call",
     // A client keeps the order of a key's calls. An earlier one with a longer timeout can outlast this call.
     applies: (at) =>
-      at.call.error?.message.includes("earlier calls of this key") === true &&
+      hasWaitedInClient(at) &&
       blockersOf(at.call).some(
         ({ start, end, timeoutMs }) =>
           timeoutMs > at.call.timeoutMs &&
@@ -303,6 +307,8 @@ export const progressExemptions = {
       // A node that has just queued writes refuses one that may not finish in time.
       const mayNotFit = at.meetsBurst || at.faults.length > 0 || timeoutMs < admittedTimeoutMsMin;
       if (mayNotFit && error?.code === "OVERLOADED" && !/^\(maybe/.test(error.message)) return true;
+      // The client expects a call to take as long as the earlier one, which a move has delayed.
+      if (hasWaitedInClient(at) && at.meetsOwnerChange) return true;
       // A node answers shortly before the deadline, so that its reply arrives in time. A transaction
       // that has met a lock gives up once another step would not fit.
       const share = error?.code === "CONFLICT" && isBusy(at) ? 1 / 4 : 1 / 2;
