@@ -32,6 +32,7 @@ export class Clear implements PendingClear, Task<number> {
   /** The deletes that later calls have caused. */
   readonly #earlyDeletes = new Map<string, Promise<Deleted>>();
   #lastDeletedName = "";
+  #hasDeleted = false;
 
   constructor(deps: ClientDeps, bucket: string, options: ClearOptions, deleteKey: DeleteKey) {
     const r = listingQuorumOfClear(deps.ring(), options.r);
@@ -57,7 +58,7 @@ export class Clear implements PendingClear, Task<number> {
       const isUnchanged = early.every(
         (one) => one.status === "rejected" && one.reason?.applied === "no",
       );
-      if (isUnchanged || !isClusterError(cause)) throw cause;
+      if ((isUnchanged && !this.#hasDeleted) || !isClusterError(cause)) throw cause;
       throw new ClusterError(cause.code, cause.message, { applied: "maybe", cause });
     }
   }
@@ -82,6 +83,7 @@ export class Clear implements PendingClear, Task<number> {
       if (early !== undefined) skippedCount += 1;
       return early ?? this.#deleteKey(name);
     });
+    this.#hasDeleted = count > 0;
     this.#deps.clears.delete(this);
     const early = await Promise.all(this.#earlyDeletes.values());
     return count - skippedCount + early.filter(({ existed }) => existed).length;
