@@ -1,7 +1,7 @@
 /**
  * `npm run campaign -- failovers [--faults 100] [--callers 64] [--timeout-ms 15000]` kills or pauses
- * one of three nodes at a time, while callers increment and transfer in a consistent bucket. It picks
- * the node at random, so only some faults meet the leader. Exits 1 if a call fails, or a total is not exact.
+ * one of three nodes at a time, while callers increment and transfer in a consistent bucket. Two faults in
+ * three meet the leader, and the third a forwarding node. Exits 1 if a call fails, or a total is not exact.
  *
  * `--timeout-ms 0` uses the default timeout. Failed calls are then only counted.
  */
@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Build } from "../compat/build.mjs";
-import { ProcessCluster } from "../support/process-cluster.mjs";
+import { countPartitionsLed, ProcessCluster } from "../support/process-cluster.mjs";
 import { begin, conclude, log } from "./campaign.mjs";
 
 const { values } = parseArgs({
@@ -61,7 +61,9 @@ async function run() {
 
 async function injectFault(index) {
   await sleep(500 + 500 * Math.random());
-  const node = pick(cluster.nodes);
+  const counts = await Promise.all(cluster.nodes.map(countPartitionsLed));
+  const leader = cluster.nodes[counts.indexOf(Math.max(...counts))];
+  const node = index % 3 < 2 ? leader : pick(cluster.nodes.filter((one) => one !== leader));
   if (index % 2 === 0) await cluster.restart(node, "SIGKILL");
   else {
     await cluster.whileFrozen([node], () => sleep(pauseMs));

@@ -185,3 +185,9 @@ export class ProcessCluster {
     await Promise.all(this.#clients.map((client) => client.close()));
   }
 }
+
+/** Bypasses a node's proxy, because `fetch` would reuse a connection that a fault has dropped. */
+export async function countPartitionsLed({ address, listen = address }) {
+  const metrics = await (await fetch(`http://${listen}/metrics`)).text();
+  return Number(/^everwrite_partitions_led\S* (\d+)/m.exec(metrics)[1]);
+}

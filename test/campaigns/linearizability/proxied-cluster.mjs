@@ -1,6 +1,6 @@
 /** A cluster whose nodes run behind proxies and with a sync preload, for the lasting faults. */
 
-import { ProcessCluster } from "../../support/process-cluster.mjs";
+import { countPartitionsLed, ProcessCluster } from "../../support/process-cluster.mjs";
 import { importCompiled } from "../../support/run-compiled.mjs";
 import { log } from "../campaign.mjs";
 
@@ -50,10 +50,4 @@ export class ProxiedCluster extends ProcessCluster {
     await super.close();
     this.#network.close();
   }
-}
-
-/** Bypasses the proxy, because `fetch` would reuse a connection that a fault has dropped. */
-async function countPartitionsLed({ listen }) {
-  const metrics = await (await fetch(`http://${listen}/metrics`)).text();
-  return Number(/^everwrite_partitions_led\S* (\d+)/m.exec(metrics)[1]);
 }
