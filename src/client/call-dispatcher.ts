@@ -518,7 +518,7 @@ export class CallDispatcher {
   }
 }
 
-/** True if a `resolve` can replace the reply. A transaction's is slower, and can lack a large result. */
+/** True if the write's receipt always has its whole result, so that its reply may be discarded. */
 function isResolvable({ write, request }: Call): boolean {
   return write !== undefined && hasSmallResult(request.command);
 }

@@ -16,7 +16,7 @@ export interface BucketUpdate {
   readonly ttlMs?: number | undefined;
   readonly consistent?: boolean | undefined;
   readonly home?: string | undefined;
-  /** Keeps an ordinary bucket that has a record from becoming consistent. */
+  /** Keeps an ordinary bucket that has settings from becoming consistent. */
   readonly keepsOrdinary?: boolean;
 }
 
