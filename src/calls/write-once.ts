@@ -84,6 +84,8 @@ function randomSender(): number {
 export class SentWrite {
   readonly key: Key;
   readonly id: WriteId;
+  /** True once a `resolve` has shown that no node can still apply the write. */
+  hasEnded = false;
   readonly #bucketEpoch: number;
   #sentAt = Number.NEGATIVE_INFINITY;
   #sentAtWallTime: Millis;
@@ -112,9 +114,12 @@ export class SentWrite {
     for (let leftMs = remainingMs(); leftMs >= deadlineMsMin; leftMs = remainingMs()) {
       const reply = await ask(this.#resolveCommand(leftMs));
       const { result } = reply;
-      if (result.kind === "step")
+      if (result.kind === "step" && result.outcome === "refused") break;
+      if (result.kind !== "failed" || result.applied === "yes") {
+        this.hasEnded = true;
+        if (result.kind !== "step") return reply;
         return result.outcome === "cancelled" && this.#isRecent ? "cancelled" : "unknown";
-      if (result.kind !== "failed" || result.applied === "yes") return reply;
+      }
       if (!outageCodes.has(result.code) || remainingMs() < retryMs + deadlineMsMin) break;
       await sleep(retryMs);
     }

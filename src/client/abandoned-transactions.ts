@@ -2,6 +2,7 @@
  * Tracks the transactions that a node may still be running after their calls have failed. Such a
  * transaction locks its keys one after another, so it could undo a write that the client sends now.
  */
+import type { SentWrite } from "../calls/write-once.ts";
 import { toMapKey } from "../core/base/key.ts";
 import { type Command, isResolve, isWrite } from "../core/commands.ts";
 import type { Call } from "./call.ts";
@@ -15,32 +16,28 @@ export class AbandonedTransactions {
     return this.#calls.has(call);
   }
 
-  /** Returns false, and does nothing, unless the call is a transaction that writes and awaits a reply. */
+  callOf(write: SentWrite): Call | undefined {
+    for (const call of this.#calls) if (call.write === write) return call;
+    return undefined;
+  }
+
+  /** Returns false, and does nothing, unless the call is a transaction that writes. */
   add(call: Call): boolean {
     const { command } = call.request;
     if (this.has(call)) return true;
-    if (call.attempts.length === 0 || !this.holdKeys(command)) return false;
+    if (command.kind !== "atomic") return false;
+    const names = namesWrittenBy(command);
+    if (names.length === 0) return false;
     this.#calls.add(call);
+    for (const name of names) this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);
     return true;
   }
 
   /** Returns true if that has freed a key. */
   delete(call: Call): boolean {
     if (this.#calls.size === 0 || !this.#calls.delete(call)) return false;
-    return this.releaseKeys(call.request.command);
-  }
-
-  /** Returns false, and does nothing, unless the command is a transaction that writes. */
-  holdKeys(command: Command): boolean {
-    const names = command.kind === "atomic" ? namesWrittenBy(command) : [];
-    for (const name of names) this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);
-    return names.length > 0;
-  }
-
-  /** Returns true if that has freed a key. */
-  releaseKeys(command: Command): boolean {
     const { size } = this.#counts;
-    for (const name of namesWrittenBy(command)) {
+    for (const name of namesWrittenBy(call.request.command)) {
       const count = this.#counts.get(name)! - 1;
       if (count === 0) this.#counts.delete(name);
       else this.#counts.set(name, count);
@@ -49,7 +46,7 @@ export class AbandonedTransactions {
   }
 
   mayUndo({ request: { command } }: Call): boolean {
-    return this.#counts.size > 0 && namesWrittenBy(command).some((name) => this.#counts.has(name));
+    return this.#calls.size > 0 && namesWrittenBy(command).some((name) => this.#counts.has(name));
   }
 }
 

@@ -49,7 +49,6 @@ import { LaneProgress, laneCount, showsProgress } from "./lane.ts";
 import type { OutageRetries } from "./outage-retries.ts";
 import { isLate } from "./request-window.ts";
 import { endsReservation } from "./reservation.ts";
-import { resolveWrite } from "./resolve-write.ts";
 
 /**
  * A lane starts no further call while this many of its requests wait for a connection. More than one
@@ -133,12 +132,10 @@ export class CallDispatcher {
     });
   }
 
-  /** Holds later writes of a transaction's keys until it is committed or cancelled, or its timeout ends. */
-  resolveAbandoned(request: CallRequest, write: SentWrite): void {
-    if (!this.#abandoned.holdKeys(request.command)) return;
-    void resolveWrite(this, { ...request, signal: undefined }, write).then(() => {
-      if (this.#abandoned.releaseKeys(request.command)) this.#releaseHeldCalls();
-    });
+  /** Lets later writes use the keys of an abandoned transaction that a `resolve` has ended. */
+  release(write: SentWrite): void {
+    const call = this.#abandoned.callOf(write);
+    if (call !== undefined) this.#finish(call);
   }
 
   /** Sends the waiting calls whose connections have room. */
@@ -364,25 +361,29 @@ export class CallDispatcher {
     else this.#fail(call, callFailedError(call, failed));
   }
 
+  /** An uncertain transaction with an ID stays pending until a `resolve` or its deadline ends it. */
   #fail(call: Call, error: ClusterError): void {
-    if (call.write !== undefined && this.#abandoned.has(call))
-      this.resolveAbandoned(call.request, call.write);
-    if (this.#finish(call)) call.reject(this.#explained(error));
+    if (this.#calls[call.index] !== call) return;
+    const isUncertain = call.write !== undefined && error.applied === "maybe" && !this.#isClosed;
+    if (isUncertain && this.#abandoned.add(call)) this.#cancelAttempts(call);
+    else this.#finish(call);
+    call.reject(this.#explained(error));
   }
 
-  /** Like `fail`, but a transaction that was sent stays pending until its node or a `resolve` ends it. */
+  /** Like `fail`, but a transaction that awaits a reply also stays pending until that arrives. */
   #abandon(call: Call, error: ClusterError): void {
-    if (this.#abandoned.add(call)) {
+    if (call.attempts.length > 0 && this.#abandoned.add(call)) {
       // This also prevents further attempts.
       call.mayBeApplied = true;
       call.reject(this.#explained(error));
-      if (call.write === undefined) return;
-      void resolveWrite(this, { ...call.request, signal: undefined }, call.write).then(
-        (outcome) => {
-          if (outcome !== "unknown") this.#finish(call);
-        },
-      );
     } else this.#fail(call, error);
+  }
+
+  #cancelAttempts(call: Call): void {
+    for (const attempt of call.attempts) {
+      call.removeAttempt(attempt);
+      attempt.connection.cancel(attempt.requestId);
+    }
   }
 
   #releaseHeldCalls(): void {
@@ -406,10 +407,7 @@ export class CallDispatcher {
     if (this.#callsInBackoff.size > 0) this.#callsInBackoff.delete(call);
     if (this.#heldCalls.size > 0) this.#heldCalls.delete(call);
     if (this.#abandoned.delete(call)) this.#releaseHeldCalls();
-    for (const attempt of call.attempts) {
-      call.removeAttempt(attempt);
-      attempt.connection.cancel(attempt.requestId);
-    }
+    this.#cancelAttempts(call);
     const { signal } = call.request;
     if (signal !== undefined) this.#abortWatch.delete(signal, call);
     this.clock.release();
@@ -507,7 +505,7 @@ export class CallDispatcher {
 
   #timeoutError(call: Call): ClusterError {
     if (this.#heldCalls.has(call)) {
-      const problem = "an aborted transaction of this client may still write the same key";
+      const problem = "an aborted or uncertain transaction of this client may still write the key";
       return new ClusterError("OVERLOADED", `${problem}; retry, or raise timeoutMs`);
     }
     return callTimeoutError(call, this.#connections.describeFailures());

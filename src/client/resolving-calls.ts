@@ -1,15 +1,16 @@
 /** Runs requests, and finds the outcome of a consistent write whose reply is uncertain or missing. */
 
 import { type SentWrite, WriteSender } from "../calls/write-once.ts";
+import { failed } from "../core/base/failure.ts";
+import type { UpdateCommand } from "../core/commands.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import { abortedError, type CallRequest } from "./call.ts";
 import type { CallDispatcher } from "./call-dispatcher.ts";
 import type { NodeReply } from "./connection.ts";
-import { resolveWrite } from "./resolve-write.ts";
 
 export interface ResolvingCallsDeps {
-  readonly calls: Pick<CallDispatcher, "run" | "resolveAbandoned">;
+  readonly calls: Pick<CallDispatcher, "run" | "release">;
   ring(): RingState | undefined;
   /** A node in this thread cannot fail without its caller, and assigns the write IDs itself. */
   hasNodeInThread(): boolean;
@@ -52,19 +53,18 @@ export class ResolvingCalls {
     error: unknown,
     cancellationCount: number,
   ): Promise<NodeReply> {
-    const { calls } = this.#deps;
     const { signal } = request;
-    if (!isClusterError(error) || error.applied !== "maybe" || signal?.aborted) {
+    if (!isClusterError(error) || error.applied !== "maybe") {
       this.#sender.end(write);
       throw error;
     }
-    const outcome = await resolveWrite(calls, request, write);
-    this.#sender.end(write);
-    if (outcome === "unknown") {
-      if (!signal?.aborted) throw error;
-      calls.resolveAbandoned(request, write);
-      throw abortedError(signal, "maybe");
-    }
+    const outcome = signal?.aborted ? "unknown" : await this.#resolve(request, write, signal);
+    // The client's next writes of an aborted transaction's keys wait until it has ended.
+    if (outcome === "unknown" && signal?.aborted && request.command.kind === "atomic")
+      void this.#resolve(request, write, undefined).then(() => this.#sender.end(write));
+    else this.#sender.end(write);
+    if (outcome === "unknown")
+      throw signal?.aborted && error.code !== "ABORTED" ? abortedError(signal, "maybe") : error;
     if (outcome === "cancelled") {
       if (cancellationCount + 1 < cancellationsMax) return this.run(request, cancellationCount + 1);
       const message = `the write was cancelled ${cancellationsMax} times; check the nodes' health`;
@@ -74,4 +74,26 @@ export class ResolvingCalls {
     if (result.kind !== "failed") return outcome;
     throw new ClusterError(result.code, result.message, { applied: result.applied });
   }
+
+  /** Sends the write's `resolve` requests within the timeout of its call. Never rejects. */
+  async #resolve(
+    { position, bucket, lane, deadline }: CallRequest,
+    write: SentWrite,
+    signal: CallRequest["signal"],
+  ): Promise<NodeReply | "cancelled" | "unknown"> {
+    const { calls } = this.#deps;
+    const scope = { position, bucket, lane, deadline, signal };
+    const ask = (command: UpdateCommand): Promise<NodeReply> =>
+      calls.run({ command, signedContext: undefined, preferred: 0, ...scope }).catch(toReply);
+    const outcome = await write.resolve(ask, () => deadline.remainingMs());
+    if (write.hasEnded) calls.release(write);
+    return outcome;
+  }
+}
+
+function toReply(error: unknown): NodeReply {
+  const result = isClusterError(error)
+    ? failed(error.code, error.message, { applied: error.applied })
+    : failed("INTERNAL", String(error));
+  return { result, signedContext: undefined };
 }

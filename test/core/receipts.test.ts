@@ -35,7 +35,8 @@ class Key {
   }
 
   resolve(id, bucketEpoch = 3): string {
-    return this.write((receipts) => receipts.resolve({ kind: "resolve", id, bucketEpoch })).kind;
+    const outcome = this.write((one) => one.resolve({ kind: "resolve", id, bucketEpoch }));
+    return outcome?.kind ?? "refused";
   }
 
   refuses(id): boolean {
@@ -64,7 +65,7 @@ test("another leader's clock ends no receipt", () => {
 test("a lane's sequence never falls", () => {
   const key = new Key();
   key.add(idOf(1, 11));
-  expect(key.resolve(idOf(1, 10))).toBe("unknown");
+  expect(key.resolve(idOf(1, 10))).toBe("refused");
   key.add(idOf(1, 9));
   expect(key.resolve(idOf(1, 11))).toBe("stored");
   expect([10, 11, 12].map((sequence) => key.refuses(idOf(1, sequence)))).toEqual([
@@ -94,6 +95,8 @@ test("an evicted receipt is unknown, a later write can be cancelled, and no canc
   expect(key.resolve(idOf(3, 13))).toBe("stored");
   expect(key.resolve(idOf(4, 14))).toBe("cancelled");
   expect(key.refuses(idOf(9))).toBe(true);
+  expect(key.refuses(idOf(1, 11))).toBe(true);
+  expect(key.resolve(idOf(1, 11))).toBe("unknown");
 });
 
 test("receipts stay within their limits, whatever senders do", () => {
@@ -109,9 +112,9 @@ test("receipts stay within their limits, whatever senders do", () => {
 
 test("nothing is cancelled if GC may have removed the receipt, or the bucket was created again", () => {
   const key = new Key();
-  expect(key.resolve(idOf(1), 2)).toBe("unknown");
+  expect(key.resolve(idOf(1), 2)).toBe("refused");
   key.receiptLimits.restMs = 9_999;
-  expect(key.resolve(idOf(1))).toBe("unknown");
+  expect(key.resolve(idOf(1))).toBe("refused");
 });
 
 test("a merge keeps only the receipts of the higher stamp", () => {

@@ -700,7 +700,7 @@ export class Leader {
       if (result.kind === "failed" && result.code === "PRECONDITION_FAILED")
         this.#deps.effects.notice({ kind: "condition-refused" });
       else if (isResolve(task.command)) {
-        const isUnknown = result.kind === "step" && result.outcome === "unknown";
+        const isUnknown = result.kind === "step" && result.outcome !== "cancelled";
         const outcome = result.kind !== "step" ? "applied" : isUnknown ? "unknown" : "cancelled";
         this.#deps.effects.notice({ kind: "write-resolved", outcome });
       }

@@ -93,13 +93,12 @@ export class Receipts {
   }
 
   /** A lane's sequence never falls, and a lane with a cancellation keeps that lifetime. */
-  add(id: WriteId, outcome: Uint8Array): void {
+  add(id: WriteId, outcome: Uint8Array, isCancellation = false): void {
     const { receipts } = this.#list;
     const at = receipts.findIndex((one) => isSameLane(one, id));
     const previous = at < 0 ? undefined : receipts[at];
     if (previous !== undefined && previous.sequence >= id.sequence) return;
     if (previous !== undefined) receipts.splice(at, 1);
-    const isCancellation = outcome === cancelledOutcome;
     const lifetimeS = lifetimeSOf(isCancellation ? deadlineMsMax : id.timeoutMs);
     const remainingS = Math.max(lifetimeS, previous?.remainingS ?? 0);
     // With less time left, the cancellation is older than the longest timeout.
@@ -109,21 +108,22 @@ export class Receipts {
     receipts.push({ sender, lane, sequence, isFence, remainingS, outcome });
   }
 
-  resolve({ id, bucketEpoch }: Resolve): Outcome {
+  /** Returns the outcome of a write that can no longer be applied. Undefined: it still can. */
+  resolve({ id, bucketEpoch }: Resolve): Outcome | undefined {
     const { receipts, evictedForS, evictedSequence } = this.#list;
     const { receiptsMax, restMs } = this.#options.receiptLimits;
     const own = receipts.find((one) => isSameLane(one, id));
     if (own?.sequence === id.sequence) return decodeOutcome(own.outcome);
     const mayBeMissing =
       (own !== undefined && own.sequence > id.sequence) ||
-      (evictedForS > 0 && id.sequence <= evictedSequence) ||
       2 * id.timeoutMs > restMs ||
       bucketEpoch !== this.#options.bucketEpoch;
-    if (mayBeMissing || (!own?.isFence && this.fences.length >= receiptsMax))
-      return { kind: "unknown" };
-    this.add(id, cancelledOutcome);
+    if (mayBeMissing || (!own?.isFence && this.fences.length >= receiptsMax)) return undefined;
+    // Such a write is cancelled too, so that its client's next writes need not wait for its deadline.
+    const mayBeEvicted = evictedForS > 0 && id.sequence <= evictedSequence;
+    this.add(id, mayBeEvicted ? unknownOutcome : cancelledOutcome, true);
     this.hasCancelled = true;
-    return { kind: "cancelled" };
+    return { kind: mayBeEvicted ? "unknown" : "cancelled" };
   }
 
   /** Returns the field of a record that this term writes. */

@@ -203,7 +203,8 @@ export function applyBatch(
   return { results, hasChanged, record };
 }
 
-function resultOfOutcome(outcome: Outcome, { leader, acks }: BatchOptions): Result {
+function resultOfOutcome(outcome: Outcome | undefined, { leader, acks }: BatchOptions): Result {
+  if (outcome === undefined) return { ...unchangedResult, outcome: "refused" };
   if (outcome.kind === "atomic") return outcome;
   if (outcome.kind === "too-large") return resultTooLarge();
   if (outcome.kind !== "stored") return { ...unchangedResult, outcome: outcome.kind };

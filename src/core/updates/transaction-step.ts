@@ -83,7 +83,7 @@ export const stepOutcomes = [
   "unlocked",
   "read",
   "unchanged",
-  // The results of a `resolve` that finds no result of its write.
+  // The results of a `resolve` that finds no result of its write. After `refused`, the write can still apply.
   "cancelled",
   "unknown",
 ] as const;

@@ -1,4 +1,6 @@
 /** A client aborts a transaction, and at once writes one of its keys. The later write must win. */
+import { supports } from "../../../src/core/ring/features.ts";
+import type { Conditions } from "../model/conditions.ts";
 import { numberIn } from "../model/history.ts";
 import type { Operation } from "./key-operations.ts";
 import { pickGroupKeys, transact } from "./transaction-operations.ts";
@@ -50,9 +52,7 @@ export const abortedTransaction: Operation = async (caller, name) => {
     async () => {
       const { value, version } = await handle.get(key.name, { timeoutMs });
       const values = value === undefined ? [] : [numberIn(value)];
-      // A client stops waiting for a silent node, and some faults lose an acknowledged write.
-      model.conditions.sample();
-      if (values[0] === abortedAmount && model.conditions.isHealthy(start, timeline.now))
+      if (values[0] === abortedAmount && mustKeepOrder(model.conditions, start, timeline.now))
         model.violations.push(
           `an aborted transaction undid a later set of ${bucket.name}/${key.name}`,
         );
@@ -60,3 +60,10 @@ export const abortedTransaction: Operation = async (caller, name) => {
     },
   );
 };
+
+/** Without receipts, a client stops waiting for a silent node. A lost disk can lose any write. */
+function mustKeepOrder(conditions: Conditions, from: number, to: number): boolean {
+  conditions.sample();
+  const hasReceipts = conditions.ringsDuring(0, to).every((ring) => supports(ring, "receipts"));
+  return conditions.isHealthy(from, to) || (hasReceipts && !conditions.held("data-loss", 0, to));
+}

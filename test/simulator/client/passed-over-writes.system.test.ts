@@ -13,6 +13,8 @@ const transfer = ["a", "b"].map((key) => ({ type: "increment", key, by: 1 }));
 const isRoundReply = ({ kind }: Message) => kind === "ballot-replies";
 const isForward = (kind: string) => (message: Message) =>
   message.kind === "forward" && message.command.kind === kind;
+const isResolve = (message: Message) =>
+  isForward("update")(message) && message.command.update.kind === "resolve";
 
 /** Makes the node slow, and holds the matching messages to it. The result delivers them. */
 function slowDown({ cluster }: BucketScenario, node: NodeId, isHeld: (one: Message) => boolean) {
@@ -102,8 +104,7 @@ test.each(["at once", "during its resolve"])(
       const hold = cluster.intercept;
       let isCancelled = false;
       cluster.intercept = (from, to, message, send) => {
-        if (!isForward("update")(message) || message.command.update.kind !== "resolve")
-          return hold(from, to, message, send);
+        if (!isResolve(message)) return hold(from, to, message, send);
         cluster.timeline.after(0, abort);
         cluster.timeline.after(500, () => {
           isCancelled = true;
@@ -120,3 +121,53 @@ test.each(["at once", "during its resolve"])(
       expect(found.map(({ value }) => value)).toEqual([9, 0]);
     }),
 );
+
+test.each(["aborted", "uncertain"])(
+  "an %s transaction that cannot be cancelled holds its keys until its deadline",
+  (how) =>
+    runInBucket("consistent", options, async (s) => {
+      const { cluster } = s;
+      const bucket = await contendedBucket(s);
+      const heal = slowDown(s, s.ownersOf("a")[0], isForward("atomic"));
+      cluster.network.nodeDelays.set(s.ownersOf("a")[0], 2_000);
+      const [controller, hold] = [new AbortController(), cluster.intercept];
+      cluster.intercept = (from, to, message, send) => {
+        // A leader cancels no write of another bucket epoch.
+        if (isResolve(message)) message.command.update.bucketEpoch = 999;
+        return hold(from, to, message, send);
+      };
+      if (how === "aborted") cluster.timeline.after(5, () => controller.abort());
+      const startedAt = cluster.timeline.now;
+      const call = bucket.atomic(transfer, { signal: controller.signal });
+      await expect(s.settle(call)).rejects.toMatchObject({ applied: "maybe" });
+      const setAt = bucket.set("b", 0, { timeoutMs: 30_000 }).then(() => cluster.timeline.now);
+      await cluster.run(startedAt + 10_000 - cluster.timeline.now);
+      await heal();
+      expect((await s.settle(setAt)) - startedAt).toBeGreaterThanOrEqual(timeoutMs);
+      expect((await s.settle(bucket.get("b"))).value).toBe(0);
+    }),
+);
+
+test("a write of a key that an aborted transaction reads does not prevent its cancellation", () =>
+  runInBucket("consistent", options, async (s) => {
+    const { cluster } = s;
+    const bucket = await contendedBucket(s);
+    const held: (() => void)[] = [];
+    cluster.intercept = (_from, _to, message, send) => isResolve(message) && held.push(send) > 0;
+    const controller = new AbortController();
+    cluster.timeline.after(1, () => controller.abort());
+    const call = bucket.atomic([{ type: "get", key: "a" }, transfer[1]], {
+      signal: controller.signal,
+    });
+    await expect(s.settle(call)).rejects.toMatchObject({ code: "ABORTED", applied: "maybe" });
+    await s.settle(bucket.set("a", 0));
+    expect(held).not.toEqual([]);
+    cluster.intercept = () => false;
+    for (const send of held) send();
+    await cluster.run(500);
+    const outcomes = cluster.notices.flatMap(({ notice }) =>
+      notice.kind === "write-resolved" ? notice.outcome : [],
+    );
+    expect(outcomes).not.toEqual([]);
+    expect(outcomes).not.toContain("unknown");
+  }));
