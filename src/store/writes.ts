@@ -3,7 +3,7 @@
  * from removals, every change is merged with the stored versions.
  */
 
-import type { NodeId } from "../core/base/ids.ts";
+import type { Millis, NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../core/base/key.ts";
 import { toUnmergedEntry, type UnmergedEntry } from "../core/base/unmerged-keys.ts";
 import type {
@@ -130,10 +130,12 @@ export class StoreWriter {
     toOutcome: (rejected: RejectedWrite[], changed: number) => StoreOutcome = toReplicated,
     isAbsent?: readonly boolean[],
   ): void {
-    const { outcomes } = this.#deps;
+    const { outcomes, clock } = this.#deps;
     const rejected = new Map<number, RejectedWrite>();
     const newlyTooLarge: Key[] = [];
     let changed = 0;
+    // The batch is applied in one synchronous loop, which reads the clock once.
+    let now: Millis | undefined;
     this.#batches.run({
       items: writes,
       isAbsent,
@@ -148,7 +150,8 @@ export class StoreWriter {
         const accepted = this.#dropStaleVersions(records[0]!, versions, round);
         if (accepted !== versions) rejected.set(index, { index, reason: { kind: "stale-round" } });
         const isRestamp = ballot !== undefined && isRestamped(versions);
-        if (this.#mergeRecord(records[0]!, accepted, lwwBuckets, isRestamp, skipsSync))
+        now ??= clock.now();
+        if (this.#mergeRecord(now, records[0]!, accepted, lwwBuckets, isRestamp, skipsSync))
           changed += 1;
         return true;
       },
@@ -179,7 +182,8 @@ export class StoreWriter {
   storeHints({ targets, entry, lwwBuckets }: StoreWorkOf<"store-hints">): Promise<void> {
     return this.#changeAll([{ key: entry.key, targets }], (_index, records) => {
       this.#checkHintCapacity(targets);
-      for (const record of records) this.#mergeRecord(record, entry.versions, lwwBuckets);
+      const now = this.#deps.clock.now();
+      for (const record of records) this.#mergeRecord(now, record, entry.versions, lwwBuckets);
     });
   }
 
@@ -336,6 +340,7 @@ export class StoreWriter {
 
   /** Merges `versions` into the stored record. Returns true if the record changed. */
   #mergeRecord(
+    now: Millis,
     record: CachedRecord,
     versions: Versions,
     lwwBuckets: MergeRules["lwwBuckets"],
@@ -344,11 +349,10 @@ export class StoreWriter {
   ): boolean {
     const { key, target, state } = record;
     let merged = lwwBuckets?.has(key.bucket)
-      ? mergeLww(state.versions, versions, this.#deps.clock.now())
+      ? mergeLww(state.versions, versions, now)
       : merge(state.versions, versions);
     if (target === selfTarget) {
-      const { watermarks, partitions, clock } = this.#deps;
-      const now = clock.now();
+      const { watermarks, partitions } = this.#deps;
       const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
       merged = withoutFutureOperations(applyWatermark(merged, watermark), now);
       merged = this.#pruneVector(key, merged);
