@@ -156,7 +156,7 @@ export class ConsistentKeys {
 
   tick(now: Millis): void {
     this.snapshots.tick(now);
-    this.#rounds.checkAll(now);
+    this.#rounds.tick(now);
     this.#elections.answerClaims(now);
     this.#leader.retryParked();
     this.#leader.checkLocks(now);

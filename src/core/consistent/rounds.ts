@@ -62,11 +62,16 @@ export class Rounds {
     }
   }
 
-  /** Call on each tick and after a ring change. */
-  checkAll(now: Millis): void {
+  /** Skips the rounds that are too young to ask or resend anything. Under load, those are most. */
+  tick(now: Millis): void {
+    this.checkAll(now, askAllAfterMs);
+  }
+
+  /** Call after a ring change. */
+  checkAll(now: Millis, ageMsMin = 0): void {
     for (const id of this.#running.keys()) {
       const round = this.#running.get(id);
-      if (round === undefined) continue;
+      if (round === undefined || now - round.startedAt < ageMsMin) continue;
       this.#sendToNewOwners(now, round);
       for (const vote of round.votes) this.#resendIfDue(now, round, vote);
       this.#check(now, round);
