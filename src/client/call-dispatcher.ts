@@ -365,8 +365,11 @@ export class CallDispatcher {
   #fail(call: Call, error: ClusterError): void {
     if (this.#calls[call.index] !== call) return;
     const isUncertain = call.write !== undefined && error.applied === "maybe" && !this.#isClosed;
-    if (isUncertain && this.#abandoned.add(call)) this.#cancelAttempts(call);
-    else this.#finish(call);
+    if (isUncertain && this.#abandoned.add(call)) {
+      // Otherwise a later abort would find no attempt, and end the call as not applied.
+      call.mayBeApplied = true;
+      this.#cancelAttempts(call);
+    } else this.#finish(call);
     call.reject(this.#explained(error));
   }
 

@@ -19,7 +19,9 @@ export const abortedTransaction: Operation = async (caller, name) => {
       ({ type: "set", key: key.name, value: key.add(undefined, amount), ttlMs: Infinity }) as const,
   );
   const controller = new AbortController();
-  timeline.after(1 + random.below(10), () => controller.abort());
+  // A late abort finds the transaction of a failed node, which its client is resolving.
+  const delayMsMax = random.below(4) === 0 ? 3_000 : 10;
+  timeline.after(1 + random.below(delayMsMax), () => controller.abort());
   const attempt = caller.newAttempt(name, "write");
   const { timeoutMs } = attempt;
   await transact(caller, attempt, bucket, parts, () =>

@@ -171,3 +171,22 @@ test("a write of a key that an aborted transaction reads does not prevent its ca
     expect(outcomes).not.toEqual([]);
     expect(outcomes).not.toContain("unknown");
   }));
+
+test("a transaction that is aborted after its node fell silent still holds its keys", () =>
+  runInBucket("consistent", options, async (s) => {
+    const { cluster } = s;
+    const bucket = await s.via(cluster.ids, { routing: "aware", timeoutMs });
+    await s.settle(bucket.atomic(transfer));
+    for (const node of cluster.ids) s.network.holdRequests(node, 4_000);
+    const controller = new AbortController();
+    cluster.timeline.after(2_500, () => controller.abort());
+    const call = bucket.atomic(transfer, { signal: controller.signal });
+    await expect(s.settle(call)).rejects.toMatchObject({ code: "ABORTED", applied: "maybe" });
+    await expect(s.settle(bucket.set("b", 0, { timeoutMs: 200 }))).rejects.toMatchObject({
+      applied: "no",
+      message: expect.stringContaining("uncertain transaction"),
+    });
+    await s.settle(bucket.set("b", 0));
+    await cluster.run(2_000);
+    expect((await s.settle(bucket.get("b"))).value).toBe(0);
+  }));
