@@ -429,7 +429,8 @@ export class CallDispatcher {
       this.#nextCheckAt = Math.min(this.#nextCheckAt, now + remainingMs);
       if (remainingMs <= 0) this.#onTimeout(call, now);
       else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
-      else if (this.#isNodePassedOver(call, now)) this.#fail(call, unhealthyNodeError());
+      else if (isResolvable(call) && this.#hedging.isNodePassedOver(call, now))
+        this.#fail(call, unhealthyNodeError());
       else {
         const target = this.#hedging.chooseTarget(call, now, this.isSaturated(call.request.lane));
         if (target !== undefined) this.#send(call, target, now);
@@ -464,17 +465,6 @@ export class CallDispatcher {
     // Failing early helps only if the caller's next call can go to another node.
     const next = this.#connections.choose(call.request, [last.connection], now);
     return next !== undefined && next !== last.connection;
-  }
-
-  /** A slow node answers pings, but can keep a write until its timeout. A healthy one can resolve it. */
-  #isNodePassedOver(call: Call, now: number): boolean {
-    const last = call.attempts.at(-1);
-    if (last === undefined || now - last.sentAt < unresponsiveMs || !isResolvable(call))
-      return false;
-    const connections = this.#connections;
-    if (!connections.isReportedDown?.(last.connection)) return false;
-    const next = connections.choose(call.request, [last.connection], now);
-    return next !== undefined && !connections.isReportedDown(next);
   }
 
   #onTimeout(call: Call, now: number): void {

@@ -69,7 +69,9 @@ export class Hedging {
     const mayHedge = hedgesOnLatency && call.attempts.length === 1;
     // Such a node can answer pings although its replicas do not reach it.
     const isStuck = cost > 1 && now - sentAt >= timeoutMs / 2;
-    if (now - sentAt < delayMs || !(mayHedge || isSilent || isStuck)) return undefined;
+    const isPassedOver = isServedByFirstOwner(call.request) && this.isNodePassedOver(call, now);
+    if (now - sentAt < delayMs || !(mayHedge || isSilent || isStuck || isPassedOver))
+      return undefined;
 
     call.nextAttemptAt = now + hedgeDelayMsMin;
     const target = this.#connections.choose(call.request, call.triedConnections, now);
@@ -77,6 +79,7 @@ export class Hedging {
     // If the original node is silent but `target` is responsive, fail over without a rate limit. In
     // all other cases the cluster may be overloaded, so rate-limit the extra requests.
     const isFailover =
+      isPassedOver ||
       (isSilent && now - target.lastReceivedAt <= responsiveWithinMs) ||
       (isStuck && target.latencyMs < failoverMs);
     const tokens = Math.max(cost, Math.min(hedgeCostMax, last.cost));
@@ -84,6 +87,16 @@ export class Hedging {
     const avoidMs = Math.max(avoidSlowNodeMsMin, 2 * delayMs);
     connection.avoidUntil = Math.max(connection.avoidUntil, now + avoidMs);
     return target;
+  }
+
+  /** A slow first owner answers pings, but can keep a call until its timeout. A healthy node can end it. */
+  isNodePassedOver(call: Call, now: number): boolean {
+    const last = call.attempts.at(-1);
+    if (last === undefined || now - last.sentAt < unresponsiveMs) return false;
+    const connections = this.#connections;
+    if (!connections.isReportedDown?.(last.connection)) return false;
+    const next = connections.choose(call.request, [last.connection], now);
+    return next !== undefined && !connections.isReportedDown(next);
   }
 }
 

@@ -1,4 +1,4 @@
-/** Consistent writes that wait at a slow node, which answers pings but never finishes them. */
+/** Consistent calls that wait at a slow node, which answers pings but never finishes them. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
@@ -60,6 +60,15 @@ test.each([
     expect((await s.settle(bucket.get("a"))).value).toBe(1);
   }),
 );
+
+test("a client repeats its read once the leader is passed over", () =>
+  runInBucket("consistent", options, async (s) => {
+    const bucket = await s.via(s.cluster.ids, { routing: "aware", timeoutMs });
+    await s.settle(bucket.set("a", 1));
+    const heal = slowDown(s, s.ownersOf("a")[0], isRoundReply);
+    expect((await duringFailover(s, bucket.get("a"))).value).toBe(1);
+    await heal();
+  }));
 
 test("a forwarded write is resolved once the leader is passed over", () =>
   runInBucket("consistent", options, async (s) => {
