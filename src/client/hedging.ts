@@ -89,7 +89,7 @@ export class Hedging {
     return target;
   }
 
-  /** A slow first owner answers pings, but can keep a call until its timeout. A healthy node can end it. */
+  /** True if the call is overdue at a node that is reported down or slow, and a healthy node is available. */
   isNodePassedOver(call: Call, now: number): boolean {
     const last = call.attempts.at(-1);
     if (last === undefined || now - last.sentAt < unresponsiveMs) return false;

@@ -119,7 +119,7 @@ export class Receipts {
       2 * id.timeoutMs > restMs ||
       bucketEpoch !== this.#options.bucketEpoch;
     if (mayBeMissing || (!own?.isFence && this.fences.length >= receiptsMax)) return undefined;
-    // Such a write is cancelled too, so that its client's next writes need not wait for its deadline.
+    // If the receipt may be evicted, still fence the write, so that its client need not await the deadline.
     const mayBeEvicted = evictedForS > 0 && id.sequence <= evictedSequence;
     this.add(id, mayBeEvicted ? unknownOutcome : cancelledOutcome, true);
     this.hasCancelled = true;

@@ -62,7 +62,7 @@ export class Rounds {
     }
   }
 
-  /** Skips the rounds that are too young to ask or resend anything. Under load, those are most. */
+  /** Skips rounds younger than `askAllAfterMs`, which neither ask more owners nor resend. */
   tick(now: Millis): void {
     this.checkAll(now, askAllAfterMs);
   }
