@@ -28,11 +28,13 @@ const emptyValue = new Uint8Array(0);
 
 /** Runs a flush, yielding between steps. The caller must sync the directory afterwards. */
 export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
-  const { arena } = job;
-  const offsets = operationOffsets(arena, job.end);
-  const entriesIn = offsets.length;
+  const retention = new VersionRetention(job.snapshots, job.now);
+  const operations = operationOffsets(job.arena, job.end);
+  const entriesIn = operations.length;
   yield;
-  sortOperations(arena, offsets);
+  const offsets = withoutOverwritten(operations, job, retention);
+  yield;
+  sortOperations(job.arena, offsets);
   yield;
   const tablesMax = 1 + (job.splitKeys?.length ?? 0) + (job.spareNumberCount ?? 0);
   const outputs = new JobOutputs(disk, job, {
@@ -41,7 +43,7 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
     sequences: { min: job.firstSequence, max: job.firstSequence + job.end },
   });
   try {
-    yield* writeEntries(outputs, job, offsets);
+    yield* writeEntries(outputs, job, offsets, retention);
     const built = toJobOutputs(outputs.finish());
     const entriesOut = built.tables.reduce((sum, table) => sum + table.entries, 0);
     const bytesWritten = writtenBytes(built.tables);
@@ -63,10 +65,38 @@ function operationOffsets(arena: Uint8Array, end: number): Int32Array {
   return offsets;
 }
 
-function* writeEntries(outputs: JobOutputs, job: FlushJob, offsets: Int32Array): Generator<void> {
+/** Saves sorting the versions that no reader can see. Reuses the memory of `offsets`. */
+function withoutOverwritten(
+  offsets: Int32Array,
+  { arena, end, firstSequence }: FlushJob,
+  retention: VersionRetention,
+): Int32Array {
+  const words = wordView(arena);
+  const overwrittenWords = new Uint8Array((end >>> 5) + 1);
+  let first = offsets.length;
+  for (let i = offsets.length - 1; i >= 0; i--) {
+    const at = offsets[i]!;
+    const previous = words[at >>> 2]!;
+    // Compare the keys, because an operation that was copied from another WAL may have a stale link.
+    const hidesPrevious =
+      previous !== 0 &&
+      previous < at &&
+      retention.isSameStripe(firstSequence + previous, firstSequence + at) &&
+      compareKeys(arena, words, previous, at) === 0;
+    if (hidesPrevious) overwrittenWords[previous >>> 5]! |= 1 << ((previous >>> 2) & 7);
+    if ((overwrittenWords[at >>> 5]! & (1 << ((at >>> 2) & 7))) === 0) offsets[--first] = at;
+  }
+  return offsets.subarray(first);
+}
+
+function* writeEntries(
+  outputs: JobOutputs,
+  job: FlushJob,
+  offsets: Int32Array,
+  retention: VersionRetention,
+): Generator<void> {
   const { arena } = job;
   const words = wordView(arena);
-  const retention = new VersionRetention(job.snapshots, job.now);
   let writer: TableWriter | undefined;
   for (let i = 0; i < offsets.length; i++) {
     if (i % entriesPerYield === 0) yield;

@@ -57,6 +57,11 @@ export class VersionRetention {
     return kind === kindTombstone ? "keep" : "tombstone";
   }
 
+  /** True if no snapshot sees one of the two sequence numbers without the other. */
+  isSameStripe(a: number, b: number): boolean {
+    return this.#snapshotStripeOf(a) === this.#snapshotStripeOf(b);
+  }
+
   /** Returns the sequence number to store: 0 if the version is visible to every snapshot. */
   storedSequence(sequence: number): number {
     return this.#snapshotStripeOf(sequence) === 0 ? 0 : sequence;

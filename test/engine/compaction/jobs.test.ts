@@ -143,6 +143,18 @@ describe("a flush", () => {
     expect(kept.map(({ sequence }) => sequence)).toEqual([1000 + offsets[2]!, 0]);
   });
 
+  test("keeps an operation to which another key's operation has a stale link", () => {
+    const disk = newCountingDisk();
+    const operations = [put("a", "1"), put("b", "2"), put("c", "3")];
+    const { offsets } = buildArena(operations, { firstSequence: 1000 });
+    const job = flushJob(operations);
+    const words = new Int32Array(job.arena.buffer, job.arena.byteOffset);
+    words[offsets[1]! / 4] = offsets[0]!;
+    words[offsets[2]! / 4] = offsets[2]!;
+    const { tables } = runJobSync(disk, job);
+    expect(formatEntries(readTableEntries(disk, tables[0]!))).toEqual(["a=1", "b=2", "c=3"]);
+  });
+
   test("of an empty memtable creates no file", () => {
     const disk = newCountingDisk();
     expect(runJobSync(disk, flushJob([]))).toMatchObject({
