@@ -9,6 +9,7 @@ import type { Key } from "../core/base/key.ts";
 import type { BucketSize } from "../core/base/key-counts.ts";
 import { holdsValue } from "../core/versions/sibling.ts";
 import type { Versions } from "../core/versions/versions.ts";
+import { valueBytesOf } from "./record.ts";
 
 /** A count can be negative while a delete is ahead of the startup scan. */
 interface KeyCounts {
@@ -55,6 +56,8 @@ export class BucketCounts {
     const hadValue = before?.siblings.some(holdsValue);
     const hasValue = after?.siblings.some(holdsValue);
     if (!hadValue && !hasValue) return;
+    // The lookup misses the CPU cache. Most steps of a transaction, for example, change no count.
+    if (hadValue && hasValue && hasSameCounts(before!, after!)) return;
     this.#byPartition[partition] ??= new Map();
     const buckets = this.#byPartition[partition];
     let counts = buckets.get(key.bucket);
@@ -149,22 +152,24 @@ export class BucketCounts {
   }
 }
 
-function adjust(counts: KeyCounts, key: Key, { siblings }: Versions, delta: 1 | -1): void {
-  let bytes = key.bytes.length;
-  let isPermanent = false;
-  let latestExpiryAt = counts.latestExpiryAt;
-  for (const { value, expiresAt, field } of siblings) {
-    bytes += value.length + (field?.length ?? 0);
-    if (expiresAt === 0) isPermanent = true;
-    else if (expiresAt > latestExpiryAt) latestExpiryAt = expiresAt;
-  }
-  if (isPermanent) {
+function hasSameCounts(a: Versions, b: Versions): boolean {
+  return isPermanent(a) && isPermanent(b) && valueBytesOf(a) === valueBytesOf(b);
+}
+
+function isPermanent({ siblings }: Versions): boolean {
+  return siblings.some(({ expiresAt }) => expiresAt === 0);
+}
+
+function adjust(counts: KeyCounts, key: Key, versions: Versions, delta: 1 | -1): void {
+  const bytes = key.bytes.length + valueBytesOf(versions);
+  if (isPermanent(versions)) {
     counts.permanent += delta;
     counts.permanentBytes += delta * bytes;
   } else {
     counts.expiring += delta;
     counts.expiringBytes += delta * bytes;
-    counts.latestExpiryAt = latestExpiryAt;
+    for (const { expiresAt } of versions.siblings)
+      counts.latestExpiryAt = Math.max(counts.latestExpiryAt, expiresAt);
   }
 }
 

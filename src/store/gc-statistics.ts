@@ -10,17 +10,11 @@ import { collectableTimesOf, hasCausalMetadata } from "../core/versions/gc-water
 import { lockSiblingOf, withoutLock } from "../core/versions/locks.ts";
 import { responseExpiryOf } from "../core/versions/response-expiry.ts";
 import { prunerDefaults } from "../core/versions/vector-pruner.ts";
-import { type Dot, isDeleted, type Versions } from "../core/versions/versions.ts";
+import { isDeleted, type Versions } from "../core/versions/versions.ts";
 import { BucketCounts, type SavedBucketCounts } from "./bucket-counts.ts";
-
-/** The highest write counter and the latest write time that were seen from an actor (writer ID). */
-interface NewestWrite {
-  counter: number;
-  time: Millis;
-}
+import { NewestWrites } from "./newest-writes.ts";
 
 class PartitionGcStats {
-  readonly newestWrites = new Map<Actor, NewestWrite>();
   keyCount = 0;
   /** Number of keys, including tombstones, with version history that tombstone GC could remove. */
   collectableKeyCount = 0;
@@ -42,7 +36,7 @@ export type GcKeyCounts = Pick<
 >;
 
 export interface SavedGcStatistics {
-  readonly byPartition: readonly (Omit<PartitionGcStats, "newestWrites"> & {
+  readonly byPartition: readonly (PartitionGcStats & {
     /** Releases up to 0.5.0 saved no time. */
     readonly newestCounters: readonly (readonly [Actor, counter: number, time?: Millis])[];
   })[];
@@ -53,6 +47,7 @@ export interface SavedGcStatistics {
 
 export class GcStatistics {
   readonly buckets = new BucketCounts();
+  readonly newestWrites: NewestWrites;
   readonly #byPartition: readonly PartitionGcStats[];
   readonly #leafLayout: MerkleTree;
   /**
@@ -63,6 +58,7 @@ export class GcStatistics {
 
   constructor(partitions: number) {
     this.#byPartition = Array.from({ length: partitions }, () => new PartitionGcStats());
+    this.newestWrites = new NewestWrites(partitions);
     this.#markedLeaves = new Uint8Array(partitions * leafMapBytes);
     // This tree only maps keys to Merkle leaves. The mapping is the same in every partition.
     this.#leafLayout = new MerkleTree({ partition: 0, partitions });
@@ -82,12 +78,12 @@ export class GcStatistics {
     if (before !== undefined) adjustKeyCounts(stats, before, -1);
     if (after === undefined) return;
     adjustKeyCounts(stats, after, 1);
-    const newest = stats.newestWrites;
+    const newest = this.newestWrites;
     // The startup scan finds most vector entries without their times, but a retry needs only the IDs.
     const operationAt = before === undefined ? latestOperationAt(after) : 0;
-    for (const entry of after.vector) recordWrite(newest, entry, entry.time || operationAt);
-    for (const dot of after.dots) recordWrite(newest, dot, operationAt);
-    for (const { dot, time } of after.siblings) recordWrite(newest, dot, time);
+    for (const entry of after.vector) newest.record(partition, entry, entry.time || operationAt);
+    for (const dot of after.dots) newest.record(partition, dot, operationAt);
+    for (const { dot, time } of after.siblings) newest.record(partition, dot, time);
     this.markIfCollectable(key, after);
   }
 
@@ -149,9 +145,9 @@ export class GcStatistics {
 
   save(): SavedGcStatistics {
     return {
-      byPartition: this.#byPartition.map(({ newestWrites, ...counts }) => ({
+      byPartition: this.#byPartition.map((counts, partition) => ({
         ...counts,
-        newestCounters: [...newestWrites].map(([actor, { counter, time }]) => [
+        newestCounters: [...this.newestWrites.of(partition)].map(([actor, { counter, time }]) => [
           actor,
           counter,
           time,
@@ -164,9 +160,9 @@ export class GcStatistics {
 
   load({ byPartition, markedLeaves, buckets }: SavedGcStatistics, now: Millis): void {
     byPartition.forEach(({ newestCounters, ...counts }, partition) => {
-      const stats = Object.assign(this.#byPartition[partition]!, counts);
+      Object.assign(this.#byPartition[partition]!, counts);
       for (const [actor, counter, time = now] of newestCounters)
-        stats.newestWrites.set(actor, { counter, time });
+        this.newestWrites.record(partition, { actor, counter }, time);
     });
     this.#markedLeaves.set(Buffer.from(markedLeaves, "base64"));
     this.buckets.load(buckets);
@@ -178,15 +174,6 @@ export class GcStatistics {
     if ((this.#markedLeaves[at]! & bit) !== 0) return;
     this.#markedLeaves[at]! |= bit;
     this.#byPartition[partition]!.markedLeafCount += 1;
-  }
-}
-
-function recordWrite(newest: Map<Actor, NewestWrite>, { actor, counter }: Dot, time: Millis): void {
-  const known = newest.get(actor);
-  if (known === undefined) newest.set(actor, { counter, time });
-  else {
-    if (counter > known.counter) known.counter = counter;
-    if (time > known.time) known.time = time;
   }
 }
 

@@ -112,7 +112,7 @@ export class StoreGc {
   #oldestActorWrittenAt(partition: Partition): Millis {
     const { events } = this.#deps.watermarks.get(partition);
     let oldest = Number.POSITIVE_INFINITY;
-    for (const [actor, { counter, time }] of this.#deps.gcStats.get(partition).newestWrites)
+    for (const [actor, { counter, time }] of this.#deps.gcStats.newestWrites.of(partition))
       if (counter > (events.get(actor) ?? 0)) oldest = Math.min(oldest, time);
     return oldest;
   }
@@ -140,7 +140,7 @@ export class StoreGc {
     const { partition, writtenBefore = Number.POSITIVE_INFINITY } = work;
     const { gcStats, watermarks, trees } = this.#deps;
     const events = new Map<Actor, number>(watermarks.get(partition).events);
-    for (const [actor, { counter, time }] of gcStats.get(partition).newestWrites)
+    for (const [actor, { counter, time }] of gcStats.newestWrites.of(partition))
       if (time < writtenBefore) raiseCounter(events, actor, counter);
     const { round } = watermarks.get(partition);
     const promised = watermarks.promisedRound(partition);

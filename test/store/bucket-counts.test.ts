@@ -53,6 +53,19 @@ test("leaves out tombstones and expired keys", () => {
   expect(counts.totals([0], 100)).toEqual([]);
 });
 
+test("an overwrite of the same size can add or remove an expiry", () => {
+  const counts = new BucketCounts();
+  const counted = [{ name: "", keys: 1, bytes: 5 }];
+  counts.recordChange(0, key("", "a"), undefined, values([4]));
+  counts.recordChange(0, key("", "a"), values([4]), values([4], 100));
+  expect(counts.totals([0], 100)).toEqual([]);
+  counts.recordChange(0, key("", "a"), values([4], 100), values([4], 200));
+  expect(counts.totals([0], 100)).toEqual(counted);
+  counts.recordChange(0, key("", "a"), values([4], 200), values([4]));
+  counts.recordChange(0, key("", "a"), values([4]), values([4]));
+  expect(counts.totals([0], 200)).toEqual(counted);
+});
+
 test("an overwrite ahead of the startup scan gives the same count", () => {
   const counts = new BucketCounts();
   counts.recordChange(0, key("", "a"), values([10]), values([30]));
