@@ -12,7 +12,16 @@ import { Liveness } from "./liveness.ts";
 import { OwnerProbes } from "./owner-probes.ts";
 import { PeerTable } from "./peer-table.ts";
 import { Pings, type PingsDeps } from "./pings.ts";
-import { hasSpace, isUp, isWorthWaiting, order, rankOf, reaches, routeTo } from "./questions.ts";
+import {
+  firstToLead,
+  hasSpace,
+  isUp,
+  isWorthWaiting,
+  order,
+  rankOf,
+  reaches,
+  routeTo,
+} from "./questions.ts";
 
 export interface PeersDeps
   extends Omit<NodeContext, "peers" | "load">,
@@ -65,7 +74,7 @@ export class Peers implements PeerView {
   }
 
   firstOwnerOf(partition: Partition): NodeId | undefined {
-    return this.order(this.#deps.ring().localOwners(partition), "lead")[0];
+    return firstToLead(this.#table, this.#deps.ring().localOwners(partition));
   }
 
   rankOf(node: NodeId): number {

@@ -84,6 +84,16 @@ export function order(
   return ordered;
 }
 
+/** Returns the first of `order(records, owners, "lead")`. Usually examines one owner. */
+export function firstToLead(records: Records, owners: readonly NodeId[]): NodeId | undefined {
+  const first = owners[0];
+  const isHealthy =
+    first !== undefined &&
+    routeTo(records, first) !== undefined &&
+    leadRankOf(records, records.of(first), owners) === 0;
+  return isHealthy ? first : order(records, owners, "lead")[0];
+}
+
 export function rankOf({ isShared }: Records, { cause }: Peer): number {
   return isShared ? rankOfCause(cause) : 0;
 }

@@ -42,6 +42,9 @@ export class Ring {
   /** The moves in progress. The rest of `state.moves` wait for these to complete. */
   readonly activeMoves: readonly Move[];
   readonly #pendingOwners = new Map<Partition, readonly NodeId[]>();
+  readonly #owners: (readonly NodeId[])[] = [];
+  /** Partitions with the same owners share one array, which then stays in the CPU cache. */
+  readonly #distinctOwners = new Map<string, readonly NodeId[]>();
   readonly #replicas: (readonly NodeId[])[] = [];
   readonly #preferenceLists: (readonly NodeId[])[] = [];
   readonly #localOwners: (readonly NodeId[])[] = [];
@@ -75,7 +78,7 @@ export class Ring {
 
   /** Returns the current owners, grouped by data centre. */
   owners(partition: Partition): readonly NodeId[] {
-    return this.state.owners[partition] ?? noNodes;
+    return this.#owners[partition] ?? this.#findOwners(partition);
   }
 
   /** Returns the owners that the partition is moving to, or undefined if no move is active. */
@@ -146,6 +149,16 @@ export class Ring {
 
   isMember(node: NodeId): boolean {
     return this.#rackByNode.has(node);
+  }
+
+  #findOwners(partition: Partition): readonly NodeId[] {
+    const owners = this.state.owners[partition];
+    if (owners === undefined) return noNodes;
+    const name = owners.join();
+    const shared = this.#distinctOwners.get(name) ?? owners;
+    this.#distinctOwners.set(name, shared);
+    this.#owners[partition] = shared;
+    return shared;
   }
 
   #findReplicas(partition: Partition): readonly NodeId[] {
