@@ -155,13 +155,16 @@ function writeBucketAndKey(target: Uint8Array, offset: number, key: Key): number
     const name = encodeBucketName(bucket);
     assert(name.length <= bucketBytesMax, "bucket name exceeds bucketBytesMax");
     target[offset] = name.length;
-    target.set(name, next);
-    next += name.length;
+    next = writeBytes(target, next, name);
   }
+  return writeBytes(target, next, bytes);
+}
+
+function writeBytes(target: Uint8Array, offset: number, bytes: Uint8Array): number {
   // A loop copies short arrays faster than `set`.
-  if (bytes.length > 40) target.set(bytes, next);
-  else for (let i = 0; i < bytes.length; i++) target[next + i] = bytes[i]!;
-  return next + bytes.length;
+  if (bytes.length > 40) target.set(bytes, offset);
+  else for (let i = 0; i < bytes.length; i++) target[offset + i] = bytes[i]!;
+  return offset + bytes.length;
 }
 
 function decodeBucketName(bytes: Uint8Array): string | undefined {

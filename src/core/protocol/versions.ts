@@ -206,8 +206,7 @@ function writeDot(writer: WireWriter, vector: Vector, { actor, counter }: Dot): 
 function readDot(reader: WireReader, vector: Vector): Dot {
   const start = reader.offset;
   const index = reader.varint();
-  const entry = vector[index - 1];
-  const actor = index === 0 ? reader.actor() : entry?.actor;
+  const actor = index === 0 ? reader.actor() : vector[index - 1]?.actor;
   if (actor === undefined || (index === 0 && indexOfActor(vector, actor) !== -1)) {
     return reader.fail(
       "dot's actor index is out of range, or the dot repeats an actor ID in the vector",
