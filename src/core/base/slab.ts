@@ -29,9 +29,9 @@ export function copyRange(
   target: Uint8Array,
   to: number,
 ): void {
-  // For a short range, a loop is faster than creating the view that `set` needs.
-  if (length <= 64) for (let i = 0; i < length; i++) target[to + i] = source[from + i]!;
-  else if (length === source.length) target.set(source, to);
+  // A loop copies 12 bytes in the time of a call of `set`, and 64 in that of creating a view for it.
+  if (length > 12 && length === source.length) target.set(source, to);
+  else if (length <= 64) for (let i = 0; i < length; i++) target[to + i] = source[from + i]!;
   else target.set(new Uint8Array(source.buffer, source.byteOffset + from, length), to);
 }
 
