@@ -199,7 +199,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
 function resultBytesEstimateOf(operations: readonly KeyOperation[]): number {
   const mayReturnText = ({ update }: KeyOperation): boolean =>
     update === undefined || conditionOf(update) !== undefined;
-  return 1 + 42 * operations.length + 100 * operations.filter(mayReturnText).length;
+  return 1 + 26 * operations.length + 100 * operations.filter(mayReturnText).length;
 }
 
 function isLockTimeout(error: unknown): boolean {

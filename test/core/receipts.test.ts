@@ -2,8 +2,9 @@
 import { expect, test } from "vitest";
 import { Receipts, receiptOutcomeOf } from "../../src/core/consistent/receipts.ts";
 import { decodeOutcome, encodeOutcome } from "../../src/core/protocol/receipts.ts";
-import { ballotOf } from "../../src/core/versions/ballots.ts";
+import { ballotOf, formatKeyVersion } from "../../src/core/versions/ballots.ts";
 import { merge, noVersions } from "../../src/core/versions/versions.ts";
+import { pick, randomFrom, seed } from "../support/random.ts";
 
 const idOf = (sender: number, sequence = 10) => ({ sender, lane: 0, sequence, timeoutMs: 5_000 });
 const storedOf = (count: number) => ({ kind: "stored", hasValue: true, count });
@@ -145,4 +146,29 @@ test.each([
   const command = { kind: "atomic", partSizes: count > 1 ? [1, 1] : undefined };
   const result = { kind: "atomic", results: [{ value: new Uint8Array(bytes) }] };
   expect(decodeOutcome(receiptOutcomeOf(command, result)).kind).toBe(kind);
+});
+
+test("a receipt keeps every field of a transaction's results", () => {
+  const random = randomFrom(seed);
+  const oneOf = <T>(...values: T[]): T => values[pick(random, values.length)]!;
+  const results = Array.from({ length: 2_000 }, () => {
+    const actor = ballotOf(oneOf(0, 4_096, 2 ** 40 - 1), oneOf(0, 1, 0xffff));
+    const counter = oneOf(0, 1, 2 ** 24, Number.MAX_SAFE_INTEGER);
+    return {
+      value: oneOf(undefined, new Uint8Array(0), Uint8Array.of(1, 2)),
+      version: oneOf(undefined, formatKeyVersion({ actor, counter })),
+      count: oneOf(undefined, 0, 1, -1, Number.MAX_SAFE_INTEGER, Number.MIN_SAFE_INTEGER),
+    };
+  });
+  const outcome = { kind: "atomic", results };
+  expect(decodeOutcome(encodeOutcome(outcome)), `seed ${seed}`).toEqual(outcome);
+});
+
+test("the receipt of 100 increments under one leader takes at most 7 bytes for each", () => {
+  const actor = ballotOf(400 * 4_096, 3);
+  const results = Array.from({ length: 100 }, (_, i) => ({
+    version: formatKeyVersion({ actor, counter: 1_000_000 + i }),
+    count: -10_000 - i,
+  }));
+  expect(encodeOutcome({ kind: "atomic", results }).length).toBeLessThanOrEqual(700);
 });

@@ -1,11 +1,20 @@
 /** Encodes and decodes the receipts of a consistent key, and the outcomes in them. */
+import { groupOperationsMax } from "../base/limits.ts";
 import type { ResultOf } from "../commands.ts";
+import type { OperationResult } from "../updates/atomic.ts";
 import type { StoredResponse } from "../updates/idempotency.ts";
 import type { LaneSequence } from "../updates/write-id.ts";
-import { ballotOf, leaderOf, termOf } from "../versions/ballots.ts";
+import {
+  ballotOf,
+  formatKeyVersion,
+  leaderOf,
+  noBallot,
+  splitKeyVersion,
+  termOf,
+} from "../versions/ballots.ts";
 import { responseFlag } from "../versions/response-expiry.ts";
 import type { Dot } from "../versions/versions.ts";
-import { operationResults, partFailures } from "./atomic.ts";
+import { partFailures } from "./atomic.ts";
 import { tryDecode, type WireReader } from "./reader.ts";
 import { readRedisReplies, writeRedisReplies } from "./redis.ts";
 import { readInteger, writeInteger } from "./update.ts";
@@ -55,6 +64,9 @@ const valueFlag = 16;
 const countFlag = 32;
 const repliesFlag = 64;
 const failuresFlag = 128;
+/** An operation's result has these flags, and `dotFlag`, `valueFlag` and `countFlag`. */
+const newBallotFlag = 1;
+const negativeFlag = 2;
 
 export function encodeReceipts(list: ReceiptList): Uint8Array {
   return encodeBytes((writer) => {
@@ -114,7 +126,7 @@ export function encodeOutcome(outcome: Outcome): Uint8Array {
     else {
       const { results, failures, replies } = outcome;
       writer.u8(code | (replies ? repliesFlag : 0) | (failures ? failuresFlag : 0));
-      operationResults.write(writer, results);
+      writeResults(writer, results);
       if (failures) partFailures.write(writer, failures);
       if (replies) writeRedisReplies(writer, replies);
     }
@@ -139,6 +151,45 @@ function writeStored(writer: WireWriter, code: number, outcome: StoredOutcome): 
   if (replies) writeRedisReplies(writer, replies);
 }
 
+/** Takes a fifth of the space of the wire format. Each step of a transaction rewrites the receipts. */
+function writeResults(writer: WireWriter, results: readonly OperationResult[]): void {
+  writer.count(results.length);
+  let previous: ReturnType<typeof splitKeyVersion> | undefined;
+  for (const { value, version, count } of results) {
+    const parts = version === undefined ? undefined : splitKeyVersion(version);
+    const isNew = parts && (parts.term !== previous?.term || parts.leader !== previous.leader);
+    previous = parts ?? previous;
+    writer.u8(
+      (isNew ? newBallotFlag : 0) |
+        (parts ? dotFlag : 0) |
+        (value ? valueFlag : 0) |
+        (count === undefined ? 0 : countFlag | (count < 0 ? negativeFlag : 0)),
+    );
+    if (isNew) {
+      writer.varint(parts.term);
+      writer.varint(parts.leader);
+    }
+    if (parts) writer.varint(parts.counter);
+    if (value) writer.block(value);
+    if (count !== undefined) writer.varint(Math.abs(count));
+  }
+}
+
+function readResults(reader: WireReader): OperationResult[] {
+  let actor = noBallot;
+  const readResult = (): OperationResult => {
+    const flags = reader.u8();
+    if (flags & newBallotFlag) actor = ballotOf(reader.varint(), reader.varint());
+    const sign = flags & negativeFlag ? -1 : 1;
+    return {
+      version: flags & dotFlag ? formatKeyVersion({ actor, counter: reader.varint() }) : undefined,
+      value: flags & valueFlag ? reader.block() : undefined,
+      count: flags & countFlag ? sign * reader.varint() : undefined,
+    };
+  };
+  return reader.list(readResult, 1, groupOperationsMax);
+}
+
 export function decodeOutcome(bytes: Uint8Array): Outcome {
   return tryDecode(bytes, readOutcome) ?? { kind: "unknown" };
 }
@@ -149,7 +200,7 @@ function readOutcome(reader: WireReader): Outcome {
   const readIf = <T>(flag: number, read: (reader: WireReader) => T): T | undefined =>
     (flags & flag) === 0 ? undefined : read(reader);
   if (kind === "atomic") {
-    const results = operationResults.read(reader);
+    const results = readResults(reader);
     const failures = readIf(failuresFlag, partFailures.read);
     return { kind, results, failures, replies: readIf(repliesFlag, readRedisReplies) };
   }

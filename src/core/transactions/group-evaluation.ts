@@ -64,6 +64,8 @@ export class GroupEvaluation {
   readonly #keys: Map<string, LockedKey>;
   readonly #members: readonly Transaction[];
   readonly #evaluations = new Map<Transaction, Evaluation>();
+  /** Saves deriving a result for its receipt, and again for its reply. */
+  readonly #results = new Map<Transaction, Result>();
   /** The members whose results are stored as responses, by the keys that store them. */
   readonly #responders = new Map<string, Transaction>();
   /** The time at which the whole group takes effect. */
@@ -108,8 +110,15 @@ export class GroupEvaluation {
     return isWriting(this.#evaluations.get(member)!);
   }
 
-  /** A key's last write is stored under the lock's version, which replaces its member's own here. */
+  /** Call after `run`. */
   resultOf(member: Transaction): Result {
+    const result = this.#results.get(member) ?? this.#withStoredVersions(member);
+    this.#results.set(member, result);
+    return result;
+  }
+
+  /** A key's last write is stored under the lock's version, which replaces its member's own here. */
+  #withStoredVersions(member: Transaction): Result {
     const { result } = this.#evaluations.get(member)!;
     if (this.#members.length === 1 && member.partCount === 1) return result;
     const withStoredVersion = (text: string, index: number): string => {

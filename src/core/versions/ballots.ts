@@ -107,9 +107,23 @@ export function parseKeyVersion(version: string): Dot {
   return { actor: ballotPrefix + version.slice(0, -counterDigits), counter };
 }
 
+/** Like `parseKeyVersion`, but builds no string. `version` must come from `formatKeyVersion`. */
+export function splitKeyVersion(version: string): {
+  term: number;
+  leader: NodeId;
+  counter: number;
+} {
+  const counterAt = version.length - counterDigits;
+  return {
+    term: parseHex(version, 0, counterAt - 4),
+    leader: parseHex(version, counterAt - 4, counterAt),
+    counter: parseHex(version, counterAt, version.length),
+  };
+}
+
 /** Returns the version of the same ballot whose counter is lower by `distance`. */
 export function earlierKeyVersion(version: string, distance: number): string {
-  const counter = Number.parseInt(version.slice(-counterDigits), 16);
+  const counter = parseHex(version, version.length - counterDigits, version.length);
   return `${version.slice(0, -counterDigits)}${formatCounter(counter - distance)}`;
 }
 
