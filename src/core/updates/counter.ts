@@ -13,7 +13,7 @@ export type NumberVerdict = number | "conflict";
 /** A decimal start value counts under this writer, so that concurrent conversions merge into one. */
 export const initialWriter = "initial";
 export const decimalBytesMax = 17;
-const encoder = new TextEncoder();
+const [minusSign, digitZero] = [0x2d, 0x30];
 
 /** Returns the number that a key's values hold. If there is none, `counterFailure` says why. */
 export function numberOf(values: readonly Uint8Array[]): number | undefined {
@@ -40,8 +40,12 @@ export function addToDecimal(values: readonly Uint8Array[], by: number): Sum | F
   return { kind: "sum", value: encodeDecimal(count), count };
 }
 
+/** Saves each increment the native call of a `TextEncoder`. */
 export function encodeDecimal(count: number): Uint8Array {
-  return encoder.encode(`${count}`);
+  const text = `${count}`;
+  const bytes = new Uint8Array(text.length);
+  for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i);
+  return bytes;
 }
 
 /** Rejects most other values by their first bytes, without parsing them. */
@@ -130,11 +134,17 @@ export function isDecimal(value: Uint8Array | undefined): boolean {
 }
 
 export function parseDecimal(bytes: Uint8Array): number | undefined {
-  // Most other values end here: they are long, or begin with neither a digit nor a minus sign.
-  if (bytes.length > decimalBytesMax || !(bytes[0]! >= 0x2d && bytes[0]! <= 0x39)) return undefined;
-  const text = String.fromCharCode(...bytes);
-  const number = Number(text) + 0;
-  return /^-?\d+$/.test(text) && Number.isSafeInteger(number) ? number : undefined;
+  const start = bytes[0] === minusSign ? 1 : 0;
+  if (bytes.length === start || bytes.length > decimalBytesMax) return undefined;
+  let magnitude = 0;
+  for (let i = start; i < bytes.length; i++) {
+    const digit = bytes[i]! - digitZero;
+    if (digit < 0 || digit > 9) return undefined;
+    magnitude = 10 * magnitude + digit;
+  }
+  if (!Number.isSafeInteger(magnitude)) return undefined;
+  // Subtraction turns "-0" into 0.
+  return start === 0 ? magnitude : 0 - magnitude;
 }
 
 /** Returns a writer's entry as text. A writer compares it with its last write before it adds to it. */
