@@ -274,6 +274,16 @@ export const latencyExemptions = {
         ),
       ),
   },
+  "behind-lost-frame": {
+    knownLimit: "lossy-network",
+    // A forward whose reply is lost on a live link waits for its timeout, which can be 15 s.
+    applies: ({ call, conditions }) =>
+      blockersOf(call).some(
+        ({ start, end }) =>
+          end >= call.start &&
+          conditions.during(["disturbed"], start, end).some(({ fault }) => fault === "lost-frames"),
+      ),
+  },
   "queued-in-burst": {
     knownLimit: "overload",
     applies: (at) => {

@@ -110,6 +110,16 @@ test.each<[string, Fault[], Call]>([
   expect(checkProgress(callWith(call), conditionsWith(faults), 5)).toMatch(/^a call (failed|took)/);
 });
 
+test.each([
+  [6_000, true],
+  [9_000, false],
+])("after frames were lost until 8 s, a call may wait for one from %i ms: %s", (start, mayWait) => {
+  const call = callWith({ end: 23_000 });
+  call.keys[0].calls.push({ kind: "increment", outcome: "ok", start, end: 22_990 });
+  const conditions = conditionsWith([{ fault: "lost-frames", to: 8_000 }]);
+  expect(checkProgress(call, conditions, 5) === undefined).toBe(mayWait);
+});
+
 test("a call that succeeded counts as required only if its failure would be a violation", () => {
   const calls = [{ start: 1_000 }, { via: [1] }, { timeoutMs: 100 }, { isFixedRate: true }].map(
     callWith,
