@@ -8,6 +8,7 @@ import type { Message } from "../../src/core/messages.ts";
 import type { MessageKind } from "../../src/core/protocol/kinds.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { stepOutcomes } from "../../src/core/updates/transaction-step.ts";
+import { formatKeyVersion } from "../../src/core/versions/ballots.ts";
 import type { Operation } from "../../src/core/versions/operations.ts";
 import { siblingRoles } from "../../src/core/versions/sibling.ts";
 import {
@@ -32,6 +33,10 @@ const actor = fc.oneof(
   fc.tuple(word, word).map((words) => words.map((w) => w.toString(16).padStart(8, "0")).join("")),
 );
 const text = fc.oneof(fc.string({ maxLength: 20 }), fc.string({ unit: "grapheme", maxLength: 8 }));
+const keyVersion = fc.oneof(
+  fc.constant(""),
+  fc.record({ actor, counter: fc.maxSafeNat() }).map(formatKeyVersion),
+);
 const value = fc.oneof(
   fc.uint8Array({ maxLength: 40 }),
   fc.nat({ max: 9000 }).map((length) => new Uint8Array(length).fill(length)),
@@ -364,8 +369,8 @@ const result: fc.Arbitrary<Result> = fc.oneof(
       locked: fc.option(
         fc.record({
           state: keyState,
-          revision: text,
-          nextVersion: text,
+          revision: keyVersion,
+          nextVersion: keyVersion,
           writtenAt: time,
           lockedAt: time,
           hasWaited: fc.boolean(),

@@ -83,10 +83,20 @@ export const lockRecord = storedRecord(
   }),
 );
 
+/** A receipt stores a version as numbers, so its counter must be below 2^53. */
+const versionPattern = /^([0-9a-f]{14}[01][0-9a-f]{13})?$/;
+const versionOrEmpty: Codec<string> = {
+  write: text.write,
+  read(reader) {
+    const version = reader.text();
+    return versionPattern.test(version) ? version : reader.fail("invalid version of a key");
+  },
+};
+
 const lockedKey = struct<Omit<LockedKey, "fences" | "response">>({
   state: keyState,
-  revision: text,
-  nextVersion: text,
+  revision: versionOrEmpty,
+  nextVersion: versionOrEmpty,
   writtenAt: varint,
   lockedAt: varint,
   hasWaited: waits,

@@ -203,6 +203,24 @@ describe("the decoder rejects", () => {
     expect(decodeOutcome(kinds.read, 0, 0, 1, 0, 1, 65, ...token, 1)).toMatch(/^3: bucket name/);
   });
 
+  test.each([
+    [`${"0".repeat(14)}1${"f".repeat(13)}`, "frame"],
+    [`${"0".repeat(14)}2${"0".repeat(13)}`, "invalid"],
+    ["z".repeat(28), "invalid"],
+  ])("a lock's reply with the version %s is decoded as %s", (nextVersion, kind) => {
+    const state = { values: [], expiresAt: 0 };
+    const locked = {
+      state,
+      revision: "",
+      nextVersion,
+      writtenAt: 0,
+      lockedAt: 0,
+      hasWaited: false,
+    };
+    const result = { kind: "step", outcome: "locked", locked, writes: [] };
+    expect(checkDecode(frameOf({ kind: "forward-reply", request: 1, result })).kind).toBe(kind);
+  });
+
   test("a relayed write with an empty relay list", () => {
     const prefix = [1, 2, 0, 1, 65, ...Array(8).fill(0), 0, 0, 0, 0, 0, 0];
     expect(decodeOutcome(kinds.write, ...prefix, 1, 7, 9)).toBe("taken");
