@@ -160,7 +160,11 @@ test("a receipt keeps every field of a transaction's results", () => {
       count: oneOf(undefined, 0, 1, -1, Number.MAX_SAFE_INTEGER, Number.MIN_SAFE_INTEGER),
     };
   });
-  const outcome = { kind: "atomic", results };
+  const failures = Array.from({ length: 1_000 }, () => {
+    const [code, message] = [oneOf("WRONG_TYPE", "CONFLICT"), `${pick(random, 100)}`];
+    return oneOf(undefined, { code, message, index: oneOf(undefined, 0, 1) });
+  });
+  const outcome = { kind: "atomic", results, failures };
   expect(decodeOutcome(encodeOutcome(outcome)), `seed ${seed}`).toEqual(outcome);
 });
 

@@ -33,7 +33,7 @@ export const operationResults = list(
 
 export const partSizes = list(varint, 1, groupTransactionsMax);
 
-const partFailure = struct<PartFailure>({
+export const partFailure = struct<PartFailure>({
   // A newer release may send another code. The client reports it as INTERNAL.
   code: { write: text.write, read: (reader) => reader.text() as ClusterCode },
   message: text,

@@ -1,7 +1,8 @@
 /** Encodes and decodes the receipts of a consistent key, and the outcomes in them. */
-import { groupOperationsMax } from "../base/limits.ts";
+import { groupOperationsMax, groupTransactionsMax } from "../base/limits.ts";
 import type { ResultOf } from "../commands.ts";
 import type { OperationResult } from "../updates/atomic.ts";
+import type { PartFailure } from "../updates/atomic-batch.ts";
 import type { StoredResponse } from "../updates/idempotency.ts";
 import type { LaneSequence } from "../updates/write-id.ts";
 import {
@@ -14,7 +15,7 @@ import {
 } from "../versions/ballots.ts";
 import { responseFlag } from "../versions/response-expiry.ts";
 import type { Dot } from "../versions/versions.ts";
-import { partFailures } from "./atomic.ts";
+import { partFailure } from "./atomic.ts";
 import { tryDecode, type WireReader } from "./reader.ts";
 import { readRedisReplies, writeRedisReplies } from "./redis.ts";
 import { readInteger, writeInteger } from "./update.ts";
@@ -127,7 +128,7 @@ export function encodeOutcome(outcome: Outcome): Uint8Array {
       const { results, failures, replies } = outcome;
       writer.u8(code | (replies ? repliesFlag : 0) | (failures ? failuresFlag : 0));
       writeResults(writer, results);
-      if (failures) partFailures.write(writer, failures);
+      if (failures) writeFailures(writer, failures);
       if (replies) writeRedisReplies(writer, replies);
     }
   });
@@ -190,6 +191,31 @@ function readResults(reader: WireReader): OperationResult[] {
   return reader.list(readResult, 1, groupOperationsMax);
 }
 
+/** Writes each distinct failure once. A client fills a batch without room for each part's `WRONG_TYPE`. */
+function writeFailures(writer: WireWriter, failures: readonly (PartFailure | undefined)[]): void {
+  const numbers = new Map<string, number>();
+  writer.count(failures.length);
+  for (const failure of failures) {
+    const name = failure && `${failure.code} ${failure.index} ${failure.message}`;
+    const known = name === undefined ? 0 : numbers.get(name);
+    writer.varint(known ?? numbers.size + 1);
+    if (known !== undefined) continue;
+    numbers.set(name!, numbers.size + 1);
+    partFailure.write(writer, failure!);
+  }
+}
+
+function readFailures(reader: WireReader): (PartFailure | undefined)[] {
+  const known: (PartFailure | undefined)[] = [undefined];
+  const readFailure = (): PartFailure | undefined => {
+    const number = reader.varint();
+    if (number > known.length) reader.fail(`unknown failure number ${number}`);
+    if (number === known.length) known.push(partFailure.read(reader));
+    return known[number];
+  };
+  return reader.list(readFailure, 1, groupTransactionsMax);
+}
+
 export function decodeOutcome(bytes: Uint8Array): Outcome {
   return tryDecode(bytes, readOutcome) ?? { kind: "unknown" };
 }
@@ -201,7 +227,7 @@ function readOutcome(reader: WireReader): Outcome {
     (flags & flag) === 0 ? undefined : read(reader);
   if (kind === "atomic") {
     const results = readResults(reader);
-    const failures = readIf(failuresFlag, partFailures.read);
+    const failures = readIf(failuresFlag, readFailures);
     return { kind, results, failures, replies: readIf(repliesFlag, readRedisReplies) };
   }
   if (kind !== "stored") return { kind };

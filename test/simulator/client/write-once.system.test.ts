@@ -132,25 +132,48 @@ describe.each(Object.keys(faults))("a node resolves its callers' writes after a 
   );
 });
 
+/** Crashes the coordinator of the first commit record of over `bytes`, before it can reply. */
+function crashAtCommitOver({ cluster }: BucketScenario, bytes: number): void {
+  let hasCrashed = false;
+  let forwarder: number | undefined;
+  cluster.intercept = (from, _to, message) => {
+    if (message.kind === "forward" && message.command.update?.kind === "decide") forwarder = from;
+    const writes = message.kind === "ballot-requests" ? message.requests : [];
+    const isLarge = writes.some(({ versions }) => versions?.siblings.at(-1)?.value.length > bytes);
+    if (!hasCrashed && isLarge) {
+      hasCrashed = true;
+      cluster.timeline.after(1, () => cluster.crash(forwarder ?? from));
+    }
+    return false;
+  };
+}
+
 test("a burst of transactions succeeds although the reply to its largest batch is lost", () =>
   runInBucket("consistent", {}, async (s) => {
     const bucket = await s.via(s.cluster.ids);
     const transfer = ["a", "b"].map((key) => ({ type: "increment", key, by: 1 }));
-    let hasCrashed = false;
-    s.cluster.intercept = (from, _to, message) => {
-      const writes = message.kind === "ballot-requests" ? message.requests : [];
-      const hasLargeLock = writes.some(
-        ({ versions }) => versions?.siblings.at(-1)?.value.length > 8_000,
-      );
-      if (!hasCrashed && hasLargeLock) {
-        hasCrashed = true;
-        s.cluster.timeline.after(1, () => s.cluster.crash(from));
-      }
-      return false;
-    };
+    crashAtCommitOver(s, 4_000);
     const results = await s.settle(Promise.all(range(1_000).map(() => bucket.atomic(transfer))));
     expect(results.map(([first]) => first.value)).toEqual(range(1_000));
-    expect(hasCrashed).toBe(true);
+    expect(resolvedCount(s)).toBeGreaterThan(0);
+  }));
+
+test("each increment of a batch whose reply is lost gets its own total or WRONG_TYPE", () =>
+  runInBucket("consistent", {}, async (s) => {
+    const bucket = await s.via(s.cluster.ids);
+    await s.settle(bucket.set("text", "not a number"));
+    crashAtCommitOver(s, 1_000);
+    const add = (key: string) => ({ type: "increment", key, by: 1 });
+    const calls = range(1_000).map((i) =>
+      bucket.atomic([add("a"), add(i % 4 === 0 ? "b" : "text")]).then(
+        ([first]) => first.value,
+        ({ code }) => code,
+      ),
+    );
+    expect(await s.settle(Promise.all(calls))).toEqual(
+      range(1_000).map((i) => (i % 4 === 0 ? i / 4 : "WRONG_TYPE")),
+    );
+    expect(resolvedCount(s)).toBeGreaterThan(0);
   }));
 
 test("pipelined Redis transactions wait for their outcome until their own timeout", () =>

@@ -228,8 +228,8 @@ describe("a client", () => {
       };
       expect(await run(200, (i) => [add("hot"), add(`new-${i}`)])).toEqual([99, 99, 2]);
       // The results must fit in a receipt.
-      expect(await run(600, () => [add("hot")])).toEqual([571, 29]);
-      expect(await run(6, () => times(140, () => add("hot")))).toEqual([4, 2]);
+      expect(await run(1_000, () => [add("hot")])).toEqual([910, 90]);
+      expect(await run(6, () => times(200, () => add("hot")))).toEqual([4, 2]);
       expect(await run(6, () => [set("hot", "x".repeat(1 << 20))])).toEqual([4, 2]);
     }));
 
