@@ -18,6 +18,7 @@ import {
   type JoinCandidate,
   type RingState,
 } from "../../../src/core/ring/ring-state.ts";
+import { gcDefaults } from "../../../src/core/tombstone-gc/collector.ts";
 import type { Store } from "../../../src/store/store.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { InvariantMonitor } from "../checkers/invariant-monitor.ts";
@@ -156,6 +157,10 @@ export class SimCluster {
 
   get cpuMsPerKey(): number {
     return this.#options.cpuMsPerKey;
+  }
+
+  get gcRestMs(): number {
+    return this.#options.gcTuning.restMs ?? gcDefaults.restMs;
   }
 
   get live(): readonly NodeId[] {

@@ -131,6 +131,10 @@ export class Conditions {
     return this.#cluster.cpuMsPerKey;
   }
 
+  get gcRestMs(): number {
+    return this.#cluster.gcRestMs;
+  }
+
   start(): void {
     if (this.stoppedAt !== Infinity) return;
     this.sample();

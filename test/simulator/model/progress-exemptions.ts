@@ -206,6 +206,14 @@ export const failureExemptions = {
       return at.mayHaveCode(/^NOT_FOUND/) && at.call.scriptHolders?.every(isUnhealthy) === true;
     },
   },
+  "short-gc-wait": {
+    knownLimit: "short-gc-wait",
+    // A burst can make a leader unhealthy without a fault. Its writes are then resolved, but not cancelled.
+    applies: (at) =>
+      2 * at.call.timeoutMs > at.conditions.gcRestMs &&
+      at.meetsBurst &&
+      at.call.error?.message.includes("became unhealthy before it replied") === true,
+  },
   "earlier-call": {
     knownLimit: "waiting-call",
     // A client keeps the order of a key's calls. An earlier one with a longer timeout can outlast this call.

@@ -120,6 +120,17 @@ test.each([
   expect(checkProgress(call, conditions, 5) === undefined).toBe(mayWait);
 });
 
+test.each([
+  [1_000, true],
+  [120_000, false],
+])("with a GC rest of %i ms, a burst may leave a write uncertain: %s", (restMs, mayFail) => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3, gcTuning: { restMs } });
+  const conditions = new Conditions(cluster, () => false);
+  conditions.add("disturbed", 0, burst);
+  const error = { code: "WRITE_TIMEOUT", message: "the node became unhealthy before it replied" };
+  expect(checkProgress(callWith({ error }), conditions, 5) === undefined).toBe(mayFail);
+});
+
 test("a call that succeeded counts as required only if its failure would be a violation", () => {
   const calls = [{ start: 1_000 }, { via: [1] }, { timeoutMs: 100 }, { isFixedRate: true }].map(
     callWith,
