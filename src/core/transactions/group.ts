@@ -14,6 +14,7 @@
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import { concurrentValueBytesMax, deadlineMsMin, transactionLimits } from "../base/limits.ts";
 import { peerTimeoutMs, stepRetryMs } from "../base/timeouts.ts";
 import { staleLockMs, versionsPerLock } from "../consistent/lock-steps.ts";
@@ -23,7 +24,7 @@ import { bucketPending } from "../ring/bucket-changes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { checkValueBytes } from "../updates/atomic.ts";
-import type { KeyWrite, LockedKey } from "../updates/transaction-step.ts";
+import type { AttemptId, KeyWrite, LockedKey } from "../updates/transaction-step.ts";
 import { Attempt } from "./attempt.ts";
 import { type Evaluate, type EvaluationDeps, GroupEvaluation } from "./group-evaluation.ts";
 import { LockOrder } from "./lock-order.ts";
@@ -45,6 +46,8 @@ export interface GroupDeps extends NodeContext, StepSender {
   onContention(names: readonly string[]): void;
   /** Returns true if another node now runs the member. */
   forward(member: Transaction): boolean;
+  /** Asks the primary for the attempt's outcome, and finishes it if there is one. */
+  recover(primary: Key, attempt: AttemptId): void;
 }
 
 /** Keys are named by the result of `toMapKey`. */
@@ -419,7 +422,9 @@ export class Group {
   }
 
   /** The result of a member without writes may depend on the uncertain ones, so it runs again. */
-  #onUncertainCommit({ writers }: Attempt, failure: Failed): void {
+  #onUncertainCommit({ id, keys, writers }: Attempt, failure: Failed): void {
+    // Otherwise a commit that outlasts a short timeout would block its keys until the locks are stale.
+    this.#deps.recover(keys[0]!, id);
     for (const member of this.#members) {
       if (writers!.has(member)) this.#exclude(member, failure);
       else

@@ -60,6 +60,7 @@ export class Transactions {
       },
       onContention: (names) => this.#forwarding.onContention(deps.now(), names),
       forward: (member) => this.#forwarding.forward(deps.now(), member),
+      recover: (key, attempt) => this.recover(deps.now(), key, { attempt, primary: key.bytes }),
       ...deps,
     };
     this.#scheduler = new Scheduler(this.#transactionDeps);
@@ -146,7 +147,7 @@ export class Transactions {
   }
 
   /** Asks the primary to abort, and then finishes either outcome. */
-  recover(now: Millis, key: Key, { attempt, primary }: Lock): void {
+  recover(now: Millis, key: Key, { attempt, primary }: Pick<Lock, "attempt" | "primary">): void {
     const name = toMapKey(key);
     if (now < (this.#recoveries.get(name) ?? 0)) return;
     this.#recoveries.set(name, Infinity);

@@ -199,7 +199,7 @@ export class NodeMonitor {
       ),
       counter(
         "everwrite_transactions_recovered_total",
-        "Stale locks whose transaction this node finished or aborted. One transaction can leave several.",
+        "Locks whose stale or uncertain transaction this node finished or aborted. One transaction can leave several.",
         () => read("transactionsRecovered"),
       ),
       gauge("everwrite_watches", "Watches that follow this node's change log.", () =>

@@ -189,6 +189,22 @@ test("a transaction that a full disk interrupts before its commit is not applied
     expect(await scenario.getEach()).toEqual([1, 1, 1]);
   }));
 
+test("a commit that outlasts its timeout releases its keys before the locks are stale", () =>
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    await cluster.settle(scenario.incrementAll());
+    await cluster.run(200);
+    const release = scenario.hold(
+      (_from, _to, { kind, result }) => kind === "forward-reply" && result.outcome === "committed",
+    );
+    const reply = await cluster.settle(scenario.incrementAll(coordinator, 200));
+    expect(reply).toMatchObject({ code: "WRITE_TIMEOUT", applied: "maybe" });
+    release();
+    const start = cluster.timeline.now;
+    expect(await scenario.getEach()).toEqual([2, 2, 2]);
+    expect(cluster.timeline.now - start).toBeLessThan(200);
+  }));
+
 test("a drop deletes the keys of an abandoned transaction", () =>
   runTransactions(async (scenario) => {
     const { cluster, network, recorder } = scenario;
