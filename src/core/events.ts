@@ -317,7 +317,10 @@ export interface ReplicatedWrite extends Entry {
   readonly round: number;
   /** Set by the leader of a consistent key. The write is rejected if GC has seen a higher ballot. */
   readonly ballot?: Actor;
-  /** Completes the write once it is in the WAL. The sync of any later write makes it durable. */
+  /**
+   * Completes the write once it is in the WAL. The sync of any later write makes it durable. The store
+   * ignores this once it has begun to save a ring with another member.
+   */
   readonly skipsSync?: boolean;
 }
 

@@ -71,6 +71,8 @@ export class RecordStore {
     decode: (record) => this.decode(record),
   });
   readonly unmerged = new UnmergedRecords();
+  /** If false, `write` ignores `skipsSync`. */
+  maySkipSyncs = true;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
   #hasFailedCommit = false;
@@ -128,9 +130,10 @@ export class RecordStore {
     const header = this.#headerOf(key, cached, versions, record);
     const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
     const indexKey = changesIndex ? encodeIndexKey(key) : undefined;
-    const options = skipsSync
-      ? { sync: false, useReservedSpace: usesReserve }
-      : writeOptionsFor(versions, usesReserve);
+    const options =
+      skipsSync && this.maySkipSyncs
+        ? { sync: false, useReservedSpace: usesReserve }
+        : writeOptionsFor(versions, usesReserve);
     const commit = isRemoval
       ? this.#delete(engineKey, indexKey)
       : this.#put(engineKey, record, indexKey, header, options);

@@ -10,11 +10,13 @@ import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
 import { changeLogBytesDefault } from "../../native-free-engine/base/change-log.ts";
 import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
-import type { Engine } from "../../native-free-engine/index.ts";
+import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
+import { decodeRing } from "../core/protocol/ring.ts";
+import { isSoleMember } from "../core/ring/ring-state.ts";
 import { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -468,14 +470,24 @@ export class Store {
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
       const options = { sync: true, useReservedSpace: true };
-      if (name === "ring") await saveRing(this.#context.engine, bytes, options);
+      if (name === "ring") await this.#saveRing(bytes, options);
       else await this.#context.engine.put(metaKey(name), bytes, options);
-      if (name === "ring") await this.#context.index.start();
     } catch (error) {
       this.#reportIfFatal(error);
       throw error;
     }
     return { kind: "durable" };
+  }
+
+  /**
+   * The ring's sync covers the writes that have skipped theirs. If the ring adds a member, no later
+   * write may skip it: that member could get a commit whose locks a power failure then loses here.
+   */
+  async #saveRing(bytes: Uint8Array, options: WriteOptions): Promise<void> {
+    const ring = decodeRing(bytes);
+    this.#records.maySkipSyncs = ring?.members.some(({ id }) => isSoleMember(ring, id)) === true;
+    await saveRing(this.#context.engine, bytes, options);
+    await this.#context.index.start();
   }
 
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */

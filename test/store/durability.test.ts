@@ -4,8 +4,20 @@
  */
 import { expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/index.ts";
+import { encodeRing } from "../../src/core/protocol/ring.ts";
 import { Store } from "../../src/store/store.ts";
-import { keyFrom, newActor, openStore, partitions, remoteWrite, runWork } from "./store-fixture.ts";
+import { membersOf, ringOf } from "../core/harness/rings.ts";
+import {
+  closeStore,
+  keyFrom,
+  newActor,
+  openStore,
+  partitions,
+  readVersions,
+  remoteWrite,
+  runWork,
+  valuesIn,
+} from "./store-fixture.ts";
 
 test("a duplicate merge is not acknowledged before the first merge is durable", async () => {
   const { engine, store: idle } = await openStore();
@@ -52,6 +64,24 @@ test("a write that is being committed at a watch's first poll is reported", asyn
   await store.close();
   await engine.close();
 });
+
+test.each([
+  { members: 1, survivors: [] },
+  { members: 2, survivors: ["lock"] },
+])(
+  "a write skips its sync only in a ring of one member (members: $members)",
+  async ({ members, survivors }) => {
+    const opened = await openStore();
+    const key = keyFrom("cart");
+    const bytes = encodeRing(ringOf(membersOf(members), partitions));
+    const writes = [{ key, versions: remoteWrite("lock"), round: 0, skipsSync: true }];
+    await runWork(opened.store, { kind: "save-meta", name: "ring", bytes });
+    await runWork(opened.store, { kind: "replicate", writes });
+    const reopened = await openStore(opened.disk.crash({ survival: 0 }));
+    expect(valuesIn(await readVersions(reopened.store, key))).toEqual(survivors);
+    for (const one of [opened, reopened]) await closeStore(one);
+  },
+);
 
 /** Wraps an engine so that writes wait for `gate.open()`. */
 function withBlockedWrites(

@@ -232,6 +232,31 @@ describe("a transaction of 3 keys", () => {
     expect(await readAll(scenario, 2)).toEqual([2, 2, 2]);
   });
 
+  test("is atomic if it begins while a join's ring is saved, and power then fails", async () => {
+    const syncMs = 300;
+    for (let cutAtMs = 0; cutAtMs <= 4 * syncMs; cutAtMs += syncMs / 2) {
+      const scenario = await startSole();
+      const { cluster } = scenario;
+      await transact(scenario);
+      await cluster.run(100);
+      cluster.beforeEffect = (node, effect) => {
+        if (node !== 1 || effect.kind !== "store") return;
+        if (effect.work.kind !== "save-meta" || effect.work.name !== "ring") return;
+        cluster.beforeEffect = () => {};
+        cluster.setSyncDelay(1, syncMs);
+        cluster.timeline.after(
+          1,
+          () => void scenario.recorder.transact(1, names, increment, 8_000),
+        );
+      };
+      await cluster.join(1);
+      await cluster.run(cutAtMs);
+      await restart(scenario);
+      expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+      expect(new Set(await readAll(scenario, 2)).size, `power fails at ${cutAtMs} ms`).toBe(1);
+    }
+  });
+
   test("is whole in a scan that meets its locks", async () => {
     const scenario = await startSole();
     await transact(scenario);
