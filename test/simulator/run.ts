@@ -62,7 +62,7 @@ const contextKeys = ["a", "b", "c", "d"];
 /** Violations that are expected in a run that may lose writes. */
 const dataLossPattern = /was acknowledged but lost$|was superseded but reappeared$/;
 /** With durability "os", these faults lose ordinary writes. */
-const powerFaults = ["crash", "blackout", "disk-error", "disk-full", "clean-restart"];
+const powerFaults = ["crash", "join-crash", "blackout", "disk-error", "disk-full", "clean-restart"];
 const corruptions = ["disk-rot", "disk-misdirected"];
 
 export async function runSeed(options: RunOptions): Promise<SimResult> {

@@ -41,7 +41,14 @@ test("about one seed in eight starts as a sole member, which may grow and shrink
     expect.arrayContaining(["", "join", "join,leave", "join,shrink"]),
   );
   expect(sole.flatMap(({ faults }) => faults)).toEqual(
-    expect.arrayContaining(["blackout", "clean-restart", "crash", "disk-full", "disk-error"]),
+    expect.arrayContaining([
+      "blackout",
+      "clean-restart",
+      "crash",
+      "join-crash",
+      "disk-full",
+      "disk-error",
+    ]),
   );
 });
 

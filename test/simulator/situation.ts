@@ -207,7 +207,11 @@ export function chooseSituation(options: RunOptions): Situation {
   ] as BucketKind[];
   const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
   const some = [...mild, ...subset(faultNames, 12)];
-  const local = [pick("sole fault", soleFaults), ...subset([...new Set(soleFaults)], 20)];
+  const local = [
+    pick("sole fault", soleFaults),
+    ...subset([...new Set(soleFaults)], 20),
+    ...subset(["join-crash"], 30),
+  ];
   const mixes = isSole
     ? [[], local, local, local, local, local, [...local, ...some]]
     : [[], [], mild, mild, mild, some, some, subset(faultNames, 50)];

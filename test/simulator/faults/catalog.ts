@@ -97,6 +97,7 @@ export function createCatalog(
       slowReceivers,
       frameReplays,
       moveCuts(),
+      membership.joinCrashes,
       fullDisks(0),
       failingDisks(0),
       slowDisks,

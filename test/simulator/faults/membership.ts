@@ -14,6 +14,8 @@ import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const membersMax = 8;
 const leaveMsMax = 5_000;
+/** A join needs several syncs within its timeout. */
+const [syncMsMin, syncMsMax] = [50, 300];
 /** Longer than the start of a whole cluster, so that its first nodes leave in any order. */
 const startSpreadMs = 1_000;
 export const dataCentres = ["east", "north", "west"];
@@ -72,6 +74,27 @@ export class MembershipFaults {
     ];
   }
 
+  /** Cuts a member's power just after a join through it, while its disk is slow. */
+  get joinCrashes(): SimFaultKind {
+    return {
+      name: "join-crash",
+      everyMs: 3_000,
+      inject: async (cluster, random) => {
+        const via = pickVoter(cluster, random);
+        if (via === undefined) return "";
+        const syncMs = syncMsMin + random.below(syncMsMax - syncMsMin);
+        cluster.setSyncDelay(via, syncMs);
+        const joined = await this.#joinThrough(via, cluster, random);
+        await cluster.run(random.below(syncMs));
+        cluster.crash(via, 0);
+        await cluster.run(100);
+        const started = await this.#operator.start(cluster, via);
+        const slow = `the syncs of node ${via} take ${syncMs} ms`;
+        return [slow, joined, `node ${via} loses power`, started].filter(Boolean).join(", ");
+      },
+    };
+  }
+
   async #addDc(cluster: SimCluster, random: Random, dcs = dataCentres): Promise<string> {
     const used = membersOf(cluster).map((id) => dcOf(cluster, id));
     const unused = dcs.filter((dc) => !used.includes(dc));
@@ -126,8 +149,15 @@ export class MembershipFaults {
     ].join(", ");
   }
 
-  async #join(cluster: SimCluster, random: Random): Promise<string> {
-    const via = pickVoter(cluster, random);
+  #join(cluster: SimCluster, random: Random): Promise<string> {
+    return this.#joinThrough(pickVoter(cluster, random), cluster, random);
+  }
+
+  async #joinThrough(
+    via: NodeId | undefined,
+    cluster: SimCluster,
+    random: Random,
+  ): Promise<string> {
     const neighbour = pickNode(membersOf(cluster), random);
     const { pendingJoin } = this.#operator;
     if (pendingJoin !== undefined) return this.#operator.join(cluster, pendingJoin, via);

@@ -27,6 +27,7 @@ import { Store } from "../../../src/store/store.ts";
 import { abandon } from "../../support/leaks.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import type { Schedule } from "../../support/memory-disk/file.ts";
+import { SkippedSyncs } from "../checkers/skipped-syncs.ts";
 import { EngineClock, MachineClock } from "./clocks.ts";
 import { EventLoop } from "./event-loop.ts";
 import type { Timeline } from "./timeline.ts";
@@ -87,6 +88,7 @@ export interface SimIncarnation {
   readonly node: Node;
   readonly store: Store | Healer;
   readonly engine: Engine;
+  readonly skippedSyncs: SkippedSyncs;
   readonly engineClock: EngineClock;
   readonly eventLoop: EventLoop;
   /** The clock that timestamps the core's events. */
@@ -292,6 +294,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     node,
     store,
     engine,
+    skippedSyncs: new SkippedSyncs(engine),
     engineClock,
     eventLoop,
     clock,
