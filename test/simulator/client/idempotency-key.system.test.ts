@@ -5,6 +5,7 @@ import { keyOf } from "../../../src/core/base/key.ts";
 import { toResponseKey } from "../../../src/core/updates/idempotency.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
 import { sized } from "../../support/test-size.ts";
+import { fill } from "../consistent/scenario.ts";
 import { versionsAt } from "../harness/inspect.ts";
 import { idempotentOperations } from "./idempotent-requests.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
@@ -159,6 +160,21 @@ test("a response moves with its partition", () =>
       expect(await s.cluster.pollUntil(hasLeft, 60_000)).toBe(true);
       expect(await s.settle(increment(s, 3))).toEqual({ total: 1, isReplayed: true });
     }
+  }));
+
+test("on full disks, a delete is refused with an idempotency key, and succeeds without one", () =>
+  runInBucket("consistent", {}, async (s) => {
+    await s.settle(increment(s, 1));
+    for (const node of s.cluster.ids) await fill(s, node);
+    const deletion = s.network.onNode(1, () => {
+      const requests = s.network.requestServiceOf(1);
+      const { operations } = idempotentOperations(requests, key.bucket, "second");
+      return operations.write({ key, value: undefined }, {});
+    });
+    await expect(s.settle(deletion)).rejects.toMatchObject({ code: "DISK_FULL", applied: "no" });
+    expect(await read(s)).toBe(1);
+    await s.settle((await s.via(s.cluster.ids)).delete("n"));
+    expect(await read(s)).toBeUndefined();
   }));
 
 test("an idempotency key is refused before protocol 6", () =>

@@ -22,8 +22,9 @@ export function idempotentOperations(requests: RequestService, bucket: string, n
   return { operations: operations.withIdempotencyKey(bucket, call), call };
 }
 
-export function mayRepeatIn({ model, network }: Caller, bucket: ModelBucket): boolean {
-  return bucket.isConsistent && network.cluster.supports("receipts") && !model.mayLoseDisks;
+export function choosesIdempotencyKey(caller: Caller, bucket: ModelBucket): boolean {
+  const isOffered = bucket.isConsistent && caller.network.cluster.supports("receipts");
+  return isOffered && !caller.model.mayLoseDisks && caller.chance(40);
 }
 
 /** The history has the write once, and every copy must have the same result. */

@@ -22,7 +22,7 @@ import {
 } from "../model/history.ts";
 import type { Caller, Target } from "./caller.ts";
 import { grant } from "./client-network.ts";
-import { mayRepeatIn, sendIdempotently } from "./idempotent-requests.ts";
+import { choosesIdempotencyKey, sendIdempotently } from "./idempotent-requests.ts";
 import { mayIncrement, type Operation } from "./key-operations.ts";
 import { clear, list } from "./range-operations.ts";
 
@@ -74,8 +74,9 @@ export function connect(
     bucket: ModelBucket,
     keys: readonly ModelKey[],
     write: (operations: Operations) => Promise<T>,
+    isIdempotent = choosesIdempotencyKey(caller, bucket),
   ): Promise<T> =>
-    mayRepeatIn(caller, bucket) && caller.chance(40)
+    isIdempotent
       ? sendIdempotently(
           caller,
           bucket,
@@ -155,8 +156,12 @@ export function callOverHttp(
     const value = amount === undefined ? undefined : Buffer.from(key.add(undefined, amount));
     return { isDegraded: (await operations.write({ ...write, value }, {})).result.degraded };
   };
-  return caller.call(connection.attempt, [bucket, key], { kind, amount }, () =>
-    kind === "get" ? connection.runHttp(perform) : connection.writeHttp(bucket, [key], perform),
+  const { attempt, runHttp, writeHttp } = connection;
+  const isIdempotent = kind !== "get" && choosesIdempotencyKey(caller, bucket);
+  // A delete with an idempotency key stores its response, so it needs space.
+  const access = isIdempotent ? "write" : attempt.access;
+  return caller.call({ ...attempt, access }, [bucket, key], { kind, amount }, () =>
+    kind === "get" ? runHttp(perform) : writeHttp(bucket, [key], perform, isIdempotent),
   );
 }
 
