@@ -1,6 +1,12 @@
 /** Tests node 1's answers about node 2 in each state. Node 3 is healthy, and slower. */
 import { expect, test } from "vitest";
-import { isUp, isWorthWaiting, order, routeTo } from "../../../src/core/peers/questions.ts";
+import {
+  firstToLead,
+  isUp,
+  isWorthWaiting,
+  order,
+  routeTo,
+} from "../../../src/core/peers/questions.ts";
 import { stubRecords } from "../harness/node-context.ts";
 
 const needs = ["reply", "memory", "disk", "watch", "handover", "hints", "more-hints"] as const;
@@ -55,6 +61,15 @@ test.each([
     ...(["read", "lead", "relay"] as const).map((purpose) => order(records, [2, 3], purpose)),
     needs.filter((need) => !isWorthWaiting(records, now, 2, need)).join(" "),
   ]).toEqual(expected);
+});
+
+test("the first to lead is the first in the order, whatever the states of two owners", () => {
+  for (const [first, second] of Object.values(states).flatMap((one) =>
+    Object.values(states).map((other) => [one, other]),
+  )) {
+    const records = recordsOf({ 2: first, 3: second });
+    expect(firstToLead(records, [2, 3])).toBe(order(records, [2, 3], "lead")[0]);
+  }
 });
 
 test("a read asks this node, then the peers by verdict, however fast an unhealthy one is", () => {
