@@ -10,6 +10,7 @@ import {
   type TransactionStep,
 } from "../updates/transaction-step.ts";
 import type { KeyState } from "../updates/update.ts";
+import { isKeyVersion } from "../versions/ballots.ts";
 import type { Dot } from "../versions/versions.ts";
 import {
   block,
@@ -83,13 +84,13 @@ export const lockRecord = storedRecord(
   }),
 );
 
-/** A receipt stores a version as numbers, so its counter must be below 2^53. */
-const versionPattern = /^([0-9a-f]{14}[01][0-9a-f]{13})?$/;
 const versionOrEmpty: Codec<string> = {
   write: text.write,
   read(reader) {
     const version = reader.text();
-    return versionPattern.test(version) ? version : reader.fail("invalid version of a key");
+    return version === "" || isKeyVersion(version)
+      ? version
+      : reader.fail("invalid version of a key");
   },
 };
 

@@ -102,6 +102,11 @@ export function formatKeyVersion({ actor, counter }: Dot): string {
   return `${actor.slice(ballotPrefix.length)}${formatCounter(counter)}`;
 }
 
+/** A receipt stores a version as numbers, so its counter must be below 2^53. */
+export function isKeyVersion(text: string): boolean {
+  return /^[0-9a-f]{14}[01][0-9a-f]{13}$/.test(text);
+}
+
 export function parseKeyVersion(version: string): Dot {
   const counter = Number.parseInt(version.slice(-counterDigits), 16);
   return { actor: ballotPrefix + version.slice(0, -counterDigits), counter };
