@@ -195,7 +195,10 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
   }
 }
 
-/** Allows for a version and a total for each operation, a failure's message, and small values. */
+/**
+ * Allows 26 bytes for each operation, which is the largest stored result with a version and a total.
+ * Allows 100 more where a failure's message or a small value is possible.
+ */
 function resultBytesEstimateOf(operations: readonly KeyOperation[]): number {
   const mayReturnText = ({ update }: KeyOperation): boolean =>
     update === undefined || conditionOf(update) !== undefined;
