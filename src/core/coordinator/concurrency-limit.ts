@@ -107,7 +107,8 @@ export class ConcurrencyLimit {
     if (position < this.#succeededPosition - running.limit) return;
     this.#succeededPosition = Math.max(this.#succeededPosition, position);
     const ms = now - startedAt;
-    const weight = this.#runningCost === 0 ? 0.5 : Math.min(1, cost / this.#limit);
+    // The estimate decays within about two round trips, however few requests run.
+    const weight = Math.min(1, cost / Math.min(this.#limit, 2 * (this.#runningCost + cost)));
     this.latencyMs = Math.max(ms, this.latencyMs + weight * (ms - this.latencyMs));
     this.#delayProbe(now);
     const { baseLatencyMs } = this.#deps;

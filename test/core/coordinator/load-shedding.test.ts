@@ -195,6 +195,17 @@ describe("overload", () => {
     expect(node.send(1, { timeoutMs: 500 })[0].refusal).toBeUndefined();
   });
 
+  test("one write that never ends does not keep an old latency in force", () => {
+    const node = new ModelNode();
+    node.send(1);
+    node.running.pop();
+    node.send(100);
+    while (node.running.length > 0) node.step(Infinity, { syncMs: 500 });
+    expect(node.send(1, { timeoutMs: 600 })[0].refusal?.code).toBe("OVERLOADED");
+    for (let i = 0; i < 10; i++) node.step(node.send(1).length);
+    expect(node.send(1, { timeoutMs: 600 })[0].refusal).toBeUndefined();
+  });
+
   test("with slow syncs, a lone write that has lost its time is refused, and so is its retry", () => {
     const node = new ModelNode({ syncMs: 500, hasSlowSyncs: true });
     const [{ admission }] = node.send(1, { timeoutMs: 2_000 });
