@@ -5,8 +5,8 @@
  * had superseded another attempt, both values would be lost. An attempt therefore uses the context
  * only if the set's operation ID is newer than every ID in it. A write that superseded the set
  * carries the set's ID, or the newer IDs that evicted it, so the check is safe under clock skew. It
- * also prevents two retried sets from superseding each other. A set with only one attempt, such as
- * a PUT or DELETE over HTTP, needs no check.
+ * also prevents two retried sets from superseding each other. A retry that fails the check supersedes
+ * only the older values. A set with only one attempt, such as a PUT or DELETE over HTTP, needs no check.
  *
  * A set that finds a PN-Counter goes through the owner's queue. If the owner does not answer, the set
  * is written directly, and records the counts that it replaces (updates/counter-base.ts).
@@ -26,12 +26,22 @@ import {
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
 import { isDecimal, isPnCounter } from "../updates/counter.ts";
-import { baseOfOverwrite, countsReadFrom, withExpiredCounts } from "../updates/counter-base.ts";
+import {
+  baseOfOverwrite,
+  countsReadFrom,
+  isCounter,
+  withExpiredCounts,
+} from "../updates/counter-base.ts";
 import { isStartValue } from "../updates/start-values.ts";
 import type { Condition } from "../updates/update.ts";
 import { isReliableOperationAge } from "../versions/future-operations.ts";
-import { containsOperation, isNewerThanAll, type Operation } from "../versions/operations.ts";
-import { type CausalContext, emptyContext } from "../versions/versions.ts";
+import {
+  containsOperation,
+  isNewerThanAll,
+  mayHaveContained,
+  type Operation,
+} from "../versions/operations.ts";
+import { type CausalContext, contextOf, emptyContext, noVersions } from "../versions/versions.ts";
 
 /** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
 export const failedReadPrefix = "the read before the write failed: ";
@@ -129,14 +139,31 @@ export function coordinateSet(
     const isRecent = isReliableOperationAge(deps.wallTime() - operation.at);
     if (isRecent && isNewerThanAll(operation, context.operations)) write(context, fastest);
     else if (operation.retried) {
-      // Another attempt may be stored, so write under the same ID and supersede nothing. The second
-      // read lets read repair deliver that attempt first, which makes this put a duplicate.
-      read((repaired) => write(emptyContext, repaired.fastest));
+      // Another attempt may be stored, so write under the same ID. The second read lets read repair
+      // deliver that attempt first, which makes this put a duplicate.
+      read((repaired) =>
+        write(isRecent ? contextOfOlder(operation, repaired) : emptyContext, repaired.fastest),
+      );
     } else {
       const problem = "the key may have been written after this set began";
       answer(failed("CONFLICT", `${problem}; read the key and put with its context`));
     }
   });
+}
+
+/**
+ * Returns a context that covers the values that began before `operation`. A newer patch or `put` leaves
+ * them in place. The context is empty if one of them may have superseded another attempt of `operation`.
+ */
+function contextOfOlder(operation: Operation, found: ResultOf<"found">): CausalContext {
+  const { siblings } = found.stored!.versions;
+  // A counter's older siblings can be replaced only together with the counts that they hold.
+  if (mayHaveContained(found.context.operations, operation) || siblings.some(isCounter))
+    return emptyContext;
+  const older = siblings.filter(
+    (one) => one.operation === undefined || isNewerThanAll(operation, [one.operation]),
+  );
+  return contextOf({ ...noVersions, siblings: older });
 }
 
 /** Sends the set of a contended key through the owner's queue, where a reservation can delay it. */

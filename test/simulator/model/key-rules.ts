@@ -225,12 +225,13 @@ class KeyRules {
     const [conditions, until] = [this.#conditions, later.end + replicationMs];
     if (isListing(later)) return conditions.isHealthy(write.start, until);
     if (conditions.isHealthyFor(this.#storedKey, write.start, until)) return true;
-    // A retried set that finds a newer write overwrites nothing.
+    // A retried set that finds a counter and a newer write overwrites nothing.
     const overlaps = (one: KeyCall): boolean =>
       one !== later &&
       one.start <= this.#latestEffectOf(later) &&
       this.#latestEffectOf(one) >= later.start;
-    return later.kind !== "put" && !this.#writes.some(overlaps) && this.#readsCopyOf(later, write);
+    if (later.kind === "put" || (this.#isCounter && this.#writes.some(overlaps))) return false;
+    return this.#readsCopyOf(later, write);
   }
 
   /** Whether a write that replaced `write`, or changed its TTL, may be lost. */

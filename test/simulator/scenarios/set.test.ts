@@ -1,8 +1,9 @@
 /** Sets in which the node reads the context: late, retried and hedged attempts, and faults. */
 import { expect, test } from "vitest";
-import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
+import { recentOperationsMax, retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { PutCommand } from "../../../src/core/commands.ts";
+import { emptyContext } from "../../../src/core/versions/versions.ts";
 import { sized } from "../../support/test-size.ts";
 import { networkPartitions } from "../faults/network.ts";
 import { crashes, freezes } from "../faults/process.ts";
@@ -94,6 +95,39 @@ test("a retry at an owner that missed the first attempt still replaces the old v
   expect(await cluster.runRequest(second, retryOf(set))).toMatchObject(stored);
   expect((await get(cluster, second, "a", 1)).values).toEqual(["new"]);
 });
+
+test.each(["set", "delete"])(
+  "a retried %s that finds a newer write replaces the older values, and keeps the newer one",
+  async (kind) => {
+    const cluster = await startCluster();
+    for (const node of [1, 2]) await put(cluster, node, "a", `old ${node}`);
+    const set = newSet(cluster, "set");
+    await cluster.run(1);
+    await put(cluster, 3, "a", "newer");
+    const retry = retryOf(kind === "set" ? set : { ...set, value: undefined });
+    expect(await cluster.runRequest(4, retry)).toMatchObject(stored);
+    const { values } = await get(cluster, 1, "a", 3);
+    expect(values).toEqual(kind === "set" ? ["newer", "set"] : ["newer"]);
+    expect(cluster.monitor.violations).toEqual([]);
+  },
+);
+
+test.each([1, recentOperationsMax])(
+  "a retry keeps a write with an older ID that superseded the set, after %i newer writes",
+  async (count) => {
+    const cluster = await startCluster();
+    const set = newSet(cluster, "first", { skewMs: 1_000 });
+    await cluster.runRequest(1, set);
+    await put(cluster, 2, "a", "second", await get(cluster, 2, "a"));
+    await cluster.run(1_000);
+    let context = emptyContext;
+    for (let i = 0; i <= count; i++)
+      ({ context } = await put(cluster, 2, "a", "newer", { context }));
+    await put(cluster, 2, "a", "newest", { context });
+    expect(await cluster.runRequest(3, retryOf(set))).toMatchObject(stored);
+    expect((await get(cluster, 1, "a", 3)).values).toContain("second");
+  },
+);
 
 test("a set with an invalid r or a start time over a minute ago writes nothing", async () => {
   const cluster = await startCluster();
