@@ -37,6 +37,7 @@ import {
 import { Trace } from "../requests/trace.ts";
 import { homeOwnersOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
+import { isTransactionStep } from "../updates/transaction-step.ts";
 
 export interface OwnerRoute {
   /** The home data centre of a consistent bucket, or undefined for an ordinary bucket. */
@@ -155,6 +156,13 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     return command.kind === "update" && command.writeId !== undefined && hasSmallResult(command);
   }
 
+  /** A transaction repeats its step or its attempt, and holds its other keys while it waits. */
+  get #mayAbandonSlowOwner(): boolean {
+    const { command } = this;
+    const isStep = command.kind === "update" && isTransactionStep(command.update);
+    return this.#isResolvable || (isStep && supports(this.deps.ring().state, "receipts"));
+  }
+
   #mayTryAgain(failure: Failed): boolean {
     return allowsTakeover(failure) && (failure.applied === "no" || this.#isRepeatable);
   }
@@ -259,7 +267,9 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       toOwner: {
         isRepeatable: this.#isRepeatable || this.#isResolvable,
         sendBy: deadlineAt,
-        nextOwner: this.#isResolvable ? () => this.#chooseOwner(this.#triedNodes) : undefined,
+        nextOwner: this.#mayAbandonSlowOwner
+          ? () => this.#chooseOwner(this.#triedNodes)
+          : undefined,
       },
       onSent: (later) => {
         this.#recordAttempt(later, "forwarded to the leader");

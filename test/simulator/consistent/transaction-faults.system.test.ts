@@ -312,3 +312,24 @@ test("50 callers that read and transfer among 20 accounts get no error in a roll
     },
     { diskMsMax: 40 },
   ));
+
+test.each([
+  { step: "lock", leader: 2 },
+  { step: "commit", leader: 1 },
+])("a $step that waits at a leader with a stalled disk is given up", ({ step, leader }) =>
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    await cluster.settle(scenario.incrementAll());
+    await cluster.run(100);
+    const startedAt = cluster.timeline.now;
+    cluster.setSyncDelay(leader, Infinity);
+    const release = scenario.hold(steps(step, [leader]));
+    const result = await cluster.settle(scenario.incrementAll(coordinator, 15_000));
+    expect(result).toMatchObject({ kind: "atomic" });
+    expect(cluster.timeline.now - startedAt).toBeLessThan(usableMs);
+    cluster.setSyncDelay(leader, 0);
+    release();
+    await cluster.run(2_000);
+    expect(await scenario.getEach(coordinator)).toEqual([2, 2, 2]);
+  }),
+);
