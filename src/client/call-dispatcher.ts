@@ -331,12 +331,15 @@ export class CallDispatcher {
         ? undefined
         : this.#connections.choose(call.request, call.triedConnections, now);
     const isUntried = connection !== undefined && !call.triedConnections.includes(connection);
-    if (policy === "elsewhere" && isUntried && call.failoverCount < failoversMax) {
+    const mayFailOver = policy === "elsewhere" && call.failoverCount < failoversMax;
+    // A new client may be connected only to an isolated node so far.
+    const mayRetry = policy === "later" || (mayFailOver && this.#connections.isDialing === true);
+    if (mayFailOver && isUntried) {
       call.failoverCount += 1;
       if (now - attempt.sentAt > deadline.timeoutMs / 2) call.slowFailure = failed;
       this.#send(call, connection, now);
     } else if (
-      (policy === "later" && call.attemptCount < attemptsMax) ||
+      (mayRetry && call.attemptCount < attemptsMax) ||
       this.#outageRetries?.shouldRetry(failed, now)
     ) {
       const backoffMs = isUntried ? 0 : backoffDelayMs(call.attemptCount);

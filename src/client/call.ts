@@ -72,6 +72,8 @@ export interface ConnectionSource {
   ): NodeConnection | undefined;
   /** Whether most endpoints report the connection's node as down or passed over. */
   isReportedDown?(connection: NodeConnection): boolean;
+  /** True while the first connection to some node is still opening. */
+  readonly isDialing?: boolean;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
   /** Gives the message for a failure, which differs for a local database. */

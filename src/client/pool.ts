@@ -45,6 +45,8 @@ const permanentErrorCodes: readonly ClusterCode[] = [
   "INSECURE_PERMISSIONS",
 ];
 
+const firstDialReason = "connecting";
+
 interface EndpointState extends RoutedEndpoint {
   readonly address: string;
   /** True while a connection attempt waits for the `token` or `tls` function. */
@@ -123,6 +125,10 @@ export class ConnectionPool implements ConnectionSource {
 
   isReportedDown(connection: NodeConnection): boolean {
     return this.#router.isReportedDown(connection);
+  }
+
+  get isDialing(): boolean {
+    return [...this.#endpoints.values()].some(({ reason }) => reason === firstDialReason);
   }
 
   get startProgressAt(): number | undefined {
@@ -206,7 +212,7 @@ export class ConnectionPool implements ConnectionSource {
       isLoadingCredentials: false,
       backoffMs: backoffMsMin,
       reconnectTimer: undefined,
-      reason: "connecting",
+      reason: firstDialReason,
       code: undefined,
       down: undefined,
     };

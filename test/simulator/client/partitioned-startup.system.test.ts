@@ -116,3 +116,14 @@ test.each([{ consistent: true }, { resolver: "lww" }] as const)(
       expect(await scenario.settle(fast.buckets())).toMatchObject([properties]);
     }),
 );
+
+test("a first call that an isolated node refuses waits for the other connections to open", () =>
+  runInBucket("siblings", { nodes: 3 }, async (scenario) => {
+    const { cluster, network } = scenario;
+    cluster.network.partition([1], [2, 3]);
+    await cluster.run(10_000);
+    for (const node of [2, 3]) network.holdRequests(node, 200);
+    const client = await scenario.settle(network.open({ valueEncoding: "json" }, cluster.ids));
+    await scenario.settle(client.bucket("siblings").set("k", 1));
+    expect((await scenario.settle(client.bucket("siblings").get("k"))).value).toBe(1);
+  }));
