@@ -47,7 +47,7 @@ export interface MergedPage {
   /** The next page starts after this key. Undefined at the end of the listing. */
   readonly next: Key | undefined;
   /** The indices of the entries that a transaction has locked. They have no versions yet. */
-  readonly lockedAt: readonly number[];
+  readonly unconfirmedAt: readonly number[];
 }
 
 /**
@@ -66,13 +66,13 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       ? pages[0]!.entries
       : pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
   const merged: PageEntry[] = [];
-  const lockedAt: number[] = [];
+  const unconfirmedAt: number[] = [];
   let at = 0;
   let last: Key | undefined;
   while (at < all.length) {
     const { key } = all[at]!;
     if (endKey !== undefined && order(key, endKey) > 0) break;
-    if (merged.length === options.limit) return { entries: merged, next: last, lockedAt };
+    if (merged.length === options.limit) return { entries: merged, next: last, unconfirmedAt };
     const resolver = options.resolverOf(key.bucket);
     const merge = mergerFor(resolver === "lww", now);
     let { versions } = all[at]!;
@@ -97,14 +97,14 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       continue;
     }
     // A watcher reads every listed key itself.
-    if (isLocked && !options.withDeleted) lockedAt.push(merged.length);
+    if (isLocked && !options.withDeleted) unconfirmedAt.push(merged.length);
     if (options.keysOnly) merged.push({ key, versions: noVersions });
     else {
       const counts = isConsistent ? undefined : countsReadFrom(view.counted);
       merged.push({ key, versions: withoutHidden(versions, view), number: view.number, counts });
     }
   }
-  return { entries: merged, next: endKey, lockedAt };
+  return { entries: merged, next: endKey, unconfirmedAt };
 }
 
 /** A client reads the commit records of a snapshot, and a release before 0.6.0 cannot skip receipts. */

@@ -24,8 +24,8 @@ import { majorityOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import { bucketQuorumsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
-import { readLockedEntries } from "./locked-entries.ts";
 import type { MergedPage, ReplicaPage } from "./merge-pages.ts";
+import { readUnconfirmedEntries } from "./unconfirmed-entries.ts";
 
 export interface ListingQuorum {
   readonly owners: readonly NodeId[];
@@ -222,7 +222,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   }
 
   #finish(now: Millis, page: MergedPage): void {
-    if (page.lockedAt.length === 0) {
+    if (page.unconfirmedAt.length === 0) {
       this.reply({ kind: "page", entries: page.entries, next: page.next });
       return;
     }
@@ -232,7 +232,12 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     const deadlineMs = Math.max(deadlineMsMin, Math.floor(this.startedAt + timeoutMs - now));
     const { table } = this.deps;
     const options = { keysOnly, deadlineMs };
-    readLockedEntries(page, options, (get, done) => table.request(now, get, done), this.answer);
+    readUnconfirmedEntries(
+      page,
+      options,
+      (get, done) => table.request(now, get, done),
+      this.answer,
+    );
   }
 
   /** Queries owners until the replies that are expected would complete every quorum. */

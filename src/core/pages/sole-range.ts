@@ -41,7 +41,7 @@ export class PendingSoleRange extends PendingRange {
     const isComplete = (one: Partition): boolean => deps.replicaState.of(one) !== "rebuilding";
     const isValid = ring === deps.ring() && ring.heldPartitions().every(isComplete);
     const page = isValid && outcome.kind === "entries" && this.mergeReplies(now, [outcome]);
-    if (page && page.lockedAt.length === 0) {
+    if (page && page.unconfirmedAt.length === 0) {
       this.reply({ kind: "page", entries: page.entries, next: page.next });
       return;
     }

@@ -7,17 +7,17 @@ import type { CommandOf, ResultCallback, ResultOf } from "../commands.ts";
 import { noVersions, type Versions } from "../versions/versions.ts";
 import type { MergedPage } from "./merge-pages.ts";
 
-export function readLockedEntries(
-  { entries, next, lockedAt }: MergedPage,
+export function readUnconfirmedEntries(
+  { entries, next, unconfirmedAt }: MergedPage,
   { keysOnly, deadlineMs }: { keysOnly: boolean; deadlineMs: Millis },
   read: (command: CommandOf<"get">, answer: ResultCallback) => void,
   answer: ResultCallback,
 ): void {
   const page = entries.map((entry): typeof entry | undefined => entry);
-  let pendingCount = lockedAt.length;
+  let pendingCount = unconfirmedAt.length;
   const finish = (): void =>
     answer({ kind: "page", entries: page.flatMap((one) => one ?? []), next });
-  for (const index of lockedAt) {
+  for (const index of unconfirmedAt) {
     const { key } = entries[index]!;
     read({ kind: "get", key, r: undefined, strict: false, deadlineMs, trace: false }, (result) => {
       if (pendingCount === 0) return;
