@@ -97,6 +97,12 @@ export class RecordCache {
     if (head !== undefined) this.#byHash.add(record.key.low, head);
   }
 
+  find(key: Key, target: NodeId): CachedRecord | undefined {
+    for (let record = this.#byHash.get(key.low); record !== undefined; record = record.next)
+      if (record.target === target && isSameKey(record.key, key)) return record;
+    return undefined;
+  }
+
   /** False only if no unfinished batch uses a record of the key. */
   mayHave(key: Key): boolean {
     return this.#byHash.get(key.low) !== undefined;

@@ -20,6 +20,7 @@ import { digestOf } from "../core/versions/digest.ts";
 import { withoutLock } from "../core/versions/locks.ts";
 import {
   compareDots,
+  type Entry,
   isDeleted,
   isEmpty,
   noVersions,
@@ -102,6 +103,19 @@ export class RecordStore {
   /** The engine shows a write before its sync, and keeps showing it if that sync fails. */
   mayBeUnsynced(key: Key): boolean {
     return this.#hasFailedCommit || this.cache.mayHave(key);
+  }
+
+  /** Waits for the pending writes of the consistent keys among `entries`. Rejects if a sync fails. */
+  async waitForSyncs(entries: readonly Entry[]): Promise<void> {
+    const commits = new Set<PendingCommit>();
+    for (const { key, versions } of entries) {
+      const write = stampOf(versions) && this.cache.find(key, selfTarget)?.lastWrite;
+      if (write) commits.add(write.commit);
+    }
+    for (const { promise } of commits)
+      await promise.catch((error: unknown) => {
+        if (isFatal(error)) throw error;
+      });
   }
 
   /** Decodes a stored record. Throws CORRUPTION if the record is malformed. */

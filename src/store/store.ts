@@ -395,12 +395,16 @@ export class Store {
         return this.#pageReader.readLeafDigests(work);
       case "by-token":
         return this.#pageReader.readByToken(work);
-      case "list":
-        if (work.filter !== undefined) return readFilteredPage(this.#context, work, work.filter);
-        return this.#pageReader.readPartitionPage(work);
+      case "list": {
+        const page =
+          work.filter === undefined
+            ? await this.#pageReader.readPartitionPage(work)
+            : await readFilteredPage(this.#context, work, work.filter);
+        return work.isAwaited ? this.#whenSynced(page) : page;
+      }
       case "range":
         if (work.snapshot !== undefined) return this.#snapshots.read(work.snapshot, work);
-        return readRangePage(this.#context, work);
+        return this.#whenSynced(await readRangePage(this.#context, work));
       case "open-snapshot":
         return this.#snapshots.open(work.handle);
       case "check-snapshot":
@@ -427,6 +431,12 @@ export class Store {
       default:
         return unreachable(work);
     }
+  }
+
+  /** The engine shows a write before its sync. If a power failure lost it, its sender could cancel it. */
+  async #whenSynced(page: StoreOutcome): Promise<StoreOutcome> {
+    if (page.kind === "entries") await this.#records.waitForSyncs(page.entries);
+    return page;
   }
 
   #measureSize(): StoreOutcome {

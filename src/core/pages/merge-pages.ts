@@ -4,14 +4,23 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import { hasOwnToken, type Key } from "../base/key.ts";
 import type { PageEntry } from "../commands.ts";
+import { storedValueOf } from "../consistent/register.ts";
 import { lockRecord } from "../protocol/transaction.ts";
 import { viewOf, withOneValue, withoutHidden } from "../requests/visible.ts";
 import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
 import { countsReadFrom } from "../updates/counter-base.ts";
 import { isResponseKey } from "../updates/idempotency.ts";
+import { stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf, withoutLock } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
-import { type Entry, noVersions, type Versions, withReceipts } from "../versions/versions.ts";
+import {
+  compareDots,
+  type Dot,
+  type Entry,
+  noVersions,
+  type Versions,
+  withReceipts,
+} from "../versions/versions.ts";
 
 export interface ReplicaPage {
   readonly entries: readonly Entry[];
@@ -27,6 +36,8 @@ export interface MergePagesOptions {
   resolverOf(bucket: string): BucketResolver;
   /** Default: none. */
   readonly consistentBuckets?: ReadonlyMap<string, Consistency>;
+  /** The majority of a consistent key's owners. A write in fewer pages is unconfirmed. Default: 1. */
+  readonly majorityOf?: ((key: Key) => number) | undefined;
   /** Default: every key is wanted. */
   isWanted?(key: Key): boolean;
   /** Omits the keys of `consistentBuckets`. */
@@ -46,7 +57,7 @@ export interface MergedPage {
   readonly entries: readonly PageEntry[];
   /** The next page starts after this key. Undefined at the end of the listing. */
   readonly next: Key | undefined;
-  /** The indices of the entries that a transaction has locked. They have no versions yet. */
+  /** The indices of the entries that are locked, or may not be committed. Each must be read again. */
   readonly unconfirmedAt: readonly number[];
 }
 
@@ -75,6 +86,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     if (merged.length === options.limit) return { entries: merged, next: last, unconfirmedAt };
     const resolver = options.resolverOf(key.bucket);
     const merge = mergerFor(resolver === "lww", now);
+    const from = at;
     let { versions } = all[at]!;
     for (at += 1; at < all.length && order(all[at]!.key, key) === 0; at++) {
       versions = merge(versions, all[at]!.versions);
@@ -87,8 +99,11 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const isConsistent = options.isSnapshot || (consistency !== undefined && !consistency.pending);
     if (isConsistent) versions = withOneValue(versions);
     const isLocked = isConsistent && lockSiblingOf(versions) !== undefined;
+    const majority = (isConsistent && options.majorityOf?.(key)) || 1;
+    const isUnconfirmed =
+      isLocked || (majority > 1 && !hasCopies(versions, all.slice(from, at), majority));
     const view = viewOf(withoutLock(versions).siblings, { now, resolver });
-    const isListed = view.values.length > 0 || options.withDeleted === true || isLocked;
+    const isListed = view.values.length > 0 || options.withDeleted === true || isUnconfirmed;
     if (!isListed || options.isWanted?.(key) === false) continue;
     if (options.withDeleted && view.values.length === 0 && isResponseKey(key)) continue;
     if (!options.isFromKeyIndex && !hasOwnToken(key)) continue;
@@ -97,7 +112,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       continue;
     }
     // A watcher reads every listed key itself.
-    if (isLocked && !options.withDeleted) unconfirmedAt.push(merged.length);
+    if (isUnconfirmed && !options.withDeleted) unconfirmedAt.push(merged.length);
     if (options.keysOnly) merged.push({ key, versions: noVersions });
     else {
       const counts = isConsistent ? undefined : countsReadFrom(view.counted);
@@ -105,6 +120,23 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     }
   }
   return { entries: merged, next: endKey, unconfirmedAt };
+}
+
+/** Whether `count` of the entries have the record's value, or its tombstone. */
+function hasCopies(record: Versions, entries: readonly Entry[], count: number): boolean {
+  const write = lastWriteOf(record);
+  if (write === undefined) return true;
+  let copies = 0;
+  for (const { versions } of entries) {
+    const other = lastWriteOf(versions);
+    if (other !== undefined && compareDots(other, write) === 0) copies += 1;
+  }
+  return copies >= count;
+}
+
+/** A restamp does not change the dot of a value. */
+function lastWriteOf(versions: Versions): Dot | undefined {
+  return storedValueOf(versions)?.dot ?? stampOf(versions);
 }
 
 /** A client reads the commit records of a snapshot, and a release before 0.6.0 cannot skip receipts. */

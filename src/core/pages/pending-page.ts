@@ -83,6 +83,8 @@ interface Query extends PageSource {
 
 /** A replica that does not reply is queried up to this many times before the deadline. */
 const requestsPerReplicaMax = 3;
+/** More unconfirmed keys suggest a lagging owner. The other owners' pages then cost less than a read of each. */
+const rereadKeysMax = 16;
 
 export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends PendingCommand<C> {
   readonly #queries: Query[] = [];
@@ -209,7 +211,9 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       if (this.#unconfirmedMove !== undefined) return;
       const owners = this.#queries.filter(({ partitions }) => partitions.length > 0);
       const pages = owners.flatMap(({ reply }) => reply?.page ?? []);
-      this.#finish(now, this.mergeReplies(now, pages));
+      const page = this.mergeReplies(now, pages);
+      if (page.unconfirmedAt.length <= rereadKeysMax || !this.#queryAllOwners(now))
+        this.#finish(now, page);
       return;
     }
     const isWaiting = this.#queries.some(
@@ -240,17 +244,31 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     );
   }
 
+  #isLate(node: NodeId): boolean {
+    const { peers, load, self } = this.deps;
+    return node === self ? load.hasSlowDisk : !peers.isWorthWaiting(node, "disk");
+  }
+
+  #isAwaited({ node, reply, isUnresponsive }: Query): boolean {
+    return reply === undefined && !isUnresponsive && !this.#isLate(node);
+  }
+
+  /** Returns true while another reply is expected. */
+  #queryAllOwners(now: Millis): boolean {
+    for (const { node, partitions } of this.#plan.sources)
+      if (!this.#queries.some((query) => query.node === node))
+        this.#addQuery(now, node, partitions);
+    return this.#queries.some((query) => this.#isAwaited(query));
+  }
+
   /** Queries owners until the replies that are expected would complete every quorum. */
   #queryMoreOwners(now: Millis, missing: number[]): void {
-    const { peers, load, self } = this.deps;
-    const isLate = (node: NodeId): boolean =>
-      node === self ? load.hasSlowDisk : !peers.isWorthWaiting(node, "disk");
-    for (const { node, reply, isUnresponsive, partitions } of this.#queries)
-      if (reply === undefined && !isUnresponsive && !isLate(node)) subtract(missing, partitions);
+    for (const query of this.#queries)
+      if (this.#isAwaited(query)) subtract(missing, query.partitions);
     for (const { node, partitions } of this.#plan.sources) {
       if (this.#queries.some((query) => query.node === node)) continue;
       if (!partitions.some((partition) => isPositive(missing[partition]))) continue;
-      if (!isLate(node)) subtract(missing, partitions);
+      if (!this.#isLate(node)) subtract(missing, partitions);
       this.#addQuery(now, node, partitions);
     }
     for (const node of this.#unconfirmedMove ?? []) {

@@ -105,11 +105,15 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const { bucket, limit, keysOnly, reverse, snapshot } = this.command;
     const { resolver } = requestDefaultsOf(this.deps, bucket);
     const order = (a: Key, b: Key): number => compare(a.bytes, b.bytes) * (reverse ? -1 : 1);
-    const consistentBuckets = consistentBucketsOf(this.deps.ring().state);
+    const ring = this.deps.ring();
+    const consistentBuckets = consistentBucketsOf(ring.state);
     const resolverOf = () => resolver;
     // A tombstone may be a minority's write, so a watcher reads the key.
     const withDeleted = this.command.watchDc !== undefined;
+    const home = snapshot ? undefined : consistentBuckets.get(bucket)?.home;
+    const quorums = home === undefined ? undefined : ownershipIn(ring, "majority", home).quorums;
     return mergePages(pages, {
+      majorityOf: quorums && ((key) => quorums[ring.partitionOf(key)]!.size),
       order,
       limit,
       keysOnly,

@@ -1,6 +1,7 @@
 /** Coordinates one page of a partition scan, in token order, by merging the pages of r owners. */
 
 import type { Millis } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import { pageKeysMax } from "../base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../base/scan-filter.ts";
 import type { CommandOf } from "../commands.ts";
@@ -69,12 +70,20 @@ export class PendingScan extends PendingPage<ScanCommand> {
 
   protected merge(pages: readonly ReplicaPage[], now: Millis): MergedPage {
     const filter = this.#filter;
+    const { partition, allBuckets, ordinaryOnly } = this.command;
+    const ring = this.deps.ring();
+    const consistentBuckets = consistentBucketsOf(ring.state);
+    const majorityOf = ({ bucket }: Key): number =>
+      listingQuorumOf(ring, partition, "majority", consistentBuckets.get(bucket)!.home).size;
+    // A listing of bucket names may not have read a bucket's home.
+    const omitsValues = ordinaryOnly || (allBuckets && filter.keysOnly);
     return mergePages(pages, {
+      majorityOf: omitsValues ? undefined : majorityOf,
       order: compareKeys,
       resolverOf: (bucket) => requestDefaultsOf(this.deps, bucket).resolver,
-      consistentBuckets: consistentBucketsOf(this.deps.ring().state),
+      consistentBuckets,
       isWanted: (key) => matchesFilter(key, filter),
-      ordinaryOnly: this.command.ordinaryOnly,
+      ordinaryOnly,
       limit: this.command.limit,
       keysOnly: filter.keysOnly,
       now,

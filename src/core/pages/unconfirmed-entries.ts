@@ -1,6 +1,6 @@
 /**
- * Replaces the locked entries of a page by reads, which wait for the lock or recover it. Otherwise a
- * listing could show part of a transaction long after its commit.
+ * Replaces the unconfirmed entries of a page by linearizable reads. Otherwise a listing could show part
+ * of a transaction long after its commit, or a minority's write that is later cancelled.
  */
 import type { Millis } from "../base/ids.ts";
 import type { CommandOf, ResultCallback, ResultOf } from "../commands.ts";

@@ -1,0 +1,83 @@
+/** A listing shows only committed writes, because any other may still be cancelled. */
+import { describe, expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { partitionOf } from "../../../src/core/base/key.ts";
+import type { Command } from "../../../src/core/commands.ts";
+import type { Message } from "../../../src/core/messages.ts";
+import { textOf } from "../harness/workload.ts";
+import { keyNamed } from "./recorder.ts";
+import { carriesRecords, get, Scenario, set } from "./scenario.ts";
+
+const common = { bucket: "locks", keysOnly: false, limit: 200, deadlineMs: 8_000 };
+
+function commandFor(kind: string, { cluster, name }: Scenario): Command {
+  const range = { gte: new Uint8Array(0), lt: undefined };
+  if (kind === "range") return { kind, ...common, range, reverse: false };
+  const partition = partitionOf(keyNamed(name), cluster.ring.owners.length);
+  return { kind: "scan", ...common, partition, after: undefined, prefix: new Uint8Array(0) };
+}
+
+async function list(scenario: Scenario, node: NodeId, kind: string): Promise<unknown> {
+  const page = await scenario.cluster.runRequest(node, commandFor(kind, scenario));
+  if (page?.kind !== "page") return page;
+  return page.entries.map(({ versions }) => Number(textOf(versions.siblings[0]!.value)));
+}
+
+const isCopy = (message: Message): boolean =>
+  carriesRecords(message) && message.kind !== "range-reply" && message.kind !== "list-reply";
+
+describe.each(["range", "scan"])("a %s", (kind) => {
+  test.each([
+    { write: "set", before: [1], request: set(2) },
+    { write: "set of a new key", before: [], request: set(2) },
+    { write: "delete", before: [1], request: { kind: "delete" } },
+  ])("does not show a minority's $write", async ({ before, request }) => {
+    const scenario = await Scenario.start();
+    const [first, second, third] = scenario.owners;
+    await scenario.call(first, before.length > 0 ? set(1) : get);
+    await scenario.cluster.run(100);
+    scenario.drop((from, _to, message) => from === first && isCopy(message));
+    expect(await scenario.call(first, request, 500)).toMatchObject({ outcome: "unknown" });
+    // The listing reads the first owner, but the next leader does not.
+    scenario.block((from, to, message) => {
+      if (message.kind === "range" || message.kind === "list") return to === third;
+      const isRequest = message.kind === "forward" || message.kind === "ballot-requests";
+      return (from === first || to === first) && (isRequest || isCopy(message));
+    });
+    expect(await list(scenario, second, kind)).toEqual(before);
+    expect(await scenario.call(second, get)).toMatchObject({ outcome: "ok", result: before[0] });
+  });
+
+  test("asks the third owner if one lags, instead of reading each key", async () => {
+    const scenario = await Scenario.start({ partitions: 2 });
+    const [first, , third] = scenario.owners;
+    scenario.drop((_from, to, message) => to === third && isCopy(message));
+    const partitionOfName = (name: string): number => partitionOf(keyNamed(name), 2);
+    const names = Array.from({ length: 100 }, (_, i) => `locks/${i}`).filter(
+      (name) => partitionOfName(name) === partitionOfName(scenario.name),
+    );
+    await scenario.settle(
+      Promise.all(names.map((one) => scenario.recorder.send(first, one, set(1)))),
+    );
+    let readCount = 0;
+    scenario.cluster.beforeEffect = (_, effect) => {
+      if (effect.kind === "send" && effect.message.kind === "forward") readCount += 1;
+    };
+    expect(await list(scenario, third, kind)).toEqual(names.map(() => 1));
+    expect(readCount).toBe(0);
+  });
+
+  test("of a sole member does not show a write before its sync", async () => {
+    const scenario = await Scenario.start({ nodes: 1 });
+    const { cluster } = scenario;
+    await scenario.call(1, set(1));
+    cluster.setSyncDelay(1, 1_000);
+    void scenario.recorder.send(1, scenario.name, set(2));
+    await cluster.run(10);
+    expect(await list(scenario, 1, kind)).toEqual([2]);
+    cluster.crash(1, 0);
+    await cluster.restart(1);
+    await cluster.run(1_500);
+    expect(await scenario.call(1, get)).toMatchObject({ result: 2 });
+  });
+});
