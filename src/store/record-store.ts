@@ -73,7 +73,7 @@ export class RecordStore {
   });
   readonly unmerged = new UnmergedRecords();
   /** If false, `write` ignores `skipsSync`. */
-  maySkipSyncs = true;
+  maySkipSyncs = false;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
   #hasFailedCommit = false;

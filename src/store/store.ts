@@ -130,6 +130,10 @@ export class Store {
     const { engine, partitions } = options;
     const actors = await ActorTable.load(engine);
     const store = new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
+    // The healer reopens the store of a running node, which must survive an unreadable ring.
+    store.#records.maySkipSyncs = hasOneMember(
+      await engine.get(metaKey("ring")).catch(() => undefined),
+    );
     await store.#indexStarted;
     return store;
   }
@@ -494,8 +498,7 @@ export class Store {
    * write may skip it: that member could get a commit whose locks a power failure then loses here.
    */
   async #saveRing(bytes: Uint8Array, options: WriteOptions): Promise<void> {
-    const ring = decodeRing(bytes);
-    this.#records.maySkipSyncs = ring?.members.some(({ id }) => isSoleMember(ring, id)) === true;
+    this.#records.maySkipSyncs = hasOneMember(bytes);
     await saveRing(this.#context.engine, bytes, options);
     await this.#context.index.start();
   }
@@ -538,4 +541,9 @@ export class Store {
     this.#hasFailed = true;
     this.#onFatal(error);
   }
+}
+
+function hasOneMember(savedRing: Uint8Array | undefined): boolean {
+  const ring = savedRing && decodeRing(savedRing);
+  return ring?.members.some(({ id }) => isSoleMember(ring, id)) === true;
 }

@@ -66,20 +66,26 @@ test("a write that is being committed at a watch's first poll is reported", asyn
 });
 
 test.each([
-  { members: 1, survivors: [] },
-  { members: 2, survivors: ["lock"] },
+  { members: 1, reopens: false, survivors: [] },
+  { members: 1, reopens: true, survivors: [] },
+  { members: 2, reopens: false, survivors: ["lock"] },
+  { members: 2, reopens: true, survivors: ["lock"] },
 ])(
-  "a write skips its sync only in a ring of one member (members: $members)",
-  async ({ members, survivors }) => {
-    const opened = await openStore();
+  "a write skips its sync only in a ring of one member (members: $members, store reopened: $reopens)",
+  async ({ members, reopens, survivors }) => {
+    let { disk, engine, store } = await openStore();
     const key = keyFrom("cart");
     const bytes = encodeRing(ringOf(membersOf(members), partitions));
     const writes = [{ key, versions: remoteWrite("lock"), round: 0, skipsSync: true }];
-    await runWork(opened.store, { kind: "save-meta", name: "ring", bytes });
-    await runWork(opened.store, { kind: "replicate", writes });
-    const reopened = await openStore(opened.disk.crash({ survival: 0 }));
-    expect(valuesIn(await readVersions(reopened.store, key))).toEqual(survivors);
-    for (const one of [opened, reopened]) await closeStore(one);
+    await runWork(store, { kind: "save-meta", name: "ring", bytes });
+    if (reopens) {
+      await store.close();
+      store = await Store.open({ engine, partitions, newActor });
+    }
+    await runWork(store, { kind: "replicate", writes });
+    const recovered = await openStore(disk.crash({ survival: 0 }));
+    expect(valuesIn(await readVersions(recovered.store, key))).toEqual(survivors);
+    for (const one of [{ disk, engine, store }, recovered]) await closeStore(one);
   },
 );
 
