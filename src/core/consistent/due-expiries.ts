@@ -1,7 +1,7 @@
 /**
  * The expired values that a sole member has read, until their tombstones are stored. On a disk without
  * any space, a read reports such a value as absent without that write. The value then stays expired in
- * this process, even if the clock steps back, and the write is repeated.
+ * this process, even if the clock steps back, and the write is repeated, also after a join.
  */
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
@@ -39,7 +39,8 @@ export class DueExpiries {
   }
 
   delete(key: Key): void {
-    if (this.#entries.size > 0) this.#entries.delete(toMapKey(key));
+    // The disk may have space again, so the other keys need not wait.
+    if (this.#entries.size > 0 && this.#entries.delete(toMapKey(key))) this.#nextRetryAt = 0;
   }
 
   /** Returns the record, with its value expired by any clock if a read has found it expired. */

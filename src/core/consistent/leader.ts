@@ -215,8 +215,7 @@ export class Leader {
     const { state } = this.#deps.ring();
     for (const key of this.dueExpiries.takeRetries(now)) {
       if (!consistentBucketsOf(state).has(key.bucket)) this.dueExpiries.delete(key);
-      else if (isSoleMember(state, this.#deps.self) && this.#queues.find(key) === undefined)
-        this.submit(backgroundRead(now, key));
+      else if (this.#queues.find(key) === undefined) this.submit(backgroundRead(now, key));
     }
   }
 
