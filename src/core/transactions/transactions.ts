@@ -47,7 +47,7 @@ export class Transactions {
   #runningStepCount = 0;
   /** The callbacks of steps that have ended. */
   #ended: (() => void)[] = [];
-  /** When each key may be recovered again. Infinity while its recovery runs. */
+  /** When each lock may be recovered again. Infinity while its recovery runs. */
   readonly #recoveries = new Map<string, Millis>();
 
   constructor(deps: TransactionsDeps) {
@@ -148,7 +148,7 @@ export class Transactions {
 
   /** Asks the primary to abort, and then finishes either outcome. */
   recover(now: Millis, key: Key, { attempt, primary }: Pick<Lock, "attempt" | "primary">): void {
-    const name = toMapKey(key);
+    const name = `${attempt.at} ${attempt.nonce} ${toMapKey(key)}`;
     if (now < (this.#recoveries.get(name) ?? 0)) return;
     this.#recoveries.set(name, Infinity);
     const { effects } = this.#deps;

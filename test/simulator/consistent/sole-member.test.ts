@@ -161,6 +161,27 @@ describe("an expiry", () => {
     expect(await scenario.call(1, get)).toMatchObject(absent);
   });
 
+  test("without disk space is written after a join, so that owners with slow clocks keep it", async () => {
+    const scenario = await startSole();
+    const { cluster, recorder } = scenario;
+    const keys = Array.from({ length: 600 }, (_, i) => `locks/${i}`);
+    const callAll = (node: number, request) =>
+      scenario.settle(Promise.all(keys.map((key) => recorder.send(node, key, request, 8_000))));
+    const absent = keys.map(() => ({ outcome: "ok", result: undefined }));
+    await callAll(1, set(1, 3_000));
+    await restart(scenario, 1);
+    await fill(scenario, 1, 0);
+    await cluster.run(3_000);
+    expect(await callAll(1, get)).toMatchObject(absent);
+    cluster.setCapacity(1, 1 << 30);
+    cluster.clockOf(await cluster.join(1)).jump(-50_000);
+    expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    await cluster.run(1_500);
+    await cluster.admin(1, "leave", { node: 1 });
+    expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    expect(await callAll(2, get)).toMatchObject(absent);
+  });
+
   test("is synced if a lock removes the value", async () => {
     const scenario = await startSole();
     const { cluster } = scenario;
@@ -255,6 +276,22 @@ describe("a transaction of 3 keys", () => {
       expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
       expect(new Set(await readAll(scenario, 2)).size, `power fails at ${cutAtMs} ms`).toBe(1);
     }
+  });
+
+  test("releases its keys after each of two commits that outlast their timeouts", async () => {
+    const scenario = await startSole();
+    const { cluster, recorder } = scenario;
+    await transact(scenario);
+    await cluster.run(300);
+    cluster.setSyncDelay(1, 60);
+    for (let i = 0; i < 2; i++) {
+      const result = await scenario.settle(recorder.transact(1, names, increment, 50));
+      expect(result).toMatchObject({ applied: "maybe" });
+      await cluster.run(60);
+    }
+    const startedAt = cluster.timeline.now;
+    expect(await readAll(scenario)).toEqual([3, 3, 3]);
+    expect(cluster.timeline.now - startedAt).toBeLessThan(300);
   });
 
   test("is whole in a scan that meets its locks", async () => {
