@@ -32,6 +32,7 @@ import {
   isCounter,
   withExpiredCounts,
 } from "../updates/counter-base.ts";
+import { isPatchOf } from "../updates/fields.ts";
 import { isStartValue } from "../updates/start-values.ts";
 import type { Condition } from "../updates/update.ts";
 import { isReliableOperationAge } from "../versions/future-operations.ts";
@@ -41,7 +42,13 @@ import {
   mayHaveContained,
   type Operation,
 } from "../versions/operations.ts";
-import { type CausalContext, contextOf, emptyContext, noVersions } from "../versions/versions.ts";
+import {
+  type CausalContext,
+  contextOf,
+  emptyContext,
+  noVersions,
+  type Sibling,
+} from "../versions/versions.ts";
 
 /** Starts the message of a set whose read failed, because lowering `w` alone would not help. */
 export const failedReadPrefix = "the read before the write failed: ";
@@ -160,10 +167,16 @@ function contextOfOlder(operation: Operation, found: ResultOf<"found">): CausalC
   // A counter's older siblings can be replaced only together with the counts that they hold.
   if (mayHaveContained(found.context.operations, operation) || siblings.some(isCounter))
     return emptyContext;
+  const newer = siblings.filter((one) => !beganBefore(one, operation));
+  // Without its patches, a newer value would show the fields that they changed or removed.
   const older = siblings.filter(
-    (one) => one.operation === undefined || isNewerThanAll(operation, [one.operation]),
+    (one) => beganBefore(one, operation) && !newer.some((value) => isPatchOf(one, value)),
   );
   return contextOf({ ...noVersions, siblings: older });
+}
+
+function beganBefore(sibling: Sibling, operation: Operation): boolean {
+  return sibling.operation === undefined || isNewerThanAll(operation, [sibling.operation]);
 }
 
 /** Sends the set of a contended key through the owner's queue, where a reservation can delay it. */
@@ -192,10 +205,7 @@ function replacesCounter(set: PutCommand, found: ResultOf<"found">): boolean {
 /** Whether the key is a counter or absent, and no write that began after `operation` has set it. */
 export function hasOnlyCountsSince(operation: Operation, found: ResultOf<"found">): boolean {
   const starts = found.stored!.visible.filter(isStartValue);
-  return (
-    found.values.every(isPnCounter) &&
-    starts.every((one) => one.operation === undefined || isNewerThanAll(operation, [one.operation]))
-  );
+  return found.values.every(isPnCounter) && starts.every((one) => beganBefore(one, operation));
 }
 
 /** Returns the update that does what the put does, at the key's owner. */

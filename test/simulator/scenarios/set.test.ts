@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { recentOperationsMax, retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { PutCommand } from "../../../src/core/commands.ts";
+import { toUpdate } from "../../../src/core/quorum/set.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import { sized } from "../../support/test-size.ts";
 import { networkPartitions } from "../faults/network.ts";
@@ -109,6 +110,32 @@ test.each(["set", "delete"])(
     const { values } = await get(cluster, 1, "a", 3);
     expect(values).toEqual(kind === "set" ? ["newer", "set"] : ["newer"]);
     expect(cluster.monitor.violations).toEqual([]);
+  },
+);
+
+test.each([
+  { order: "before", fields: { pen: null }, expected: { book: 1, pen: 1 } },
+  { order: "before", fields: { pen: 2 }, expected: { book: 1, pen: 1 } },
+  { order: "after", fields: { pen: null }, expected: { book: 1 } },
+  { order: "after", fields: { pen: 2 }, expected: { book: 1, pen: 2 } },
+])(
+  "a retried delete keeps a newer value with its patches: $fields applied $order it",
+  async ({ order, fields, expected }) => {
+    const cluster = await startCluster();
+    await put(cluster, 1, "a", JSON.stringify({ pen: 0 }));
+    await cluster.run(1);
+    const update = { kind: "patch", fields: Buffer.from(JSON.stringify(fields)) };
+    const patch = { ...toUpdate(newSet(cluster, ""), 2_000), update };
+    if (order === "before") expect(await cluster.runRequest(2, patch)).toMatchObject(stored);
+    await cluster.run(1);
+    const remove = { ...newSet(cluster, ""), value: undefined };
+    await cluster.run(1);
+    const { context } = order === "after" ? await get(cluster, 3, "a") : {};
+    await put(cluster, 3, "a", JSON.stringify({ book: 1, pen: 1 }), { context });
+    if (order === "after") expect(await cluster.runRequest(2, patch)).toMatchObject(stored);
+    expect(await cluster.runRequest(4, retryOf(remove))).toMatchObject(stored);
+    const { values } = await get(cluster, 1, "a", 3);
+    expect(values.map((text) => JSON.parse(text))).toEqual([expected]);
   },
 );
 
