@@ -59,7 +59,12 @@ export interface MergedPage {
   readonly next: Key | undefined;
   /** The indices of the entries that are locked, or may not be committed. Each must be read again. */
   readonly unconfirmedAt: readonly number[];
+  /** True if one of them is not locked, so that the page of another owner may confirm it. */
+  readonly lacksCopies: boolean;
 }
+
+/** A page ends at this many unconfirmed keys. Their reads run at once, and each returns a whole value. */
+export const unconfirmedKeysMax = 64;
 
 /**
  * Merges the replicas' pages up to the last key that all of them cover. Beyond that key, a replica
@@ -78,12 +83,14 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       : pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
   const merged: PageEntry[] = [];
   const unconfirmedAt: number[] = [];
+  let lacksCopies = false;
   let at = 0;
   let last: Key | undefined;
   while (at < all.length) {
     const { key } = all[at]!;
     if (endKey !== undefined && order(key, endKey) > 0) break;
-    if (merged.length === options.limit) return { entries: merged, next: last, unconfirmedAt };
+    if (merged.length === options.limit || unconfirmedAt.length === unconfirmedKeysMax)
+      return { entries: merged, next: last, unconfirmedAt, lacksCopies };
     const resolver = options.resolverOf(key.bucket);
     const merge = mergerFor(resolver === "lww", now);
     const from = at;
@@ -112,14 +119,17 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       continue;
     }
     // A watcher reads every listed key itself.
-    if (isUnconfirmed && !options.withDeleted) unconfirmedAt.push(merged.length);
+    if (isUnconfirmed && !options.withDeleted) {
+      unconfirmedAt.push(merged.length);
+      lacksCopies ||= !isLocked;
+    }
     if (options.keysOnly) merged.push({ key, versions: noVersions });
     else {
       const counts = isConsistent ? undefined : countsReadFrom(view.counted);
       merged.push({ key, versions: withoutHidden(versions, view), number: view.number, counts });
     }
   }
-  return { entries: merged, next: endKey, unconfirmedAt };
+  return { entries: merged, next: endKey, unconfirmedAt, lacksCopies };
 }
 
 /** Whether `count` of the entries have the record's value, or its tombstone. */

@@ -83,8 +83,6 @@ interface Query extends PageSource {
 
 /** A replica that does not reply is queried up to this many times before the deadline. */
 const requestsPerReplicaMax = 3;
-/** More unconfirmed keys suggest a lagging owner. The other owners' pages then cost less than a read of each. */
-const rereadKeysMax = 16;
 
 export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends PendingCommand<C> {
   readonly #queries: Query[] = [];
@@ -212,8 +210,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       const owners = this.#queries.filter(({ partitions }) => partitions.length > 0);
       const pages = owners.flatMap(({ reply }) => reply?.page ?? []);
       const page = this.mergeReplies(now, pages);
-      if (page.unconfirmedAt.length <= rereadKeysMax || !this.#queryAllOwners(now))
-        this.#finish(now, page);
+      // Unlike a read of each key, another page confirms a write without needing disk space.
+      if (!page.lacksCopies || !this.#queryAllOwners(now)) this.#finish(now, page);
       return;
     }
     const isWaiting = this.#queries.some(

@@ -4,9 +4,10 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { partitionOf } from "../../../src/core/base/key.ts";
 import type { Command } from "../../../src/core/commands.ts";
 import type { Message } from "../../../src/core/messages.ts";
+import { unconfirmedKeysMax } from "../../../src/core/pages/merge-pages.ts";
 import { textOf } from "../harness/workload.ts";
 import { keyNamed } from "./recorder.ts";
-import { carriesRecords, get, Scenario, set } from "./scenario.ts";
+import { carriesRecords, fill, get, Scenario, set } from "./scenario.ts";
 
 const common = { bucket: "locks", keysOnly: false, limit: 200, deadlineMs: 8_000 };
 
@@ -25,6 +26,29 @@ async function list(scenario: Scenario, node: NodeId, kind: string): Promise<unk
 
 const isCopy = (message: Message): boolean =>
   carriesRecords(message) && message.kind !== "range-reply" && message.kind !== "list-reply";
+
+/** Writes those of `nameCount` keys that are in one partition, past its third owner. */
+async function startWithLaggingOwner(nameCount: number) {
+  const scenario = await Scenario.start({ partitions: 2 });
+  const [first, , third] = scenario.owners;
+  scenario.drop((_from, to, message) => to === third && isCopy(message));
+  const partitionOfName = (name: string): number => partitionOf(keyNamed(name), 2);
+  const names = Array.from({ length: nameCount }, (_, i) => `locks/${i}`).filter(
+    (name) => partitionOfName(name) === partitionOfName(scenario.name),
+  );
+  await scenario.settle(
+    Promise.all(names.map((one) => scenario.recorder.send(first, one, set(1)))),
+  );
+  return { scenario, count: names.length };
+}
+
+function countReads({ cluster }: Scenario): { count: number } {
+  const reads = { count: 0 };
+  cluster.beforeEffect = (_, effect) => {
+    if (effect.kind === "send" && effect.message.kind === "forward") reads.count += 1;
+  };
+  return reads;
+}
 
 describe.each(["range", "scan"])("a %s", (kind) => {
   test.each([
@@ -49,22 +73,29 @@ describe.each(["range", "scan"])("a %s", (kind) => {
   });
 
   test("asks the third owner if one lags, instead of reading each key", async () => {
-    const scenario = await Scenario.start({ partitions: 2 });
-    const [first, , third] = scenario.owners;
-    scenario.drop((_from, to, message) => to === third && isCopy(message));
-    const partitionOfName = (name: string): number => partitionOf(keyNamed(name), 2);
-    const names = Array.from({ length: 100 }, (_, i) => `locks/${i}`).filter(
-      (name) => partitionOfName(name) === partitionOfName(scenario.name),
-    );
-    await scenario.settle(
-      Promise.all(names.map((one) => scenario.recorder.send(first, one, set(1)))),
-    );
-    let readCount = 0;
-    scenario.cluster.beforeEffect = (_, effect) => {
-      if (effect.kind === "send" && effect.message.kind === "forward") readCount += 1;
-    };
-    expect(await list(scenario, third, kind)).toEqual(names.map(() => 1));
-    expect(readCount).toBe(0);
+    const { scenario, count } = await startWithLaggingOwner(100);
+    const reads = countReads(scenario);
+    expect(await list(scenario, scenario.owners[2], kind)).toEqual(Array(count).fill(1));
+    expect(reads.count).toBe(0);
+  });
+
+  test("needs no disk space if a majority has each write", async () => {
+    const { scenario, count } = await startWithLaggingOwner(6);
+    for (const node of scenario.owners) await fill(scenario, node, 0);
+    const reads = countReads(scenario);
+    expect(await list(scenario, scenario.owners[2], kind)).toEqual(Array(count).fill(1));
+    expect(reads.count).toBe(0);
+  });
+
+  test("ends its page early if many keys must be read again", async () => {
+    const { scenario, count } = await startWithLaggingOwner(300);
+    const [, second, third] = scenario.owners;
+    scenario.cluster.crash(second);
+    scenario.drop((_from, _to, message) => isCopy(message) && message.kind !== "ballot-requests");
+    const page = await scenario.cluster.runRequest(third, commandFor(kind, scenario));
+    expect(count).toBeGreaterThan(unconfirmedKeysMax);
+    expect(page.entries).toHaveLength(unconfirmedKeysMax);
+    expect(page.next).toEqual(page.entries.at(-1).key);
   });
 
   test("of a sole member does not show a write before its sync", async () => {
