@@ -42,6 +42,7 @@ import {
   mayHaveContained,
   type Operation,
 } from "../versions/operations.ts";
+import { setTimeOf } from "../versions/sibling.ts";
 import {
   type CausalContext,
   contextOf,
@@ -205,7 +206,16 @@ function replacesCounter(set: PutCommand, found: ResultOf<"found">): boolean {
 /** Whether the key is a counter or absent, and no write that began after `operation` has set it. */
 export function hasOnlyCountsSince(operation: Operation, found: ResultOf<"found">): boolean {
   const starts = found.stored!.visible.filter(isStartValue);
-  return found.values.every(isPnCounter) && starts.every((one) => beganBefore(one, operation));
+  return (
+    found.values.every(isPnCounter) &&
+    starts.every((one) => beganBefore(one, operation) || isBlindWrite(one))
+  );
+}
+
+/** Such a start value has replaced neither a set nor counts, and any set outranks it (start-values.ts). */
+function isBlindWrite(start: Sibling): boolean {
+  const { role } = start;
+  return (role === "put" || role === "degraded") && setTimeOf(start) === 0 && !isCounter(start);
 }
 
 /** Returns the update that does what the put does, at the key's owner. */

@@ -4,6 +4,7 @@ import { recentOperationsMax, retriedOperationsMax } from "../../../src/core/bas
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { PutCommand } from "../../../src/core/commands.ts";
 import { toUpdate } from "../../../src/core/quorum/set.ts";
+import { numberOf } from "../../../src/core/updates/counter.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import { sized } from "../../support/test-size.ts";
 import { networkPartitions } from "../faults/network.ts";
@@ -138,6 +139,24 @@ test.each([
     expect(values.map((text) => JSON.parse(text))).toEqual([expected]);
   },
 );
+
+test.each([
+  { kind: "set", expected: [7] },
+  { kind: "delete", expected: [] },
+])("a retried $kind replaces a counter beside a newer put", async ({ kind, expected }) => {
+  const cluster = await startCluster();
+  const update = { kind: "increment", by: 100 };
+  await cluster.runRequest(1, { ...toUpdate(newSet(cluster, ""), 2_000), update });
+  await cluster.run(1);
+  const set = newSet(cluster, "7");
+  await cluster.run(1);
+  await put(cluster, 2, "a", "50");
+  const retry = retryOf(kind === "set" ? set : { ...set, value: undefined });
+  expect((await cluster.runRequest(3, retry)).kind).not.toBe("failed");
+  const read = { kind: "get", key: keyFrom("a"), r: 3, deadlineMs: 2_000 };
+  const { values } = await cluster.runRequest(1, read);
+  expect(values.map((value) => numberOf([value]))).toEqual(expected);
+});
 
 test.each([1, recentOperationsMax])(
   "a retry keeps a write with an older ID that superseded the set, after %i newer writes",
