@@ -155,7 +155,7 @@ export class Coordinator {
           command.kind === "put"
             ? this.#coordinateUnlessFull(now, command, answer)
             : this.#coordinate(now, command, answer),
-        request: (now, command, answer) => this.request(now, command, answer),
+        read: (now, command, answer) => this.#route(now, command, answer, localOrigin(undefined)),
       },
     };
     const shedderFor = (needs: "disk" | "memory"): LoadShedder =>

@@ -234,12 +234,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     const deadlineMs = Math.max(deadlineMsMin, Math.floor(this.startedAt + timeoutMs - now));
     const { table } = this.deps;
     const options = { keysOnly, deadlineMs };
-    readUnconfirmedEntries(
-      page,
-      options,
-      (get, done) => table.request(now, get, done),
-      this.answer,
-    );
+    readUnconfirmedEntries(page, options, (get, done) => table.read(now, get, done), this.answer);
   }
 
   #isLate(node: NodeId): boolean {

@@ -99,8 +99,8 @@ export interface RequestTable {
   addPart(part: PendingRequest): void;
   /** Coordinates the command on this node. Forwards only a put that the full disk refuses. */
   coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void;
-  /** Runs a read as a client's. */
-  request(now: Millis, command: CommandOf<"get">, answer: ResultCallback): void;
+  /** Runs a read for an admitted request. It is not shed here, where it would wait for that request's room. */
+  read(now: Millis, command: CommandOf<"get">, answer: ResultCallback): void;
 }
 
 export const timeoutCheckIntervalMs = 50;

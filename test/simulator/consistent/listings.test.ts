@@ -98,6 +98,21 @@ describe.each(["range", "scan"])("a %s", (kind) => {
     expect(page.next).toEqual(page.entries.at(-1).key);
   });
 
+  test("does not queue its reads behind the listings that fill the node", async () => {
+    const { scenario, count } = await startWithLaggingOwner(20);
+    const { cluster, owners } = scenario;
+    cluster.crash(owners[1]);
+    scenario.drop((_from, _to, message) => isCopy(message) && message.kind !== "ballot-requests");
+    await cluster.run(3_000);
+    const requests = Array.from({ length: 300 }, () =>
+      cluster.request(owners[2], { ...commandFor(kind, scenario), deadlineMs: 500 }),
+    );
+    const pages = await scenario.settle(Promise.all(requests));
+    expect(new Set(pages.map((page) => page.message ?? page.entries.length))).toEqual(
+      new Set([count]),
+    );
+  });
+
   test("of a sole member does not show a write before its sync", async () => {
     const scenario = await Scenario.start({ nodes: 1 });
     const { cluster } = scenario;
