@@ -6,9 +6,8 @@
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { stampOf } from "../versions/ballots.ts";
-import { lockSiblingOf } from "../versions/locks.ts";
+import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
 import { compareDots, type Dot, isExpired, type Versions } from "../versions/versions.ts";
-import { storedValueOf } from "./register.ts";
 
 interface DueExpiry {
   readonly key: Key;

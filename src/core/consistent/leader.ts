@@ -41,7 +41,7 @@ import { isSoleMember } from "../ring/ring-state.ts";
 import type { BatchUpdate, Evaluator, Steps } from "../updates/evaluator.ts";
 import { highestBallotIn, leaderOf, noBallot, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
-import { lockSiblingOf } from "../versions/locks.ts";
+import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
 import { isExpired, merge, noVersions, type Versions } from "../versions/versions.ts";
 import { DueExpiries } from "./due-expiries.ts";
 import { type Elections, Term } from "./elections.ts";
@@ -66,7 +66,6 @@ import {
   isSettled,
   mayResumeWrite,
   restamp,
-  storedValueOf,
 } from "./register.ts";
 import type { RemoteCopies } from "./remote-copies.ts";
 import { hasJointMajority, type Round } from "./round.ts";

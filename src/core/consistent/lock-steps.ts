@@ -13,7 +13,7 @@ import {
 } from "../updates/transaction-step.ts";
 import { absentKey } from "../updates/update.ts";
 import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
-import { lockSiblingOf } from "../versions/locks.ts";
+import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
 import { isSameOperation } from "../versions/operations.ts";
 import { type Dot, isExpired, type Sibling, type Versions } from "../versions/versions.ts";
 import { Receipts } from "./receipts.ts";
@@ -24,7 +24,6 @@ import {
   recordOf,
   restamp,
   revisionOf,
-  storedValueOf,
   writeTimeOf,
 } from "./register.ts";
 

@@ -11,7 +11,7 @@ import type { BatchUpdate, EvaluatorInput, Steps } from "../updates/evaluator.ts
 import { isStepOrRead, type TransactionStep } from "../updates/transaction-step.ts";
 import { absentKey } from "../updates/update.ts";
 import { type Ballot, formatKeyVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
-import { lockSiblingOf, withoutLock } from "../versions/locks.ts";
+import { lockSiblingOf, storedValueOf, withoutLock } from "../versions/locks.ts";
 import {
   type CausalContext,
   contextOf,
@@ -224,15 +224,6 @@ export function restamp(stored: Versions, options: BatchOptions): Versions {
 
 export function revisionOf(dot: Dot | undefined): string {
   return dot === undefined ? "" : formatKeyVersion(dot);
-}
-
-/**
- * Ignores ordinary values. They come from a node that was unreachable when the bucket was created, and
- * may have been deleted by a drop whose tombstone has not reached this majority.
- */
-export function storedValueOf(stored: Versions): Sibling | undefined {
-  const last = withoutLock(stored).siblings.at(-1);
-  return last !== undefined && isBallot(last.dot.actor) ? last : undefined;
 }
 
 export function recordOf(

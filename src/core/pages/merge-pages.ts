@@ -4,14 +4,13 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import { hasOwnToken, type Key } from "../base/key.ts";
 import type { PageEntry } from "../commands.ts";
-import { storedValueOf } from "../consistent/register.ts";
 import { lockRecord } from "../protocol/transaction.ts";
 import { viewOf, withOneValue, withoutHidden } from "../requests/visible.ts";
 import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
 import { countsReadFrom } from "../updates/counter-base.ts";
 import { isResponseKey } from "../updates/idempotency.ts";
 import { stampOf } from "../versions/ballots.ts";
-import { lockSiblingOf, withoutLock } from "../versions/locks.ts";
+import { lockSiblingOf, storedValueOf, withoutLock } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import {
   compareDots,

@@ -16,3 +16,13 @@ export function withoutLock(versions: Versions): Versions {
   const { vector, dots, operations, siblings } = versions;
   return { vector, dots, operations, siblings: siblings.slice(0, -1) };
 }
+
+/**
+ * Returns the value of a consistent key. Ordinary values come from a node that was unreachable when the
+ * bucket was created, and may have been deleted by a drop whose tombstone has not reached this
+ * majority.
+ */
+export function storedValueOf(stored: Versions): Sibling | undefined {
+  const last = withoutLock(stored).siblings.at(-1);
+  return last !== undefined && isBallot(last.dot.actor) ? last : undefined;
+}

@@ -6,14 +6,14 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { ReportedState } from "../commands.ts";
-import { foundResult, storedValueOf } from "../consistent/register.ts";
+import { foundResult } from "../consistent/register.ts";
 import type { ChangedRecord } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import { toFoundResult } from "../requests/visible.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
-import { lockSiblingOf } from "../versions/locks.ts";
+import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
 import { isEmpty, isExpired, payloadBytesOf, type Versions } from "../versions/versions.ts";
 
 export interface StateReporterDeps extends NodeContext {
