@@ -2,7 +2,7 @@
 import type { Client, Found, Watch, WatchEvent } from "../../../src/client/api.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { pnCounter } from "../../../src/core/crdt/pn-counter.ts";
-import { isPnCounter, startOf } from "../../../src/core/updates/counter.ts";
+import { isPnCounter, startOf, withStart } from "../../../src/core/updates/counter.ts";
 import { settleMs } from "../model/conditions.ts";
 import type { ModelBucket, ModelKey } from "../model/history.ts";
 import type { MayLose, ModelWatcher } from "../model/model.ts";
@@ -333,15 +333,23 @@ function writesIn(found: Found<string> | undefined): string[] {
   });
 }
 
-/** True if both are one counter with the same start value, and the later has every count of the earlier. */
-function addsCounts(...states: readonly (Found<string> | undefined)[]): boolean {
-  const [earlier, later] = states.map((one) =>
-    one?.values.length === 1 ? pnCounter.decode(Buffer.from(one.values[0]!)) : undefined,
-  );
-  if (earlier === undefined || later === undefined) return false;
-  const isKept = ([writer, count]: [string, number]) => (later.up.get(writer) ?? 0) >= count;
-  const start = startOf(earlier);
-  return start !== 0 && start === startOf(later) && [...earlier.up].every(isKept);
+/**
+ * True if the earlier state is one counter, and the later has its start value and every count. Start
+ * values that conflict are shown beside the counts.
+ */
+function addsCounts(earlier: Found<string> | undefined, later: Found<string> | undefined): boolean {
+  const decode = (value: string) => pnCounter.decode(Buffer.from(value));
+  const counter = earlier?.values.length === 1 ? decode(earlier.values[0]!) : undefined;
+  const start = counter && startOf(counter);
+  if (!start || later === undefined) return false;
+  const showsStart = later.values.some((value) => Number(value) === start);
+  return later.values.some((value) => {
+    const other = decode(value);
+    if (other === undefined) return false;
+    const whole = showsStart ? withStart(other, start) : other;
+    const isKept = ([writer, count]: [string, number]) => (whole.up.get(writer) ?? 0) >= count;
+    return start === startOf(whole) && [...counter.up].every(isKept);
+  });
 }
 
 function describeState(found: Found<string> | undefined): string {
