@@ -12,6 +12,7 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
+import { isBucketCreated } from "../core/admin/buckets.ts";
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
@@ -253,7 +254,10 @@ class ClusterClient
     const checked = checkedNewBucketProperties(properties);
     if (checked.consistent)
       requireFeature(this.#pool.ring, "consistentBuckets", "a consistent bucket");
-    await this.admin("bucket-create", { ...checked, name }, options);
+    const [ring, args] = [this.#pool.ring, { ...checked, name }];
+    // A node that is cut off may still have a bucket that this client has seen dropped.
+    const epoch = ring && !isBucketCreated(ring, args) ? ring.epoch : undefined;
+    await this.admin("bucket-create", { ...args, epoch }, options);
   }
 
   async setBucket(

@@ -50,14 +50,16 @@ export function handleCreateBucket(deps: BucketDeps, request: AdminRequest<Bucke
 
 /**
  * Returns the result of `bucket-create` if it needs no ring change, because the bucket exists: the
- * ring itself if the properties are equal, and otherwise the error.
+ * ring itself if the properties are equal, and otherwise the error. A ring before the caller's `epoch`
+ * does not decide, because the caller has seen the bucket dropped or changed since.
  */
 export function createExistingBucket(
   state: RingState,
   args: AdminArguments,
 ): RingState | Failed | undefined {
   const update = parseBucketUpdate(args);
-  if ("kind" in update) return undefined;
+  if ("kind" in update || (typeof args.epoch === "number" && args.epoch > state.epoch))
+    return undefined;
   const existing = findBucket(state, update.name);
   if (existing === undefined || existing.consistency?.pending) return undefined;
   if (!update.consistent) return createBucket(state, update);

@@ -127,3 +127,22 @@ test("a first call that an isolated node refuses waits for the other connections
     await scenario.settle(client.bucket("siblings").set("k", 1));
     expect((await scenario.settle(client.bucket("siblings").get("k"))).value).toBe(1);
   }));
+
+test.each([{ consistent: true }, { resolver: "lww" }])(
+  "a node that missed a drop does not confirm the bucket to the client that dropped it: %o",
+  (properties) =>
+    runInBucket("counter", { nodes: 3 }, async (scenario) => {
+      const { cluster, network } = scenario;
+      const client = await network.connect({ routing: "any" });
+      await scenario.settle(client.createBucket("orders", properties));
+      cluster.network.partition([1, 2], [3]);
+      await cluster.run(10_000);
+      await scenario.settle(client.dropBucket("orders"));
+      cluster.crash(1);
+      cluster.crash(2);
+      await cluster.run(1_000);
+      expect(cluster.ringOf(3).buckets.map(({ name }) => name)).toContain("orders");
+      const creation = client.createBucket("orders", properties);
+      await expect(scenario.settle(creation)).rejects.toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+    }),
+);
