@@ -560,7 +560,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
   /**
    * Overwrites the key: reads its context, then writes the value with it. The previous expiry time
    * is not kept. One client's calls apply in order. Concurrent calls from different clients leave
-   * siblings, or one value in an `lww` or consistent bucket.
+   * siblings, which an `lww` bucket resolves to one `value`. A consistent bucket has none.
    */
   set<T extends V = V>(
     key: BytesInput,
