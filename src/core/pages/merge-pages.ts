@@ -13,9 +13,9 @@ import { stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf, storedValueOf, withoutLock } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import {
-  compareDots,
   type Dot,
   type Entry,
+  isSameDot,
   noVersions,
   type Versions,
   withReceipts,
@@ -131,16 +131,20 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
   return { entries: merged, next: endKey, unconfirmedAt, lacksCopies };
 }
 
-/** Whether `count` of the entries have the record's value, or its tombstone. */
+/**
+ * Whether `count` of the entries have the record's value, or its tombstone, under one stamp. Copies with
+ * different stamps do not commit a write: another owner's record may lie between them, and replace it.
+ */
 function hasCopies(record: Versions, entries: readonly Entry[], count: number): boolean {
   const write = lastWriteOf(record);
   if (write === undefined) return true;
-  let copies = 0;
-  for (const { versions } of entries) {
-    const other = lastWriteOf(versions);
-    if (other !== undefined && compareDots(other, write) === 0) copies += 1;
-  }
-  return copies >= count;
+  return entries.some(({ versions }) => {
+    if (!isSameDot(write, lastWriteOf(versions))) return false;
+    const stamp = stampOf(versions)!;
+    let copies = 0;
+    for (const other of entries) if (isSameDot(stamp, stampOf(other.versions))) copies += 1;
+    return copies >= count;
+  });
 }
 
 /** A restamp does not change the dot of a value. */

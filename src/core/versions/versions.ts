@@ -684,7 +684,7 @@ function itself(dot: Dot): Dot {
   return dot;
 }
 
-function isSameDot(a: Dot, b: Dot | undefined): boolean {
+export function isSameDot(a: Dot, b: Dot | undefined): boolean {
   return b !== undefined && a.counter === b.counter && a.actor === b.actor;
 }
 

@@ -72,6 +72,35 @@ describe.each(["range", "scan"])("a %s", (kind) => {
     expect(await scenario.call(second, get)).toMatchObject({ outcome: "ok", result: before[0] });
   });
 
+  test("does not show a write that two owners have under different ballots", async () => {
+    const scenario = await Scenario.start();
+    const [first, second, third] = scenario.owners;
+    await scenario.call(first, set(1));
+    await scenario.cluster.run(100);
+    // Each leader in turn reads one other owner, and writes only its own disk.
+    for (const [leader, unread, request] of [
+      [first, third, set(2)],
+      [second, first, set(3)],
+      [third, second, get],
+    ]) {
+      scenario.block(
+        (_from, to, message) =>
+          isCopy(message) ||
+          message.kind === "forward" ||
+          (to === unread && message.kind === "ballot-requests"),
+      );
+      expect(await scenario.call(leader, request, 2_000)).not.toMatchObject({ outcome: "ok" });
+    }
+    // The listing reads the owners of 2. The next leader finds 3 above the first owner's ballot.
+    scenario.block((from, to, message) => {
+      if (message.kind === "range" || message.kind === "list") return to === second;
+      const isRequest = message.kind === "forward" || message.kind === "ballot-requests";
+      return isRequest ? from === third || to === third : isCopy(message);
+    });
+    expect(await list(scenario, first, kind)).toEqual([3]);
+    expect(await scenario.call(first, get)).toMatchObject({ outcome: "ok", result: 3 });
+  });
+
   test("asks the third owner if one lags, instead of reading each key", async () => {
     const { scenario, count } = await startWithLaggingOwner(100);
     const reads = countReads(scenario);
