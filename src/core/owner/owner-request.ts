@@ -35,7 +35,7 @@ import {
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
 import { Trace } from "../requests/trace.ts";
-import { homeOwnersOf } from "../ring/consistent-buckets.ts";
+import { homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { supports } from "../ring/features.ts";
 import { isTransactionStep } from "../updates/transaction-step.ts";
 
@@ -216,14 +216,28 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       // An ordinary bucket stays writeable without its owners.
       this.#triedNodes = [...this.#triedNodes, self];
       this.#runLocally(now);
-    } else if (failure?.code === "NOT_READY" && this.deadlineAt - now > 2 * retryMs) {
-      // The owners are starting, or have not seen the latest ring. The timer tries them again.
+    } else if (this.#expectsOwner && this.deadlineAt - now > 2 * retryMs) {
+      // The timer tries the owners again.
       this.#triedNodes = noNodes;
       this.#refusedBy = noNodes;
     } else
       this.#reply(
         failure ?? failed("QUORUM_UNAVAILABLE", "none of the key's owners can be reached"),
       );
+  }
+
+  /**
+   * True if the owners are starting, have not seen the latest ring, or are silent but not yet down.
+   * The transport replaces a dropped connection before its peer is suspected.
+   */
+  get #expectsOwner(): boolean {
+    const { home } = this.#route;
+    if (this.#lastFailure !== undefined || home === undefined)
+      return this.#lastFailure?.code === "NOT_READY";
+    const { peers } = this.deps;
+    const ring = this.deps.ring();
+    const owners = homeOwnersOf(ring, ring.partitionOf(this.command.key), home);
+    return owners.filter((node) => peers.isUp(node)).length >= majorityOf(owners);
   }
 
   #chooseOwner(excluded: readonly NodeId[]): NodeId | undefined {

@@ -68,6 +68,36 @@ describe.each(["siblings", "consistent"] as const)("calls in a %s bucket recover
     }));
 });
 
+test.each([0, 600, 1_200, 1_800])(
+  "a consistent write through a node without a replica succeeds %i ms after all connections drop",
+  (delayMs) =>
+    runInBucket("consistent", { nodes: 5 }, async (s) => {
+      const { ids, connections } = s.cluster;
+      const owners = s.ownersOf("k");
+      const bucket = await s.via([ids.find((id) => !owners.includes(id))], { timeoutMs: 15_000 });
+      await s.settle(bucket.increment("k"));
+      for (const from of ids) for (const to of ids) if (to !== from) connections.drop(from, to);
+      await s.cluster.run(delayMs);
+      expect(await s.settle(bucket.increment("k"))).toBe(2);
+    }),
+);
+
+test("a node without a replica refuses a consistent call once the owners are down", () =>
+  runInBucket("consistent", { nodes: 5 }, async (s) => {
+    const owners = s.ownersOf("k");
+    const other = s.cluster.ids.find((id) => !owners.includes(id));
+    const bucket = await s.via([other], { timeoutMs: 15_000 });
+    await s.settle(bucket.set("k", 1));
+    for (const node of owners) s.cluster.freeze(node);
+    await s.cluster.run(1_000);
+    const startedAt = s.cluster.timeline.now;
+    await expect(s.settle(bucket.increment("k"))).rejects.toMatchObject({
+      code: "QUORUM_UNAVAILABLE",
+      applied: "no",
+    });
+    expect(s.cluster.timeline.now - startedAt).toBeLessThan(4_000);
+  }));
+
 test("a client does not repeat large puts that wait for congested links", () =>
   runInBucket("siblings", {}, async (s) => {
     const { ids, network } = s.cluster;
