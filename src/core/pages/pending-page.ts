@@ -306,8 +306,12 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   #failQuorum(code: ClusterCode, condition: string, missing: readonly number[]): void {
     const partition = missing.findIndex(isPositive);
     if (partition < 0) {
-      const move = `a partition is moving to nodes ${this.#unconfirmedMove?.join(", ")}`;
-      this.reply(failed(code, `${move}, and no majority of them ${condition}`));
+      const pending = this.#unconfirmedMove?.join(", ");
+      const problem =
+        pending === undefined
+          ? "a write is unconfirmed, and not all of its owners"
+          : `a partition is moving to nodes ${pending}, and no majority of them`;
+      this.reply(failed(code, `${problem} ${condition}`));
       return;
     }
     const quorum = this.#plan.quorums[partition]!.size;

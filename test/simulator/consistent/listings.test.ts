@@ -108,6 +108,17 @@ describe.each(["range", "scan"])("a %s", (kind) => {
     expect(reads.count).toBe(0);
   });
 
+  test("that times out while it waits for the third owner says so", async () => {
+    const { scenario } = await startWithLaggingOwner(6);
+    const { cluster, owners } = scenario;
+    for (const node of owners.slice(0, 2)) cluster.network.setLinkDelay(node, owners[2], 1_100);
+    const command = { ...commandFor(kind, scenario), deadlineMs: 2_000 };
+    expect(await cluster.runRequest(owners[2], command)).toMatchObject({
+      code: "READ_TIMEOUT",
+      message: "a write is unconfirmed, and not all of its owners answered within 2000 ms",
+    });
+  });
+
   test("needs no disk space if a majority has each write", async () => {
     const { scenario, count } = await startWithLaggingOwner(6);
     for (const node of scenario.owners) await fill(scenario, node, 0);
