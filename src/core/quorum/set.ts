@@ -42,7 +42,6 @@ import {
   mayHaveContained,
   type Operation,
 } from "../versions/operations.ts";
-import { setTimeOf } from "../versions/sibling.ts";
 import {
   type CausalContext,
   contextOf,
@@ -111,7 +110,11 @@ export function coordinateSet(
     if (refusal !== undefined) return answer(refusal);
     const onWritten: ResultCallback = (result) =>
       answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);
-    const write = (seen: CausalContext, coordinator: NodeId, mayBeApplied = false): void => {
+    const write = (
+      seen: CausalContext,
+      coordinator: NodeId,
+      { mayBeApplied = false, resetsCounts = seen === context } = {},
+    ): void => {
       const put = copyPut(set);
       if (mayBeApplied) put.operation = { ...operation, retried: true };
       put.context = seen;
@@ -122,7 +125,7 @@ export function coordinateSet(
       if (hasWaited && !degraded && isNew() && !put.operation.retried && deps.readCoversDelay(set))
         put.sent = { ...sent, at: sent.arrivedAt };
       // After an earlier attempt, the counts that were read may follow this set.
-      if (!set.olderSiblings?.length && isNew() && seen === context) {
+      if (!set.olderSiblings?.length && isNew() && resetsCounts) {
         const { counted, versions } = found.stored!;
         const replaced = withExpiredCounts(counted, versions.siblings);
         put.counterBase = baseOfOverwrite(set.value, replaced, deps.wallTime());
@@ -138,7 +141,7 @@ export function coordinateSet(
         toUpdate(set, deadlineMs),
         (result) => {
           if (result.kind !== "failed" || result.retry === "repeat") answer(result);
-          else write(context, fastest, result.applied !== "no");
+          else write(context, fastest, { mayBeApplied: result.applied !== "no" });
         },
         caller,
       );
@@ -150,7 +153,9 @@ export function coordinateSet(
       // Another attempt may be stored, so write under the same ID. The second read lets read repair
       // deliver that attempt first, which makes this put a duplicate.
       read((repaired) =>
-        write(isRecent ? contextOfOlder(operation, repaired) : emptyContext, repaired.fastest),
+        write(isRecent ? contextOfOlder(operation, repaired) : emptyContext, repaired.fastest, {
+          resetsCounts: isRecent && mustResetCounts(operation, repaired),
+        }),
       );
     } else {
       const problem = "the key may have been written after this set began";
@@ -206,16 +211,19 @@ function replacesCounter(set: PutCommand, found: ResultOf<"found">): boolean {
 /** Whether the key is a counter or absent, and no write that began after `operation` has set it. */
 export function hasOnlyCountsSince(operation: Operation, found: ResultOf<"found">): boolean {
   const starts = found.stored!.visible.filter(isStartValue);
-  return (
-    found.values.every(isPnCounter) &&
-    starts.every((one) => beganBefore(one, operation) || isBlindWrite(one))
-  );
+  return found.values.every(isPnCounter) && starts.every((one) => beganBefore(one, operation));
 }
 
-/** Such a start value has replaced neither a set nor counts, and any set outranks it (start-values.ts). */
-function isBlindWrite(start: Sibling): boolean {
-  const { role } = start;
-  return (role === "put" || role === "degraded") && setTimeOf(start) === 0 && !isCounter(start);
+/**
+ * Whether a retry must reset the counts that it leaves in place. A newer start value without a base,
+ * such as a put without a context, has replaced none of them.
+ */
+function mustResetCounts(operation: Operation, found: ResultOf<"found">): boolean {
+  if (mayHaveContained(found.context.operations, operation) || !found.values.some(isPnCounter))
+    return false;
+  const isNewerReset = (one: Sibling): boolean =>
+    isCounter(one) && !isPnCounter(one.value) && !beganBefore(one, operation);
+  return !found.stored!.versions.siblings.some(isNewerReset);
 }
 
 /** Returns the update that does what the put does, at the key's owner. */

@@ -14,7 +14,7 @@ import { SimCluster } from "../harness/cluster.ts";
 import { lossyNetwork } from "../harness/network.ts";
 import { Operator } from "../harness/operator.ts";
 import { keyFrom } from "../harness/workload.ts";
-import { convergedValues, get, ownersOf, put } from "./steps.ts";
+import { convergedValues, get, ownersOf, put, putCommand } from "./steps.ts";
 
 const stored = { kind: "stored" };
 const conflict = { code: "CONFLICT", applied: "no" };
@@ -140,22 +140,27 @@ test.each([
   },
 );
 
+// A node gives the role `set` to a put without a context, and a client `put` to one with a context.
 test.each([
-  { kind: "set", expected: [7] },
-  { kind: "delete", expected: [] },
-])("a retried $kind replaces a counter beside a newer put", async ({ kind, expected }) => {
+  { kind: "set", role: "set", total: 7 },
+  { kind: "set", role: "put", total: 7 },
+  { kind: "set", role: undefined, total: 7 },
+  { kind: "delete", role: "set", total: 50 },
+  { kind: "delete", role: "put", total: 50 },
+])("a retried $kind replaces the counts beside a newer $role", async ({ kind, role, total }) => {
   const cluster = await startCluster();
   const update = { kind: "increment", by: 100 };
   await cluster.runRequest(1, { ...toUpdate(newSet(cluster, ""), 2_000), update });
   await cluster.run(1);
   const set = newSet(cluster, "7");
   await cluster.run(1);
-  await put(cluster, 2, "a", "50");
+  await cluster.runRequest(2, { ...putCommand(cluster, "a", "50"), role });
+  await cluster.runRequest(1, { ...toUpdate(newSet(cluster, ""), 2_000), update });
   const retry = retryOf(kind === "set" ? set : { ...set, value: undefined });
   expect((await cluster.runRequest(3, retry)).kind).not.toBe("failed");
   const read = { kind: "get", key: keyFrom("a"), r: 3, deadlineMs: 2_000 };
   const { values } = await cluster.runRequest(1, read);
-  expect(values.map((value) => numberOf([value]))).toEqual(expected);
+  expect(numberOf(values)).toBe(total);
 });
 
 test.each([1, recentOperationsMax])(
