@@ -524,7 +524,7 @@ export class Node implements EffectSink {
         this.#antiEntropy.markActive();
         this.#peers.onLinkChanged(now, event.peer, event.up);
         if (event.up) this.#tombstoneGc.watermarks.onPeerConnected(event.peer);
-        else this.#coordinator.forwarder.onLinkDown(now, event.peer);
+        this.#coordinator.forwarder.onLinkChanged(now, event.peer, event.up);
         break;
       default:
         unreachable(event);

@@ -12,7 +12,7 @@ import {
   silentMsMax,
   unresponsiveMs,
 } from "../base/timeouts.ts";
-import { type Command, isKeyCommand, isReadOnly, type Result } from "../commands.ts";
+import { type Command, isKeyCommand, isReadOnly, isWrite, type Result } from "../commands.ts";
 import type { ForwardPath } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
@@ -58,6 +58,8 @@ export interface Forward {
   /** The start time of the process that was sent the command. Undefined until then. */
   receiver: Millis | undefined;
   sentAt: Millis;
+  /** When a write with an ID counts as lost, because its node has been unresponsive since it was sent. */
+  lostAt: Millis;
 }
 
 export class Forwarder {
@@ -82,7 +84,14 @@ export class Forwarder {
     const { peers, probes, startedOf } = this.#deps;
     const via = (spec.path && peers.routeTo(spec.to)) ?? spec.to;
     const id = this.#deps.nextRequestId();
-    const forward: Forward = { id, spec, via, receiver: undefined, sentAt: Infinity };
+    const forward: Forward = {
+      id,
+      spec,
+      via,
+      receiver: undefined,
+      sentAt: Infinity,
+      lostAt: Infinity,
+    };
     this.#pending.set(id, forward);
     const receiver = spec.toOwner ? probes.startedOf(now, via) : (startedOf(via) ?? 0);
     if (receiver !== undefined) this.#send(now, forward, receiver);
@@ -102,10 +111,15 @@ export class Forwarder {
     this.#end(now, forward, result);
   }
 
-  /** The connection may have lost a message. A write waits on, because only its reply has the outcome. */
-  onLinkDown(now: Millis, peer: NodeId): void {
+  /**
+   * The old connection may have lost a message. A write waits on while the link is down, because its
+   * reply can still arrive. Once the link is up again, the sender of a write with an ID can resolve it.
+   */
+  onLinkChanged(now: Millis, peer: NodeId, isUp: boolean): void {
+    const isLost = ({ spec: { command }, receiver }: Forward): boolean =>
+      isUp ? receiver !== undefined && hasWriteId(command) : isReadOnly(command);
     for (const forward of [...this.#pending.values()])
-      if (forward.via === peer && isReadOnly(forward.spec.command)) this.#giveUp(now, forward);
+      if (forward.via === peer && isLost(forward)) this.#giveUp(now, forward);
   }
 
   tick(now: Millis): void {
@@ -124,7 +138,10 @@ export class Forwarder {
     const silentMs = probes.watch(now, via);
     const isResponsive = peers.isWorthWaiting(via, "reply");
     if (receiver === undefined) return !isResponsive || now > spec.toOwner.sendBy;
-    if (this.#isPassedOver(now, forward)) return true;
+    // The node may answer again on a new connection, after the old one has lost the reply.
+    if (!isResponsive && hasWriteId(spec.command))
+      forward.lostAt = Math.min(forward.lostAt, now + silentMsMax);
+    if (now >= forward.lostAt || this.#isPassedOver(now, forward)) return true;
     return !isResponsive && (spec.toOwner.isRepeatable || silentMs >= silentMsMax);
   }
 
@@ -170,6 +187,10 @@ export function isLockOrReadStep(command: Command): boolean {
   return (
     command.kind === "update" && (command.update.kind === "lock" || command.update.kind === "read")
   );
+}
+
+function hasWriteId(command: Command): boolean {
+  return isWrite(command) && command.writeId !== undefined;
 }
 
 /** The receiver's timeout error must arrive before the sender gives up. */

@@ -1,6 +1,8 @@
 /** A real client at a fixed rate, while connections are dropped or a burst fills narrow links. */
 import { describe, expect, test } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
+import { keyOf } from "../../../src/core/base/key.ts";
+import { commandFor } from "../consistent/recorder.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 /** Starts `calls` every 100 ms. Returns a function that waits for their outcome. */
@@ -79,6 +81,28 @@ test.each([0, 600, 1_200, 1_800])(
       for (const from of ids) for (const to of ids) if (to !== from) connections.drop(from, to);
       await s.cluster.run(delayMs);
       expect(await s.settle(bucket.increment("k"))).toBe(2);
+    }),
+);
+
+test.each(["requests", "replies", "both"].flatMap((lost) => [0, 700].map((ms) => [lost, ms])))(
+  "a forwarded Redis write fails early enough to be resolved, when %s are lost from %i ms before it",
+  (lost, delayMs) =>
+    runInBucket("consistent", { nodes: 5 }, async (s) => {
+      const { cluster } = s;
+      const owners = s.ownersOf("k");
+      const other = cluster.ids.find((id) => !owners.includes(id));
+      const incr = (sequence) => ({
+        ...commandFor(cluster, "k", { kind: "increment", isRedis: true }, sequence, 5_000),
+        key: keyOf("consistent", Buffer.from("k")),
+        writeId: { sender: 1, lane: 0, sequence, timeoutMs: 5_000 },
+      });
+      expect(await cluster.runRequest(other, incr(1))).toMatchObject({ kind: "stored" });
+      if (lost !== "replies") cluster.connections.drop(other, owners[0]);
+      if (lost !== "requests") cluster.connections.drop(owners[0], other);
+      await cluster.run(delayMs);
+      const startedAt = cluster.timeline.now;
+      expect(await cluster.runRequest(other, incr(2))).toMatchObject({ applied: "maybe" });
+      expect(cluster.timeline.now - startedAt).toBeLessThan(2_600);
     }),
 );
 
