@@ -10,6 +10,7 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
+import { asEnded, continuesCounter, endMark } from "../versions/counter-end.ts";
 import type { CounterBase, Sibling } from "../versions/versions.ts";
 import {
   addCounts,
@@ -21,7 +22,9 @@ import {
 } from "./counter.ts";
 import { isNodeWriter } from "./counter-writers.ts";
 
-export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase" | "role">;
+export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase" | "role"> & {
+  readonly hasExpired?: true;
+};
 
 /** What a read saw of a counter: enough to compute the base of the write that replaces it. */
 export interface CountsRead {
@@ -86,7 +89,12 @@ export function baseOfReset(
   const isNumber = value !== undefined && parseDecimal(value) !== undefined;
   if (!isNumber && !siblings.some(isCounter)) return undefined;
   const base = baseAbove(siblings, now);
-  return isNumber || base.replaced.length > 0 ? base : undefined;
+  if (!isNumber && base.replaced.length === 0) return undefined;
+  return isNumber && siblings.some(isLiveCounter) ? base : asEnded(base);
+}
+
+function isLiveCounter(sibling: CounterSibling): boolean {
+  return !sibling.hasExpired && (isPnCounter(sibling.value) || continuesCounter(sibling));
 }
 
 /** Returns the reset that the expiry of `siblings` amounts to. */
@@ -131,7 +139,8 @@ function baseWithin(setAt: Millis, siblings: readonly CounterSibling[]): Counter
     .filter((one) => one.length);
   const [replaced = noBytes] = all;
   if (all.every((other) => compare(other, replaced) === 0)) return { setAt, replaced };
-  return toBase(setAt, replacedByAll(siblings));
+  const base = toBase(setAt, replacedByAll(siblings));
+  return siblings.some(isLiveCounter) ? base : asEnded(base);
 }
 
 /** Returns the base of values that a client has read from `siblings` and writes back. */
@@ -155,7 +164,8 @@ export function baseAfterDelete(
       ? filterWriters(counts, (one) => active.has(one))
       : counts;
   const resetTimes = isDecimal(next) ? deleted.map((one) => setAtOf(one) + 1) : [];
-  return toBase(Math.max(setAtOf(next), ...resetTimes), pnCounter.merge(replacedBy(next), recent));
+  const setAt = Math.max(setAtOf(next), ...resetTimes);
+  return asEnded(toBase(setAt, pnCounter.merge(replacedBy(next), recent)));
 }
 
 /** Whether siblings without a base were read, and are still stored beside one that has a base. */
@@ -178,7 +188,7 @@ export function withExpiredResets(
     .map(({ time, counterBase = { setAt: time, replaced: noBytes } }) => ({
       value: noBytes,
       time,
-      counterBase,
+      counterBase: asEnded(counterBase),
     }));
   return [...visible, ...resets];
 }
@@ -189,7 +199,8 @@ export function withExpiredCounts(
   stored: readonly Sibling[],
 ): readonly CounterSibling[] {
   const expired = stored.filter((one) => one.role === "crdt" && !counted.includes(one));
-  return expired.length === 0 ? counted : [...counted, ...expired];
+  if (expired.length === 0) return counted;
+  return [...counted, ...expired.map((one): CounterSibling => ({ ...one, hasExpired: true }))];
 }
 
 /** Returns the visible values. Each counter gets the latest start value, and loses replaced counts. */
@@ -253,7 +264,8 @@ function setAtOf(sibling: CounterSibling): Millis {
 
 function replacedBy({ counterBase }: CounterSibling): PnCounter {
   if (counterBase === undefined || counterBase.replaced.length === 0) return pnCounter.empty;
-  return pnCounter.decode(counterBase.replaced) ?? pnCounter.empty;
+  const totals = pnCounter.decode(counterBase.replaced) ?? pnCounter.empty;
+  return totals.up.has(endMark) ? filterWriters(totals, (writer) => writer !== endMark) : totals;
 }
 
 /** The counts in the sibling's value, without its start value. */

@@ -12,6 +12,7 @@
  * client has written back. A decimal sibling replaces it, except under rule 3.
  */
 import { pnCounter } from "../crdt/pn-counter.ts";
+import { continuesCounter } from "../versions/counter-end.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { holdsValue, setTimeOf } from "../versions/sibling.ts";
 import type { Sibling } from "../versions/versions.ts";
@@ -31,7 +32,7 @@ export interface FoldedSiblings {
 }
 
 /**
- * Moves the winning start value into the counts. Integers that never were a counter stay siblings,
+ * Moves the winning start value into the counts. Integers that continue no counter stay siblings,
  * as other values do. The counts must already be rebased (counter-base.ts).
  */
 export function foldStartValues(siblings: readonly Sibling[]): FoldedSiblings {
@@ -43,7 +44,7 @@ export function foldStartValues(siblings: readonly Sibling[]): FoldedSiblings {
   if (winner === undefined) return { siblings, number: isNumeric ? "conflict" : undefined };
   const start = parseDecimal(winner.value)!;
   if (counters.length === 0) {
-    if (starts.some(({ counterBase }) => counterBase?.replaced.length))
+    if (starts.some(continuesCounter))
       return foldedTo(siblings.filter((one) => one === winner || !starts.includes(one)));
     const kept = siblings.filter(({ role }) => role !== "degraded" || winner.role === "degraded");
     const isEvident = !isNumeric || numberOf(kept.map(({ value }) => value)) === start;

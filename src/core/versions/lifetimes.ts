@@ -11,6 +11,7 @@
  */
 import { groupBy } from "../base/group-by.ts";
 import type { Millis } from "../base/ids.ts";
+import { continuesCounter } from "./counter-end.ts";
 import { type Sibling, withoutFields } from "./sibling.ts";
 
 export interface Lifetime {
@@ -36,12 +37,12 @@ interface Span {
 const never = Number.POSITIVE_INFINITY;
 
 export function expiresAsWhole(siblings: readonly Sibling[]): boolean {
-  for (const { field, role, counterBase } of siblings) {
+  for (const { field, role } of siblings)
     if (field !== undefined || role === "crdt" || role === "expire") return true;
-    // An integer that has replaced counts is a counter's start value.
-    if (role !== undefined && role !== "delete" && counterBase?.replaced.length) return true;
-  }
-  return false;
+  // An integer that has replaced counts is a counter's start value.
+  return siblings.some(
+    (one) => one.role !== undefined && one.role !== "delete" && continuesCounter(one),
+  );
 }
 
 export function lifetimesOf(stored: readonly Sibling[]): Lifetimes {

@@ -289,11 +289,30 @@ class KeyRules {
   /** Whether `write` may be in a counter's start value that lost to a concurrent `set`. */
   #mayLoseToSet(write: KeyCall, writes: readonly KeyCall[], read: KeyCall): boolean {
     if (!this.#isReadAsNumber(read)) return false;
+    if (read.operation !== "getNumber" && this.#hasCounterEnded(write, read)) return false;
     const sets = writes.filter((one) => isSet(one) && !isReadThenWrite(one));
     const mayLose = (start: KeyCall, set: KeyCall): boolean =>
       (this.#mayBeConcurrent(start, set) || (start !== set && this.#mayBeMisordered(start, set))) &&
       (isReadThenWrite(start) || this.#latestReadOf(set) + this.#skewMs >= start.start);
     return this.#startsWith(write, writes).some((start) => sets.some((set) => mayLose(start, set)));
+  }
+
+  /** Whether a delete before `write` has certainly removed every count. */
+  #hasCounterEnded(write: KeyCall, read: KeyCall): boolean {
+    const endsAll = (end: KeyCall): boolean =>
+      this.#writes.every(
+        (one) =>
+          one.outcome === "ok" &&
+          (one === end ||
+            this.#isBefore(one, end) ||
+            (one.kind !== "increment" && this.#isBefore(end, one))),
+      );
+    return (
+      this.#conditions.isHealthy(this.#writes[0]!.start, read.end) &&
+      this.#writes.some(
+        (one) => one.kind === "delete" && this.#isBefore(one, write) && endsAll(one),
+      )
+    );
   }
 
   /** Whether `write` may be in the result of a `modify` that lost to a value that it could not read. */
