@@ -405,8 +405,9 @@ test("a retried set that supersedes nothing keeps later increments", () =>
     const bucket = await s.via([1]);
     const operation = { at: Math.floor(s.cluster.timeline.now), nonce: 1, retried: true };
     await s.cluster.run(100);
+    await s.settle(bucket.increment("k", 1));
+    await s.settle(bucket.set("k", 100));
     await s.settle(bucket.increment("k", 5));
-    await s.settle(bucket.put("k", 100));
     const result = await s.cluster.runRequest(1, {
       kind: "put",
       key: keyOf("siblings", Buffer.from("k")),
