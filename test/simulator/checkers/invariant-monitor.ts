@@ -126,6 +126,9 @@ export class InvariantMonitor {
     if (work.kind === "write" && outcome.kind === "written") {
       this.#checkDots(work.key, outcome.versions, `node ${node} writes`);
     }
+    // A sole member sends its locks to no other node.
+    if (work.kind === "replicate")
+      for (const { key, versions } of work.writes) this.#recordReservedDot(key, versions);
     this.overwrites.onStoreResult(work, outcome);
     this.sets.onStoreResult(work, outcome);
     this.replies.onStoreResult(node, work, outcome);
@@ -221,18 +224,25 @@ export class InvariantMonitor {
     }
   }
 
+  /** A dot is unique only within a partition, because an actor has one counter per partition. */
+  #nameOf(key: Key, { actor, counter }: Dot): string {
+    return `${partitionOf(key, this.#options.partitions)}/${actor}/${counter}`;
+  }
+
+  #recordReservedDot(key: Key, versions: Versions): void {
+    const sibling = lockSiblingOf(versions);
+    const lock = sibling && lockRecord.decode(sibling.value);
+    if (lock !== undefined) this.#reservedDots.add(this.#nameOf(key, lock.reserved));
+  }
+
   #checkDots(key: Key, versions: Versions, action: string): void {
     for (const sibling of versions.siblings) {
       // The same sibling object is sent to several nodes. Check it once.
       if (this.#seen.has(sibling)) continue;
       this.#seen.add(sibling);
       const { dot, value, time } = sibling;
-      // A dot is unique only within a partition, because an actor has one counter per partition.
-      const partition = partitionOf(key, this.#options.partitions);
-      const nameOf = ({ actor, counter }: Dot): string => `${partition}/${actor}/${counter}`;
-      const lock = sibling === lockSiblingOf(versions) ? lockRecord.decode(value) : undefined;
-      if (lock !== undefined) this.#reservedDots.add(nameOf(lock.reserved));
-      const name = nameOf(dot);
+      if (sibling === lockSiblingOf(versions)) this.#recordReservedDot(key, versions);
+      const name = this.#nameOf(key, dot);
       const text = `${toMapKey(key)}=${Buffer.from(value).toString()}`;
       const known = this.#dots.get(name);
       if (known === undefined) this.#dots.set(name, { text, time });
