@@ -72,9 +72,19 @@ test("an idle owner gets the command after its probe reply, with an earlier dead
 test.each([
   [get, ["lost"]],
   [update, []],
+  [{ ...update, writeId: {} }, []],
 ])("a closed connection loses a read, but a write waits for its reply", (command, expected) => {
   const { forwarder, outcomes } = start({ command });
-  forwarder.onLinkDown(100, 2);
+  forwarder.onLinkChanged(100, 2, false);
+  expect(outcomes).toEqual(expected);
+});
+
+test.each([
+  [update, []],
+  [{ ...update, writeId: {} }, ["lost"]],
+])("a new connection loses a write only if its sender can resolve it", (command, expected) => {
+  const { forwarder, outcomes } = start({ command });
+  forwarder.onLinkChanged(100, 2, true);
   expect(outcomes).toEqual(expected);
 });
 
