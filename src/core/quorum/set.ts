@@ -13,7 +13,7 @@
  */
 
 import { asUncertain, type Failed, failed } from "../base/failure.ts";
-import type { CallerId, Millis, NodeId } from "../base/ids.ts";
+import type { CallerId, Millis } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { silentOwnerMs } from "../base/timeouts.ts";
 import {
@@ -101,7 +101,7 @@ export function coordinateSet(
     );
 
   read((found) => {
-    const { context, fastest, degraded } = found;
+    const { context, degraded } = found;
     const check = deps.lateCheck();
     const isNew = (): boolean => !containsOperation(context.operations, operation);
     if (sent && check.verdict(sent, { kind: "set", operation, found }) === "refuse" && isNew())
@@ -111,22 +111,23 @@ export function coordinateSet(
     const onWritten: ResultCallback = (result) =>
       answer(degraded && result.kind === "stored" ? { ...result, degraded } : result);
     const write = (
-      seen: CausalContext,
-      coordinator: NodeId,
-      { mayBeApplied = false, resetsCounts = seen === context } = {},
+      /** Undefined if the put must replace nothing. */
+      seen: CausalContext | undefined,
+      { fastest, stored }: ResultOf<"found">,
+      mayBeApplied = false,
     ): void => {
       const put = copyPut(set);
       if (mayBeApplied) put.operation = { ...operation, retried: true };
-      put.context = seen;
-      put.fastest = coordinator;
+      put.context = seen ?? emptyContext;
+      put.fastest = fastest;
       put.readFirst = undefined;
       // The wait before the read is checked. Under overload, a second check would cost most sets two reads.
       const hasWaited = sent !== undefined && sent.arrivedAt - sent.at > silentOwnerMs;
       if (hasWaited && !degraded && isNew() && !put.operation.retried && deps.readCoversDelay(set))
         put.sent = { ...sent, at: sent.arrivedAt };
       // After an earlier attempt, the counts that were read may follow this set.
-      if (!set.olderSiblings?.length && isNew() && resetsCounts) {
-        const { counted, versions } = found.stored!;
+      if (!set.olderSiblings?.length && isNew() && seen !== undefined) {
+        const { counted, versions } = stored!;
         const replaced = withExpiredCounts(counted, versions.siblings);
         put.counterBase = baseOfOverwrite(set.value, replaced, deps.wallTime());
         if (deps.hasSiblingRoles() && countsReadFrom(counted)) put.hasExactBase = true;
@@ -141,21 +142,19 @@ export function coordinateSet(
         toUpdate(set, deadlineMs),
         (result) => {
           if (result.kind !== "failed" || result.retry === "repeat") answer(result);
-          else write(context, fastest, { mayBeApplied: result.applied !== "no" });
+          else write(context, found, result.applied !== "no");
         },
         caller,
       );
     }
-    if (set.readFirst?.isOnlyAttempt) return write(context, fastest);
+    if (set.readFirst?.isOnlyAttempt) return write(context, found);
     const isRecent = isReliableOperationAge(deps.wallTime() - operation.at);
-    if (isRecent && isNewerThanAll(operation, context.operations)) write(context, fastest);
+    if (isRecent && isNewerThanAll(operation, context.operations)) write(context, found);
     else if (operation.retried) {
       // Another attempt may be stored, so write under the same ID. The second read lets read repair
       // deliver that attempt first, which makes this put a duplicate.
       read((repaired) =>
-        write(isRecent ? contextOfOlder(operation, repaired) : emptyContext, repaired.fastest, {
-          resetsCounts: isRecent && mustResetCounts(operation, repaired),
-        }),
+        write(isRecent ? contextOfOlder(operation, repaired) : undefined, repaired),
       );
     } else {
       const problem = "the key may have been written after this set began";
@@ -166,14 +165,15 @@ export function coordinateSet(
 
 /**
  * Returns a context that covers the values that began before `operation`. A newer patch or `put` leaves
- * them in place. The context is empty if one of them may have superseded another attempt of `operation`.
+ * them in place. Returns undefined if one of them may have superseded another attempt of `operation`.
  */
-function contextOfOlder(operation: Operation, found: ResultOf<"found">): CausalContext {
+function contextOfOlder(operation: Operation, found: ResultOf<"found">): CausalContext | undefined {
+  if (mayHaveContained(found.context.operations, operation)) return undefined;
   const { siblings } = found.stored!.versions;
-  // A counter's older siblings can be replaced only together with the counts that they hold.
-  if (mayHaveContained(found.context.operations, operation) || siblings.some(isCounter))
-    return emptyContext;
   const newer = siblings.filter((one) => !beganBefore(one, operation));
+  // Counts have no ID. Beside a newer reset, they have followed it.
+  const isReset = (one: Sibling): boolean => isCounter(one) && !isPnCounter(one.value);
+  if (found.values.some(isPnCounter) && newer.some(isReset)) return undefined;
   // Without its patches, a newer value would show the fields that they changed or removed.
   const older = siblings.filter(
     (one) => beganBefore(one, operation) && !newer.some((value) => isPatchOf(one, value)),
@@ -212,18 +212,6 @@ function replacesCounter(set: PutCommand, found: ResultOf<"found">): boolean {
 export function hasOnlyCountsSince(operation: Operation, found: ResultOf<"found">): boolean {
   const starts = found.stored!.visible.filter(isStartValue);
   return found.values.every(isPnCounter) && starts.every((one) => beganBefore(one, operation));
-}
-
-/**
- * Whether a retry must reset the counts that it leaves in place. A newer start value without a base,
- * such as a put without a context, has replaced none of them.
- */
-function mustResetCounts(operation: Operation, found: ResultOf<"found">): boolean {
-  if (mayHaveContained(found.context.operations, operation) || !found.values.some(isPnCounter))
-    return false;
-  const isNewerReset = (one: Sibling): boolean =>
-    isCounter(one) && !isPnCounter(one.value) && !beganBefore(one, operation);
-  return !found.stored!.versions.siblings.some(isNewerReset);
 }
 
 /** Returns the update that does what the put does, at the key's owner. */

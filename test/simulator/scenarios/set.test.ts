@@ -150,6 +150,7 @@ test.each([
 ])("a retried $kind replaces the counts beside a newer $role", async ({ kind, role, total }) => {
   const cluster = await startCluster();
   const update = { kind: "increment", by: 100 };
+  await cluster.runRequest(1, newSet(cluster, "1000"));
   await cluster.runRequest(1, { ...toUpdate(newSet(cluster, ""), 2_000), update });
   await cluster.run(1);
   const set = newSet(cluster, "7");
@@ -161,6 +162,20 @@ test.each([
   const read = { kind: "get", key: keyFrom("a"), r: 3, deadlineMs: 2_000 };
   const { values } = await cluster.runRequest(1, read);
   expect(numberOf(values)).toBe(total);
+});
+
+test("a retried set replaces an older integer of a deleted counter", async () => {
+  const cluster = await startCluster();
+  const update = { kind: "increment", by: 100 };
+  await cluster.runRequest(1, { ...toUpdate(newSet(cluster, ""), 2_000), update });
+  await cluster.runRequest(1, { ...newSet(cluster, ""), value: undefined });
+  await cluster.runRequest(1, newSet(cluster, "5"));
+  await cluster.run(1);
+  const set = newSet(cluster, "7");
+  await cluster.run(1);
+  await put(cluster, 2, "a", "50");
+  expect(await cluster.runRequest(3, retryOf(set))).toMatchObject(stored);
+  expect((await get(cluster, 1, "a", 3)).values.toSorted()).toEqual(["50", "7"]);
 });
 
 test.each([1, recentOperationsMax])(
