@@ -6,7 +6,7 @@
 import { pnCounter } from "../crdt/pn-counter.ts";
 import type { CounterBase, Sibling } from "./sibling.ts";
 
-/** The writer of start values. A base has no such total, and every release ignores it there. */
+/** The writer of start values. A base has no such total, and no release counts it. */
 export const endMark = "initial";
 
 /** Whether the sibling has replaced the counts of a counter that has not ended since. */

@@ -88,7 +88,8 @@ export function withWholeExpiry(siblings: readonly Sibling[]): readonly Sibling[
   if (!expiresAsWhole(siblings)) return siblings;
   const ends = new Map<Sibling, Millis>();
   for (const { expiresAt, siblings: members } of lifetimesOf(siblings).all)
-    if (members.some(isValue)) for (const one of members) ends.set(one, expiresAt);
+    if (!expiresAsWhole(members)) for (const one of members) ends.set(one, one.expiresAt);
+    else if (members.some(isValue)) for (const one of members) ends.set(one, expiresAt);
     // An `expire` that has taken effect still ends the counts that it saw.
     else for (const one of members) if (one.role === "expire") ends.set(one, expiresAt);
   return siblings.map((one) => {

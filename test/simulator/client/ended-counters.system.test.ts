@@ -4,7 +4,14 @@ import { runInBucket } from "./scenario.ts";
 
 const endings = {
   delete: (_, bucket) => bucket.delete("k"),
-  "other value": (_, bucket) => bucket.set("k", "text"),
+  async "other value"(s, bucket) {
+    await bucket.set("k", "text", { ttlMs: 100 });
+    await s.cluster.pause(300);
+  },
+  async "expiry after a set"(s, bucket) {
+    await bucket.set("k", 5, { ttlMs: 100 });
+    await s.cluster.pause(300);
+  },
   async expiry(s, bucket) {
     await bucket.expire("k", 100);
     await s.cluster.pause(300);
@@ -21,6 +28,8 @@ const firstWrites = {
     const { context } = await bucket.get("k");
     await bucket.put("k", 16, { ...options, context });
   },
+  "put without a context": (bucket, options) => bucket.put("k", 16, options),
+  modify: (bucket, options) => bucket.modify("k", () => 16, options),
   "second set": async (bucket, options) => {
     await bucket.set("k", 1);
     await bucket.set("k", 16, options);
@@ -47,8 +56,18 @@ describe.each(Object.keys(endings))("after a counter's %s", (ending) => {
       expect(await values()).toEqual([16, 64, 256]);
       await s.cluster.pause(1_500);
       expect(await values()).toEqual([64, 256]);
+      expect(await bucket.increment("k")).toBe(257);
     }),
   );
+
+  test("imported siblings keep their own expiry times", () =>
+    withCounter(async ({ s, client, bucket, values }) => {
+      await endings[ending](s, bucket, client);
+      await bucket.putSiblings("k", [{ value: 1, expiresAt: Date.now() + 1_000 }, { value: 2 }]);
+      expect(await values()).toEqual([1, 2]);
+      await s.cluster.pause(1_500);
+      expect(await values()).toEqual([2]);
+    }));
 
   test("an increment makes the key a counter again", () =>
     withCounter(async ({ s, client, bucket, values }) => {
