@@ -78,9 +78,12 @@ export function patchSiblings(
   for (const one of siblings) {
     const { field } = one;
     const value = field === undefined ? undefined : patch.get(field);
-    if (value === undefined) {
-      if (one.role !== "removal" || plain.some((other) => hides(one, other))) patched.push(one);
-    } else if (!isNull(value) && mayBeSupersededBy(operation, one)) {
+    if (one.role === "removal") {
+      // Another attempt of the removal may supersede this patch, so the removal must still hide the old field.
+      const isReplaced = value !== undefined && isNull(value) && !mayBeSupersededBy(operation, one);
+      if (!isReplaced && plain.some((other) => hides(one, other))) patched.push(one);
+    } else if (value === undefined) patched.push(one);
+    else if (!isNull(value) && mayBeSupersededBy(operation, one)) {
       patched.push(one);
       rivalTimes.set(field!, Math.max(one.time, rivalTimes.get(field!) ?? 0));
     }
@@ -103,7 +106,7 @@ export function patchSiblings(
  */
 function mayBeSupersededBy({ at, retried }: Operation, sibling: Sibling): boolean {
   const { operation } = sibling;
-  if (!retried || operation === undefined || !holdsValue(sibling)) return false;
+  if (!retried || operation === undefined) return false;
   return operation.at >= at - deadlineMsMax;
 }
 

@@ -90,6 +90,23 @@ describe("a patch that two owners have applied", () => {
 });
 
 describe("beside a plain value", () => {
+  test.each([2, null])(
+    "crossed attempts of a removal and a patch to %s leave no old field",
+    (pen) => {
+      const { replicas } = replicasOf(2);
+      const [a, b] = replicas;
+      a.write('{"book":1,"pen":1}');
+      synchronize(replicas);
+      const [first, second] = [1, 2].map((nonce) => ({ at: 5_000, nonce, retried: false }));
+      a.patch({ pen: null }, {}, first);
+      a.patch({ pen }, {}, second);
+      b.patch({ pen }, {}, { ...second, retried: true });
+      b.patch({ pen: null }, {}, { ...first, retried: true });
+      synchronize(replicas);
+      expect(a.object).toEqual({ book: 1 });
+    },
+  );
+
   test("a removal hides the field only in the value that it saw, and loses to a write", () => {
     const { replicas } = replicasOf(3);
     const [a, b, c] = replicas;
