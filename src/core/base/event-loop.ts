@@ -23,7 +23,7 @@ export class EventLoopMonitor {
   /** How long the last tick was overdue. */
   lateMs: Millis = 0;
   /** The last pause that was long enough for a failover. Replies and syncs may be unread until `caughtUpAt`. */
-  #outage = { startedAt: 0, caughtUpAt: Number.NEGATIVE_INFINITY };
+  #outage = { startedAt: 0, ms: 0, caughtUpAt: Number.NEGATIVE_INFINITY };
   #tickedAt: Millis | undefined;
   #tickDueAt: Millis = Number.POSITIVE_INFINITY;
   #totalLateMs: Millis = 0;
@@ -42,7 +42,7 @@ export class EventLoopMonitor {
     this.pauseMs = now - this.now > pauseMsMin ? now - this.now : 0;
     if (this.pauseMs > 0) this.resumedAt = now;
     if (this.pauseMs >= unresponsiveMs && Number.isFinite(this.now))
-      this.#outage = { startedAt: this.now, caughtUpAt: now + this.#catchUpMs };
+      this.#outage = { startedAt: this.now, ms: this.pauseMs, caughtUpAt: now + this.#catchUpMs };
     this.now = now;
   }
 
@@ -65,6 +65,11 @@ export class EventLoopMonitor {
   /** True just after a long pause that began at or after `since`. */
   hasJustResumed(since: Millis): boolean {
     return this.now < this.#outage.caughtUpAt && this.#outage.startedAt >= since;
+  }
+
+  /** The duration of the last long pause, if it began at or after `since`. Otherwise 0. */
+  outageMsSince(since: Millis): Millis {
+    return this.#outage.startedAt >= since ? this.#outage.ms : 0;
   }
 
   /** Whether a request that has begun must time out. This node's own pause must not hide its result. */

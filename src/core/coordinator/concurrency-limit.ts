@@ -106,7 +106,8 @@ export class ConcurrencyLimit {
     this.#runningCost -= cost;
     if (position < this.#succeededPosition - running.limit) return;
     this.#succeededPosition = Math.max(this.#succeededPosition, position);
-    const ms = now - startedAt;
+    // A pause of the process does not predict later requests. As a latency, it would refuse them.
+    const ms = now - startedAt - this.#deps.loop.outageMsSince(startedAt);
     // The estimate decays within about two round trips, however few requests run.
     const weight = Math.min(1, cost / Math.min(this.#limit, 2 * (this.#runningCost + cost)));
     this.latencyMs = Math.max(ms, this.latencyMs + weight * (ms - this.latencyMs));

@@ -195,6 +195,16 @@ describe("overload", () => {
     expect(node.send(1, { timeoutMs: 500 })[0].refusal).toBeUndefined();
   });
 
+  test("a pause of the node does not count as the latency of the writes that span it", () => {
+    const node = new ModelNode();
+    node.loop.onEvent(node.now);
+    node.send(100);
+    node.loop.onEvent(node.now + 16_000);
+    node.step(Infinity, { turnMs: 16_000 });
+    node.send(100);
+    expect(node.send(1, { timeoutMs: 1_950 })[0].refusal).toBeUndefined();
+  });
+
   test("one write that never ends does not keep an old latency in force", () => {
     const node = new ModelNode();
     node.send(1);
