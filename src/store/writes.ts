@@ -23,7 +23,6 @@ import {
   isCounter,
 } from "../core/updates/counter-base.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../core/versions/ballots.ts";
-import { asEnded } from "../core/versions/counter-end.ts";
 import { isSameHash } from "../core/versions/digest.ts";
 import { applyEdit } from "../core/versions/edit.ts";
 import { withoutFutureOperations } from "../core/versions/future-operations.ts";
@@ -32,7 +31,6 @@ import {
   dropStaleSiblings,
   emptyWatermark,
 } from "../core/versions/gc-watermark.ts";
-import { currentLifetime, lifetimesOf } from "../core/versions/lifetimes.ts";
 import { mergeLww } from "../core/versions/lww-merge.ts";
 import { withoutFields } from "../core/versions/sibling.ts";
 import { truncate } from "../core/versions/vector.ts";
@@ -319,10 +317,7 @@ export class StoreWriter {
     // A counter that is put after a delete, as by a restore, can hold the deleted counts again.
     const read = known?.length ? known : siblings.filter(({ role }) => role === "delete");
     if (value === undefined) return baseOfReset(value, read, time);
-    if (olderChanges?.length) {
-      const base = baseOfRewrite(read);
-      return base && !currentLifetime(lifetimesOf(siblings), time) ? asEnded(base) : base;
-    }
+    if (olderChanges?.length) return baseOfRewrite(read, siblings, time);
     // A counter that was put beside a reset, and not derived from it, counts from 0.
     if (isPnCounter(value) && isBesideReset(read, siblings)) return undefined;
     // The number follows the stored increments, as a set would. It must not be added to all of them.

@@ -11,6 +11,7 @@ import type { Millis } from "../base/ids.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import { asEnded, continuesCounter, endMark } from "../versions/counter-end.ts";
+import { currentLifetime, lifetimesOf } from "../versions/lifetimes.ts";
 import type { CounterBase, Sibling } from "../versions/versions.ts";
 import {
   addCounts,
@@ -143,9 +144,16 @@ function baseWithin(setAt: Millis, siblings: readonly CounterSibling[]): Counter
   return siblings.some(isLiveCounter) ? base : asEnded(base);
 }
 
-/** Returns the base of values that a client has read from `siblings` and writes back. */
-export function baseOfRewrite(siblings: readonly CounterSibling[]): CounterBase | undefined {
-  return siblings.some(hasBase) ? baseOfIncrement(siblings) : undefined;
+/** Returns the base of values that a client has read and writes back. */
+export function baseOfRewrite(
+  read: readonly CounterSibling[],
+  stored: readonly Sibling[],
+  now: Millis,
+): CounterBase | undefined {
+  if (!read.some(hasBase)) return undefined;
+  const base = baseOfIncrement(read);
+  const isLive = currentLifetime(lifetimesOf(stored), now)?.siblings.some(isLiveCounter);
+  return isLive ? base : asEnded(base);
 }
 
 /** Adds the counts of a deleted counter to the base of the key's next value, before protocol 6. */

@@ -60,14 +60,20 @@ describe.each(Object.keys(endings))("after a counter's %s", (ending) => {
     }),
   );
 
-  test("imported siblings keep their own expiry times", () =>
+  test.each([[[]], [[9]]])("siblings that are imported over %j keep their expiry times", (puts) =>
     withCounter(async ({ s, client, bucket, values }) => {
       await endings[ending](s, bucket, client);
-      await bucket.putSiblings("k", [{ value: 1, expiresAt: Date.now() + 1_000 }, { value: 2 }]);
+      for (const value of puts) await bucket.put("k", value);
+      const context = puts.length > 0 ? (await bucket.get("k")).context : undefined;
+      const siblings = [{ value: 1, expiresAt: Date.now() + 1_000 }, { value: 2 }];
+      await bucket.putSiblings("k", siblings, { context });
       expect(await values()).toEqual([1, 2]);
       await s.cluster.pause(1_500);
       expect(await values()).toEqual([2]);
-    }));
+      await bucket.put("k", 3);
+      expect(await values()).toEqual([2, 3]);
+    }),
+  );
 
   test("an increment makes the key a counter again", () =>
     withCounter(async ({ s, client, bucket, values }) => {
@@ -80,3 +86,13 @@ describe.each(Object.keys(endings))("after a counter's %s", (ending) => {
       expect(await values()).toEqual([64]);
     }));
 });
+
+test("text that replaces a counter ends it, although the text has no TTL", () =>
+  withCounter(async ({ s, bucket, values }) => {
+    await bucket.set("k", "text");
+    await bucket.set("k", 16, { ttlMs: 1_000 });
+    await bucket.put("k", 64);
+    expect(await values()).toEqual([16, 64]);
+    await s.cluster.pause(1_500);
+    expect(await values()).toEqual([64]);
+  }));
