@@ -36,6 +36,7 @@ import { isPatchOf } from "../updates/fields.ts";
 import { isStartValue } from "../updates/start-values.ts";
 import type { Condition } from "../updates/update.ts";
 import { isReliableOperationAge } from "../versions/future-operations.ts";
+import { sinceOf } from "../versions/lifetimes.ts";
 import {
   containsOperation,
   isNewerThanAll,
@@ -153,9 +154,7 @@ export function coordinateSet(
     else if (operation.retried) {
       // Another attempt may be stored, so write under the same ID. The second read lets read repair
       // deliver that attempt first, which makes this put a duplicate.
-      read((repaired) =>
-        write(isRecent ? contextOfOlder(operation, repaired) : undefined, repaired),
-      );
+      read((repaired) => write(isRecent ? contextOfOlder(set, repaired) : undefined, repaired));
     } else {
       const problem = "the key may have been written after this set began";
       answer(failed("CONFLICT", `${problem}; read the key and put with its context`));
@@ -164,21 +163,30 @@ export function coordinateSet(
 }
 
 /**
- * Returns a context that covers the values that began before `operation`. A newer patch or `put` leaves
- * them in place. Returns undefined if one of them may have superseded another attempt of `operation`.
+ * Returns a context that covers the values that began before the set. A newer patch or `put` leaves them
+ * in place. Returns undefined if one of them may have superseded another attempt of the set, or if the
+ * counts belong to a newer write.
  */
-function contextOfOlder(operation: Operation, found: ResultOf<"found">): CausalContext | undefined {
+function contextOfOlder(set: PutCommand, found: ResultOf<"found">): CausalContext | undefined {
+  const { operation } = set;
   if (mayHaveContained(found.context.operations, operation)) return undefined;
   const { siblings } = found.stored!.versions;
   const newer = siblings.filter((one) => !beganBefore(one, operation));
-  // Counts have no ID. Beside a newer reset, they have followed it.
-  const isReset = (one: Sibling): boolean => isCounter(one) && !isPnCounter(one.value);
-  if (found.values.some(isPnCounter) && newer.some(isReset)) return undefined;
+  if (found.values.some(isPnCounter) && newer.some((one) => startsCounts(one, siblings, set)))
+    return undefined;
   // Without its patches, a newer value would show the fields that they changed or removed.
   const older = siblings.filter(
     (one) => beganBefore(one, operation) && !newer.some((value) => isPatchOf(one, value)),
   );
   return contextOf({ ...noVersions, siblings: older });
+}
+
+/** Whether the counts have followed `write`. They have no ID that would show it. */
+function startsCounts(write: Sibling, siblings: readonly Sibling[], set: PutCommand): boolean {
+  if (isCounter(write)) return !isPnCounter(write.value);
+  // An integer outranks that start value. Any other set would leave it without its counts.
+  if (!isStartValue(write) || isDecimal(set.value)) return false;
+  return siblings.every((one) => !isPnCounter(one.value) || sinceOf(one) >= sinceOf(write));
 }
 
 function beganBefore(sibling: Sibling, operation: Operation): boolean {

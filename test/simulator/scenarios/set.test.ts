@@ -164,6 +164,28 @@ test.each([
   expect(numberOf(values)).toBe(total);
 });
 
+test.each([
+  { kind: "set", older: [], total: 7 },
+  { kind: "delete", older: [], total: 150 },
+  { kind: "delete", older: ["1000"], total: 150 },
+])(
+  "a retried $kind after $older, a newer set and its increment leaves $total",
+  async ({ kind, older, total }) => {
+    const cluster = await startCluster();
+    for (const value of older) await cluster.runRequest(1, newSet(cluster, value));
+    await cluster.run(1);
+    const set = newSet(cluster, "7");
+    await cluster.run(1);
+    await cluster.runRequest(2, newSet(cluster, "50"));
+    const update = { kind: "increment", by: 100 };
+    await cluster.runRequest(1, { ...toUpdate(newSet(cluster, ""), 2_000), update });
+    const retry = retryOf(kind === "set" ? set : { ...set, value: undefined });
+    expect(await cluster.runRequest(3, retry)).toMatchObject(stored);
+    const read = { kind: "get", key: keyFrom("a"), r: 3, deadlineMs: 2_000 };
+    expect(numberOf((await cluster.runRequest(1, read)).values)).toBe(total);
+  },
+);
+
 test("a retried set replaces an older integer of a deleted counter", async () => {
   const cluster = await startCluster();
   const update = { kind: "increment", by: 100 };
