@@ -106,7 +106,8 @@ export function patchSiblings(
  */
 function mayBeSupersededBy({ at, retried }: Operation, sibling: Sibling): boolean {
   const { operation } = sibling;
-  if (!retried || operation === undefined) return false;
+  // A first attempt can arrive late, after the retry of the other patch.
+  if (operation === undefined || !(retried || operation.retried)) return false;
   return operation.at >= at - deadlineMsMax;
 }
 

@@ -107,6 +107,44 @@ describe("beside a plain value", () => {
     },
   );
 
+  test.each([
+    [null, null],
+    [null, 3],
+    [2, 3],
+  ])("late first attempts of patches to %s and %s leave no old field", (...pens) => {
+    const { replicas } = replicasOf(2);
+    replicas[0].write('{"book":1,"pen":1}');
+    synchronize(replicas);
+    for (const [i, replica] of replicas.entries()) {
+      replica.patch({ pen: pens[i] }, {}, { at: 5_000, nonce: i, retried: true });
+      replica.patch({ pen: pens[1 - i] }, {}, { at: 5_000, nonce: 1 - i, retried: false });
+    }
+    synchronize(replicas);
+    expect(pens).toContain(replicas[0].object.pen ?? null);
+  });
+
+  test("patches of a field leave no old value, wherever and whenever their attempts arrive", () => {
+    const attempt = fc.record({ at: fc.nat(99), owner: fc.nat(2), from: fc.nat(2) });
+    const patch = fc.record({ removes: fc.boolean(), attempts: fc.tuple(attempt, attempt) });
+    const check = (patches) => {
+      const { replicas } = replicasOf(3);
+      replicas[0].write('{"book":1,"pen":"old"}');
+      synchronize(replicas);
+      const pens = patches.map(({ removes }, i) => (removes ? null : i));
+      const attempts = patches.flatMap(({ attempts }, nonce) =>
+        attempts.map((one, i) => ({ ...one, nonce, retried: i > 0 })),
+      );
+      for (const { owner, from, nonce, retried } of attempts.sort((a, b) => a.at - b.at)) {
+        replicas[owner].patch({ pen: pens[nonce] }, {}, { at: 5_000, nonce, retried });
+        if (from === 0) replicas[owner].receive(replicas[(owner + 1) % 3]);
+      }
+      synchronize(replicas);
+      expect(pens).toContain(replicas[0].object.pen ?? null);
+    };
+    const patches = fc.array(patch, { minLength: 2, maxLength: 4 });
+    fc.assert(fc.property(patches, check), { seed, numRuns: sized({ short: 300, long: 20_000 }) });
+  });
+
   test("a removal hides the field only in the value that it saw, and loses to a write", () => {
     const { replicas } = replicasOf(3);
     const [a, b, c] = replicas;
