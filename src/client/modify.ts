@@ -1,6 +1,6 @@
 /** Chooses the value that `modify` passes to the caller's function. */
-import { pnCounter } from "../core/crdt/pn-counter.ts";
-import { counterOf, encodeDecimal, initialWriter, isPnCounter } from "../core/updates/counter.ts";
+import { initialWriter, pnCounter } from "../core/crdt/pn-counter.ts";
+import { counterOf, encodeDecimal, isPnCounter } from "../core/updates/counter.ts";
 import { isNodeWriter } from "../core/updates/counter-writers.ts";
 import type { BytesInput, Found } from "./api.ts";
 import { conflictError } from "./key-errors.ts";

@@ -8,6 +8,9 @@
  */
 import { type Crdt, decodeTaggedObject } from "./crdt.ts";
 
+/** A decimal start value counts under this writer, so that concurrent conversions merge into one. */
+export const initialWriter = "initial";
+
 type Counts = ReadonlyMap<string, number>;
 
 export interface PnCounter {

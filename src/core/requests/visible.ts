@@ -63,8 +63,8 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
   const lifetime = lifetimes && currentLifetime(lifetimes, options.now);
   const current = lifetimes ? (lifetime?.siblings ?? []) : stored;
   // The plain values that follow an expired counter or object expire one by one.
-  const whole = lifetime && expiresAsWhole(current) ? lifetime : undefined;
-  const visible = whole ? current : visibleSiblings(current, options);
+  const sharedLifetime = lifetime && expiresAsWhole(current) ? lifetime : undefined;
+  const visible = sharedLifetime ? current : visibleSiblings(current, options);
   const plain = withoutFields(visible).filter(holdsValue);
   const ended = lifetimes?.ended.length ? [resetOfExpired(lifetimes.ended)] : [];
   const resets = [...withoutFields(stored), ...ended];
@@ -78,11 +78,11 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
   const fields = visible.filter(isField);
   const joined = fields.length === 0 ? siblings : withFieldsApplied([...siblings, ...fields]);
   const values = joined.map(({ dot, operation, time, expiresAt, value }) => {
-    return { dot, operation, time, expiresAt: whole?.expiresAt ?? expiresAt, value };
+    return { dot, operation, time, expiresAt: sharedLifetime?.expiresAt ?? expiresAt, value };
   });
   if (lifetimes) values.sort((a, b) => compareDots(a.dot, b.dot));
   const counted = withExpiredResets(plain, resets);
-  const since = whole?.since ?? (plain[0] && Math.min(...plain.map(sinceOf)));
+  const since = sharedLifetime?.since ?? (plain[0] && Math.min(...plain.map(sinceOf)));
   return {
     visible,
     counted,

@@ -8,19 +8,12 @@
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
-import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
+import { initialWriter, type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import { asEnded, continuesCounter, endMark } from "../versions/counter-end.ts";
 import { currentLifetime, lifetimesOf } from "../versions/lifetimes.ts";
 import type { CounterBase, Sibling } from "../versions/versions.ts";
-import {
-  addCounts,
-  initialWriter,
-  isPnCounter,
-  parseDecimal,
-  startOf,
-  withStart,
-} from "./counter.ts";
+import { addCounts, isPnCounter, parseDecimal, startOf, withStart } from "./counter.ts";
 import { isNodeWriter } from "./counter-writers.ts";
 
 export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase" | "role"> & {

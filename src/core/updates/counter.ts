@@ -3,15 +3,13 @@
  * whose siblings merge without losing counts. Either kind reads both forms.
  */
 import { type Failed, failed } from "../base/failure.ts";
-import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
+import { initialWriter, type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import type { Sum } from "./update.ts";
 
 /** The number that concurrent integers amount to (start-values.ts). */
 export type NumberVerdict = number | "conflict";
 
-/** A decimal start value counts under this writer, so that concurrent conversions merge into one. */
-export const initialWriter = "initial";
 export const decimalBytesMax = 17;
 const [minusSign, digitZero] = [0x2d, 0x30];
 

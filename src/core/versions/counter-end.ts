@@ -3,11 +3,11 @@
  * its base (updates/counter-base.ts), because an increment may arrive late. That base is marked, so that
  * they remain ordinary siblings, each with its own expiry time.
  */
-import { pnCounter } from "../crdt/pn-counter.ts";
+import { initialWriter, pnCounter } from "../crdt/pn-counter.ts";
 import type { CounterBase, Sibling } from "./sibling.ts";
 
-/** The writer of start values. A base has no such total, and no release counts it. */
-export const endMark = "initial";
+/** A base has no total of this writer otherwise, and no release counts it. */
+export const endMark = initialWriter;
 
 /** Whether the sibling has replaced the counts of a counter that has not ended since. */
 export function continuesCounter({ counterBase }: Pick<Sibling, "counterBase">): boolean {
