@@ -16,7 +16,7 @@ import {
 } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import { retryMs } from "../base/timeouts.ts";
+import { retryMs, unresponsiveMs } from "../base/timeouts.ts";
 import {
   hasSmallResult,
   isReadOnly,
@@ -137,6 +137,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
     else if (this.#state === "waiting") this.#tryNextOwner(now);
     else if (this.#state !== "local") this.#moveToHealthierOwner(now, this.#state);
+    else if (this.#isPassedOverLocally(now)) this.#failWithTimeout(`from node ${this.deps.self}`);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
   }
 
@@ -161,6 +162,14 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const { command } = this;
     const isStep = command.kind === "update" && isTransactionStep(command.update);
     return this.#isResolvable || (isStep && supports(this.deps.ring().state, "receipts"));
+  }
+
+  /** The forwarder's rule for a slow owner, if that owner is this node. */
+  #isPassedOverLocally(now: Millis): boolean {
+    if (now - this.#attemptedAt < unresponsiveMs || !this.#route.isOrigin) return false;
+    if (!this.mayBeApplied || !this.#mayAbandonSlowOwner) return false;
+    const next = this.#chooseOwner(this.#triedNodes);
+    return next !== undefined && this.deps.peers.isHealthier(next, this.deps.self);
   }
 
   #mayTryAgain(failure: Failed): boolean {

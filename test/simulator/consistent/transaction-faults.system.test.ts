@@ -333,3 +333,20 @@ test.each([
     expect(await scenario.getEach(coordinator)).toEqual([2, 2, 2]);
   }),
 );
+
+test("a lock that waits at its coordinator's own stalled disk is given up", () =>
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    await cluster.settle(scenario.incrementAll());
+    await cluster.run(100);
+    const startedAt = cluster.timeline.now;
+    cluster.setSyncDelay(2, Infinity);
+    const release = scenario.hold((from, _, message) => from === 2 && carriesRecords(message));
+    const result = await cluster.settle(scenario.incrementAll(2, 15_000));
+    expect(result).toMatchObject({ kind: "atomic" });
+    expect(cluster.timeline.now - startedAt).toBeLessThan(usableMs);
+    cluster.setSyncDelay(2, 0);
+    release();
+    await cluster.run(2_000);
+    expect(await scenario.getEach(coordinator)).toEqual([2, 2, 2]);
+  }));
