@@ -168,8 +168,23 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   #isPassedOverLocally(now: Millis): boolean {
     if (now - this.#attemptedAt < unresponsiveMs || !this.#route.isOrigin) return false;
     if (!this.mayBeApplied || !this.#mayAbandonSlowOwner) return false;
-    const next = this.#chooseOwner(this.#triedNodes);
+    const next = this.#replacementOf(this.deps.self);
     return next !== undefined && this.deps.peers.isHealthier(next, this.deps.self);
+  }
+
+  /** Returns undefined if every majority needs the slow owner, because its successor would wait for it too. */
+  #replacementOf(slowOwner: NodeId): NodeId | undefined {
+    return this.#hasMajority(slowOwner) ? this.#chooseOwner(this.#triedNodes) : undefined;
+  }
+
+  /** Whether a majority of a consistent key's owners are up, without `excluded`. */
+  #hasMajority(excluded?: NodeId): boolean {
+    const { home } = this.#route;
+    if (home === undefined) return false;
+    const ring = this.deps.ring();
+    const owners = homeOwnersOf(ring, ring.partitionOf(this.command.key), home);
+    const up = owners.filter((node) => node !== excluded && this.deps.peers.isUp(node));
+    return up.length >= majorityOf(owners);
   }
 
   #mayTryAgain(failure: Failed): boolean {
@@ -240,13 +255,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
    * The transport replaces a dropped connection before its peer is suspected.
    */
   get #expectsOwner(): boolean {
-    const { home } = this.#route;
-    if (this.#lastFailure !== undefined || home === undefined)
-      return this.#lastFailure?.code === "NOT_READY";
-    const { peers } = this.deps;
-    const ring = this.deps.ring();
-    const owners = homeOwnersOf(ring, ring.partitionOf(this.command.key), home);
-    return owners.filter((node) => peers.isUp(node)).length >= majorityOf(owners);
+    return this.#lastFailure ? this.#lastFailure.code === "NOT_READY" : this.#hasMajority();
   }
 
   #chooseOwner(excluded: readonly NodeId[]): NodeId | undefined {
@@ -290,9 +299,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       toOwner: {
         isRepeatable: this.#isRepeatable || this.#isResolvable,
         sendBy: deadlineAt,
-        nextOwner: this.#mayAbandonSlowOwner
-          ? () => this.#chooseOwner(this.#triedNodes)
-          : undefined,
+        nextOwner: this.#mayAbandonSlowOwner ? () => this.#replacementOf(to) : undefined,
       },
       onSent: (later) => {
         this.#recordAttempt(later, "forwarded to the leader");

@@ -199,3 +199,27 @@ test("a transaction that is aborted after its node fell silent still holds its k
     await cluster.run(2_000);
     expect((await s.settle(bucket.get("b"))).value).toBe(0);
   }));
+
+test.each([
+  { nodes: 2, via: 0 },
+  { nodes: 3, via: 0 },
+  { nodes: 3, via: 1 },
+])(
+  "a write through owner $via of $nodes stays at a slow leader that every majority needs",
+  ({ nodes, via }) =>
+    runInBucket("consistent", { nodes, diskMsMax: 2 }, async (s) => {
+      const owners = s.ownersOf("a");
+      const bucket = await s.via([owners[via]]);
+      await s.settle(bucket.set("a", 0));
+      if (nodes === 3) s.cluster.crash(owners[2], 0);
+      await s.cluster.run(6_000);
+      s.cluster.setSyncDelay(owners[0], 1_200);
+      for (let total = 1; total <= 10; total++) {
+        const startedAt = s.cluster.timeline.now;
+        expect(await s.settle(bucket.increment("a"))).toBe(total);
+        // A change of leader would add a third sync.
+        expect(s.cluster.timeline.now - startedAt).toBeLessThan(2.5 * 1_200);
+      }
+      s.cluster.setSyncDelay(owners[0], 0);
+    }),
+);
