@@ -1,7 +1,8 @@
 /** Consistent calls that wait at a slow node, which answers pings but never finishes them. */
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
+import { Peers } from "../../../src/core/peers/peers.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 const options = { diskMsMax: 2, partitions: 4, groupsFirstOwners: true };
@@ -54,6 +55,9 @@ test.each([
   runInBucket("consistent", options, async (s) => {
     const bucket = await s.via(s.cluster.ids, { routing: "aware", timeoutMs });
     await s.settle(bucket.set("a", 0));
+    // Otherwise the leader would abandon the write itself.
+    const comparison = vi.spyOn(Peers.prototype, "isHealthier").mockReturnValue(false);
+    onTestFinished(() => comparison.mockRestore());
     const heal = slowDown(s, s.ownersOf("a")[0], isRoundReply);
     await duringFailover(s, write(bucket));
     await heal();
