@@ -25,6 +25,11 @@ export class BuildStamp {
     this.#inputsHash = this.#hash(inputPaths.flatMap((path) => this.#listFiles(path)));
   }
 
+  /** Differs between builds of different inputs. */
+  get buildId() {
+    return this.#inputsHash.slice(0, 8);
+  }
+
   /** Whether dist/ holds exactly what a build of the current inputs wrote. */
   isCurrent() {
     const path = join(this.#root, stampPath);

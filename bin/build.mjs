@@ -128,24 +128,48 @@ function replaceRequirePackage(binding, expression) {
   return { name: "require-package", transform: { filter: { code: call }, handler } };
 }
 
-function licenseComment(name) {
-  const license = readFileSync(join(root, "node_modules", name, "LICENSE"), "utf8");
+const setBuildId = {
+  name: "build-id",
+  transform: {
+    filter: { id: /build-id\.ts$/ },
+    handler: (code) => code.replace("= undefined;", `= "${stamp.buildId}";`),
+  },
+};
+
+function licenseComment(name, licensedAs = name) {
+  const license = readFileSync(join(root, "node_modules", licensedAs, "LICENSE"), "utf8");
   return `/*! Includes ${name}.\n${license}*/`;
 }
 
 /**
- * devalue is bundled: it has no CommonJS build for Jest, its version determines a stored format, and
- * a synchronous call may be the first to need it. As a package, it would add 9 modules to each start.
+ * The licence notice of each bundled package:
+ * - devalue has no CommonJS build for Jest, its version determines a stored format, and a synchronous
+ *   call may be the first to need it. As a package, it would add 9 modules to each start.
+ * - Of bloom-filters, only the formulas are bundled, so that a flush needs no file of a package.
+ * - The bundler adds Oxc's helpers for syntax that Node 20 lacks. It does not install their package,
+ *   which has the licence of Oxc's other packages.
  */
-const devalueLicense = ({ moduleIds }) =>
-  moduleIds.some((id) => /node_modules[\\/]devalue[\\/]/.test(id)) ? licenseComment("devalue") : "";
+const licenses = {
+  devalue: licenseComment("devalue"),
+  "bloom-filters": licenseComment("bloom-filters"),
+  "@oxc-project": licenseComment("@oxc-project/runtime", "@oxc-project/types"),
+};
+
+function licensesOfChunk({ moduleIds }) {
+  const includes = (name) => moduleIds.some((id) => new RegExp(`${name}[\\\\/+]`).test(id));
+  return Object.keys(licenses)
+    .filter(includes)
+    .map((name) => licenses[name])
+    .join("\n");
+}
 
 const sharedOptions = {
   cwd: root,
   platform: "node",
-  // All packages are external, except devalue and the runtime helpers for syntax that Node 20 lacks. The
+  // All packages are external, except the code in `licenses`. The
   // bundler also asks about resolved paths, which can start with a lower-case drive letter.
-  external: (id) => !isAbsolute(id) && /^(?!@oxc-project\/|devalue$)[@a-z]/.test(id),
+  external: (id) =>
+    !isAbsolute(id) && /^(?!@oxc-project\/|devalue$|bloom-filters\/dist\/formulas)[@a-z]/.test(id),
   transform: { target: "es2023" },
   // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },
@@ -154,10 +178,15 @@ const sharedOptions = {
 const esmBuild = build({
   ...sharedOptions,
   input: Object.fromEntries(entries.map((path) => [outputName(path), `${path}.ts`])),
-  plugins: [commonJsLoaders, replaceRequirePackage("{ load as loadPackage }", "loadPackage()")],
+  plugins: [
+    commonJsLoaders,
+    setBuildId,
+    replaceRequirePackage("{ load as loadPackage }", "loadPackage()"),
+  ],
   output: {
     dir: "dist",
-    chunkFileNames: "chunks/[name].js",
+    // A process may import a chunk after an upgrade, and must not get one of another build.
+    chunkFileNames: `chunks/[name]-${stamp.buildId}.js`,
     // V8 keeps each file's text, at two bytes per character unless it is Latin-1. These two options
     // save 4 MiB and 4 % of the start-up time. Lines and names stay, for stack traces.
     comments: { jsdoc: false },
@@ -167,11 +196,11 @@ const esmBuild = build({
       codegen: { removeWhitespace: false, asciiOnly: true },
     },
     paths: Object.fromEntries(packagesWithLoader.map((name) => [name, `../${loaderPath(name)}`])),
-    postFooter: devalueLicense,
+    postFooter: licensesOfChunk,
     // Tools that deploy only the imported files, such as Next.js's standalone output, must also
     // copy the worker script.
-    intro: ({ fileName }) =>
-      fileName === "chunks/engine.js" ? 'import "../native-free-engine/thread-entry.js";' : "",
+    intro: ({ name, isEntry }) =>
+      name === "engine" && !isEntry ? 'import "../native-free-engine/thread-entry.js";' : "",
     codeSplitting: {
       groups: Object.entries(chunkPatterns).map(([name, sources]) => ({
         name,
@@ -187,7 +216,7 @@ const commonJsBuild = build({
   ...sharedOptions,
   input: libraryEntries,
   // Load the packages at once: Jest fails a run that loads one after its test file has ended.
-  plugins: [replaceRequirePackage("loadedPackage", "loadedPackage")],
+  plugins: [setBuildId, replaceRequirePackage("loadedPackage", "loadedPackage")],
   output: {
     dir: "dist",
     format: "cjs",
@@ -196,13 +225,13 @@ const commonJsBuild = build({
     dynamicImportInCjs: false,
     comments: { jsdoc: false },
     entryFileNames: "cjs/[name].cjs",
-    chunkFileNames: "cjs/chunk-[name].cjs",
-    postFooter: devalueLicense,
+    chunkFileNames: `cjs/chunk-[name]-${stamp.buildId}.cjs`,
+    postFooter: licensesOfChunk,
   },
 });
 
 // The web console runs in a browser, so its bundle includes its dependencies and their licences.
-const consoleLicenses = ["preact", "eventsource-parser"].map(licenseComment);
+const consoleLicenses = ["preact", "eventsource-parser"].map((name) => licenseComment(name));
 const consoleBuild = build({
   cwd: root,
   input: { "console/console": "src/console/main.tsx" },

@@ -5,6 +5,7 @@
 
 import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
+import { rethrowLoadFailure } from "./base/lazy-package.ts";
 import type { DecodedValue, KeyEncoding, ValueEncoding } from "./base/value-encoding.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
@@ -100,7 +101,7 @@ export async function openEngine(
 /** Checks every file of the database at `location` and reports problems. Modifies nothing. */
 export async function verifyEngine(location: string | URL): Promise<VerifyReport> {
   const directory = absolutePath(location);
-  const { verifyDatabase } = await import("./tools/verify.ts");
+  const { verifyDatabase } = await import("./tools/verify.ts").catch(rethrowLoadFailure);
   return verifyDatabase(nodeDisk(), directory);
 }
 
@@ -110,7 +111,7 @@ export async function verifyEngine(location: string | URL): Promise<VerifyReport
  */
 export async function salvageEngine(location: string | URL): Promise<SalvageReport> {
   const directory = absolutePath(location);
-  const { salvageDatabase } = await import("./tools/salvage.ts");
+  const { salvageDatabase } = await import("./tools/salvage.ts").catch(rethrowLoadFailure);
   return salvageDatabase(nodeDisk(), systemClock, directory, newIdentity);
 }
 
@@ -120,6 +121,6 @@ export async function salvageEngine(location: string | URL): Promise<SalvageRepo
  */
 export async function destroyEngine(location: string | URL): Promise<void> {
   const directory = absolutePath(location);
-  const { destroyDatabase } = await import("./destroy.ts");
+  const { destroyDatabase } = await import("./destroy.ts").catch(rethrowLoadFailure);
   return destroyDatabase(nodeDisk(), directory);
 }

@@ -16,7 +16,6 @@ import { openWithEnv } from "./open.ts";
 import type { EngineTuning } from "./options.ts";
 import type { DatabaseIdentity } from "./recovery/recovery.ts";
 import type { TableRepair } from "./repair/table-repair.ts";
-import { loadFilterPackage } from "./sstable/bloom-filter.ts";
 
 export async function openLocalEngine(
   location: string,
@@ -30,7 +29,7 @@ export async function openLocalEngine(
   const usesThreads = wantsThreads && hasWorkerScript(disk);
   const inline = inlineWorkers(disk, systemClock);
   const workers = usesThreads ? withInlineFallback(threadWorkers(), inline, systemClock) : inline;
-  const opened = openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
+  const engine = await openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
     memoryBytes: availableMemoryBytes(),
     bufferScale: bufferScale(availableMemoryBytes()),
     spareDescriptors,
@@ -38,11 +37,6 @@ export async function openLocalEngine(
     repair,
     tuning,
   });
-  // Import the package that inline flushes need in advance. A later import could fail for lack of file
-  // descriptors, and Node caches failed imports. If this import fails, the first flush reports it.
-  const flushesInline = !usesThreads && options?.readOnly !== true;
-  const loaded = flushesInline ? loadFilterPackage().catch(() => {}) : undefined;
-  const [engine] = await Promise.all([opened, loaded]);
   if (wantsThreads && !usesThreads) warnWithoutThreads("its worker script is missing");
   return engine;
 }

@@ -8,6 +8,7 @@ import {
   type WithFileUrls,
   withAbsolutePaths,
 } from "../native-free-engine/base/absolute-path.ts";
+import { rethrowLoadFailure } from "../native-free-engine/base/lazy-package.ts";
 import type {
   DecodedValue,
   KeyEncoding,
@@ -119,7 +120,7 @@ export function open<V = unknown>(
 export async function open(location: string | URL, options?: OpenOptions): Promise<unknown> {
   // The working directory may change during the import.
   const resolved = locationOf(location);
-  return (await import("./open/open.ts")).open(resolved, options);
+  return (await import("./open/open.ts").catch(rethrowLoadFailure)).open(resolved, options);
 }
 
 /**
@@ -136,7 +137,7 @@ export async function startNode(
   config: WithFileUrls<NodeConfig, PathSetting>,
 ): Promise<RunningNode> {
   const resolved = withAbsolutePaths<NodeConfig>(config, pathSettings);
-  return (await import("./server/server.ts")).startNode(resolved);
+  return (await import("./server/server.ts").catch(rethrowLoadFailure)).startNode(resolved);
 }
 
 export function connect<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
@@ -164,7 +165,7 @@ export async function connect(
   endpoints: Endpoint | readonly Endpoint[],
   options?: ConnectOptions,
 ): Promise<unknown> {
-  return (await import("./client/client.ts")).connect(endpoints, options);
+  return (await import("./client/client.ts").catch(rethrowLoadFailure)).connect(endpoints, options);
 }
 
 /**
@@ -176,7 +177,9 @@ export async function restoreNode(
   options: WithFileUrls<RestoreOptions, "checkpoint" | "data">,
 ): Promise<Restored> {
   const resolved = withAbsolutePaths<RestoreOptions>(options, ["checkpoint", "data"]);
-  return (await import("./server/storage/restore.ts")).restoreNode(resolved);
+  return (await import("./server/storage/restore.ts").catch(rethrowLoadFailure)).restoreNode(
+    resolved,
+  );
 }
 
 /** Opens the embedded database in directory `location`. "everwrite/engine" also exports this. */
@@ -198,26 +201,27 @@ export async function openEngine(
   options: EngineOptions<unknown, KeyEncoding> = {},
 ): Promise<unknown> {
   const directory = absolutePath(location);
-  return (await import("../native-free-engine/index.ts")).openEngine(
-    directory,
-    options as EngineOptions,
-  );
+  return (await loadEngine()).openEngine(directory, options as EngineOptions);
 }
 
 /** Reads and verifies the entire database in directory `location` without modifying it. */
 export async function verifyEngine(location: string | URL): Promise<VerifyReport> {
   const directory = absolutePath(location);
-  return (await import("../native-free-engine/index.ts")).verifyEngine(directory);
+  return (await loadEngine()).verifyEngine(directory);
 }
 
 /** Rebuilds the damaged database in directory `location` from the data that is still readable. */
 export async function salvageEngine(location: string | URL): Promise<SalvageReport> {
   const directory = absolutePath(location);
-  return (await import("../native-free-engine/index.ts")).salvageEngine(directory);
+  return (await loadEngine()).salvageEngine(directory);
 }
 
 /** Deletes the database files in directory `location`, and the directory if it is then empty. */
 export async function destroyEngine(location: string | URL): Promise<void> {
   const directory = absolutePath(location);
-  return (await import("../native-free-engine/index.ts")).destroyEngine(directory);
+  return (await loadEngine()).destroyEngine(directory);
+}
+
+function loadEngine(): Promise<typeof import("../native-free-engine/index.ts")> {
+  return import("../native-free-engine/index.ts").catch(rethrowLoadFailure);
 }

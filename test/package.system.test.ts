@@ -2,6 +2,7 @@
  * Packs the package, installs it in an empty directory without development or optional
  * dependencies, and loads it with `import` and `require` under `--no-addons`.
  */
+
 import {
   cpSync,
   existsSync,
@@ -17,6 +18,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { execFileSync, spawnSync } from "./support/blocking-spawn.mjs";
+import { chunkPath } from "./support/chunks.ts";
 import { installPackage } from "./support/install-package.ts";
 import { readSources, root } from "./support/sources.ts";
 import { isLongRun } from "./support/test-size.ts";
@@ -81,8 +83,8 @@ describe("the tarball", () => {
 
   test("keeps the client and engine chunks independent", () => {
     const importsOfChunk = (name: string) => {
-      const text = readFileSync(join(root, "dist", "chunks", `${name}.js`), "utf8");
-      return [...text.matchAll(/^(?:import|export) .*"\.\/(.+)\.js";$/gm)]
+      const text = readFileSync(chunkPath(name), "utf8");
+      return [...text.matchAll(/^(?:import|export) .*"\.\/(.+)-\w+\.js";$/gm)]
         .map(([, file]) => file)
         .filter((file) => file !== "shared");
     };

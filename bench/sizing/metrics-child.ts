@@ -10,7 +10,7 @@ export type MetricsCalls = typeof calls;
 const countingSwitch = String.raw`
   export async function load(url, context, nextLoad) {
     const loaded = await nextLoad(url, context);
-    if (!url.endsWith("/chunks/node.js")) return loaded;
+    if (!/\/chunks\/node-[0-9a-f]+\.js$/.test(url)) return loaded;
     let source = String(loaded.source);
     for (const [hook, valueIfOff] of [
       [/stats\[opOf\(command\)\]/, "undefined"],

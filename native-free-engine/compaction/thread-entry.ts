@@ -5,24 +5,23 @@
  * The thread keeps normal priority. With a lower one, writes would stall on a busy host, and only a
  * privileged process could raise it again.
  */
+import { checkSameBuild } from "../base/build-id.ts";
 import { loadHash } from "../base/hash.ts";
-import { releaseVersion } from "../base/release.ts";
 import { nodeDisk } from "../env/node-disk.ts";
 import { systemClock } from "../env/system-clock.ts";
-import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
 import { type Envelope, unwrap, wrap } from "./thread-envelope.ts";
 import { type SerializedError, serializeError } from "./thread-failure.ts";
 import { jobSliceMs, runJob } from "./workers.ts";
 
-/** The pool sends a ping first, to detect a thread that failed to load this file. */
+/** The pool sends a ping first, to detect a thread that failed to load this file, or runs another build. */
 export type WorkerTask =
-  | { readonly kind: "ping" }
+  | { readonly kind: "ping"; readonly buildId?: string | undefined }
   /** The worker increments `heartbeat` after each step, so `WorkerWatchdog` can detect a hang. */
   | { readonly kind: "job"; readonly job: Job; readonly heartbeat: Int32Array };
 
 export type WorkerReply =
-  | { readonly kind: "pong"; readonly release: string }
+  | { readonly kind: "pong" }
   | { readonly kind: "done"; readonly result: JobResult }
   | { readonly kind: "failed"; readonly failure: SerializedError };
 
@@ -36,8 +35,11 @@ export async function handleMessage(task: Envelope<WorkerTask>): Promise<Envelop
 
 /** Runs one task in the worker thread. */
 export async function runTask(task: WorkerTask): Promise<WorkerReply> {
-  await Promise.all([loadHash(), loadFilterPackage()]);
-  if (task.kind === "ping") return { kind: "pong", release: releaseVersion };
+  await loadHash();
+  if (task.kind === "ping") {
+    checkSameBuild(task.buildId);
+    return { kind: "pong" };
+  }
   try {
     const sliceMs = task.job.kind === "flush" ? flushSliceMs : jobSliceMs;
     const onStep = () => Atomics.add(task.heartbeat, 0, 1);

@@ -1,7 +1,6 @@
 /** Runs jobs on the calling thread when a worker thread cannot load its code, as in a bundle. */
 import type { Clock } from "../env/clock.ts";
 import { errorMessage, isResourceShortage } from "../errors.ts";
-import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
 import { startupFailureOf } from "./thread-workers.ts";
 import type { Workers } from "./workers.ts";
@@ -20,7 +19,8 @@ export function warnWithoutThreads(reason: string): void {
   hasWarned = true;
   process.emitWarning(
     `Everwrite runs flushes and compactions on the calling thread, because ${reason}. ` +
-      'To use worker threads, mark "everwrite" as external in your bundler. ' +
+      'To use worker threads, mark "everwrite" as external in your bundler, ' +
+      "or restart the process if the package has changed. " +
       "To hide this warning, run Node with --disable-warning=EVERWRITE_NO_WORKER_THREADS.",
     { code: "EVERWRITE_NO_WORKER_THREADS" },
   );
@@ -45,7 +45,6 @@ export function withInlineFallback(threads: Workers, inline: Workers, clock: Clo
         // after a shortage of descriptors or threads.
         const failure = startupFailureOf(error);
         if (failure === undefined || isResourceShortage(failure)) throw error;
-        await loadFilterPackage().catch(() => Promise.reject(error));
         retryAtMs = clock.elapsed() + threadRetryIntervalMs;
         const [summary] = errorMessage(failure).split("\n", 1);
         warnWithoutThreads(`a worker thread failed to start (${summary})`);

@@ -8,9 +8,9 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
-import { lazyPackage, requirePackage } from "../base/lazy-package.ts";
+import { buildId } from "../base/build-id.ts";
+import { lazyPackage, preloadSoon, requirePackage } from "../base/lazy-package.ts";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../base/real-timers.ts";
-import { releaseVersion } from "../base/release.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError, errorMessage, isEngineError, workerInitFailedCode } from "../errors.ts";
 import type { CompactionJob, Job, JobResult } from "./job.ts";
@@ -30,8 +30,6 @@ const secondaryIdleTimeoutMs = 500;
  * and the memtables that it has flushed.
  */
 const primaryIdleTimeoutMs = 10_000;
-/** The time from the first write until Piscina loads. A short script exits without loading it. */
-export const preloadDelayMs = 1_000;
 
 /**
  * A Piscina pool with exactly one thread, destroyed when that thread exits. Piscina must never add
@@ -111,19 +109,10 @@ export function hasWorkerScript({ existsSync }: Pick<Disk, "existsSync">): boole
 
 const loadPiscina = lazyPackage<{ Piscina: typeof Piscina }>(() => requirePackage("piscina"));
 
-/** Loads Piscina ahead of the first flush, when the process may have no free file descriptor. */
-function preloadPiscina(): void {
-  try {
-    loadPiscina();
-  } catch {
-    // The first job tries again, and reports the error.
-  }
-}
-
 /** Returns one engine's reference-counted handle to the shared threads. */
 export function threadWorkers(): Workers {
   let open = true;
-  let preloadTimer: NodeJS.Timeout | undefined;
+  let cancelPreload: (() => void) | undefined;
   openEngineCount += 1;
   return {
     isParallel: threadsMax > 1,
@@ -133,7 +122,7 @@ export function threadWorkers(): Workers {
       primaryThread.pool().catch(() => {});
     },
     retain(): void {
-      if (open) preloadTimer ??= setTimeout(preloadPiscina, preloadDelayMs).unref();
+      if (open) cancelPreload ??= preloadSoon(loadPiscina);
       primaryThread.restartIdleTimer();
     },
     async run(job: Job): Promise<JobResult> {
@@ -143,7 +132,7 @@ export function threadWorkers(): Workers {
     async close(): Promise<void> {
       if (!open) return;
       open = false;
-      clearTimeout(preloadTimer);
+      cancelPreload?.();
       openEngineCount -= 1;
       if (openEngineCount === 0)
         await Promise.all([primaryThread.close(), secondaryThread.close()]);
@@ -250,11 +239,7 @@ async function ping(threads: Piscina): Promise<void> {
     timer = setTimeout(() => reject(new Error(message)), pingTimeoutMs);
   });
   try {
-    const pong = threads.run(wrap<WorkerTask>({ kind: "ping" }));
-    const reply: WorkerReply = unwrap(await Promise.race([pong, timeout]));
-    // The package may have been upgraded in place, and jobs differ between releases.
-    if (reply.kind !== "pong" || reply.release !== releaseVersion)
-      throw new Error(`the installed release is no longer ${releaseVersion}; restart the program`);
+    await Promise.race([threads.run(wrap<WorkerTask>({ kind: "ping", buildId })), timeout]);
   } finally {
     clearTimeout(timer);
   }

@@ -8,7 +8,6 @@ import { loadHash } from "../base/hash.ts";
 import type { Clock } from "../env/clock.ts";
 import { DirectoryGuard } from "../env/directory-guard.ts";
 import type { Disk } from "../env/disk.ts";
-import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import { BackgroundSyncs } from "./background-syncs.ts";
 import { compact } from "./compact.ts";
 import { flush } from "./flush.ts";
@@ -34,7 +33,7 @@ export function inlineWorkers(disk: Disk, clock: Clock): Workers {
     isParallel: false,
     prepare: () => {},
     async run(job) {
-      await Promise.all([loadHash(), loadFilterPackage()]);
+      await loadHash();
       return runJob(disk, job, { clock, sliceMs: jobSliceMs });
     },
     close: () => Promise.resolve(),
@@ -48,7 +47,7 @@ interface Pacing {
   readonly onStep?: () => void;
 }
 
-/** Runs a job and syncs its output files. Await `loadHash` and `loadFilterPackage` first. */
+/** Runs a job and syncs its output files. Await `loadHash` first. */
 export async function runJob(baseDisk: Disk, job: Job, pacing: Pacing): Promise<JobResult> {
   const syncs = new BackgroundSyncs(
     new DirectoryGuard(baseDisk, job.directory, job.directoryId).disk,

@@ -6,8 +6,10 @@
  * On disk: u32 bits | u32 probes | u32 keys | bit array. Bit i is `1 << (i & 7)` of byte `i >> 3`.
  */
 import type { BloomFilter, Hashing } from "bloom-filters";
+import { optimalFilterSize } from "bloom-filters/dist/formulas.js";
 import { assert } from "../base/assert.ts";
 import { readU32, writeU32 } from "../base/bytes.ts";
+import { rethrowLoadFailure } from "../base/lazy-package.ts";
 
 export const filterHeaderBytes = 12;
 export const falsePositiveRate = 0.01;
@@ -34,13 +36,15 @@ interface ExportedFilter {
 
 let loaded: { readonly Filter: typeof BloomFilter; readonly hashing: Hashing } | undefined;
 
-/** Loads bloom-filters. Each thread must await this before it builds or verifies a table. */
+/** Loads bloom-filters. Await this before `importFilter`. */
 export async function loadFilterPackage(): Promise<void> {
   if (loaded !== undefined) return;
   // Importing only these modules takes 27 ms instead of 87. Bundlers need literal paths. Depending
   // on the module loader, a class is either the default export or nested inside it.
-  const { default: filterFile } = await import("bloom-filters/dist/bloom/bloom-filter.js");
-  const { default: hashingFile } = await import("bloom-filters/dist/hashing/hashing.js");
+  const [{ default: filterFile }, { default: hashingFile }] = await Promise.all([
+    import("bloom-filters/dist/bloom/bloom-filter.js"),
+    import("bloom-filters/dist/hashing/hashing.js"),
+  ]).catch(rethrowLoadFailure);
   const BaseHashing: typeof Hashing = "default" in hashingFile ? hashingFile.default : hashingFile;
   class TableHashing extends BaseHashing {
     override getIndexes(element: Buffer, size: number, count: number): number[] {
@@ -49,15 +53,6 @@ export async function loadFilterPackage(): Promise<void> {
   }
   const Filter = "default" in filterFile ? filterFile.default : filterFile;
   loaded ??= { Filter, hashing: new TableHashing() };
-}
-
-/** Creates a package filter whose elements are key hashes, encoded by `toElement`. */
-function packageFilter(create: (Filter: typeof BloomFilter) => BloomFilter): BloomFilter {
-  assert(loaded !== undefined, "loadFilterPackage was not awaited in this thread");
-  const filter = create(loaded.Filter);
-  // The package's README documents this assignment as the way to use a custom hash function.
-  filter._hashing = loaded.hashing;
-  return filter;
 }
 
 const elementBuffer = Buffer.alloc(4);
@@ -70,8 +65,7 @@ function toElement(hash: number): Buffer {
 
 /** Builds a filter from the first `keys` elements of `hashes`. */
 export function buildFilter(hashes: Int32Array, keys: number): TableFilter {
-  const filter = packageFilter((Filter) => Filter.create(Math.max(1, keys), falsePositiveRate));
-  const bitCount = filter.size >>> 0;
+  const bitCount = optimalFilterSize(Math.max(1, keys), falsePositiveRate) >>> 0;
   // The number of probes that minimizes false positives.
   const probes = Math.ceil((bitCount / Math.max(1, keys)) * Math.LN2);
   const bits = new Uint8Array(Math.ceil(bitCount / 8));
@@ -96,8 +90,11 @@ export function importFilter({ bits, bitCount, probes }: TableFilter): (hash: nu
     _nbHashes: probes,
     _filter: { size: bitCount, content: Buffer.from(bits).toString("base64") },
   };
+  assert(loaded !== undefined, "loadFilterPackage was not awaited in this thread");
   // The package declares the parameter with the type of the global `JSON` object.
-  const filter = packageFilter((Filter) => Filter.fromJSON(exported as unknown as JSON));
+  const filter: BloomFilter = loaded.Filter.fromJSON(exported as unknown as JSON);
+  // The package's README documents this assignment as the way to use a custom hash function.
+  filter._hashing = loaded.hashing;
   return (hash) => filter.has(toElement(hash));
 }
 

@@ -1,8 +1,10 @@
 /** What the adapters share: a database that opens on demand, key prefixes, TTLs and batch reads. */
+
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import { isUrl } from "../../native-free-engine/base/absolute-path.ts";
 import { currentFileName } from "../../native-free-engine/base/file-names.ts";
+import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import type { Found } from "../client/api.ts";
 import { ttlMsMax } from "../core/base/limits.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
@@ -175,7 +177,8 @@ function openerOf(
     if (name === undefined) return () => Promise.resolve(location);
     throw invalidArgument(`option ${name} has no effect on an open database; pass it to open`);
   }
-  return async () => (await import("../open/open.ts")).open(location, options);
+  return async () =>
+    (await import("../open/open.ts").catch(rethrowLoadFailure)).open(location, options);
 }
 
 function isDatabase(input: unknown): input is Database {

@@ -255,6 +255,7 @@ export class ConnectionPool implements ConnectionSource {
     } catch (error) {
       // An invalid address in the ring throws here. Report the error as a closed connection, so
       // that the exception does not reach the ring update handler.
+      this.#openFailure = messageOf(error);
       queueMicrotask(() => this.#onClose(endpoint, messageOf(error)));
     }
   }
@@ -263,6 +264,7 @@ export class ConnectionPool implements ConnectionSource {
     endpoint.connection = undefined;
     endpoint.reason = reason;
     endpoint.code = code;
+    if (code === "DATA_DIR_LOCKED") this.#openFailure = reason.replace(`${endpoint.address}: `, "");
     endpoint.down = undefined;
     if (this.#isClosed || this.#endpoints.get(endpoint.address) !== endpoint) return;
     if (this.#isMemberOrEndpoint(endpoint.address)) {

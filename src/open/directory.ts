@@ -5,6 +5,7 @@
 import { once } from "node:events";
 import type { Socket as NetSocket } from "node:net";
 import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
+import { preloadSoon, rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import {
   clearInterval,
   dateNow,
@@ -68,7 +69,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
   startProgressAt = Number.NEGATIVE_INFINITY;
   #preparing: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
-  #removeExitHandlers: (() => void)[] = [];
+  #cleanups: (() => void)[] = [];
   #isClosed = false;
 
   static async open(
@@ -79,15 +80,16 @@ export class SharedDirectory implements Transport, LocalDatabase {
   ): Promise<SharedDirectory> {
     const config = withAbsolutePaths<NodeConfig>({ ...settings, data: path }, pathSettings);
     // An opener that does not run the node yet must not learn of an invalid setting at a takeover.
-    if (Object.keys(config).length > 1)
-      await (await import("../server/server.ts")).checkLocalConfig(config);
+    if (Object.keys(config).length > 1) await (await loadServer()).checkLocalConfig(config);
     const directory = new SharedDirectory(config, timeoutMs);
     directory.#startReader = startReader;
     await keepingProcessAlive(directory.prepare(undefined));
-    directory.#removeExitHandlers = [
+    directory.#cleanups = [
       // A process that ends by itself first answers the requests of the other openers.
       onProcessEvent("beforeExit", () => directory.#stopInBackground()),
       onProcessEvent("exit", () => startReader || directory.#node?.removeSocketsAtExit()),
+      // A takeover needs the code of the node.
+      preloadSoon(loadServer),
     ];
     return directory;
   }
@@ -108,8 +110,9 @@ export class SharedDirectory implements Transport, LocalDatabase {
   readonly dial = (options: DialOptions): Socket => {
     const named: DialOptions = {
       ...options,
-      // The holder may be changing, so every failure is worth another attempt.
-      onClose: (reason) => options.onClose(reason, "NOT_READY"),
+      // The holder may be changing, so every failure is worth another attempt, unless it cannot share.
+      onClose: (reason, code) =>
+        options.onClose(reason, code === "DATA_DIR_LOCKED" ? code : "NOT_READY"),
     };
     if (this.#node !== undefined) return dialInProcess(named, this.#node.admitLocalClient());
     const [holder, stream] = [this.#holder, this.#stream];
@@ -135,7 +138,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const remove of this.#removeExitHandlers) remove();
+    for (const cleanUp of this.#cleanups) cleanUp();
     await keepingProcessAlive(this.#preparing?.catch(() => undefined));
     this.#stream?.destroy();
     await this.stopNode();
@@ -215,7 +218,9 @@ export class SharedDirectory implements Transport, LocalDatabase {
   async #checkPermissions(directory: string): Promise<void> {
     const access = accessOfOthers(directory);
     if (access === "control")
-      (await import("../server/storage/private-directory.ts")).prepareDirectory(this.#path);
+      (
+        await import("../server/storage/private-directory.ts").catch(rethrowLoadFailure)
+      ).prepareDirectory(this.#path);
     else if (access === "read") {
       const problem = `other users can read the database in ${directory}, and its next start may fail`;
       warnOnce("EVERWRITE_DIRECTORY_MODE", `${problem}; run "chmod 700 ${directory}"`);
@@ -238,7 +243,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
   }
 
   async #startNode(ring: RingState | undefined): Promise<void> {
-    const { startLocalNode } = await import("../server/server.ts");
+    const { startLocalNode } = await loadServer();
     const stopHeartbeat = this.#startHeartbeat();
     const starting =
       this.#startReader?.(this.#config) ?? startLocalNode(this.#config, { kind: "directory" });
@@ -274,6 +279,10 @@ export class SharedDirectory implements Transport, LocalDatabase {
     }
     await this.#stopping;
   }
+}
+
+function loadServer(): Promise<typeof import("../server/server.ts")> {
+  return import("../server/server.ts").catch(rethrowLoadFailure);
 }
 
 async function connectTo(directory: string, { socket }: HolderRecord): Promise<NetSocket> {

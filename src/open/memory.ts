@@ -1,10 +1,11 @@
 /** Runs the node of a `":memory:"` database. */
+import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import type { Transport } from "../client/transport.ts";
 import { dialInProcess } from "../transport/pipe.ts";
 import type { OpenOptions } from "./api.ts";
 
 export async function openInMemory(settings: OpenOptions["node"]): Promise<Transport> {
-  const { startLocalNode } = await import("../server/server.ts");
+  const { startLocalNode } = await import("../server/server.ts").catch(rethrowLoadFailure);
   // Unlike `dateNow`, this follows a fake date, so that an application's tests can expire TTLs.
   const wallTime = (): number => globalThis.Date.now();
   // Each partition adds to the time of a start, and this cluster never grows.

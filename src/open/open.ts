@@ -1,4 +1,5 @@
 /** Implements `open`: connects a client to a location, and prepares its consistent bucket. */
+import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
@@ -68,7 +69,7 @@ export async function connectTo(
 }
 
 async function makeReadOnly(client: Client): Promise<void> {
-  checkCalls(client, (await import("./read-only.ts")).refuseWrites);
+  checkCalls(client, (await import("./read-only.ts").catch(rethrowLoadFailure)).refuseWrites);
 }
 
 async function openClientAt(

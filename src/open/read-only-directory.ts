@@ -3,6 +3,7 @@
  * on a private view of the files, without the lock, so that a writer can start at any time. Before each
  * request it checks that view, and stops an outdated node. The client then connects again.
  */
+import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import { clearInterval, setInterval } from "../../native-free-engine/base/real-timers.ts";
 import type { LocalDatabase, Transport } from "../client/transport.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
@@ -79,7 +80,7 @@ export class ReadOnlyDirectory implements Transport, LocalDatabase {
   async #startNode(config: NodeConfig): Promise<NodeServer> {
     this.#startCount += 1;
     this.#view = undefined;
-    const { startReadOnlyNode } = await import("../server/server.ts");
+    const { startReadOnlyNode } = await import("../server/server.ts").catch(rethrowLoadFailure);
     const { node, view } = await startReadOnlyNode(config);
     this.#view = view;
     return node;

@@ -4,6 +4,7 @@
  */
 
 import { randomBytes } from "node:crypto";
+import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import { performance, queueMicrotask, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { readFreeBytes } from "../../native-free-engine/env/free-space.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -383,7 +384,7 @@ export class NodeServer implements RunningNode {
 
   // The options determine the key and value types. The overloads of `RunningNode` declare them.
   async client<C = Client>(options?: ConnectOptions): Promise<NoInfer<C>> {
-    const { connect } = await import("../client/client.ts");
+    const { connect } = await import("../client/client.ts").catch(rethrowLoadFailure);
     const tls = this.#deps.auth.tls();
     return connect(this.address, { ...(tls && { tls: { ca: tls.ca } }), ...options }) as Promise<C>;
   }

@@ -4,6 +4,7 @@ import {
   type WithFileUrls,
   withAbsolutePaths,
 } from "../../native-free-engine/base/absolute-path.ts";
+import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import { PrivateView, syncTimesOf } from "../../native-free-engine/online-repair.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import { retryFileCall } from "../files/busy-files.ts";
@@ -121,7 +122,7 @@ async function start(
     const hasPort = local === undefined || settings.listen !== undefined;
     // Listen before joining, because members connect as soon as they learn of this node.
     const httpDeps = { settings, auth, requests, monitor, listeners, advertisedName };
-    const mainPort = hasPort ? await import("./main-port.ts") : undefined;
+    const mainPort = hasPort ? await import("./main-port.ts").catch(rethrowLoadFailure) : undefined;
     const listener = await mainPort?.listenOnMainPort(bindAddress, httpDeps).catch((error) => {
       throw withPortReuse(error, settings, bindAddress);
     });
@@ -142,7 +143,9 @@ async function start(
     const redis =
       redisAddress &&
       (await listeners.start(redisAddress, async (options) =>
-        (await import("./redis/listener.ts")).listenForRedis(options, redisDeps),
+        (
+          await import("./redis/listener.ts").catch(rethrowLoadFailure)
+        ).listenForRedis(options, redisDeps),
       ));
     const bound =
       listener && formatAddress({ host: bindAddress.host, port: listener.address.port });

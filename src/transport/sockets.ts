@@ -22,7 +22,7 @@ import { acknowledgeMs } from "./redial-policy.ts";
 import { readRefusal } from "./refusal.ts";
 import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
-const loadWs = lazyPackage<typeof Ws>(() =>
+export const loadWs = lazyPackage<typeof Ws>(() =>
   process.versions["bun"] === undefined ? requirePackage("ws") : loadWsByPath(),
 );
 

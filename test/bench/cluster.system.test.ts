@@ -1,5 +1,7 @@
 /** Tests the cluster benchmark's load generators, counters, summaries and arguments. */
+
 import { readFileSync } from "node:fs";
+import { pathToFileURL } from "node:url";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { parseEndpointsOptions } from "../../bench/cluster/endpoints-options.ts";
 import { closedLoop, LatencyHistogram, openLoop } from "../../bench/cluster/load-generator.ts";
@@ -17,6 +19,7 @@ import { UsageError } from "../../bench/lib/arguments.ts";
 import { ValuePool } from "../../bench/lib/keys.ts";
 import { isBaseline, isEverwrite } from "../../bench/report/table.ts";
 import { type Bucket, Context } from "../../src/index.ts";
+import { chunkPath } from "../support/chunks.ts";
 
 describe("latencies", () => {
   test("percentiles are accurate and latencies are capped at one minute", () => {
@@ -229,7 +232,7 @@ test("a CPU profile is broken down by component without idle time", () => {
 });
 
 test("a frame in a bundle resolves to its source file", () => {
-  const built = new URL("../../dist/chunks/threads.js", import.meta.url);
+  const built = pathToFileURL(chunkPath("threads"));
   const lines = readFileSync(built, "utf8").split("\n");
   const lineNumber = lines.findIndex((line) => line.startsWith("function mayContain("));
   expect(

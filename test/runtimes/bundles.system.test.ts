@@ -9,11 +9,12 @@ import { pathToFileURL } from "node:url";
 import { build } from "rolldown";
 import { expect, onTestFinished, test } from "vitest";
 import { spawnSync } from "../support/blocking-spawn.mjs";
+import { chunkPath } from "../support/chunks.ts";
 import { root } from "../support/root.ts";
 import { sized } from "../support/test-size.ts";
 
 const megabytes = sized({ short: "1", long: "80" });
-const installedUrl = JSON.stringify(pathToFileURL(join(root, "dist/chunks/engine.js")).href);
+const installedUrl = JSON.stringify(pathToFileURL(chunkPath("engine")).href);
 
 /** Replaces ws's optional add-on as Vite does. */
 const emptyBufferUtil = {

@@ -10,7 +10,6 @@ const { cache } = createRequire(import.meta.url);
 const startedAt = performance.now();
 const db = await open(directory);
 await db.set("key", 1);
-const elapsedMs = performance.now() - startedAt;
 const builtins = process.moduleLoadList.flatMap(
   (name) => /^NativeModule (\w+)$/.exec(name)?.[1] ?? [],
 );
@@ -23,6 +22,7 @@ session.connect();
 session.on("Debugger.scriptParsed", ({ params }) => scripts.push(params.url));
 session.post("Debugger.enable");
 session.disconnect();
+const elapsedMs = performance.now() - startedAt;
 console.log(JSON.stringify({ elapsedMs, builtins, scripts }));
 
 const hasPiscina = () => Object.keys(cache).some((path) => /node_modules.piscina/.test(path));

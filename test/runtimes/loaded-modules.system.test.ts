@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { preloadDelayMs } from "../../native-free-engine/compaction/thread-workers.ts";
+import { preloadDelayMs } from "../../native-free-engine/base/lazy-package.ts";
 import { execFileSync } from "../support/blocking-spawn.mjs";
 
 interface Loaded {
@@ -29,13 +29,12 @@ test("a new and a reopened directory load no network, TLS or Lua code before the
   const directory = newDirectory();
   for (const { elapsedMs, builtins, scripts } of [firstWrite(directory), firstWrite(directory)]) {
     expect(builtins).toContain("net");
-    expect(builtins.filter((name) => /^(https?|http2|tls|zlib)$/.test(name))).toEqual([]);
-
     const packages = new Set(
       scripts.flatMap((url) => /.*\/node_modules\/([^/]+)/.exec(url)?.[1] ?? []),
     );
-    // On a slow machine, the node's own first write can be this long ago.
-    if (elapsedMs >= preloadDelayMs) packages.delete("piscina");
+    // On a slow machine, the node can have started this long ago.
+    if (elapsedMs >= preloadDelayMs) for (const name of ["piscina", "ws"]) packages.delete(name);
+    else expect(builtins.filter((name) => /^(https?|http2|tls|zlib)$/.test(name))).toEqual([]);
     expect(packages).toEqual(new Set(["xxhash-wasm"]));
 
     const code = scripts

@@ -9,11 +9,7 @@ import { newLookupResult } from "../../../native-free-engine/base/lookup-result.
 import { Memtable } from "../../../native-free-engine/memtable/memtable.ts";
 import { searchBlock } from "../../../native-free-engine/sstable/block.ts";
 import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
-import {
-  buildFilter,
-  loadFilterPackage,
-  mayContain,
-} from "../../../native-free-engine/sstable/bloom-filter.ts";
+import { buildFilter, mayContain } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import {
   readRecord,
   recordHeaderBytes,
@@ -112,7 +108,6 @@ function blockSearchCases(): MicroCase[] {
 }
 
 async function bloomFilterCases(): Promise<MicroCase[]> {
-  await loadFilterPackage();
   const keys = 250_000;
   const hashes = Int32Array.from({ length: keys }, (_, i) => hashKey(toUint8Array(keyAt(i))));
   const { bits, bitCount, probes } = buildFilter(hashes, keys);

@@ -4,6 +4,7 @@
  */
 
 import type { ZodError } from "zod";
+import { rethrowLoadFailure } from "../../../native-free-engine/base/lazy-package.ts";
 import { isObject } from "../../core/admin/handler.ts";
 import { nMax } from "../../core/base/limits.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
@@ -231,7 +232,7 @@ function override(lower: RawConfig, higher: RawConfig): RawConfig {
 let configSchema: ReturnType<typeof buildSchema> | undefined;
 
 async function buildSchema() {
-  const { z } = await import("zod");
+  const { z } = await import("zod").catch(rethrowLoadFailure);
   const fields = settingEntries.map(([name, { schema, isRequired, default: value }]) => {
     if (value !== undefined) return [name, schema(z).default(value)];
     return [name, isRequired ? schema(z) : schema(z).optional()];

@@ -5,7 +5,10 @@
 import { once } from "node:events";
 import type { Server as HttpServer, IncomingMessage } from "node:http";
 import { createServer, type Server, type Socket } from "node:net";
+import { preloadSoon } from "../../../native-free-engine/base/lazy-package.ts";
 import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
+import { isResourceShortage } from "../../../native-free-engine/errors.ts";
+import { messageOf } from "../../errors.ts";
 import {
   type HolderRecord,
   hasLostHolderFiles,
@@ -21,6 +24,7 @@ import { verifyOpener } from "../../transport/holder-proof.ts";
 import { sendRefusal } from "../../transport/refusal.ts";
 import {
   type AdmittedConnection,
+  loadWs,
   type Subprotocol,
   UpgradeHandler,
 } from "../../transport/sockets.ts";
@@ -44,11 +48,12 @@ export class LocalListener {
   readonly #syncsWrites: boolean;
   readonly #admit: () => AdmittedConnection;
   readonly #server: Server = createServer({ allowHalfOpen: true }).unref();
-  /** Created for the first opener, so that a process without one loads neither HTTP nor `ws`. */
+  /** Created for the first opener, so that a short script loads neither HTTP nor `ws`. */
   #httpServer: HttpServer | undefined;
   readonly #handlers = new Map<Subprotocol, UpgradeHandler>();
   readonly #socketsBeforeUpgrade = new Set<Socket>();
   readonly #sockets = new Set<Socket>();
+  readonly #cancelPreload = preloadSoon(loadWs);
   #isDraining = false;
   #listening: { readonly record: HolderRecord; readonly socket: SocketPath } | undefined;
 
@@ -96,6 +101,7 @@ export class LocalListener {
   /** Call before the directory's lock is released, because the next holder writes the same record. */
   drain(): void {
     this.#isDraining = true;
+    this.#cancelPreload();
     if (this.#listening === undefined) return;
     this.#server.close();
     this.#listening.socket.release();
@@ -140,19 +146,21 @@ export class LocalListener {
       sendRefusal(socket, { status: 403, code: "AUTH_FAILED", message });
     } else {
       this.#sockets.add(socket.on("close", () => this.#sockets.delete(socket)));
-      const handler = this.#handlerOf(subprotocol);
-      if (handler === undefined) socket.destroy();
-      else handler.accept(request, socket, head, { ...this.#admit(), headers, isLocal: true });
+      const handler = this.#handlerOrRefuse(subprotocol, socket);
+      handler?.accept(request, socket, head, { ...this.#admit(), headers, isLocal: true });
     }
   }
 
-  /** Returns undefined if `ws` cannot load, as without a free file descriptor. The opener retries. */
-  #handlerOf(subprotocol: Subprotocol): UpgradeHandler | undefined {
+  /** Closes `socket` if `ws` cannot load. If only file descriptors are lacking, the opener retries. */
+  #handlerOrRefuse(subprotocol: Subprotocol, socket: Socket): UpgradeHandler | undefined {
     try {
       const handler = this.#handlers.get(subprotocol) ?? new UpgradeHandler(subprotocol);
       this.#handlers.set(subprotocol, handler);
       return handler;
-    } catch {
+    } catch (error) {
+      const message = `process ${process.pid} holds the directory, and cannot share it: ${messageOf(error)}`;
+      if (isResourceShortage(error)) socket.destroy();
+      else sendRefusal(socket, { status: 503, code: "DATA_DIR_LOCKED", message });
       return undefined;
     }
   }

@@ -4,6 +4,7 @@
  */
 
 import { isatty } from "node:tty";
+import { rethrowLoadFailure } from "../../../native-free-engine/base/lazy-package.ts";
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { eventMessages } from "./event-messages.ts";
 import { logSink } from "./log-sink.ts";
@@ -30,7 +31,7 @@ const stderr = 2;
 
 export async function openLog(level: LogLevel): Promise<Log> {
   if (level === "silent") return silentLog;
-  const { pino } = await import("pino");
+  const { pino } = await import("pino").catch(rethrowLoadFailure);
   const sink = logSink(stderr);
   const terminalSink = { write: (line: string) => sink.write(formatForTerminal(line)) };
   const logger = pino(

@@ -1,11 +1,13 @@
 /** Exposes metrics through a private prom-client registry. The global registry is not used. */
+
 import type { Gauge, Registry } from "prom-client";
+import { rethrowLoadFailure } from "../../../native-free-engine/base/lazy-package.ts";
 import type { Metric } from "./metric.ts";
 
 export const metricsContentType = "text/plain; version=0.0.4; charset=utf-8";
 
 export async function createRegistry(metrics: readonly Metric[]): Promise<Registry> {
-  const client = await import("prom-client");
+  const client = await import("prom-client").catch(rethrowLoadFailure);
   const registry = new client.Registry();
   for (const { name, help, type, collect } of metrics) {
     const get = async () => {

@@ -6,6 +6,8 @@
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Worker } from "node:worker_threads";
+import { buildId } from "../../../native-free-engine/base/build-id.ts";
+import { explainLoadFailure } from "../../../native-free-engine/base/lazy-package.ts";
 import {
   clearTimeout,
   performance,
@@ -111,7 +113,7 @@ class Lane {
         const outcomes = await thread.run({ jobs: taken.map(({ job }) => job), isLastAttempt });
         for (const [i, { resolve }] of taken.entries()) resolve(outcomes[i]!);
       } catch (error) {
-        const why = messageOf(error);
+        const why = messageOf(explainLoadFailure(error));
         if (!thread.isClosed) this.#onError({ why });
         for (const one of taken) fail(one, `INTERNAL applied=no the script thread failed: ${why}`);
       }
@@ -170,7 +172,11 @@ class ScriptThread {
     const preloads = process.versions["pnp"] === undefined ? { execArgv: [], env: {} } : {};
     // Turbopack follows `new Worker(path)` if it knows the class, and fails on a computed path.
     const threads = process.getBuiltinModule("node:worker_threads");
-    const worker = new threads.Worker(threadScriptPath(), { resourceLimits, ...preloads });
+    const worker = new threads.Worker(threadScriptPath(), {
+      resourceLimits,
+      workerData: buildId,
+      ...preloads,
+    });
     const onEnd = (error: unknown): void => {
       if (this.#worker === worker) void this.#stop(error);
     };

@@ -6,7 +6,6 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { isEngineError } from "../../../native-free-engine/errors.ts";
-import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 import {
   compactionJob,
@@ -19,7 +18,6 @@ import {
 
 beforeAll(async () => {
   await loadHash();
-  await loadFilterPackage();
 });
 
 describe("a failed job", () => {

@@ -6,7 +6,6 @@ import { compare, keyHead } from "../../../native-free-engine/base/bytes.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../../../native-free-engine/base/cursor.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
 import { newLookupResult } from "../../../native-free-engine/base/lookup-result.ts";
-import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import { sized } from "../../support/test-size.ts";
 import {
   buildTable,
@@ -25,7 +24,6 @@ import {
 
 beforeAll(async () => {
   await loadHash();
-  await loadFilterPackage();
 });
 
 function currentEntry(cursor: Cursor): Entry | undefined {
