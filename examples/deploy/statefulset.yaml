@@ -74,7 +74,7 @@ spec:
               app: everwrite
       containers:
         - name: everwrite
-          image: everwrite:0.6.0
+          image: everwrite:0.7.0
           env:
             - name: POD
               valueFrom:

@@ -95,7 +95,7 @@ export class Caller {
     );
   }
 
-  /** Below protocol 6, an increment or `modify` of an ordinary key has the limits in upgrading.md. */
+  /** Below protocol 6, an increment or `modify` of an ordinary key has the limits in upgrading-older.md. */
   mayUpdate({ isConsistent }: ModelBucket): boolean {
     return isConsistent || this.network.cluster.supports("siblingRoles");
   }
