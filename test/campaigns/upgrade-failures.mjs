@@ -5,7 +5,9 @@ const detectionMs = 1_000;
 
 /**
  * Returns the number of calls for each explanation, and the calls that have none. A stop is
- * `{ step, signal, redisAddress, hasReceipts, stoppedAt, startedAt }`, with `performance.now()` times.
+ * `{ step, signal, redisAddress, hasReceipts, releaseHasReceipts, stoppedAt, startedAt }`, with
+ * `performance.now()` times. `hasReceipts` is true if the cluster runs protocol 6 or later, and
+ * `releaseHasReceipts` if the released client does. Such a client resolves a write whose reply is lost.
  */
 export function explainFailures(failures, stops) {
   const counts = {};
@@ -35,7 +37,7 @@ function causeOf({ worker, error, sentAt, failedAt }, stop) {
   if (/^(old|new) increment$/.test(worker)) return "ordinary increment in flight";
   if (!/ifAbsent|sequence|transfer|Redis/.test(worker)) return undefined;
   if (!stop.hasReceipts) return "consistent write in flight, before the last upgrade";
-  if (worker.startsWith("old ") && isConnectionLost)
+  if (worker.startsWith("old ") && isConnectionLost && !stop.releaseHasReceipts)
     return "consistent write of the released client, which lost its connection";
   return undefined;
 }

@@ -89,7 +89,15 @@ async function run(secretFile) {
   /** Stops a node, and records the time until `restart` has started it again. */
   const withStopped = async (step, id, signal, restart) => {
     log(step);
-    const stop = { step, signal, redisAddress: redisAddresses[id - 1], hasReceipts: isUpgraded() };
+    const releaseHasReceipts = protocols.old >= 6;
+    const hasReceipts = isUpgraded() || releaseHasReceipts;
+    const stop = {
+      step,
+      signal,
+      redisAddress: redisAddresses[id - 1],
+      hasReceipts,
+      releaseHasReceipts,
+    };
     stop.stoppedAt = performance.now();
     await cluster.stop(cluster.nodes[id - 1], signal);
     await restart(cluster.nodes[id - 1]);
@@ -163,8 +171,8 @@ function isUpgraded() {
 }
 
 /**
- * Checks that every upgraded node reports each member's software version, and reports a newer
- * cluster protocol only after all members are upgraded.
+ * Checks that every upgraded node reports each member's software version, and keeps the release's
+ * cluster protocol until all members are upgraded.
  */
 async function checkVersions() {
   // Node 1 is upgraded first, and reports its own protocol version.

@@ -160,6 +160,7 @@ export const collectOpened = collector("opened", async (scenario) => {
     await scenario.observeAll([
       "set k 1 --ttl 1d --bucket main",
       "increment n --bucket main",
+      'patch p {"field":1} --bucket main',
       "get k --bucket main",
       "scan --bucket main",
       "export --bucket main",

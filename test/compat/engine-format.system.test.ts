@@ -97,6 +97,26 @@ describe.each(releasedVersions)("release %s", async (version) => {
       },
     );
 
+    if (releases[version].protocol === protocolVersionMax) {
+      test("opens a node's directory, also in offline commands", async () => {
+        const name = `${version}-same`;
+        const data = world.path(name);
+        const node = await world.start(name, { partitions: 2, n: 1 });
+        const options = { timeoutMs: 30_000, valueEncoding: "utf8" } as const;
+        {
+          await using client = await connect(node.address, options);
+          await client.set("key", "value");
+        }
+        await node.close();
+        const exported = await build.output(["--db", data, "export"]);
+        expect(JSON.parse(exported)).toMatchObject({ key: "key", value: "value" });
+        const old = await owned(library.startNode({ data, listen: "127.0.0.1:0" }));
+        const client = await owned(connect(old.address, options));
+        expect((await client.get("key")).values).toEqual(["value"]);
+      });
+      return;
+    }
+
     test("refuses a node's directory of a newer protocol, also in offline commands", async () => {
       const name = `${version}-newer`;
       const data = world.path(name);

@@ -2,26 +2,38 @@
  * Tests that the current build can open data from every release. write-fixtures.mjs generates the
  * data.
  */
-import { chmodSync, cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
-import net from "node:net";
-import { tmpdir } from "node:os";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { lockSiblingOf } from "../../src/core/versions/locks.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
-import type { Bucket, Client, DescribedVersions, NodeConfig, Status } from "../../src/index.ts";
-import { ActorTable } from "../../src/store/actor-table.ts";
-import { kindData, rangeOfKind } from "../../src/store/keyspace.ts";
-import { decodeRecord } from "../../src/store/record.ts";
+import type { Bucket, Client, DescribedVersions, Status } from "../../src/index.ts";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
-import { Build, clockVariables, waitForConvergence } from "./build.mjs";
+import { waitForConvergence } from "./build.mjs";
+import {
+  beforeExpiry,
+  bytes,
+  connect,
+  copyFixture,
+  countRecords,
+  dates,
+  dayMs,
+  everwrite,
+  expectBucket,
+  fixturesOf,
+  kvctl,
+  prepareCluster,
+  setClock,
+  startNode,
+  temporaryDirectory,
+  text,
+  texts,
+  waitForNewestProtocol,
+} from "./fixture-readers.ts";
 import { freePorts } from "./ports.mjs";
 import { releasedVersions, releases } from "./released.mjs";
 
-const build = new Build();
-const everwrite = await build.import();
 const binary = "\x00\xff\n\x80";
 const large = (name: string) => `large ${name};`.repeat(128);
 /** Release 0.3.0 added protocol 3, blob files, consistent buckets and Redis values. */
@@ -30,23 +42,9 @@ const hasProtocol3 = (version: string) => releases[version].protocol >= 3;
 const hasProtocol4 = (version: string) => releases[version].protocol >= 4;
 /** Release 0.5.0 added protocol 5, `open`, counter bases and expiry changes. */
 const hasProtocol5 = (version: string) => releases[version].protocol >= 5;
-const dayMs = 86_400_000;
-
-// The fixtures were written just after midnight on 2020-01-01, with TTLs of one day.
-const beforeExpiry = "2020-01-01T23:00:00Z";
-const dates = [
-  { date: beforeExpiry, expired: false },
-  { date: "2020-01-02T01:00:00Z", expired: true },
-];
-
-// Register the mock cleanup first. Cleanup hooks run in reverse order, so the mocks stay in place
-// until every node has closed.
-beforeEach(() => {
-  onTestFinished(() => void vi.restoreAllMocks());
-});
 
 describe.each(releasedVersions)("data of release %s", (version) => {
-  const fixtures = join(import.meta.dirname, "fixtures", version);
+  const fixtures = fixturesOf(version);
 
   describe.each(dates)("on $date", ({ date, expired }) => {
     test.each(["engine-closed", "engine-killed", "engine-checkpoint"])(
@@ -86,7 +84,7 @@ describe.each(releasedVersions)("data of release %s", (version) => {
 
     test("node directories keep their buckets, siblings, tombstones, hints and TTLs", async () => {
       setClock(date);
-      const start = await prepareCluster(fixtures);
+      const { start } = await prepareCluster(fixtures);
       const { address, redisUrl } = await start(1);
       await start(2);
       const client = await connect(address);
@@ -159,8 +157,8 @@ describe.each(releasedVersions)("data of release %s", (version) => {
 
 // Release 0.1.0 has neither command.
 describe.each(releasedVersions.slice(1))("a copy of all buckets by release %s", (version) => {
-  const backup = join(import.meta.dirname, "fixtures", version, "cluster.backup");
-  const exported = join(import.meta.dirname, "fixtures", version, "exports/all-buckets.ndjson");
+  const backup = join(fixturesOf(version), "cluster.backup");
+  const exported = join(fixturesOf(version), "exports/all-buckets.ndjson");
 
   describe.each(dates)("on $date", ({ date, expired }) => {
     test.each([
@@ -179,7 +177,7 @@ describe.each(releasedVersions.slice(1))("a copy of all buckets by release %s", 
 });
 
 describe.each(releasedVersions.filter(hasProtocol4))("data of release %s", (version) => {
-  const fixtures = join(import.meta.dirname, "fixtures", version);
+  const fixtures = fixturesOf(version);
 
   test("a database in engine format 3 has all its entries, also after a compaction", async () => {
     const directory = copyFixture(fixtures, "engine-format-3");
@@ -197,19 +195,19 @@ describe.each(releasedVersions.filter(hasProtocol4))("data of release %s", (vers
     ["transaction-committed", "completed", { a: ["7"], b: ["13"], d: ["new"] }],
   ])("%s is %s, and its keys are unlocked", async (name, _, expected) => {
     setClock(beforeExpiry);
-    const data = copyFixture(fixtures, name);
-    expect(await countLocks(data)).toBe(4);
-    const node = await startNode({ data, listen: "127.0.0.1:0" });
-    const accounts = (await connect(node.address)).bucket("accounts");
+    const { directories, start } = await prepareTransaction(version, name);
+    expect(await countLocks(directories)).toBe(4);
+    const nodes = await start();
+    const accounts = (await connect(nodes[0]!.address)).bucket("accounts");
     await expectBucket(accounts, expected, 1);
     for (const key of "abcd") await accounts.set(key, "next");
-    await node.close();
-    expect(await countLocks(data)).toBe(0);
+    for (const node of nodes) await node.close();
+    expect(await countLocks(directories)).toBe(0);
   });
 
   test("a watch cursor resumes with only the later changes", async () => {
     setClock(beforeExpiry);
-    const start = await prepareCluster(fixtures);
+    const { start } = await prepareCluster(fixtures);
     const { address } = await start(1);
     for (const id of [2, 3]) await start(id);
     const client = await connect(address);
@@ -225,7 +223,7 @@ describe.each(releasedVersions.filter(hasProtocol4))("data of release %s", (vers
 
   test("a watch cursor resumes with the expiry of an earlier key", async () => {
     setClock(dates[1]!.date);
-    const start = await prepareCluster(fixtures);
+    const { start } = await prepareCluster(fixtures);
     const { address } = await start(1);
     // Tombstone GC, which would also report the key, waits for node 3.
     await start(2);
@@ -239,7 +237,7 @@ describe.each(releasedVersions.filter(hasProtocol4))("data of release %s", (vers
 });
 
 describe.each(releasedVersions.filter(hasProtocol5))("data of release %s", (version) => {
-  const fixtures = join(import.meta.dirname, "fixtures", version);
+  const fixtures = fixturesOf(version);
 
   describe.each(dates)("on $date", ({ date, expired }) => {
     test.each(["open-closed", "open-killed"])(
@@ -290,7 +288,7 @@ describe.each(releasedVersions.filter(hasProtocol5))("data of release %s", (vers
     const hasBase = ({ siblings }: Versions) => siblings.some(({ counterBase }) => counterBase);
     const stopped = copyFixture(fixtures, `${row.name}/node-1`);
     expect(await countRecords(stopped, hasBase)).toBeGreaterThan(0);
-    const start = await prepareCluster(fixtures, row.name);
+    const { start } = await prepareCluster(fixtures, row.name);
     const [{ address }] = await Promise.all([start(1), start(2)]);
     const client = await connect(address);
     await waitForNewestProtocol(client);
@@ -330,29 +328,26 @@ describe.each(releasedVersions.filter(hasProtocol5))("data of release %s", (vers
   });
 });
 
-function waitForNewestProtocol(client: Client): Promise<void> {
-  return expect
-    .poll(() => client.admin("status"))
-    .toMatchObject({ clusterProtocol: protocolVersionMax });
-}
-
-function countLocks(directory: string): Promise<number> {
-  return countRecords(directory, (versions) => lockSiblingOf(versions) !== undefined);
-}
-
-/** Counts the matching records in a stopped node's directory. */
-async function countRecords(
-  directory: string,
-  matches: (versions: Versions) => boolean,
-): Promise<number> {
-  await using engine = await everwrite.openEngine(directory, { readOnly: true });
-  const actors = await ActorTable.load(engine);
-  let count = 0;
-  for await (const [, record] of engine.scan(rangeOfKind(kindData))) {
-    const decoded = decodeRecord(record, actors);
-    if (decoded.kind === "invalid") throw new Error(decoded.why);
-    if (matches(decoded.versions)) count += 1;
+/** From protocol 6, a single node commits in one fsync, so the fixture has two nodes. */
+async function prepareTransaction(version: string, name: string) {
+  if (releases[version].protocol < 6) {
+    const data = copyFixture(fixturesOf(version), name);
+    return {
+      directories: [data],
+      start: async () => [await startNode({ data, listen: "127.0.0.1:0" })],
+    };
   }
+  const { directory, start } = await prepareCluster(fixturesOf(version), name);
+  return {
+    directories: [1, 2].map((id) => join(directory, `node-${id}`)),
+    start: () => Promise.all([start(1), start(2)]),
+  };
+}
+
+async function countLocks(directories: string[]): Promise<number> {
+  const isLocked = (versions: Versions) => lockSiblingOf(versions) !== undefined;
+  let count = 0;
+  for (const directory of directories) count += await countRecords(directory, isLocked);
   return count;
 }
 
@@ -410,18 +405,6 @@ async function expectEngine(directory: string, expected: Record<string, string>)
   } finally {
     await engine.close();
   }
-}
-
-async function expectBucket(
-  bucket: Bucket,
-  expected: Record<string, string[]>,
-  r = 3,
-): Promise<void> {
-  const scanned: Record<string, string[]> = {};
-  for await (const [key, { values }] of bucket.scan()) scanned[text(key)] = texts(values);
-  expect(scanned).toEqual(expected);
-  const found = await bucket.getMany(Object.keys(expected).map(bytes), { r });
-  expect(found.map(({ values }) => texts(values))).toEqual(Object.values(expected));
 }
 
 async function expectNamedBuckets(
@@ -500,84 +483,4 @@ async function expectRedisValues(url: string, expired: boolean): Promise<void> {
     ["DBSIZE", expired ? 6 : 8],
   ] as const)
     expect(await redis.call(...command.split(" ")), command).toEqual(reply);
-}
-
-/**
- * Copies the node directories and returns a function that starts one node. The directories are
- * bound to ports 27401 to 27403, which may be in use. Each node advertises its recorded port but
- * listens on a free one, and this process redirects its outgoing connections.
- */
-async function prepareCluster(fixtures: string, name = "cluster") {
-  const directory = copyFixture(fixtures, name);
-  const ports = await freePorts(3);
-  const original = net.connect;
-  vi.spyOn(net, "connect").mockImplementation((...args: unknown[]) => {
-    const options = args[0] as net.TcpNetConnectOpts;
-    return original({ ...options, port: ports[Number(options.port) - 27_401]! });
-  });
-  return (id: number) =>
-    startNode({
-      data: join(directory, `node-${id}`),
-      listen: `127.0.0.1:${ports[id - 1]}`,
-      advertise: `127.0.0.1:${27_400 + id}`,
-    });
-}
-
-async function startNode(config: NodeConfig) {
-  const node = await everwrite.startNode({ ...config, redis: "127.0.0.1:0" });
-  onTestFinished(() => node.close());
-  return node;
-}
-
-async function connect(endpoints: string): Promise<Client> {
-  const client = await everwrite.connect(endpoints, { timeoutMs: 60_000 });
-  onTestFinished(() => client.close());
-  return client;
-}
-
-/** Runs kvctl with its clock set to the mocked time of this thread. */
-function kvctl(...args: string[]): Promise<string> {
-  return build.output(args, { env: clockVariables(Date.now()) });
-}
-
-/** Mocks `Date.now` in this thread so that it starts at `date` and advances in real time. */
-function setClock(date: string): void {
-  const realNow = Date.now;
-  const offsetMs = Date.parse(date) - realNow();
-  vi.spyOn(Date, "now").mockImplementation(() => realNow() + offsetMs);
-}
-
-/**
- * Copies a fixture to a temporary directory and returns its path. Sets owner-only permissions,
- * which Git does not preserve.
- */
-function copyFixture(fixtures: string, name: string): string {
-  const directory = temporaryDirectory();
-  cpSync(join(fixtures, name), directory, { recursive: true });
-  for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
-    chmodSync(join(entry.parentPath, entry.name), entry.isDirectory() ? 0o700 : 0o600);
-  }
-  return directory;
-}
-
-function temporaryDirectory(): string {
-  const directory = mkdtempSync(join(tmpdir(), "everwrite-compat-"));
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  return directory;
-}
-
-/**
- * Decodes bytes as Latin-1, which maps each byte to one character, so that binary data compares
- * exactly.
- */
-function text(value: Uint8Array): string {
-  return Buffer.from(value).toString("latin1");
-}
-
-function texts(values: readonly Uint8Array[]): string[] {
-  return values.map(text).sort();
-}
-
-function bytes(value: string): Uint8Array {
-  return Buffer.from(value, "latin1");
 }

@@ -23,7 +23,8 @@ export const collectHttp = collector("http", async (scenario) => {
     scenario.record(label, `status=${response.status}`);
     if (type !== "") scenario.record(label, `type=${type}`);
     for (const name of response.headers.keys()) {
-      if (/^(everwrite-|allow$|etag$|location$)/.test(name)) scenario.record(label, name);
+      if (/^(everwrite-|idempotent-|allow$|etag$|location$)/.test(name))
+        scenario.record(label, name);
     }
     if (type.endsWith("json") && text !== "") {
       const value = JSON.parse(text);
@@ -72,6 +73,23 @@ export const collectHttp = collector("http", async (scenario) => {
   await observe("POST", "/v1/atomic?bucket=c&valueEncoding=utf8", json({ operations }));
   const check = json({ operations: [{ type: "check", key: "k", ifAbsent: true }] });
   await observe("POST", "/v1/atomic?bucket=c", { ...check, note: " (exists)" });
+  await observe("PATCH", "/v1/kv/object?bucket=c", {
+    headers: { "Content-Type": "application/merge-patch+json" },
+    body: JSON.stringify({ field: 1 }),
+  });
+  for (const [note, increment] of [
+    ["first", 1],
+    ["repeated", 1],
+    ["reused", 2],
+  ]) {
+    const { headers, body } = json({ increment });
+    headers["Idempotency-Key"] = "once";
+    await observe("POST", "/v1/kv/n?bucket=c", {
+      headers,
+      body,
+      note: ` (Idempotency-Key, ${note})`,
+    });
+  }
   await recordWatch(scenario, address);
   await observe("PUT", "/v1/buckets/d", json({}));
   await observe("PATCH", "/v1/buckets/d", json({ ttlMs: 3_600_000 }));

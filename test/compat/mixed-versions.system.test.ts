@@ -330,7 +330,7 @@ test("transactions, watches and scripts work beside a 0.4.0 node, and after its 
   await check(protocolVersionMax, [upgraded, current]);
 });
 
-test.each(["0.4.0", "0.5.0"])(
+test.each(["0.4.0", "0.5.0", "0.6.0"])(
   "counters stay exact beside a %s node, and after its upgrade",
   async (version) => {
     const library = libraries[version];
@@ -433,6 +433,86 @@ test("open of 0.5.0 refuses an upgraded directory, and its kvctl restores a back
   const found = await db.getMany(["before", "after"]);
   expect(found.map(({ value }) => value)).toEqual([{ release: 5 }, { release: 6 }]);
   expect(await db.client.bucket("ordinary").increment("hits")).toBe(3);
+});
+
+test("patches and idempotent writes work beside a 0.6.0 node, and after a rollback to 0.6.0", async () => {
+  const library = libraries["0.6.0"];
+  const settings = { partitions: 4, n: 2, r: 2, w: 2 };
+  const old = await startReleased("protocol-6-1", settings, library);
+  const current = await world.start("protocol-6-2", { ...settings, join: [old.address] });
+  await current.joined;
+  const options = { timeoutMs: 30_000, routing: "any", valueEncoding: "json" };
+  const oldClient = await owned(library.connect(current.address, options));
+  const newClient = await owned(connect(old.address, options));
+  await oldClient.createBucket("orders", { consistent: true });
+  const expectedCart = {};
+  let sales = 0;
+  /** Sends each request to one node, and repeats it to the other. */
+  const check = async (step, versions) => {
+    await expect
+      .poll(() => newClient.admin("status"))
+      .toMatchObject({
+        transfers: 0,
+        missingLinks: [],
+        nodes: versions.map((version) => ({ version, live: true })),
+      });
+    const addresses = [old.address, current.address];
+    for (const [index, client] of [oldClient, newClient].entries()) {
+      const name = `${step} ${index}`;
+      await client.patch("cart", { [name]: 1, removed: 1 });
+      await client.patch("cart", { removed: null });
+      expectedCart[name] = 1;
+      for (const reader of [oldClient, newClient])
+        expect((await reader.get("cart")).values).toEqual([expectedCart]);
+      sales += 1;
+      for (const address of [addresses[index], addresses[1 - index]]) {
+        const response = await fetch(
+          `http://${address}/v1/kv/sales?bucket=orders&timeoutMs=30000`,
+          {
+            method: "POST",
+            headers: {
+              "Content-Type": "application/json",
+              "Idempotency-Key": name,
+              Connection: "close",
+            },
+            body: JSON.stringify({ increment: 1 }),
+          },
+        );
+        expect(await response.json()).toEqual({ value: sales });
+      }
+    }
+  };
+  await check("mixed", ["0.6.0", releaseVersion]);
+
+  await old.close();
+  const upgraded = await world.start("protocol-6-1", { ...settings, listen: old.address });
+  await check("upgraded", [releaseVersion, releaseVersion]);
+
+  await upgraded.close();
+  await startReleased("protocol-6-1", { ...settings, listen: old.address }, library);
+  await check("rolled back", ["0.6.0", releaseVersion]);
+});
+
+test("open of 0.6.0 reads a directory that the current build has written", async () => {
+  const library = libraries["0.6.0"];
+  const directory = world.path("open-rollback");
+  const options = { valueEncoding: "structured" };
+  const team = { name: "a", founded: new Date(0), members: new Set() };
+  team.members.add({ team });
+  {
+    await using db = await library.open(directory, options);
+    await db.set("cart", { book: 1 });
+  }
+  {
+    await using db = await open(directory, options);
+    await db.patch("cart", { pen: 2n });
+    await db.set("team", team);
+  }
+  await using db = await library.open(directory, options);
+  expect((await db.get("cart")).value).toEqual({ book: 1, pen: 2n });
+  const { value } = await db.get("team");
+  expect(value).toMatchObject({ name: "a", founded: new Date(0) });
+  expect([...value.members][0].team.members).toBe(value.members);
 });
 
 test("kvctl backs up, drops and restores on a 0.2.0 node, which cannot audit these jobs", async () => {

@@ -2,7 +2,6 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { hasUnixModes } from "../../native-free-engine/env/platform.ts";
 import { type Database, open } from "../../src/index.ts";
@@ -10,11 +9,9 @@ import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import type { ServeProcess } from "../cli/serve-process.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { timeouts } from "../support/timeouts.mjs";
+import { Build } from "./build.mjs";
 import { releasedCheckout } from "./released.mjs";
 
-const released = await import(
-  pathToFileURL(join(releasedCheckout("0.5.0"), "dist/src/index.js")).href
-);
 const options = { timeoutMs: 60_000 };
 const expiresAt = Date.now() + 86_400_000;
 
@@ -94,18 +91,22 @@ async function writeAndGrow(data: string, expected: Record<string, unknown>): Pr
   expect(transfer).toMatchObject([{ value: 69 }, { value: 31 }]);
 }
 
-test("a directory of 0.5.0 opens whole, takes writes and grows into three nodes", async () => {
-  const data = newDataPath();
-  const old: Database = await released.open(data, options);
-  const expected = await writeSample(old, "old/");
-  const metadata = await checkValues(old, expected);
-  await old.close();
-  {
-    await using db = await open(data, options);
-    expect(await checkValues(db, expected)).toEqual(metadata);
-  }
-  await writeAndGrow(data, expected);
-});
+test.each(["0.5.0", "0.6.0"])(
+  "a directory of %s opens whole, takes writes and grows into three nodes",
+  async (version) => {
+    const released = await new Build(releasedCheckout(version)).import();
+    const data = newDataPath();
+    const old: Database = await released.open(data, options);
+    const expected = await writeSample(old, "old/");
+    const metadata = await checkValues(old, expected);
+    await old.close();
+    {
+      await using db = await open(data, options);
+      expect(await checkValues(db, expected)).toEqual(metadata);
+    }
+    await writeAndGrow(data, expected);
+  },
+);
 
 test("a database beside other files grows into three nodes", async () => {
   const data = newDataPath();

@@ -12,6 +12,7 @@ export const releases = {
   "0.3.0": { commit: "0679e9ed4de70c77f441917903c19927ce986af7", protocol: 3 },
   "0.4.0": { commit: "ca212dc662917426923017c167fd294525f23402", protocol: 4 },
   "0.5.0": { commit: "695037e43f54a33d73604f84583cb703d0b18c13", protocol: 5 },
+  "0.6.0": { commit: "fe1aeead12c37bae329fcdf42b8b913447864f96", protocol: 6 },
 };
 
 export const releasedVersions = Object.keys(releases);

@@ -1,16 +1,21 @@
 /**
- * `node test/compat/write-fixtures.mjs VERSION` writes fixtures/VERSION by running that release.
- * It never replaces existing fixtures. The test has its own copy of the expected data.
+ * `node test/compat/write-fixtures.mjs VERSION` adds the missing fixtures to fixtures/VERSION by
+ * running that release. It never replaces a fixture. The tests have their own copy of the expected data.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import fs, { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { Build, clockVariables, waitForConvergence } from "./build.mjs";
+import { copyDirectory, dayMs, startFixtureNode, withClient } from "./fixture-writers/common.mjs";
+import { writePatches } from "./fixture-writers/patches.mjs";
+import { writeReceipts } from "./fixture-writers/receipts.mjs";
+import { writeStructuredValues } from "./fixture-writers/structured.mjs";
+import { writeInterruptedTransaction } from "./fixture-writers/transaction.mjs";
 import { buildReleased, releasedVersions, releases } from "./released.mjs";
 
 const [version, mode] = process.argv.slice(2);
@@ -19,19 +24,12 @@ if (!releasedVersions.includes(version)) {
   process.exit(2);
 }
 const fixtures = join(import.meta.dirname, "fixtures", version);
-if (existsSync(fixtures)) {
-  console.error(`${fixtures} exists, and the fixtures of a release must not change`);
-  process.exit(2);
-}
 
 const isFirstRelease = version === releasedVersions[0];
 /** Release 0.3.0 added protocol 3, blob files, consistent buckets and Redis values. */
 const hasProtocol3 = releases[version].protocol >= 3;
 /** Release 0.4.0 added protocol 4, engine format 3, transactions and watches. */
 const hasProtocol4 = releases[version].protocol >= 4;
-/** Release 0.5.0 added protocol 5, `open`, counter bases and expiry changes. */
-const hasProtocol5 = releases[version].protocol >= 5;
-const dayMs = 86_400_000;
 const binary = Uint8Array.of(0, 255, 10, 128);
 const large = (name) => `large ${name};`.repeat(128);
 
@@ -42,7 +40,21 @@ const realNow = Date.now;
 Date.now = () => realNow() + offsetMs;
 
 const released = new Build(buildReleased(version));
-const { connect, open, openEngine, orSet, pnCounter, startNode } = await released.import();
+const library = await released.import();
+const { connect, open, openEngine, orSet, pnCounter, startNode } = library;
+
+/** Each writer, with the first protocol that it needs and one of the fixtures that it creates. */
+const writers = [
+  { protocol: 1, creates: "engine-closed", write: writeEngines },
+  { protocol: 1, creates: "cluster", write: writeCluster },
+  { protocol: 4, creates: "engine-format-3", write: writeFormat3Engine },
+  { protocol: 4, creates: "transaction-locked", write: writeInterruptedTransaction },
+  { protocol: 5, creates: "open-closed", write: writeOpenDirectories },
+  { protocol: 5, creates: "counters-merged", write: writeCounters },
+  { protocol: 6, creates: "structured-engine", write: writeStructuredValues },
+  { protocol: 6, creates: "patches-merged", write: writePatches },
+  { protocol: 6, creates: "receipts", write: writeReceipts },
+];
 
 if (mode === "--kill") {
   await writeEngine("engine-killed");
@@ -50,23 +62,13 @@ if (mode === "--kill") {
 } else {
   const scratch = mkdtempSync(join(tmpdir(), "everwrite-fixtures-"));
   process.on("exit", () => rmSync(scratch, { recursive: true, force: true }));
-  process.chdir(scratch);
-  await writeEngines();
-  await writeCluster();
-  if (hasProtocol4) {
-    await writeFormat3Engine();
-    await writeInterruptedTransaction();
+  for (const { protocol, creates, write } of writers) {
+    if (protocol > releases[version].protocol || existsSync(join(fixtures, creates))) continue;
+    process.chdir(mkdtempSync(join(scratch, creates)));
+    await write(library, released, releases[version].protocol);
+    copyDirectory(".", fixtures);
+    console.log(`wrote ${creates}`);
   }
-  if (hasProtocol5) {
-    await writeOpenDirectories();
-    await writeCounters();
-  }
-  copyDirectory(scratch, fixtures);
-}
-
-/** Omits lock files, because they identify this machine and process. */
-function copyDirectory(from, to) {
-  cpSync(from, to, { recursive: true, filter: (path) => !basename(path).startsWith("LOCK") });
 }
 
 /** Format 3 otherwise starts at about 4 GB of blob files. Only an internal function can lower that. */
@@ -81,55 +83,6 @@ async function writeFormat3Engine() {
     await engine.flush();
   }
   await engine.close();
-}
-
-/**
- * Copies a node's directory at each fsync of a transaction. Keeps the last copy that the release
- * rolls back, and the first that it commits.
- */
-async function writeInterruptedTransaction() {
-  const withNode = async (data, use) => {
-    const node = await startNode({
-      data,
-      listen: "127.0.0.1:27401",
-      n: 1,
-      partitions: 4,
-      memtableBytes: 65_536,
-    });
-    const client = await connect(node.address, { valueEncoding: "utf8", timeoutMs: 60_000 });
-    const result = await use(client.bucket("accounts"), client);
-    await client.close();
-    await node.close();
-    return result;
-  };
-  const copies = [];
-  await withNode("copies/source", async (accounts, client) => {
-    await client.createBucket("accounts", { consistent: true });
-    for (const key of ["a", "b", "c"]) await accounts.set(key, "10");
-    const { fdatasync } = fs;
-    fs.fdatasync = (...args) => {
-      copies.push(`copies/${copies.length}`);
-      copyDirectory("copies/source", copies.at(-1));
-      fdatasync(...args);
-    };
-    await accounts.atomic([
-      { type: "increment", key: "a", by: -3 },
-      { type: "increment", key: "b", by: 3 },
-      { type: "delete", key: "c" },
-      { type: "set", key: "d", value: "new" },
-    ]);
-    fs.fdatasync = fdatasync;
-  });
-  const values = [];
-  for (const copy of copies) {
-    copyDirectory(copy, `${copy}-read`);
-    values.push(await withNode(`${copy}-read`, (accounts) => accounts.getNumber("a")));
-  }
-  const committed = values.indexOf(7);
-  assert.equal(values[committed - 1], 10);
-  copyDirectory(copies[committed - 1], "transaction-locked");
-  copyDirectory(copies[committed], "transaction-committed");
-  rmSync("copies", { recursive: true });
 }
 
 /** Each write of `open` is synced, so a copy of an idle directory is what a kill would leave. */
@@ -170,21 +123,13 @@ async function writeOpenDirectories() {
  */
 async function writeCounters() {
   const start = (id, membership) =>
-    startNode({
-      ...{ data: `counters/node-${id}`, listen: `127.0.0.1:2740${id}`, memtableBytes: 65_536 },
-      ...{ n: 2, r: 1, w: 1, partitions: 4, ...membership },
-    });
-  const withClient = async (node, use) => {
-    const client = await connect(node.address, { routing: "any", timeoutMs: 60_000 });
-    await use(client);
-    await client.close();
-  };
+    startFixtureNode(library, "counters", id, { n: 2, r: 1, w: 1, partitions: 4, ...membership });
   const first = await start(1);
   const second = await start(2, { join: [first.address] });
   const concurrent = ["increment", "set", "set-increment", "delete-increment"].map(
     (name) => `concurrent/${name}`,
   );
-  await withClient(first, async (client) => {
+  await withClient(library, first, async (client) => {
     await waitForConvergence(client);
     const keys = ["increment", "set", "set-increment", "delete", "delete-increment", "renewed"];
     for (const key of [...keys, ...concurrent]) await client.increment(key, 100, { w: 2 });
@@ -201,7 +146,7 @@ async function writeCounters() {
     writeFileSync("counter-context.txt", String((await client.get("increment")).context));
   });
   await second.close();
-  await withClient(first, async (client) => {
+  await withClient(library, first, async (client) => {
     for (const key of ["set", "set-increment"]) await client.set(`concurrent/${key}`, "10");
     await client.delete("concurrent/delete-increment");
     for (const key of ["increment", "set-increment", "delete-increment"])
@@ -209,7 +154,7 @@ async function writeCounters() {
   });
   await first.close();
   const alone = await start(2);
-  await withClient(alone, async (client) => {
+  await withClient(library, alone, async (client) => {
     for (const key of concurrent) assert.equal(await client.increment(key, 1), 101);
   });
   await alone.close();
@@ -217,14 +162,14 @@ async function writeCounters() {
   // The second fixture has the siblings that the release's own merge leaves.
   copyDirectory("counters", "counters-unmerged");
   const nodes = [await start(1), await start(2)];
-  await withClient(nodes[0], async (client) => {
+  await withClient(library, nodes[0], async (client) => {
     await waitForConvergence(client);
     const totals = [];
     for (const key of concurrent) totals.push(await client.getNumber(key, { r: 2 }));
     assert.deepEqual(totals, [103, 11, 13, 3]);
   });
   for (const node of nodes) await node.close();
-  fs.renameSync("counters", "counters-merged");
+  renameSync("counters", "counters-merged");
 }
 
 async function writeWatchCursor(client) {

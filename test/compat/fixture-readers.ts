@@ -1,0 +1,152 @@
+/** Opens copies of the fixtures with the current build. */
+import { chmodSync, cpSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import net from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { beforeEach, expect, onTestFinished, vi } from "vitest";
+import { openLocalEngine } from "../../native-free-engine/open-local.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
+import type { Versions } from "../../src/core/versions/versions.ts";
+import type { Bucket, Client, NodeConfig } from "../../src/index.ts";
+import { ActorTable } from "../../src/store/actor-table.ts";
+import { kindData, rangeOfKind } from "../../src/store/keyspace.ts";
+import { decodeRecord } from "../../src/store/record.ts";
+import { Build, clockVariables } from "./build.mjs";
+import { freePorts } from "./ports.mjs";
+
+const build = new Build();
+export const everwrite = await build.import();
+
+// Register the mock cleanup first. Cleanup hooks run in reverse order, so the mocks stay in place
+// until every node has closed.
+beforeEach(() => {
+  onTestFinished(() => void vi.restoreAllMocks());
+});
+
+export function fixturesOf(version: string): string {
+  return join(import.meta.dirname, "fixtures", version);
+}
+
+export const dayMs = 86_400_000;
+
+// The fixtures were written just after midnight on 2020-01-01, with TTLs of one day.
+export const beforeExpiry = "2020-01-01T23:00:00Z";
+export const dates = [
+  { date: beforeExpiry, expired: false },
+  { date: "2020-01-02T01:00:00Z", expired: true },
+];
+
+export function waitForNewestProtocol(client: Client): Promise<void> {
+  return expect
+    .poll(() => client.admin("status"))
+    .toMatchObject({ clusterProtocol: protocolVersionMax });
+}
+
+/** Counts the matching records in a stopped node's directory. */
+export async function countRecords(
+  directory: string,
+  matches: (versions: Versions) => boolean,
+): Promise<number> {
+  await using engine = await openLocalEngine(directory, { readOnly: true });
+  const actors = await ActorTable.load(engine);
+  let count = 0;
+  for await (const [, record] of engine.scan(rangeOfKind(kindData))) {
+    const decoded = decodeRecord(record, actors);
+    if (decoded.kind === "invalid") throw new Error(decoded.why);
+    if (matches(decoded.versions)) count += 1;
+  }
+  return count;
+}
+
+export async function expectBucket(
+  bucket: Bucket,
+  expected: Record<string, string[]>,
+  r = 3,
+): Promise<void> {
+  const scanned: Record<string, string[]> = {};
+  for await (const [key, { values }] of bucket.scan()) scanned[text(key)] = texts(values);
+  expect(scanned).toEqual(expected);
+  const found = await bucket.getMany(Object.keys(expected).map(bytes), { r });
+  expect(found.map(({ values }) => texts(values))).toEqual(Object.values(expected));
+}
+
+/**
+ * Copies the node directories and returns their parent and a function that starts one node. They are
+ * bound to ports 27401 to 27403, which may be in use. Each node advertises its recorded port but
+ * listens on a free one, and this process redirects its outgoing connections.
+ */
+export async function prepareCluster(fixtures: string, name = "cluster") {
+  const directory = copyFixture(fixtures, name);
+  const ports = await freePorts(3);
+  const original = net.connect;
+  vi.spyOn(net, "connect").mockImplementation((...args: unknown[]) => {
+    const options = args[0] as net.TcpNetConnectOpts;
+    return original({ ...options, port: ports[Number(options.port) - 27_401]! });
+  });
+  const start = (id: number) =>
+    startNode({
+      data: join(directory, `node-${id}`),
+      listen: `127.0.0.1:${ports[id - 1]}`,
+      advertise: `127.0.0.1:${27_400 + id}`,
+    });
+  return { directory, start };
+}
+
+export async function startNode(config: NodeConfig) {
+  const node = await everwrite.startNode({ ...config, redis: "127.0.0.1:0" });
+  onTestFinished(() => node.close());
+  return node;
+}
+
+export async function connect(endpoints: string, options?: object): Promise<Client> {
+  const client = await everwrite.connect(endpoints, { timeoutMs: 60_000, ...options });
+  onTestFinished(() => client.close());
+  return client;
+}
+
+/** Runs kvctl with its clock set to the mocked time of this thread. */
+export function kvctl(...args: string[]): Promise<string> {
+  return build.output(args, { env: clockVariables(Date.now()) });
+}
+
+/** Mocks `Date.now` in this thread so that it starts at `date` and advances in real time. */
+export function setClock(date: string): void {
+  const realNow = Date.now;
+  const offsetMs = Date.parse(date) - realNow();
+  vi.spyOn(Date, "now").mockImplementation(() => realNow() + offsetMs);
+}
+
+/**
+ * Copies a fixture to a temporary directory and returns its path. Sets owner-only permissions,
+ * which Git does not preserve.
+ */
+export function copyFixture(fixtures: string, name: string): string {
+  const directory = temporaryDirectory();
+  cpSync(join(fixtures, name), directory, { recursive: true });
+  for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
+    chmodSync(join(entry.parentPath, entry.name), entry.isDirectory() ? 0o700 : 0o600);
+  }
+  return directory;
+}
+
+export function temporaryDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), "everwrite-compat-"));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
+}
+
+/**
+ * Decodes bytes as Latin-1, which maps each byte to one character, so that binary data compares
+ * exactly.
+ */
+export function text(value: Uint8Array): string {
+  return Buffer.from(value).toString("latin1");
+}
+
+export function texts(values: readonly Uint8Array[]): string[] {
+  return values.map(text).sort();
+}
+
+export function bytes(value: string): Uint8Array {
+  return Buffer.from(value, "latin1");
+}
