@@ -181,7 +181,10 @@ export type UpdateFunction<V> = (
 export interface EntryOptions {
   /** Time to live in milliseconds: above 0, at most ten years, or Infinity. Default: no expiry. */
   readonly ttlMs?: number | undefined;
-  /** Expiry time in Unix milliseconds, or Infinity for never. May be in the past. */
+  /**
+   * Expiry time in Unix milliseconds, or Infinity for never. May be in the past. A time from 2 to
+   * 10^11 is TTL_INVALID, because it is probably in seconds or a duration.
+   */
   readonly expiresAt?: number | undefined;
   /** Like `expiresAt`, but only a whole number. */
   readonly expiresAtMs?: number | undefined;
@@ -460,7 +463,7 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
   /**
    * Applies the operations atomically, even across a crash. Rejects with the same errors as `put`,
    * or with BATCH_TOO_LARGE if the batch exceeds 128 MiB. Unknown fields of an operation are
-   * ignored, with one process warning if they look like a misspelt option or a condition.
+   * ignored, except that a condition or a misspelt option, such as `ifAbsent` or `ttl`, is OPTION_INVALID.
    */
   batch<E extends ValueEncoding>(
     operations: readonly (
@@ -493,7 +496,7 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
   /**
    * Deletes the keys in a range (default: all keys) and returns their number. Works in batches of
    * 1,000, so it is not atomic. Keys written during the call may or may not be deleted. A bound
-   * that is `undefined` causes a process warning, or INVALID_ARGUMENT if no other bound is set.
+   * that is `undefined` is INVALID_ARGUMENT.
    */
   clear(options?: ClearOptions): Promise<number>;
   /**
@@ -632,9 +635,9 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
   /**
    * Waits for running calls, syncs the WAL and releases the lock. A running `compact` stops after
    * its current step. A running `clear`, an update that waits for an async function or a write
-   * stall, and later reads and writes fail with CLOSED. Idempotent. Emits a process warning if
-   * the directory or WAL was deleted, moved or replaced after a write. Rejects if the WAL cannot be
-   * synced, unless an earlier call has reported that failure.
+   * stall, and later reads and writes fail with CLOSED. Idempotent. Rejects with LOG_FAILED if the
+   * WAL cannot be synced, or if the directory or WAL was deleted, moved or replaced after a write,
+   * unless an earlier write has reported that failure.
    *
    * It first compacts garbage that the background checks, 10 s apart, have not seen, if that is over
    * about a quarter of the database. This can rewrite 1 GiB of tables and 1 GiB of values.

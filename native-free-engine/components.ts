@@ -421,8 +421,7 @@ async function shutDown(
         await components.summaryFile.onClosed(closedState(components));
     }
     const lost = directoryGuard?.check();
-    if (lost !== undefined && commit.userBytes > 0)
-      process.emitWarning(lost.message, { code: "EVERWRITE_DIRECTORY_LOST" });
+    if (lost !== undefined && commit.userBytes > 0 && !commit.hasThrownFailure) throw lost;
     if (lost === undefined) await checkSyncedAfterFailure(components);
   } finally {
     await scheduler.stop();

@@ -8,9 +8,8 @@ import { absolutePath } from "./base/absolute-path.ts";
 import { rethrowLoadFailure } from "./base/lazy-package.ts";
 import type { DecodedValue, KeyEncoding, ValueEncoding } from "./base/value-encoding.ts";
 import { nodeDisk } from "./env/node-disk.ts";
-import { systemClock } from "./env/system-clock.ts";
-import { newIdentity, openLocalEngine } from "./open-local.ts";
-import { warnIfNodeDirectory } from "./recovery/node-directory.ts";
+import { rejectNodeDatabase, rejectNodeDirectory } from "./node-directory.ts";
+import { openLocalEngine } from "./open-local.ts";
 import type { SalvageReport } from "./tools/salvage.ts";
 import type { VerifyReport } from "./tools/verify.ts";
 
@@ -72,8 +71,9 @@ export type { VerifyProblem, VerifyReport } from "./tools/verify.ts";
 
 /**
  * Opens the database in the directory `location`, creating it by default. Rejects with LOCKED if it
- * is already open for writing, CORRUPTION if a file is damaged, OPTION_INVALID for a bad option, or
- * another code from `engineCodes`. A location is a path, which may start with `~/`, or a `file:` URL.
+ * is already open for writing, CORRUPTION if a file is damaged, OPTION_INVALID for a bad option,
+ * DIRECTORY_INVALID for a directory of `open` or of a node, or another code from `engineCodes`. A location
+ * is a path, which may start with `~/`, or a `file:` URL.
  */
 export function openEngine<E extends ValueEncoding, F extends KeyEncoding = "view">(
   location: string | URL,
@@ -93,8 +93,9 @@ export async function openEngine(
   options: EngineOptions<unknown, KeyEncoding> = {},
 ): Promise<unknown> {
   const directory = absolutePath(location);
+  await rejectNodeDirectory("open", directory);
   const engine = await openLocalEngine(directory, options);
-  warnIfNodeDirectory(nodeDisk(), directory, engine);
+  await rejectNodeDatabase(directory, engine);
   return engine;
 }
 
@@ -107,20 +108,24 @@ export async function verifyEngine(location: string | URL): Promise<VerifyReport
 
 /**
  * Rebuilds the damaged database at `location` from its readable data. Damaged files are moved to
- * `lost/` and reported. Rejects with LOCKED if the database is open for writing.
+ * `lost/` and reported. Rejects with LOCKED if the database is open for writing, and with
+ * DIRECTORY_INVALID for a directory of `open` or of a node.
  */
 export async function salvageEngine(location: string | URL): Promise<SalvageReport> {
   const directory = absolutePath(location);
-  const { salvageDatabase } = await import("./tools/salvage.ts").catch(rethrowLoadFailure);
-  return salvageDatabase(nodeDisk(), systemClock, directory, newIdentity);
+  await rejectNodeDirectory("salvage", directory);
+  const { salvageLocalEngine } = await import("./salvage-local.ts").catch(rethrowLoadFailure);
+  return salvageLocalEngine(directory);
 }
 
 /**
  * Deletes the database at `location`, and the directory if no other files remain. Does nothing if
- * the directory is missing. Rejects with LOCKED if the database is open for writing.
+ * the directory is missing. Rejects with LOCKED if the database is open for writing, and with
+ * DIRECTORY_INVALID for a directory of `open` or of a node.
  */
 export async function destroyEngine(location: string | URL): Promise<void> {
   const directory = absolutePath(location);
+  await rejectNodeDirectory("destroy", directory);
   const { destroyDatabase } = await import("./destroy.ts").catch(rethrowLoadFailure);
   return destroyDatabase(nodeDisk(), directory);
 }

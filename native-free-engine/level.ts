@@ -21,6 +21,7 @@ import {
   lookupConverters,
   toBytesInput,
 } from "./abstract-level/formats.ts";
+import { checkWriteOptions, rejectSublevelOption } from "./abstract-level/option-checks.ts";
 import {
   type BatchOperation,
   type BatchOptions,
@@ -59,7 +60,7 @@ import {
   EverwriteSnapshot,
   unwrapSnapshot,
 } from "./abstract-level/resources.ts";
-import { addWarnings, warnAboutWriteOptions } from "./abstract-level/warnings.ts";
+import { addWarnings } from "./abstract-level/warnings.ts";
 import type { Engine } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { argumentError, isEngineError } from "./errors.ts";
@@ -268,14 +269,16 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   }
 
   _put(key: LevelData, value: LevelData, options: PutOptions<unknown, unknown>): Promise<void> {
-    warnAboutWriteOptions("put", options);
+    checkWriteOptions("put", "put", options);
+    rejectSublevelOption("put", options);
     return this.#requireEngine()
       .put(toBytesInput(key), toBytesInput(value), toPutOptions(options))
       .catch(throwLevelError);
   }
 
   _del(key: LevelData, options: WriteOptions): Promise<void> {
-    warnAboutWriteOptions("del", options);
+    checkWriteOptions("del", "del", options);
+    rejectSublevelOption("del", options);
     return this.#requireEngine()
       .delete(toBytesInput(key), toWriteOptions(options))
       .catch(throwLevelError);
@@ -285,9 +288,9 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     for (const operation of operations) {
       operation.key = toBytesInput(operation.key);
       if (operation.type === "put") operation.value = toBytesInput(operation.value);
-      // abstract-level passes on an application's own fields. This one must not expire the key.
+      // The engine checks the other fields, but would apply this one, which may be the application's own.
       if ("expiresAt" in operation) {
-        warnAboutWriteOptions("batch", operation);
+        checkWriteOptions("batch", operation.type, operation);
         operation.expiresAt = undefined;
       }
     }

@@ -1,5 +1,6 @@
 /** Measures the version metadata stored per key, before and after tombstone GC. */
-import { connect, openEngine } from "../../src/index.ts";
+import { openLocalEngine } from "../../native-free-engine/open-local.ts";
+import { connect } from "../../src/index.ts";
 import { withTempDirectory } from "../lib/cleanup.ts";
 import { keyAt, ValuePool } from "../lib/keys.ts";
 import type { BenchMetric } from "../lib/scenario.ts";
@@ -123,7 +124,7 @@ async function meanMetadataBytes(
   let bytes = 0;
   let records = 0;
   for (const { data } of nodes) {
-    const engine = await openEngine(data, { readOnly: true });
+    const engine = await openLocalEngine(data, { readOnly: true });
     for await (const [, record] of engine.scan(dataRange)) {
       bytes += record.length - valueBytes;
       records += 1;

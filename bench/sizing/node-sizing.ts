@@ -10,7 +10,8 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { openEngine, startNode } from "../../src/index.ts";
+import { openLocalEngine } from "../../native-free-engine/open-local.ts";
+import { startNode } from "../../src/index.ts";
 import type { Measurement } from "./measurement.ts";
 
 const batchKeys = 500;
@@ -31,7 +32,7 @@ async function load(data: string, keyCount: number, valueBytes: number): Promise
   } finally {
     await node.close();
   }
-  const db = await openEngine(data);
+  const db = await openLocalEngine(data, {});
   await db.compact().finally(() => db.close());
 }
 
@@ -48,7 +49,7 @@ async function bufferBytes(): Promise<number> {
 
 /** Opens every table without a cache. Returns the memory that closing the tables frees. */
 async function measureTableMemory(data: string): Promise<number> {
-  const db = await openEngine(data, { readOnly: true, cacheBytes: 0 });
+  const db = await openLocalEngine(data, { readOnly: true, cacheBytes: 0 });
   let whileOpen: number;
   try {
     for await (const _ of db.keys());

@@ -2,17 +2,17 @@
 
 import { parseLocation } from "../../native-free-engine/base/location.ts";
 import { type CommandSpec, flagOf, globalOptions, type Invocation } from "./command.ts";
-import { warn } from "./output.ts";
+import { usageError } from "./exit.ts";
 
 /** The placeholders of the arguments and options that take a path. */
 const pathPlaceholder = /<(dir|file|f|checkpoint)>$/;
 
 export function withParsedLocations(spec: CommandSpec, invocation: Invocation): Invocation {
-  const { db, output } = invocation;
+  const { db } = invocation;
   const toPath = (name: string, text: string): string => {
-    const { path, warning } = parseLocation(text);
-    if (warning) warn(output, { code: "AMBIGUOUS_LOCATION", message: `${name}: ${warning}` });
-    return path;
+    const parsed = parseLocation(text);
+    if ("problem" in parsed) throw usageError(`${name}: ${parsed.problem}`);
+    return parsed.path;
   };
   const args = invocation.args.map((text, index) => {
     const form = spec.arguments?.[index]?.[0] ?? "";

@@ -16,8 +16,8 @@ export const salvageCommand: CommandSpec = {
 
 async function salvage(invocation: Invocation): Promise<number> {
   const { output } = invocation;
-  const { salvageEngine } = await import("../../native-free-engine/index.ts");
-  const report = await salvageEngine(requireDatabasePath(invocation));
+  const { salvageLocalEngine } = await import("../../native-free-engine/salvage-local.ts");
+  const report = await salvageLocalEngine(requireDatabasePath(invocation));
   const mayLackData = isIncomplete(report) || report.orderInferred;
   const recordsDeleted = mayLackData ? await withDatabase(invocation, "write", repairNode) : 0;
   await output.result({ ...report, recordsDeleted }, salvageText(report, recordsDeleted));

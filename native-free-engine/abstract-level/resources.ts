@@ -14,8 +14,8 @@ import { argumentError } from "../errors.ts";
 import type { EntryReader, LevelEntry } from "./entry-reader.ts";
 import { throwLevelError } from "./errors.ts";
 import { copyInput, type LevelData } from "./formats.ts";
+import { checkChainedWriteOptions, checkWriteOptions } from "./option-checks.ts";
 import type { ChainedBatchPutOptions, ChainedBatchWriteOptions, ExpiryOptions } from "./options.ts";
-import { warnAboutWriteOptions } from "./warnings.ts";
 
 export class EverwriteIterator<TDatabase, K, V> extends AbstractIterator<TDatabase, K, V> {
   readonly #reader: EntryReader;
@@ -85,13 +85,13 @@ export class EverwriteBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatab
   }
 
   _put(key: LevelData, value: LevelData, options: ExpiryOptions): void {
-    warnAboutWriteOptions("batch", options);
+    checkWriteOptions("batch", "put", options);
     const { ttlMs } = options;
     this.#operations.push({ type: "put", key: copyInput(key), value: copyInput(value), ttlMs });
   }
 
   _del(key: LevelData, options: object): void {
-    warnAboutWriteOptions("batch", options);
+    checkWriteOptions("batch", "del", options);
     this.#operations.push({ type: "del", key: copyInput(key) });
   }
 
@@ -99,7 +99,9 @@ export class EverwriteBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatab
     this.#operations = [];
   }
 
-  _write({ sync }: WriteOptions): Promise<void> {
+  _write(options: WriteOptions): Promise<void> {
+    checkChainedWriteOptions(options);
+    const { sync } = options;
     return this.#engine.batch(this.#operations, { sync }).catch(throwLevelError);
   }
 }

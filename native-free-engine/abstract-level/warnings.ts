@@ -1,8 +1,6 @@
-/** Warns about calls that may lose data. Their results stay those of classic-level. */
+/** Checks the arguments that abstract-level encodes before the adapter receives them. */
 import { warnAboutLossyJson } from "../base/lossy-json.ts";
-import { warnOnce } from "../base/warnings.ts";
-import { warnAboutUnsetBounds } from "../write/bulk.ts";
-import { warnAboutConditions } from "../write/misspelt-fields.ts";
+import { checkClearOptions } from "./option-checks.ts";
 
 interface Encoding {
   readonly name: string;
@@ -18,8 +16,8 @@ const jsonEncodings = new WeakMap<Encoding, Encoding>();
 export function addWarnings(db: object): void {
   const inherited = Object.getPrototypeOf(db);
   const overrides = {
-    clear(options: unknown): Promise<void> {
-      if (typeof options === "object" && options !== null) warnAboutClear(options);
+    async clear(options: unknown): Promise<void> {
+      checkClearOptions(options);
       return inherited.clear.call(this, options);
     },
     // abstract-level requires that a name gives the same encoding for keys and values.
@@ -53,23 +51,4 @@ function withJsonWarning(encoding: Encoding): Encoding {
   };
   jsonEncodings.set(encoding, copy).set(copy, copy);
   return copy;
-}
-
-function warnAboutClear(options: { limit?: unknown }): void {
-  warnAboutUnsetBounds(options);
-  for (const name of ["prefix", "start", "end"])
-    if (name in options) warnIgnored("clear", `"${name}"`, "select the keys with gte and lt");
-  const limit = options.limit ?? Number.POSITIVE_INFINITY;
-  if (limit !== Number.POSITIVE_INFINITY && !Number.isInteger(limit))
-    warnIgnored("clear", "a limit that is not an integer", "it deletes the whole range");
-}
-
-/** Warns about options of the engine and the client that a Level write does not have. */
-export function warnAboutWriteOptions(call: string, options: object): void {
-  warnAboutConditions(call, options);
-  if ("expiresAt" in options && options.expiresAt) warnIgnored(call, '"expiresAt"', "use ttlMs");
-}
-
-function warnIgnored(call: string, option: string, remedy: string): void {
-  warnOnce("EVERWRITE_UNKNOWN_OPTION", `EverwriteLevel's ${call} ignores ${option}; ${remedy}`);
 }

@@ -3,17 +3,20 @@ import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { argumentError, EngineError } from "../errors.ts";
 import { parseLocation } from "./location.ts";
-import { warnOnce } from "./warnings.ts";
 
 /** `T`, in which each of the paths `Fields` may also be a `file:` URL. */
 export type WithFileUrls<T, Fields> = { [F in keyof T]: F extends Fields ? T[F] | URL : T[F] };
 
-/** Returns a location's absolute path. Returns an empty string or another type as is, for later validation. */
+/**
+ * Returns a location's absolute path. Throws INVALID_ARGUMENT for an ambiguous location. Returns an empty
+ * string or another type as is, for later validation.
+ */
 export function absolutePath(location: string | URL): string {
   if (isUrl(location)) return pathOfUrl(location);
   if (typeof location !== "string" || location === "") return location;
-  const { path, warning } = parseLocation(location);
-  if (warning !== undefined) warnOnce("EVERWRITE_AMBIGUOUS_LOCATION", warning, location);
+  const parsed = parseLocation(location);
+  if ("problem" in parsed) throw argumentError(parsed.problem);
+  const { path } = parsed;
   try {
     return resolve(path);
   } catch (cause) {

@@ -211,3 +211,12 @@ export function offlineMetadataHooks(
     },
   };
 }
+
+/** Whether the directory has a copy, which only a node creates. False if that cannot be read. */
+export function hasMetadataCopy(disk: Disk, directory: string): boolean {
+  try {
+    return disk.existsSync(copyPath(disk, directory));
+  } catch {
+    return false;
+  }
+}

@@ -3,7 +3,7 @@
 import { types } from "node:util";
 import type { BatchOperation, BytesInput, EntryOptions } from "../api.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
-import { warnIfSeconds } from "../base/expiry-unit.ts";
+import { expiryUnitProblem } from "../base/expiry-unit.ts";
 import { keyTooLargeError } from "../base/key-buffer.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import { describeType, describeValue, utf8Bytes } from "../base/text.ts";
@@ -41,20 +41,25 @@ export function expiryOf({ ttlMs, expiresAt, expiresAtMs }: EntryOptions, now: n
     if (ttlMs !== undefined) {
       throw new EngineError("TTL_INVALID", "set either ttlMs or expiresAtMs, not both");
     }
-    warnIfSeconds("expiresAtMs", validateExpiry(expiresAtMs), now);
+    checkExpiryUnit("expiresAtMs", validateExpiry(expiresAtMs), now);
     return expiresAtMs;
   }
   if (ttlMs !== undefined) return ttlToExpiry(ttlMs, now);
   if (expiresAt === undefined || expiresAt === null || expiresAt === Number.POSITIVE_INFINITY)
     return 0;
   if (Number.isFinite(expiresAt) && expiresAt > 0 && expiresAt <= expiryMax) {
-    warnIfSeconds("expiresAt", expiresAt, now);
+    checkExpiryUnit("expiresAt", expiresAt, now);
     return Math.ceil(expiresAt);
   }
   throw new EngineError(
     "TTL_INVALID",
     `expiresAt must be milliseconds since 1970, or Infinity for never, got ${describeValue(expiresAt)}`,
   );
+}
+
+function checkExpiryUnit(option: string, time: number, now: number): void {
+  const problem = expiryUnitProblem(option, time, now);
+  if (problem !== undefined) throw new EngineError("TTL_INVALID", problem);
 }
 
 /**

@@ -12,7 +12,6 @@ import type {
 import { copyKey } from "../base/key-buffer.ts";
 import { describeType } from "../base/text.ts";
 import { type ValueCodec, viewCodec } from "../base/value-encoding.ts";
-import { warnOnce } from "../base/warnings.ts";
 import { argumentError, EngineError, isEngineError } from "../errors.ts";
 import {
   checkOptions,
@@ -22,7 +21,7 @@ import {
   resolveValueCodec,
 } from "../options.ts";
 import { copyIfBytes, hasExpiryOption } from "./batch.ts";
-import { warnAboutMisspeltFields } from "./misspelt-fields.ts";
+import { rejectIgnoredFields } from "./ignored-fields.ts";
 
 /** Keys per batch of `clear`. Even keys of the maximum size fit within `batchBytesMax`. */
 const clearBatchKeys = 1000;
@@ -32,7 +31,14 @@ export function encodeOperations(
   operations: readonly BatchOperation<unknown>[],
   batchCodec: ValueCodec,
 ): readonly BatchOperation[] {
-  warnAboutMisspeltFields(operations);
+  for (const operation of operations) {
+    if (typeof operation !== "object" || operation === null) continue;
+    rejectIgnoredFields(
+      "batch",
+      operation,
+      operation.type === "put" ? entryOptionNames : undefined,
+    );
+  }
   // Group commit rejects malformed operations, and values that are not text or bytes.
   if (batchCodec === viewCodec && !operations.some(hasOwnEncoding))
     return operations as readonly BatchOperation[];
@@ -102,24 +108,12 @@ function checkIterable(name: string, input: unknown): void {
   throw argumentError(`${name} must be an array or another iterable, got ${describeType(input)}`);
 }
 
-/** Rejects options that would make `clear` delete every key by mistake, and warns about a wider range. */
+/** Rejects an undefined bound. It is usually an unset variable, and would widen the range to delete. */
 export function checkClearOptions(options: ClearOptions): void {
   checkOptions(options, clearOptionNames);
-  const bounds = Object.entries(options).filter(([name]) => name in rangeOptionNames);
-  if (bounds.length > 0 && bounds.every(([, bound]) => bound === undefined)) {
-    throw argumentError(
-      `option ${bounds[0]![0]} is undefined; to delete every key, call clear() without it`,
-    );
-  }
-  warnAboutUnsetBounds(options);
-}
-
-/** Programs may pass an optional bound on purpose, so the call cannot be refused. */
-export function warnAboutUnsetBounds(range: object): void {
   for (const name in rangeOptionNames) {
-    if (!(name in range) || Reflect.get(range, name) !== undefined) continue;
-    const problem = `option ${name} of clear is undefined, so the call may delete more keys than intended`;
-    warnOnce("EVERWRITE_UNDEFINED_BOUND", `${problem}; set the option or omit it`);
+    if (name in options && Reflect.get(options, name) === undefined)
+      throw argumentError(`option ${name} is undefined; to leave the range open, omit it`);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Validates and converts the keys, expiry times and timeouts of a call. */
 
 import { types } from "node:util";
-import { warnIfSeconds } from "../../native-free-engine/base/expiry-unit.ts";
+import { expiryUnitProblem } from "../../native-free-engine/base/expiry-unit.ts";
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
 import {
   describeType,
@@ -68,7 +68,8 @@ export function toWireTtl(input: number | undefined, name = "ttlMs"): number | u
 export function toWireExpiry(input: number | undefined): number {
   if (input === undefined || input === Number.POSITIVE_INFINITY) return 0;
   if (Number.isFinite(input) && input > 0 && input <= expiresAtMax) {
-    warnIfSeconds("expiresAt", input, dateNow());
+    const problem = expiryUnitProblem("expiresAt", input, dateNow());
+    if (problem !== undefined) throw new ClusterError("TTL_INVALID", problem);
     return Math.ceil(input);
   }
   const expected = "milliseconds since 1970, or Infinity for never";

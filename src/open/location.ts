@@ -22,11 +22,11 @@ export function locationOf(input: unknown): Location {
   if (text.trim() === "") throw invalidArgument(`the location is empty; ${forms}`);
   if (text === ":memory:") return { kind: "memory" };
   if (isClusterUrl(text)) return { kind: "cluster", url: text };
-  const { path, warning } = parseLocation(text);
-  if (warning !== undefined || schemePattern.test(path) || path.includes("\0"))
+  const parsed = parseLocation(text);
+  if ("problem" in parsed || schemePattern.test(parsed.path) || parsed.path.includes("\0"))
     throw invalidArgument(`the location is neither a plain path nor a supported URL; ${forms}`);
   try {
-    return { kind: "directory", path: absolutePath(path) };
+    return { kind: "directory", path: absolutePath(parsed.path) };
   } catch (error) {
     throw invalidArgument(messageOf(error));
   }

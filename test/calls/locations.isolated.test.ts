@@ -1,5 +1,5 @@
 /** The locations that the engine, the Level adapter, nodes and kvctl take. */
-import { existsSync, mkdirSync, readdirSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { beforeEach, expect, type MockInstance, onTestFinished, test, vi } from "vitest";
@@ -65,27 +65,33 @@ test.each([
   expect([readdirSync("."), warningCodes()]).toEqual([[], []]);
 });
 
+const ambiguous = { code: "INVALID_ARGUMENT", message: expect.stringContaining('with "./"') };
+
 test.for(["~/db", "file:///db", ":memory:", "everwrite://SECRET@host"])(
-  "a database that a release created as %s opens, with one warning",
+  'a database that a release created as %s opens only with "./"',
   async (name, { skip }) => {
     skip(namesForbidColons && name.includes(":"), "Windows: a file name cannot have a colon");
     await kvctlInProcess(["--db", `./${name}`, "put", "k", "v"]);
-    for (let i = 0; i < 2; i++) {
-      await using db = await open(name);
-      expect(await db.get("k")).toBe("v");
-    }
-    const { stdout, stderr } = await kvctlInProcess(["--db", name, "get", "k"]);
-    expect([stdout, stderr]).toEqual(["v", expect.stringMatching(/^warning: --db: .*\n$/)]);
-    expect(warningCodes()).toEqual(["EVERWRITE_AMBIGUOUS_LOCATION"]);
-    expect(stderr + warn.mock.calls).not.toContain("SECRET");
+    await expect(open(name)).rejects.toMatchObject(ambiguous);
+    const { code, stderr } = await kvctlInProcess(["--db", name, "put", "k", "other"]);
+    expect([code, stderr]).toEqual([2, expect.stringContaining("--db: the location is")]);
+    expect(stderr).not.toContain("SECRET");
+    await using db = await open(`./${name}`);
+    expect(await db.get("k")).toBe("v");
   },
 );
 
-test("a node and the Level adapter warn about an ambiguous location", async () => {
-  await (await startNode({ ...nodeOptions, data: "$DATA/node" })).close();
-  await new EverwriteLevel("$DATA/level").close();
-  expect(warningCodes()).toEqual(Array(2).fill("EVERWRITE_AMBIGUOUS_LOCATION"));
-  expect(existsSync("$DATA/node")).toBe(true);
+test.each([":memory:", "$DATA/db", "undefined/db"])("no call creates %s", async (name) => {
+  await using db = await open(join(home, "db"));
+  for (const call of [
+    () => open(name),
+    () => db.checkpoint(name),
+    () => destroyEngine(name),
+    () => startNode({ ...nodeOptions, data: name }),
+    async () => new EverwriteLevel(name),
+  ])
+    await expect(call()).rejects.toMatchObject(ambiguous);
+  expect(readdirSync(".")).toEqual([]);
 });
 
 test.each([
@@ -98,10 +104,8 @@ test.each([
   "[::1]:7400",
   "~ada/db",
   "%APPDATA%\\db",
-])("%s stays a relative path, and its warning has no token", (text) => {
-  const { path, warning } = parseLocation(text);
-  expect([path, warning]).toEqual([`./${text}`, expect.stringContaining("working directory")]);
-  expect(warning).not.toContain("SECRET");
+])("%s is refused, without its token", (text) => {
+  expect(parseLocation(text)).toEqual({ problem: expect.not.stringContaining("SECRET") });
 });
 
 test.each(["db", "./~", "./:memory:", "/a/~/b", "C:\\db", "C://db", "\\\\host\\db", "at-10:30"])(
@@ -114,15 +118,6 @@ test("a URL object with another scheme is refused, without its token", async () 
   const error = { code: "INVALID_ARGUMENT", message: expect.not.stringContaining("SECRET") };
   await expect(open(url)).rejects.toMatchObject(error);
   await expect(startNode({ ...nodeOptions, data: url })).rejects.toMatchObject(error);
-});
-
-test("the engine warns about a node's directory, and kvctl reads it without a warning", async () => {
-  await (await startNode({ ...nodeOptions, data: "node" })).close();
-  mkdirSync("volume/everwrite-node", { recursive: true });
-  expect((await kvctlInProcess(["--db", "node", "export"])).code).toBe(0);
-  expect(warningCodes()).toEqual([]);
-  for (const name of ["node", "volume"]) await (await open(name)).close();
-  expect(warningCodes()).toEqual(Array(2).fill("EVERWRITE_NODE_DIRECTORY"));
 });
 
 test("an engine error omits the token of a URL that was used as a path", async () => {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import type { Invocation } from "../../bin/cli/command.ts";
 import { salvageCommand } from "../../bin/commands/salvage.ts";
-import { openEngine } from "../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { allVotesLostRecord } from "../../src/core/consensus/vote-recovery.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { ensureStoreFormat } from "../../src/store/store-format.ts";
@@ -19,7 +19,7 @@ afterEach(() => {
 async function createDatabase({ isNode }: { readonly isNode: boolean }): Promise<string> {
   const directory = mkdtempSync(join(tmpdir(), "everwrite-salvaged-"));
   directories.push(directory);
-  const engine = await openEngine(directory);
+  const engine = await openLocalEngine(directory, {});
   if (isNode) await ensureStoreFormat(engine);
   for (const name of ["standing", "lives", "vote"]) await engine.put(metaKey(name), "as it was");
   for (let i = 0; i < 2_000; i++) await engine.put(`\u0003 key ${i}`, `value ${i}`);
@@ -44,7 +44,7 @@ async function salvageAndReadMetadata(directory: string) {
     options: {},
     output,
   } as never as Invocation);
-  const engine = await openEngine(directory, { createIfMissing: false });
+  const engine = await openLocalEngine(directory, { createIfMissing: false });
   const read = async (name: string) => {
     const bytes = await engine.get(metaKey(name));
     return bytes === undefined ? undefined : Buffer.from(bytes).toString();

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { openEngine } from "../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { connect } from "../../src/index.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { startCluster } from "./serve-process.ts";
@@ -21,7 +21,7 @@ test("nodes repair flipped bits and missing files", async () => {
   };
   const stopAndCompact = async (i: number): Promise<void> => {
     await nodes[i]!.end("SIGTERM");
-    const engine = await openEngine(directories[i]!);
+    const engine = await openLocalEngine(directories[i]!, {});
     await engine.compact();
     await engine.close();
   };

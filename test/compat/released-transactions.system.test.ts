@@ -1,6 +1,6 @@
 /** Released clients beside transactions. They may see a delay, but no lock and no uncommitted value. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { openEngine } from "../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { decodeRing } from "../../src/core/protocol/ring.ts";
 import { type Bucket, type Client, connect, type RunningNode } from "../../src/index.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
@@ -115,7 +115,7 @@ test("released clients connect to a cluster whose ring has a bucket's creation e
   }
   await first.close();
   {
-    await using engine = await openEngine(fixture.path("ring"), { readOnly: true });
+    await using engine = await openLocalEngine(fixture.path("ring"), { readOnly: true });
     const ring = decodeRing((await engine.get(metaKey("ring")))!)!;
     expect(ring.buckets[0]?.consistency?.createdIn).toBeGreaterThan(0);
   }

@@ -19,27 +19,6 @@ function expectWarning(pattern: string): void {
 
 const open = () => openEngine(scratch(), { valueEncoding: "json", workers: false });
 
-test.each(["prefix", "gt", "gte", "lt", "lte"])(
-  "clear warns about an undefined %s",
-  async (name) => {
-    await using db = await open();
-    await db.put("log/1", 1);
-    expect(await db.clear({ prefix: "log/", lt: "log/2", [name]: undefined })).toBe(1);
-    expectWarning(`UNDEFINED_BOUND option ${name} `);
-  },
-);
-
-test.each([{ ifAbsent: true }, { ifVersion: "1" }, { ifVersion: undefined }])(
-  "batch warns about %o",
-  async (condition) => {
-    await using db = await open();
-    for (const type of ["put", "del"] as const) {
-      await db.batch([{ type, key: "k", value: 1, ...condition }]);
-      expectWarning(`UNKNOWN_OPTION batch ignores "${Object.keys(condition)}"`);
-    }
-  },
-);
-
 class Box {
   content: unknown;
   constructor(content: unknown) {
@@ -80,8 +59,6 @@ test("calls that lose nothing cause no warning", async () => {
   await using db = await open();
   const tags = Object.assign(new Set([1]), { toJSON: () => [1] });
   await db.set("k", [{}, null, new Box("\ud800"), Object.create(null), { tags, a: undefined }]);
-  await db.batch([{ type: "put", key: "k", value: 1, ...{ ifAbsent: false } }]);
-  await db.clear({ prefix: "k", sync: undefined });
   const valueEncoding = { encode: serialize, decode: deserialize };
   const value = { tags: new Set([1]), at: new Date() };
   await db.set("k", value, { valueEncoding });
@@ -96,17 +73,8 @@ test.each([0, 1, 2])("Level warns in a sublevel of depth %i", async (depth) => {
   let db = root;
   for (let i = 0; i < depth; i++) db = db.sublevel("sub", { valueEncoding: "json" });
   await db.put("k", { a: 1 }, { ttlMs: 1_000 });
-  await db.clear({ lt: "z", limit: -1 });
   expect([...warnings]).toEqual([]);
   for (const [call, warning] of [
-    [() => db.clear({ gte: "a", lt: undefined }), "UNDEFINED_BOUND option lt"],
-    [() => db.clear({ prefix: "a" }), 'ignores "prefix"'],
-    [() => db.clear({ limit: "5" }), "ignores a limit"],
-    [() => db.put("k", 1, { ifAbsent: true }), 'ignores "ifAbsent"'],
-    [() => db.put("k", 1, { expiresAt: 1 }), 'ignores "expiresAt"'],
-    [() => db.del("k", { ifVersion: "1" }), 'ignores "ifVersion"'],
-    [() => db.batch([{ type: "del", key: "k", ifVersion: "1" }]), 'ignores "ifVersion"'],
-    [() => db.batch().put("k", 1, { ifAbsent: true }).write(), 'ignores "ifAbsent"'],
     [() => db.put("k", new Set([1])), "contains Set"],
     [() => db.batch([{ type: "put", key: "k", value: [new Map()] }]), "contains Map"],
   ] as const) {

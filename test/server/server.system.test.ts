@@ -1,7 +1,7 @@
 /** Tests startup, serving and shutdown of in-process nodes with real sockets and directories. */
 import fs from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { openEngine } from "../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
 import { identityRecordName } from "../../src/server/membership/identity.ts";
 import { sendSeedRequest } from "../../src/server/membership/seed-request.ts";
@@ -223,7 +223,7 @@ describe("startup fails with a specific error", () => {
   });
 
   test("if the data directory contains an embedded database", async () => {
-    const engine = await openEngine(fixture.path("a"));
+    const engine = await openLocalEngine(fixture.path("a"), {});
     await engine.put("key", "value");
     await engine.close();
     // Restrict the directory to its owner, because the engine alone does not. Otherwise the node
@@ -271,7 +271,7 @@ describe("startup fails with a specific error", () => {
     ["missing fields", '{"version":1,"id":1}', "CORRUPTION"],
   ])("if the identity record has %s", async (_name, record, code) => {
     await (await start("a")).close();
-    const engine = await openEngine(fixture.path("a"));
+    const engine = await openLocalEngine(fixture.path("a"), {});
     await engine.put(metaKey(identityRecordName), record);
     await engine.close();
     expect(await startupError({ data: "a" })).toMatchObject({ code });

@@ -1,7 +1,6 @@
 /** Handles `POST /v1/atomic`. */
 
 import { z } from "zod";
-import { unixSecondsMax, unixSecondsMin } from "../../../native-free-engine/base/expiry-unit.ts";
 import { transactionLimits } from "../../core/base/limits.ts";
 import type { OperationResult } from "../../core/updates/atomic.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
@@ -103,15 +102,10 @@ function decodeOperation(item: Item, query: Query): DecodedOperation {
   return { type: item.type, key, value: valueIn(item, query), ...expiryIn(item), condition };
 }
 
-/** Refuses a time in seconds, which would delete the key. A process warning would not reach the caller. */
 function expiryIn(
   item: Extract<Item, { type: "set" | "increment" }>,
 ): Record<"ttlMs" | "expiresAt", number | undefined> {
-  const time = ttlOf(item.expiresAt);
-  if (time === undefined || time < unixSecondsMin || time >= unixSecondsMax)
-    return { ttlMs: ttlOf(item.ttlMs), expiresAt: time };
-  const problem = `expiresAt ${time} looks like seconds, but must be milliseconds since 1970`;
-  throw new ClusterError("TTL_INVALID", `${problem}; multiply it by 1000`);
+  return { ttlMs: ttlOf(item.ttlMs), expiresAt: ttlOf(item.expiresAt) };
 }
 
 function describeResult({ value, version, count }: OperationResult, query: Query): object {

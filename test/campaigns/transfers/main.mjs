@@ -193,10 +193,8 @@ function wipe(node) {
   });
 }
 
-async function readLocks({ data }) {
-  const { openEngine } = await build.import("./engine");
-  const engine = await openEngine(data, { readOnly: true });
-  return findLocks(engine).finally(() => engine.close());
+function readLocks({ data }) {
+  return findLocks(data);
 }
 
 function checkAudits(load) {

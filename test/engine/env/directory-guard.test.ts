@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
@@ -15,7 +15,6 @@ const lost = {
   message: expect.stringContaining("was deleted, moved or replaced"),
 };
 
-beforeEach(() => void vi.spyOn(process, "emitWarning").mockReturnValue());
 afterEach(() => vi.restoreAllMocks());
 
 function newPath(): string {
@@ -90,15 +89,12 @@ async function expectRejection(change: (path: string) => void): Promise<void> {
   await db.close();
 }
 
-test("close warns of writes to a deleted directory", changesDirectory, async () => {
+test("close rejects after writes to a deleted directory", changesDirectory, async () => {
   const path = newPath();
   const { db } = await open(path);
   await db.put("key", "value");
   fs.rmSync(path, { recursive: true });
-  await db.close();
-  expect(process.emitWarning).toHaveBeenCalledWith(lost.message, {
-    code: "EVERWRITE_DIRECTORY_LOST",
-  });
+  await expect(db.close()).rejects.toMatchObject(lost);
   expect(fs.existsSync(path)).toBe(false);
 });
 
@@ -114,7 +110,7 @@ test(
     await other.put("key", "new");
     const before = regularFiles(path);
     await expect(db.compact()).rejects.toMatchObject(lost);
-    await db.close();
+    await expect(db.close()).rejects.toMatchObject(lost);
     expect(regularFiles(path)).toEqual(before);
     const { db: moved } = await open(`${path}.old`);
     expect(await moved.get("key", { valueEncoding: "utf8" })).toBe("old");
@@ -133,7 +129,7 @@ test(
     });
     await db.put("key", "value");
     await expect(db.flush()).rejects.toMatchObject(lost);
-    await db.close();
+    await expect(db.close()).rejects.toMatchObject(lost);
     expect(before).toHaveProperty("LOCK");
     expect(regularFiles(path)).toEqual(before);
   },

@@ -1,8 +1,8 @@
-/** Tests absolute expiry times, and the warning for misspelt options of batch operations. */
+/** Tests absolute expiry times. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, expect, test } from "vitest";
 import { type Engine, openEngine } from "../../../native-free-engine/index.ts";
 
 const expiresAt = Date.now() + 3_600_000;
@@ -15,7 +15,6 @@ beforeEach(async () => {
 });
 
 afterEach(async () => {
-  vi.restoreAllMocks();
   await db.close();
   rmSync(directory, { recursive: true, force: true });
 });
@@ -81,21 +80,31 @@ test("an invalid or conflicting expiresAt writes nothing", async () => {
   expect(await expiries()).toStrictEqual({});
 });
 
-test("batch warns once about misspelt options, and not about an application's fields", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  const put = { type: "put", key: "a", value: "1" } as const;
-  const own = { ...put, id: 1, items: [], titles: [], createdAt: 1, keyEncoding: "utf8" };
-  const misspelt = { ...put, ttl: 1, tllMs: 1, expriesAt: 1, expires_in: 1, valueEncodng: "json" };
-  for (let i = 0; i < 3; i++) await db.batch([own, misspelt, misspelt]);
-  expect(warn.mock.calls).toEqual([
-    [
-      expect.stringContaining(
-        'batch ignores "ttl", "tllMs", "expriesAt", "expires_in", "valueEncodng";',
-      ),
-      { code: "EVERWRITE_UNKNOWN_OPTION" },
-    ],
-  ]);
+test.each([
+  [Math.floor(expiresAt / 1000), "looks like seconds"],
+  [3_600, "looks like a duration"],
+])("every write refuses the expiry time %d, and keeps the key", async (time, problem) => {
+  await db.put("a", "1");
+  for (const options of [{ expiresAt: time }, { expiresAtMs: time }]) {
+    const writes = [
+      () => db.put("a", "2", options),
+      () => db.set("b", "2", { ...options, ifAbsent: true }),
+      () => db.putMany([["a", "2"]], options),
+      () => db.putMany([{ key: "a", value: "2", ...options }]),
+      () => db.modify("a", () => "2", options),
+      () => db.update("a", () => "2", options),
+      () => db.increment("a", 1, options),
+      () =>
+        db.batch([
+          { type: "del", key: "a" },
+          { type: "put", key: "b", value: "2", ...options },
+        ]),
+    ];
+    const error = { code: "TTL_INVALID", message: expect.stringContaining(problem) };
+    for (const write of writes) await expect(write()).rejects.toMatchObject(error);
+  }
   expect(await expiries()).toStrictEqual({ a: undefined });
+  expect(await db.getNumber("a")).toBe(1);
 });
 
 test.each(["modify", "update", "increment"])(

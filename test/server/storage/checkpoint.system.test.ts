@@ -15,7 +15,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { openEngine } from "../../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../../native-free-engine/open-local.ts";
 import type { Client } from "../../../src/client/api.ts";
 import { connect } from "../../../src/client/client.ts";
 import { type RunningNode, startNode } from "../../../src/server/server.ts";
@@ -139,7 +139,7 @@ describe("a checkpoint", () => {
     await stop("n1", "n2", "n3");
     const data = join(base, "copy");
     await restoreNode({ checkpoint: checkpointPathOf(report.copies, 2), data, whole: "alone" });
-    const engine = await openEngine(data);
+    const engine = await openLocalEngine(data, {});
     const records = await engine
       .scan({ gte: Uint8Array.of(3), lt: Uint8Array.of(4) })
       .nextMany(999);
@@ -347,7 +347,7 @@ describe("a restore is refused", () => {
       code: "CHECKPOINT_INVALID",
       message: expect.stringMatching(/the path does not exist; pass .*node-ID/),
     });
-    const other = await openEngine(join(base, "embedded"));
+    const other = await openLocalEngine(join(base, "embedded"));
     await other.put("key", "value");
     await other.close();
     expect(await restoreError(join(base, "embedded"))).toMatchObject({

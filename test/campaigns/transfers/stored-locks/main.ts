@@ -1,13 +1,14 @@
 /** Finds the locks in the records of a stopped node. The product's offline tools hide them. */
-import type { Engine } from "../../../../native-free-engine/index.ts";
+import { openLocalEngine } from "../../../../native-free-engine/open-local.ts";
 import { lockSiblingOf } from "../../../../src/core/versions/locks.ts";
 import { ActorTable } from "../../../../src/store/actor-table.ts";
 import { decodeRecordKey, kindData, rangeOfKind } from "../../../../src/store/keyspace.ts";
 import { decodeRecord } from "../../../../src/store/record.ts";
 
 export async function findLocks(
-  engine: Engine,
+  directory: string,
 ): Promise<{ recordCount: number; lockedKeys: string[] }> {
+  await using engine = await openLocalEngine(directory, { readOnly: true });
   const actors = await ActorTable.load(engine);
   const lockedKeys: string[] = [];
   let recordCount = 0;
