@@ -3,7 +3,7 @@ import type { Found, WriteResult } from "../client/api.ts";
 import type { Database } from "../open/api.ts";
 import type { Backend } from "./backend.ts";
 import { decodeItem, isHashed, startOf, storedKeyOf, storedValueOf } from "./long-keys.ts";
-import { RefusedWrites, type StaleCheck } from "./refused-writes.ts";
+import type { RefusedWrites, StaleCheck } from "./refused-writes.ts";
 
 export interface Item {
   readonly key: string;
@@ -22,15 +22,17 @@ type ValueCheck = (value: unknown) => string | Uint8Array;
 
 export class Items {
   readonly #backend: Backend;
-  readonly #refused = new RefusedWrites();
+  readonly #refused: RefusedWrites | undefined;
 
-  constructor(backend: Backend) {
+  /** With `refused`, a failed write removes the key's old value. Otherwise it leaves that value. */
+  constructor(backend: Backend, refused?: RefusedWrites) {
     this.#backend = backend;
+    this.#refused = refused;
   }
 
   async get(key: string): Promise<Item | undefined> {
     const stored = storedKeyOf(key);
-    const isStale = this.#refused.checkFor(stored);
+    const isStale = this.#refused?.checkFor(stored);
     const found = await this.#backend.run((db) => db.get(stored, { valueEncoding: "buffer" }));
     return itemOf(stored, found, isStale);
   }
@@ -41,7 +43,7 @@ export class Items {
 
   async has(key: string): Promise<boolean> {
     const stored = storedKeyOf(key);
-    if (this.#refused.checkFor(stored)) return (await this.get(key)) !== undefined;
+    if (this.#refused?.checkFor(stored)) return (await this.get(key)) !== undefined;
     return this.#backend.run((db) => db.has(stored));
   }
 
@@ -68,14 +70,14 @@ export class Items {
   async delete(key: string): Promise<boolean> {
     const stored = storedKeyOf(key);
     const write = () => this.#backend.run((db) => db.delete(stored));
-    return (await this.#refused.track([stored], write)).existed === true;
+    return (await (this.#refused?.track([stored], write) ?? write())).existed === true;
   }
 
   /** Returns whether each key existed. */
   async deleteMany(keys: readonly string[]): Promise<boolean[]> {
     const stored = keys.map(storedKeyOf);
     const write = (): Promise<WriteResult[]> => this.#backend.run((db) => db.deleteMany(stored));
-    const results = await this.#refused.track(stored, write);
+    const results = await (this.#refused?.track(stored, write) ?? write());
     return results.map((result) => result.ok && result.existed === true);
   }
 
@@ -84,11 +86,11 @@ export class Items {
     else await this.deleteMany(await this.keys(prefix));
   }
 
-  /** Reads the values only of long keys, and of keys whose write is pending or has failed. */
+  /** Reads the values only of long keys. */
   async keys(prefix: string): Promise<string[]> {
     const options = { prefix: startOf(prefix), keyEncoding: "utf8" } as const;
     const stored = await this.#backend.run((db) => db.keys(options).toArray());
-    const unknown = stored.filter((key) => isHashed(key) || this.#refused.checkFor(key));
+    const unknown = stored.filter(isHashed);
     const items = unknown.length > 0 ? await this.#readStored(unknown) : [];
     const known = new Map(unknown.map((key, index) => [key, items[index]?.key]));
     return stored
@@ -110,7 +112,7 @@ export class Items {
     try {
       for (let next = first; !next.done; next = await entries.next()) {
         const [stored, found] = next.value;
-        const item = await itemOf(stored, found, this.#refused.checkFor(stored));
+        const item = await itemOf(stored, found, this.#refused?.checkFor(stored));
         if (item?.key.startsWith(prefix)) yield item;
       }
     } finally {
@@ -119,12 +121,13 @@ export class Items {
   }
 
   async #readStored(stored: readonly string[]): Promise<(Item | undefined)[]> {
-    const checks = stored.map((key) => this.#refused.checkFor(key));
+    const checks = stored.map((key) => this.#refused?.checkFor(key));
     const found = await this.#backend.readMany(stored);
     return Promise.all(stored.map((key, index) => itemOf(key, found[index]!, checks[index])));
   }
 
-  #overwrite(stored: string[], write: (db: Database) => Promise<unknown>): Promise<void> {
+  #overwrite(stored: string[], write: (db: Database) => Promise<unknown>): Promise<unknown> {
+    if (this.#refused === undefined) return this.#backend.run(write);
     return this.#refused.track(stored, (invalidate) =>
       this.#backend.run(async (db) => {
         try {

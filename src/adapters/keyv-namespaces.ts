@@ -1,9 +1,8 @@
 /**
  * Finds the namespace of a call to a Keyv store. Each Keyv assigns its namespace to the store once, and
  * a call does not identify its Keyv. If Keyv instances with different namespaces share a store, only
- * the prefix that Keyv 5 adds to a key tells them apart. Other calls are refused, or warn.
+ * the prefix that Keyv 5 adds to a key tells them apart. Other calls are refused.
  */
-import { warnOnce } from "../../native-free-engine/base/warnings.ts";
 import { type ClusterError, invalidArgument } from "../errors.ts";
 import { prefixOf } from "./backend.ts";
 
@@ -12,6 +11,8 @@ type Namespace = string | undefined;
 export class KeyvNamespaces {
   #current: Namespace;
   #previous: Namespace;
+  /** Whether a namespace was assigned since the last Keyv 5 was added. */
+  #isAssigned = false;
   #keyvCount = 0;
   #isKeyv6 = false;
   /** The namespaces that a later Keyv 5 has replaced. */
@@ -30,16 +31,21 @@ export class KeyvNamespaces {
   }
 
   assign(namespace: Namespace): void {
-    if (this.#isKeyv6 && this.#keyvCount > 1 && namespace !== this.#current)
-      throw sharedStoreError("Keyv 6 does not name the namespace of a call");
+    if (this.#keyvCount > 1 && namespace !== this.#current) {
+      if (this.#isKeyv6) throw sharedStoreError("Keyv 6 does not name the namespace of a call");
+      // One of several instances changes its namespace, and the others keep theirs.
+      this.#replaced.add(this.#current);
+    }
+    this.#isAssigned = true;
     [this.#previous, this.#current] = [this.#current, namespace];
   }
 
-  /** Call it after a new Keyv 5 has assigned its namespace. */
+  /** Call it after a new Keyv 5 has assigned its namespace. Further calls for that instance do nothing. */
   addKeyv5(): void {
+    if (!this.#isAssigned) return;
+    this.#isAssigned = false;
     if (this.#keyvCount++ > 0 && this.#previous !== this.#current)
       this.#replaced.add(this.#previous);
-    this.#previous = this.#current;
   }
 
   /** Call it before a new Keyv 6 assigns its namespace. */
@@ -48,24 +54,10 @@ export class KeyvNamespaces {
     this.#keyvCount++;
   }
 
-  prefixToClear(): string {
-    if (this.isShared) throw sharedStoreError("Keyv 5 does not name the namespace of clear");
-    return prefixOf("keyv", this.#current);
-  }
-
-  /** Only warns, because the result is right for the Keyv that was created last. */
-  prefixToList(namespace: Namespace): string {
-    if (this.isShared) {
-      const { message } = sharedStoreError("iterator lists only the one that was assigned last");
-      warnOnce("EVERWRITE_SHARED_STORE", message);
-    }
+  /** Returns the prefix of all keys of a namespace. Throws if the store cannot tell which one `call` means. */
+  prefixFor(call: "clear" | "iterator", namespace: Namespace): string {
+    if (this.isShared) throw sharedStoreError(`Keyv 5 does not name the namespace of ${call}`);
     return prefixOf("keyv", namespace);
-  }
-
-  /** True for a key that 0.5.0 put under the last namespace of a shared store, but that is in another. */
-  isOfReplaced(key: string): boolean {
-    const isIn = (namespace: Namespace): boolean => !!namespace && key.startsWith(`${namespace}:`);
-    return this.isShared && !isIn(this.#current) && [...this.#replaced].some(isIn);
   }
 
   /**

@@ -15,6 +15,7 @@ import {
 } from "./backend.ts";
 import { type Item, Items } from "./items.ts";
 import { KeyvNamespaces } from "./keyv-namespaces.ts";
+import { RefusedWrites } from "./refused-writes.ts";
 
 export type KeyvEverwriteOptions = AdapterOptions;
 
@@ -40,7 +41,7 @@ export class KeyvEverwrite extends EventEmitter {
   constructor(location: AdapterLocation | KeyvEverwriteOptions, options?: AdapterOpenOptions) {
     super();
     this.#backend = new Backend({ ...optionsOf(location), ...options });
-    this.#items = new Items(this.#backend);
+    this.#items = new Items(this.#backend, new RefusedWrites());
   }
 
   /** Keyv 6 leaves namespaces to a store only if this property exists. */
@@ -138,18 +139,16 @@ export class KeyvEverwrite extends EventEmitter {
 
   /** Deletes the keys of this namespace only, also if the namespace is undefined. */
   async clear(): Promise<void> {
-    await this.#items.clear(this.#namespaces.prefixToClear());
+    await this.#items.clear(this.#namespaces.prefixFor("clear", this.namespace));
   }
 
   /** Yields the keys and serialized values of a namespace, ordered by the start of the key. */
   async *iterator<Value = string>(
     namespace: string | undefined = this.namespace,
   ): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
-    const prefix = this.#namespaces.prefixToList(namespace);
-    for await (const item of this.#items.scan(prefix)) {
-      const key = item.key.slice(prefix.length);
-      if (!this.#namespaces.isOfReplaced(key)) yield [key, item.value.toString() as Awaited<Value>];
-    }
+    const prefix = this.#namespaces.prefixFor("iterator", namespace);
+    for await (const { key, value } of this.#items.scan(prefix))
+      yield [key.slice(prefix.length), value.toString() as Awaited<Value>];
   }
 
   /** Waits for pending calls, and closes a database that the store opened. Later calls reject with CLOSED. */

@@ -1,5 +1,5 @@
 /**
- * Keeps an adapter from serving the value that a failed write should have replaced. Keyv and
+ * Keeps the Keyv store from serving the value that a failed write should have replaced. Keyv and
  * cache-manager do not pass the failure on, so their callers would take that value for the new one.
  */
 import { isClusterError } from "../errors.ts";

@@ -61,7 +61,7 @@ export interface EverwriteDriver {
 
 /**
  * Returns a driver that stores each key as `unstorage:BASE:KEY`. The first call opens the database. If
- * that fails, the call rejects and the next one tries again. A failed write removes the key's old value.
+ * that fails, the call rejects and the next one tries again.
  */
 export function everwriteDriver(input: EverwriteDriverOptions | AdapterLocation): EverwriteDriver {
   const { base, ttl, driver: _, ...others }: EverwriteDriverOptions = optionsOf(input);
@@ -99,7 +99,7 @@ export function everwriteDriver(input: EverwriteDriverOptions | AdapterLocation)
       const writes = entries.map(({ key, value, options }) => ({
         key: prefix + key,
         value,
-        ttlMs: ttlMsFor({ ...shared, ...options }),
+        ttlMs: ttlMsFor({ ttl: options?.ttl ?? shared?.ttl }),
       }));
       await items.setMany(writes, checkedRaw);
     },

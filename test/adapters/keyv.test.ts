@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
 import { KeyvEverwrite } from "../../src/adapters/keyv.ts";
-import { open } from "../../src/index.ts";
+import { ClusterError, open } from "../../src/index.ts";
 // Compiles the server before the first test, whose timeout would otherwise include that.
 import "../../src/server/server.ts";
 
@@ -81,7 +81,7 @@ test("failures reject, and a failed get also emits error", async () => {
 /** Does to the store what the constructor of Keyv 5 does. */
 function addKeyv5(store: KeyvEverwrite, namespace: string | undefined): void {
   store.namespace = namespace;
-  expect(store.opts).toHaveProperty("dialect");
+  for (let i = 0; i < 3; i++) expect(store.opts).toHaveProperty("dialect");
 }
 
 /** Does to the store what the constructor of Keyv 6 does. */
@@ -124,8 +124,18 @@ test("a store that Keyv 5 instances share refuses calls of an unknown namespace"
   for (const namespace of ["a", "b"]) addKeyv5(store, namespace);
   await store.set("b:key", "1");
   await expect(store.clear()).rejects.toThrow(sharedStore);
+  await expect(store.iterator("b").next()).rejects.toThrow(sharedStore);
   await expect(store.get("key")).rejects.toThrow(sharedStore);
   expect(await store.get("b:key")).toBe("1");
+});
+
+test("Keyv 5 instances that set their namespaces later cannot clear each other's keys", async () => {
+  const store = storeOf(":memory:");
+  for (let i = 0; i < 2; i++) addKeyv5(store, "keyv");
+  for (const namespace of ["a", "b"]) store.namespace = namespace;
+  await store.setMany(["a:key", "b:key"].map((key) => ({ key, value: key })));
+  await expect(store.clear()).rejects.toThrow(sharedStore);
+  expect(await store.getMany(["a:key", "b:key"])).toEqual(["a:key", "b:key"]);
 });
 
 test("Keyv 5 instances of one namespace can clear their store, also after a rename", async () => {
@@ -148,9 +158,6 @@ test("entries that 0.5.0 wrote through a shared store stay readable until they a
   for (const namespace of ["a", "b"]) addKeyv5(store, namespace);
   expect(await store.getMany(keys)).toEqual(keys.map((key) => `old ${key}`));
   expect([await store.get("a:1"), await store.has("a:1")]).toEqual(["old a:1", true]);
-  const listed: string[] = [];
-  for await (const [key] of store.iterator("b")) listed.push(key);
-  expect(listed).toEqual(["b:1"]);
   await store.set("a:1", "new");
   await store.setMany([{ key: "a:2", value: "new" }]);
   expect([await store.delete("a:3"), await store.deleteMany(["a:4"])]).toEqual([true, true]);
@@ -195,4 +202,27 @@ test("a refused set or setMany deletes the old value of that key only", async ()
   ];
   await expect(store.setMany(batch)).rejects.toMatchObject({ code: "VALUE_TOO_LARGE" });
   expect(await storeOf(db).getMany([..."abcd"])).toEqual([undefined, undefined, undefined, "new"]);
+});
+
+test("a refused write hides the old value at once, but deletes no later one", async () => {
+  const store = storeOf(":memory:");
+  await store.set("a", "old");
+  const [, read] = await Promise.allSettled([store.set("a", {}), store.get("a")]);
+  expect(read).toEqual({ status: "fulfilled", value: undefined });
+  await Promise.allSettled([store.set("a", {}), store.set("a", "later")]);
+  expect(await store.get("a")).toBe("later");
+});
+
+test("an old value that cannot be deleted is hidden until the key is written", async () => {
+  await using db = await open(":memory:");
+  const refuse = () => Promise.reject(new ClusterError("FORBIDDEN", "the role is read"));
+  const store = storeOf({ ...db, set: refuse, delete: refuse, deleteMany: refuse });
+  const writer = storeOf(db);
+  await writer.setMany([..."ab"].map((key) => ({ key, value: "old" })));
+  await expect(store.set("a", "new")).rejects.toMatchObject({ code: "FORBIDDEN" });
+  await expect(store.delete("b")).rejects.toMatchObject({ code: "FORBIDDEN" });
+  expect([await store.get("a"), await store.has("b")]).toEqual([undefined, false]);
+  await writer.set("a", "new");
+  await store.setMany([{ key: "b", value: "new" }]);
+  expect(await store.getMany(["a", "b"])).toEqual(["new", "new"]);
 });

@@ -141,37 +141,29 @@ test("a key that equals the stored form of a long key is another item", async ()
   expect([await driver.getItem(long), await driver.getItem(similar)]).toEqual(["1", "2"]);
 });
 
-const tooLarge = "v".repeat(2_000_000);
+const tooLarge = "v".repeat(2 << 20);
 
 test.each<[string, (driver: EverwriteDriver) => Promise<void>]>([
   ["setItem", (driver) => driver.setItem("a", tooLarge)],
   ["setItems", (driver) => driver.setItems([{ key: "a", value: tooLarge }])],
   ["setItemRaw", (driver) => driver.setItemRaw("a", {})],
   ["a TTL", (driver) => driver.setItem("a", "new", { ttl: Number.NaN })],
-])("a refusal of %s deletes the old value, but no later one", async (_, write) => {
-  await using db = await open(":memory:");
-  const driver = driverOf(db);
+])("a refusal of %s keeps the old item", async (_, write) => {
+  const driver = driverOf(":memory:");
   await driver.setItem("a", "old");
   const [refused, read] = await Promise.allSettled([write(driver), driver.getItem("a")]);
-  expect([refused.status, read]).toEqual(["rejected", { status: "fulfilled", value: null }]);
-  expect(await db.keys().toArray()).toEqual([]);
-  await Promise.allSettled([write(driver), driver.setItem("a", "later")]);
-  expect(await driver.getItem("a")).toBe("later");
+  expect([refused.status, read]).toEqual(["rejected", { status: "fulfilled", value: "old" }]);
+  expect([await driver.getItem("a"), await driver.getKeys()]).toEqual(["old", ["a"]]);
 });
 
-test("an old value that cannot be deleted is hidden until the key is written", async () => {
+test("an item stays visible after a refused setItem or removeItem", async () => {
   await using db = await open(":memory:");
   const refuse = () => Promise.reject(new ClusterError("FORBIDDEN", "the role is read"));
   const driver = driverOf({ ...db, set: refuse, delete: refuse, deleteMany: refuse });
-  const writer = driverOf(db);
-  await writer.setItems([..."abc"].map((key) => ({ key, value: "old" })));
+  await driverOf(db).setItems([..."ab"].map((key) => ({ key, value: "old" })));
   await expect(driver.setItem("a", "new")).rejects.toMatchObject({ code: "FORBIDDEN" });
   await expect(driver.removeItem("b")).rejects.toMatchObject({ code: "FORBIDDEN" });
-  expect([await driver.getItem("a"), await driver.hasItem("b")]).toEqual([null, false]);
-  expect(await driver.getKeys()).toEqual(["c"]);
-  await writer.setItem("a", "new");
-  await driver.setItems([{ key: "b", value: "new" }]);
-  expect([await driver.getItem("a"), await driver.getItem("b")]).toEqual(["new", "new"]);
+  expect([await driver.getItem("a"), await driver.hasItem("b")]).toEqual(["old", true]);
 });
 
 test(

@@ -94,8 +94,7 @@ test("Keyv 5 namespaces on one store keep their keys, and cannot clear each othe
   assert.equal(await b.has("key"), false);
   await b.set("key", "of b");
   await assert.rejects(a.clear(), sharedStore);
-  const [[warning], entries] = await Promise.all([once(process, "warning"), entriesOf(b)]);
-  assert.deepEqual([warning.code, entries], ["EVERWRITE_SHARED_STORE", [["key", "of b"]]]);
+  await assert.rejects(entriesOf(a), sharedStore);
   assert.deepEqual([await a.get("key"), await b.get("key")], ["of a", "of b"]);
 });
 
