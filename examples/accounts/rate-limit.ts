@@ -1,7 +1,7 @@
 import { db } from "./db.ts";
 
 await db.client.createBucket("rate-limits", { consistent: true });
-export const counters = db.client.bucket<number>("rate-limits");
+export const counters = db.client.bucket<number>("rate-limits", { consistent: true });
 
 /** Allows `limit` calls for `key` in each window. */
 export async function isAllowed(key: string, limit: number, windowMs: number): Promise<boolean> {

@@ -4,7 +4,7 @@ import { db } from "./db.ts";
 type User = { passwordHash: string; topics: string[] };
 
 await db.client.createBucket("users", { consistent: true });
-export const users = db.client.bucket<User>("users");
+export const users = db.client.bucket<User>("users", { consistent: true });
 
 /** Returns false if the name is taken. */
 export async function signUp(name: string, passwordHash: string): Promise<boolean> {

@@ -13,7 +13,9 @@ await cluster.createBucket("sessions", { consistent: true });
 const app = express();
 app.use(
   session({
-    store: new EverwriteStore(cluster.bucket("sessions", { valueEncoding: "json" })),
+    store: new EverwriteStore(
+      cluster.bucket("sessions", { consistent: true, valueEncoding: "json" }),
+    ),
     // Set SESSION_SECRET to keep cookies valid across restarts and servers.
     secret: process.env.SESSION_SECRET ?? randomUUID(),
     cookie: { maxAge: 30 * 60_000, sameSite: "lax" },

@@ -44,16 +44,3 @@ Object.defineProperty(Context.prototype, Symbol.for("nodejs.util.inspect.custom"
 
 /** The context of an entry that a node before release 0.4.0 listed. */
 export const missingScanContext: Context = new Context(new Uint8Array(0));
-
-let hasWarned = false;
-
-/** Warns once per process. The write is not refused, because it is right in an `lww` bucket. */
-export function warnAboutMissingScanContext(): void {
-  if (hasWarned) return;
-  hasWarned = true;
-  const problem =
-    "the node that served the scan returns no contexts, so the write replaces no value";
-  process.emitWarning(`${problem}; get the key first, or upgrade the node to 0.4.0`, {
-    code: "EVERWRITE_SCAN_CONTEXT",
-  });
-}

@@ -916,8 +916,8 @@ export interface Client<V = Uint8Array, K = Uint8Array> extends Bucket<V, K>, As
   bucket(name: string, options?: BucketOptions): NamedBucket<V, K>;
   /**
    * Creates a bucket, and resolves once every reachable live node uses its properties. Rejects with
-   * BUCKET_EXISTS if the bucket exists with different properties. Needs the admin role and a majority
-   * of the voters, unless the bucket exists with these properties.
+   * BUCKET_EXISTS if the bucket exists and a given property differs; omitted ones are not compared.
+   * Needs the admin role and a majority of the voters, unless the bucket exists with the given properties.
    */
   createBucket(
     name: string,

@@ -1,10 +1,21 @@
 /** Runs `putMany`, `setMany` and `deleteMany` as independent writes with a result for each key. */
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { invalidType } from "../errors.ts";
-import type { BytesInput, PutOptions, ReadOptions, Stored, WriteResult } from "./api.ts";
+import type {
+  BytesInput,
+  Conditions,
+  EncodingOption,
+  PutOptions,
+  ReadOptions,
+  Stored,
+  WriteResult,
+} from "./api.ts";
 import { isOptionsObject } from "./input.ts";
 
 type WriteError = Extract<WriteResult, { ok: false }>["error"];
+
+type Mutable<T> = { -readonly [Name in keyof T]: T[Name] };
+type EntryOptions = Mutable<PutOptions & Conditions & Partial<EncodingOption>>;
 
 interface BatchEntry {
   readonly key: BytesInput;
@@ -40,12 +51,19 @@ export function* parseKeys(keys: Iterable<BytesInput>): Generator<BatchEntry> {
   for (const key of checkedIterable(keys, "keys")) yield { key };
 }
 
-/** Combines a batch's options with an entry's. The entry's expiry overrides either expiry option. */
-export function entryOptions(defaults: PutOptions, own: PutOptions): PutOptions {
+/**
+ * Combines a batch's options with an entry's. The entry's expiry overrides either expiry option. An
+ * entry's undefined `ifAbsent` or `valueEncoding` leaves that of the batch.
+ */
+export function entryOptions(defaults: EntryOptions, own: EntryOptions): EntryOptions {
   const { ttlMs, expiresAt } =
     own.ttlMs === undefined && own.expiresAt === undefined ? defaults : own;
   // `Object.assign` reuses one V8 hidden class. A spread followed by more fields does not.
-  return Object.assign({}, defaults, own, { ttlMs, expiresAt });
+  const options = Object.assign({}, defaults, own, { ttlMs, expiresAt });
+  if (own.ifAbsent === undefined && defaults.ifAbsent) options.ifAbsent = true;
+  if (own.valueEncoding === undefined && defaults.valueEncoding !== undefined)
+    options.valueEncoding = defaults.valueEncoding;
+  return options;
 }
 
 /** Rejects strings and byte arrays, which are iterable but represent a single key. */

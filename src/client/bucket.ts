@@ -75,6 +75,7 @@ import {
   checkOptions,
   checkOwnerUpdate,
   checkSiblingList,
+  copyOptions,
   lenientOptions,
   readsNumbers,
 } from "./input.ts";
@@ -487,11 +488,11 @@ export class ClusterBucket
     defaults: WithEncoding<PutOptions>,
   ): Promise<WriteResult[]> {
     checkOptions(`${method}Many`, defaults);
-    const shared = entryOptions(defaults, {});
+    const shared = entryOptions(copyOf(defaults), {});
     return runBatch(parseEntries(entries), this.#checkRoom("update"), ({ key, value, options }) => {
       if (options === undefined) return this.#prepareWrite(method, key, value, shared, "batch");
       checkOptions(method, options);
-      return this.#prepareWrite(method, key, value, entryOptions(shared, options), "batch");
+      return this.#prepareWrite(method, key, value, entryOptions(shared, copyOf(options)), "batch");
     });
   }
 
@@ -630,10 +631,13 @@ function withByteResolver(
   const { resolve } = options;
   if (resolve === undefined) return options as Omit<typeof options, "resolve">;
   // Release 0.1.0 accepts null and false, as in `resolve: shouldMerge && merge`.
-  if (!resolve) return { ...options, resolve: undefined };
-  if (!isCustomResolver(resolve)) return { ...options, resolve: resolverNameOf(resolve) };
+  if (!resolve) return { ...copyOf(options), resolve: undefined };
+  if (!isCustomResolver(resolve)) return { ...copyOf(options), resolve: resolverNameOf(resolve) };
   const decode = (bytes: Uint8Array) => codec.decode(bytes, key);
-  return { ...options, resolve: (values) => codec.encode(resolve(values.map(decode)), key) };
+  return {
+    ...copyOf(options),
+    resolve: (values) => codec.encode(resolve(values.map(decode)), key),
+  };
 }
 
 /** Turns a synchronous error into a rejection, as an async function does. */
@@ -645,9 +649,8 @@ function rejecting<T>(call: () => Promise<T>): Promise<T> {
   }
 }
 
-/** The caller may change its options while the call waits. */
 function copyOf<Options extends object>(options: Options): Options {
-  return options === noOptions ? options : { ...options };
+  return options === noOptions ? options : copyOptions(options);
 }
 
 function decoded(found: Found, key: BytesInput, codec: ValueCodec): Found<unknown> {

@@ -56,7 +56,7 @@ export interface CallSpec {
 
 /** A check of the timeouts visits every waiting call. This rate keeps it to a small share of the CPU. */
 const checkedCallsPerMs = 1_000;
-/** A call with a hard deadline passes a function that has taken this share of its timeout. */
+/** A read with a hard deadline passes a function that has taken this share of its timeout. */
 const passFraction = 0.75;
 
 export class CallQueue {
@@ -435,9 +435,12 @@ export class CallQueue {
     reportProgressToFunctions(call);
   }
 
-  /** A function may be waiting for a call that it has not made. That call must not fail for it. */
+  /**
+   * A function may be waiting for a read that it has not made. That read must not fail for it. A write
+   * times out instead: if it ran first, the function's result would replace a later write.
+   */
   #passFunctions(call: QueuedCall, now: number): void {
-    if (call.access === "update") return;
+    if (call.access !== "read") return;
     const { isHard, timeoutMs } = call.deadline;
     const time = this.#dispatcher.clock.timeAt(now);
     for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {

@@ -71,6 +71,6 @@ export function warnAboutSlowFunction(): void {
   if (hasWarned) return;
   hasWarned = true;
   const problem =
-    "a modify or update function took as long as the timeout of a later call of its key, which ran first";
+    "a modify or update function took as long as the timeout of a later read of its key, which ran first";
   process.emitWarning(`${problem}; keep such functions short`, { code: "EVERWRITE_SLOW_FUNCTION" });
 }

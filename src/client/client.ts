@@ -12,10 +12,17 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
-import { isBucketCreated } from "../core/admin/buckets.ts";
+import { type BucketSettings, isBucketCreated } from "../core/admin/buckets.ts";
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
+import { hasGivenProperties } from "../core/ring/bucket-changes.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
-import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
+import {
+  ClusterError,
+  invalidArgument,
+  invalidType,
+  isClusterError,
+  messageOf,
+} from "../errors.ts";
 import { handshakeMsMax } from "../transport/sockets.ts";
 import type {
   Bucket,
@@ -257,7 +264,18 @@ class ClusterClient
     const [ring, args] = [this.#pool.ring, { ...checked, name }];
     // A node that is cut off may still have a bucket that this client has seen dropped.
     const epoch = ring && !isBucketCreated(ring, args) ? ring.epoch : undefined;
-    await this.admin("bucket-create", { ...args, epoch }, options);
+    try {
+      await this.admin("bucket-create", { ...args, epoch }, options);
+    } catch (error) {
+      // A node of release 0.6.0 also compares the omitted properties, with their defaults.
+      if (!isClusterError(error, "BUCKET_EXISTS") && !isClusterError(error, "FORBIDDEN"))
+        throw error;
+      const listed = (await this.admin("bucket-list", {}, options).catch(() => {
+        throw error;
+      })) as BucketSettings;
+      const record = listed.buckets.find((one) => one.name === name);
+      if (!record || listed.epoch < (epoch ?? 0) || !hasGivenProperties(record, args)) throw error;
+    }
   }
 
   async setBucket(

@@ -8,7 +8,7 @@ import {
   valueEncodingRule,
 } from "../../native-free-engine/base/value-encoding.ts";
 import { copyInputBytes, toWireExpiry, toWireTtl } from "../calls/arguments.ts";
-import { Context, missingScanContext, warnAboutMissingScanContext } from "../calls/context.ts";
+import { Context, missingScanContext } from "../calls/context.ts";
 import { resolverNameOf } from "../calls/resolvers.ts";
 import {
   bucketBytesMax,
@@ -23,6 +23,7 @@ import {
   valueBytesMax,
 } from "../core/base/limits.ts";
 import type { ExpiringValue } from "../core/commands.ts";
+import type { BucketUpdate } from "../core/ring/bucket-changes.ts";
 import { validateBucketName } from "../core/ring/buckets.ts";
 import { isMergedObject } from "../core/updates/patch.ts";
 import type { Condition } from "../core/updates/update.ts";
@@ -144,6 +145,8 @@ const optionNamesByMethod = {
   admin: callOptionNames,
 } as const;
 
+const allOptionNames = new Set(Object.values(optionNamesByMethod).flatMap(Object.keys));
+
 export function checkedKeyList(keys: readonly BytesInput[]): readonly BytesInput[] {
   if (Array.isArray(keys)) return [...keys];
   throw invalidType(`keys must be an array of strings or Uint8Arrays, got ${describeType(keys)}`);
@@ -172,7 +175,11 @@ export function checkedContext(input: Context | undefined): Context | undefined 
   if (!(input instanceof Context)) {
     throw invalidType("context must be a Context returned by get, put or Context.parse");
   }
-  if (input === missingScanContext) warnAboutMissingScanContext();
+  if (input === missingScanContext) {
+    const problem =
+      "the node that served the scan returns no contexts, so the write would replace no value";
+    throw new ClusterError("CONTEXT_INVALID", `${problem}; get the key first, or upgrade the node`);
+  }
   if (input.bytes.length <= contextBytesMax) return input;
   const message = `context is ${input.bytes.length} bytes, over the limit of ${contextBytesMax}`;
   throw new ClusterError("CONTEXT_TOO_LARGE", `${message}; read the key again for a new context`);
@@ -267,6 +274,18 @@ export function lenientOptions<T extends object>(
   return options;
 }
 
+/**
+ * Copies checked options, because the caller may change them while the call waits. A spread alone would
+ * drop an inherited option or a class's getter, such as the `prefix` of a `clear` or a condition.
+ */
+export function copyOptions<T extends object>(options: T): T {
+  const copy = { ...options };
+  if (Object.getPrototypeOf(options) === Object.prototype) return copy;
+  for (const name of allOptionNames)
+    if (name in options) Reflect.set(copy, name, Reflect.get(options, name));
+  return copy;
+}
+
 /** False for primitives and for built-in objects such as arrays, patterns and promises. */
 export function isOptionsObject(input: unknown): input is object {
   if (typeof input !== "object" || input === null) return false;
@@ -341,11 +360,14 @@ export function checkBucket(name: string): void {
 export function checkedBucketProperties(
   input: BucketProperties,
   otherNames: readonly string[] = [],
-): BucketProperties {
+): Omit<BucketUpdate, "name"> {
   if (input === null || input === undefined)
     throw invalidType(`bucket properties must be an object, got ${describeType(input)}`);
   const { r, w, resolver: nameOrValue, ttlMs, ...unknown } = input;
-  const resolver = typeof nameOrValue === "function" ? resolverNameOf(nameOrValue) : nameOrValue;
+  const resolver =
+    typeof nameOrValue === "function"
+      ? resolverNameOf(nameOrValue)
+      : (nameOrValue as BucketUpdate["resolver"]);
   const unknownName = Object.keys(unknown).find((name) => !otherNames.includes(name));
   const wireTtlMs = ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlMs;
   if (unknownName === undefined) return { r, w, resolver, ttlMs: wireTtlMs };
@@ -356,7 +378,7 @@ export function checkedBucketProperties(
   throw invalidArgument(message);
 }
 
-export function checkedNewBucketProperties(input: NewBucketProperties): NewBucketProperties {
+export function checkedNewBucketProperties(input: NewBucketProperties): Omit<BucketUpdate, "name"> {
   if (input === null || typeof input !== "object") return checkedBucketProperties(input);
   const { home } = input;
   const consistent = checkedFlag("consistent", input.consistent);
@@ -364,7 +386,7 @@ export function checkedNewBucketProperties(input: NewBucketProperties): NewBucke
     throw invalidType(`home must be the name of a data centre, got ${describeType(home)}`);
   if (home !== undefined && !consistent) throw invalidArgument("home requires consistent: true");
   const properties = checkedBucketProperties(input, ["consistent", "home"]);
-  return consistent ? { ...properties, consistent, home } : properties;
+  return { ...properties, consistent: input.consistent, home };
 }
 
 export function checkedTimeout(input: number | undefined, fallback = deadlineMsDefault): number {
@@ -395,8 +417,11 @@ export function checkExpiry({ ttlMs, expiresAt }: PutOptions): void {
 }
 
 export function checkSiblingList(input: readonly SiblingInput<unknown>[]): void {
-  if (Array.isArray(input) && input.length > 0 && [...input].every(isOptionsObject)) return;
-  throw invalidArgument("siblings must be a non-empty array of { value, expiresAt }");
+  if (!Array.isArray(input) || input.length === 0 || ![...input].every(isOptionsObject))
+    throw invalidArgument("siblings must be a non-empty array of { value, expiresAt }");
+  // Other fields are valid, because the siblings of an export have them.
+  if (input.some((sibling) => (sibling.ttlMs ?? sibling.ttl) !== undefined))
+    throw invalidArgument("a sibling has no TTL; pass expiresAt in milliseconds since 1970");
 }
 
 export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[] {

@@ -112,11 +112,10 @@ export function batchOf(first: QueuedCall, accepts: (call: QueuedCall) => boolea
   return [...members];
 }
 
-/** Returns the entry of a running function, if that is the last call for which `entry` must wait. */
+/** Returns the entry of a running function, if that is the last call for which the read `entry` must wait. */
 export function functionAhead(entry: KeyEntry): KeyEntry | undefined {
   let ahead = entry.previous;
-  for (let i = 0; i < skippedReadsMax && !entry.isWrite && ahead?.isWrite === false; i++)
-    ahead = ahead.previous;
+  for (let i = 0; i < skippedReadsMax && ahead?.isWrite === false; i++) ahead = ahead.previous;
   return ahead?.call.runningFunction === undefined ? undefined : ahead;
 }
 

@@ -37,7 +37,7 @@ test("without a majority, existing buckets can be created and opened, and listin
 
   await (await open(`everwrite://${first.address}`)).close();
   expect((await run("bucket", "create", "carts", "--resolver", "lww")).code).toBe(0);
-  expect((await run("bucket", "create", "carts")).stderr).toContain("already exists");
+  expect((await run("bucket", "create", "carts", "--w", "1")).stderr).toContain("already exists");
   expect((await create("lww")).status).toBe(200);
   expect(await (await create("union")).json()).toMatchObject({ code: "BUCKET_EXISTS" });
 

@@ -47,6 +47,25 @@ describe("bucket properties", () => {
     await client.createBucket("listed", { resolver: "lww", r: 1 });
   });
 
+  test("createBucket of an existing bucket compares only the given properties", async () => {
+    await client.createBucket("sessions", { consistent: true });
+    await client.setBucket("sessions", { ttlMs: 86_400_000 });
+    const before = await client.buckets();
+    for (const given of [{ consistent: true }, {}, { consistent: true, ttlMs: 86_400_000 }])
+      await client.createBucket("sessions", given);
+    for (const given of [
+      { consistent: true, ttlMs: Number.POSITIVE_INFINITY },
+      { consistent: true, home: "elsewhere" },
+      { consistent: false },
+      { resolver: "siblings" as const },
+      { w: 1 },
+    ])
+      await expect(client.createBucket("sessions", given)).rejects.toMatchObject({
+        code: "BUCKET_EXISTS",
+      });
+    expect(await client.buckets()).toEqual(before);
+  });
+
   test("invalid properties and names are rejected with an error code", async () => {
     await client.createBucket("there");
     const calls: readonly [() => Promise<unknown>, object][] = [

@@ -129,10 +129,10 @@ test("a function's call passes a transaction that waits for that function", asyn
   expect([await modified, ...results.map(valueIn)]).toEqual([1, 11, 11]);
 });
 
-async function startModify(key: string) {
+async function startModify(key: string, db: Pick<Client<unknown>, "modify"> = client) {
   let modified: Promise<unknown>;
   const finish = await new Promise((onStart) => {
-    modified = client.modify(key, () => new Promise(onStart));
+    modified = db.modify(key, () => new Promise(onStart));
   });
   return { modified, finish };
 }
@@ -185,4 +185,18 @@ test("a read that a function awaits without having made it succeeds with a warni
   finish(await client.has("shared", { timeoutMs: 8_000 }));
   expect(await modified).toBe(false);
   expect(warn).toHaveBeenCalledWith(expect.any(String), { code: "EVERWRITE_SLOW_FUNCTION" });
+});
+
+test.each([
+  ["put", (db, key, options) => db.put(key, "later", options)],
+  ["atomic", (db, key, options) => db.atomic([{ type: "delete", key }], options)],
+])("%s times out behind a slow function, instead of running first", async (key, write) => {
+  const db = client.bucket("consistent");
+  await db.set(key, "old");
+  const { modified, finish } = await startModify(key, db);
+  const refusal = { code: "OVERLOADED", applied: "no" };
+  await expect(write(db, key, { timeoutMs: 200 })).rejects.toMatchObject(refusal);
+  finish("modified");
+  await modified;
+  expect((await db.get(key)).value).toBe("modified");
 });

@@ -563,3 +563,15 @@ test("a bucket name that starts with U+FEFF stays separate after an upgrade with
   expect(await client.bucket("\ufefforders").clear()).toBe(1);
   expect(await scanValues("orders")).toEqual(["plain"]);
 });
+
+test.each(releasedVersions.slice(1))(
+  "createBucket compares only the given properties at a node of %s",
+  async (version) => {
+    const node = await startReleased(`given-${version}`, { partitions: 4 }, libraries[version]);
+    const client = await owned(connect(node.address, { timeoutMs: 30_000 }));
+    await client.createBucket("cache", { resolver: "lww", ttlMs: 60_000 });
+    await client.createBucket("cache", { resolver: "lww" });
+    const other = client.createBucket("cache", { resolver: "union" });
+    await expect(other).rejects.toMatchObject({ code: "BUCKET_EXISTS" });
+  },
+);

@@ -10,6 +10,7 @@ import { NodeFixture } from "../server/node-fixture.ts";
 vi.doMock("everwrite", () => ({ open: (url: string) => open(locationOf(url)), isClusterError }));
 
 const fixture = new NodeFixture();
+let address: string;
 let a: Server;
 let b: Server;
 
@@ -34,7 +35,8 @@ function compete<T>(length: number, call: (server: Server, index: number) => Pro
 beforeAll(async () => {
   const nodes = await startCluster(fixture);
   a = await loadServer(nodes[0]!.address);
-  b = await loadServer(nodes[1]!.address);
+  ({ address } = nodes[1]!);
+  b = await loadServer(address);
   expect(a.db).not.toBe(b.db);
 });
 
@@ -92,4 +94,19 @@ test("two servers together admit the limit in each window", async () => {
   await a.counters.expire("ada", 1);
   await expect.poll(() => b.counters.has("ada")).toBe(false);
   expect(await countAllowed()).toBe(10);
+});
+
+test("a server starts after an operator has changed or dropped the sessions", async () => {
+  const restart = async (): Promise<void> => {
+    await b.db.close();
+    b = await loadServer(address);
+    await b.sessions.set("after", { name: "ada" });
+  };
+  await a.db.client.setBucket("sessions", { ttlMs: 86_400_000 });
+  await restart();
+  await b.db.client.dropBucket("sessions");
+  const written = b.sessions.set("dropped", { name: "ada" });
+  await expect(written).rejects.toMatchObject({ code: "BUCKET_UNKNOWN" });
+  await restart();
+  expect(await b.sessions.keys().toArray()).toEqual(["after"]);
 });

@@ -50,7 +50,7 @@ export function handleCreateBucket(deps: BucketDeps, request: AdminRequest<Bucke
 
 /**
  * Returns the result of `bucket-create` if it needs no ring change, because the bucket exists: the
- * ring itself if the properties are equal, and otherwise the error. A ring before the caller's `epoch`
+ * ring itself if the given properties match, and otherwise the error. A ring before the caller's `epoch`
  * does not decide, because the caller has seen the bucket dropped or changed since.
  */
 export function createExistingBucket(

@@ -4,8 +4,8 @@
  */
 import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";
-import { findBucket, resolverNames, validateBucketName } from "./buckets.ts";
-import type { BucketResolver, RingBucket, RingState } from "./ring-state.ts";
+import { bucketRecordsOf, findBucket, resolverNames, validateBucketName } from "./buckets.ts";
+import type { BucketRecord, BucketResolver, RingBucket, RingState } from "./ring-state.ts";
 
 /** Omitted properties keep their current value, or the default for a new bucket. */
 export interface BucketUpdate {
@@ -22,7 +22,7 @@ export interface BucketUpdate {
 
 export const bucketDefaults = { r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
 
-/** Creates an ordinary bucket. Idempotent, but fails if the bucket has different properties. */
+/** Creates an ordinary bucket. If the bucket exists, fails only if a given property differs. */
 export function createBucket(state: RingState, update: BucketUpdate): RingState | Failed {
   if (update.home !== undefined)
     return failed("INVALID_ARGUMENT", "only a consistent bucket has a home data centre");
@@ -31,12 +31,35 @@ export function createBucket(state: RingState, update: BucketUpdate): RingState 
   if (error !== undefined) return error;
   const existing = findBucket(state, update.name);
   if (existing?.consistency?.pending) return bucketPending(update.name);
-  if (existing !== undefined)
-    return hasSameProperties(existing, record) ? state : bucketExists(existing);
+  if (existing !== undefined) return compareWithExisting(state, existing, update);
   if (state.buckets.length >= bucketsMax) {
     return failed("INVALID_ARGUMENT", `the cluster has reached the limit of ${bucketsMax} buckets`);
   }
   return withBucket(state, record);
+}
+
+/**
+ * Whether `record` has each property that `update` gives. An application creates its buckets at every
+ * start, which must not fail because an operator has changed another property since.
+ */
+export function hasGivenProperties(record: BucketRecord, update: BucketUpdate): boolean {
+  const { consistent = false } = record;
+  const { r = record.r, w = record.w, resolver = record.resolver, ttlMs = record.ttlMs } = update;
+  // Only an ordinary bucket has a resolver, so a caller that names one expects that kind.
+  const wantsConsistent = update.consistent ?? (consistent && update.resolver === undefined);
+  const isSameKind = wantsConsistent === consistent && (update.home ?? record.home) === record.home;
+  const isSameQuorum = r === record.r && w === record.w;
+  return isSameKind && isSameQuorum && resolver === record.resolver && ttlMs === record.ttlMs;
+}
+
+/** Returns `state` if the creation of a bucket that is not pending would change nothing, or else BUCKET_EXISTS. */
+export function compareWithExisting(
+  state: RingState,
+  existing: RingBucket,
+  update: BucketUpdate,
+): RingState | Failed {
+  const [record] = bucketRecordsOf({ buckets: [existing] });
+  return hasGivenProperties(record!, update) ? state : bucketExists(existing);
 }
 
 export function setBucket(state: RingState, update: BucketUpdate): RingState | Failed {

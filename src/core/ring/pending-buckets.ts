@@ -8,6 +8,7 @@ import {
   type BucketUpdate,
   bucketDefaults,
   bucketExists,
+  compareWithExisting,
   createBucket,
   removeBucket,
   validateBucket,
@@ -18,8 +19,8 @@ import { checkSupport, supports } from "./features.ts";
 import type { RingState } from "./ring-state.ts";
 
 /**
- * Makes the bucket pending. Changes nothing if it is already pending, or consistent with these
- * properties. If `update` names no home, any existing home matches.
+ * Makes the bucket pending. Changes nothing if it is already pending, or consistent with the
+ * properties that `update` gives.
  */
 export function beginCreation(
   state: RingState,
@@ -34,10 +35,7 @@ export function beginCreation(
   if (error !== undefined) return error;
   const existing = findBucket(state, name);
   if (existing?.consistency?.pending) return state;
-  if (existing?.consistency) {
-    const isSameHome = update.home === undefined || home === existing.consistency.home;
-    return isSameHome && ttlMs === existing.ttlMs ? state : bucketExists(existing);
-  }
+  if (existing?.consistency) return compareWithExisting(state, existing, update);
   if (existing !== undefined && update.keepsOrdinary) return bucketExists(existing);
   const dcs = new Set(state.members.filter((one) => one.state === "member").map(({ dc }) => dc));
   if (!dcs.has(home)) {

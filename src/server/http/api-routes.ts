@@ -12,6 +12,7 @@ import {
 import { bucketBody, createBucket, dropBucket, setBucket } from "./bucket-handlers.ts";
 import { askToReconnect } from "./event-streams.ts";
 import { handleIdempotently, hasIdempotencyKey } from "./idempotency-key.ts";
+import { rejectIgnoredHeaders } from "./ignored-headers.ts";
 import {
   expireKey,
   incrementBody,
@@ -221,7 +222,7 @@ const table: readonly ApiRoute[] = [
     path: "/v1/buckets/{name}",
     op: "admin",
     operationId: "createBucket",
-    summary: "Create a bucket, unless it exists with the same settings",
+    summary: "Create a bucket, unless it exists with the given settings",
     parameters: [],
     body: bucketBody,
     responses: responses.createBucket,
@@ -279,7 +280,9 @@ export function apiRoutes(): Route[] {
       }
       const query = parseQuery(request.query, route.parameters);
       const isRead = route.method === "GET" || route.op === "get";
-      if (isRead || !hasIdempotencyKey(request.message)) return route.handle(request, query);
+      if (isRead) return route.handle(request, query);
+      rejectIgnoredHeaders(request.message.headers, route.path.endsWith("{key}"));
+      if (!hasIdempotencyKey(request.message)) return route.handle(request, query);
       if (route.takesIdempotencyKey)
         return handleIdempotently(route.operationId, request, query, route.handle);
       const problem = `${route.method} ${route.path} does not take Idempotency-Key`;

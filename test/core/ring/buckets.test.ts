@@ -62,7 +62,8 @@ describe("a bucket", () => {
 
   test("cannot be recreated with different properties or updated before it exists", () => {
     const created = unwrap(createBucket(empty, { name: "a", r: 2 }));
-    expect(createBucket(created, { name: "a" })).toMatchObject({ code: "BUCKET_EXISTS" });
+    expect(createBucket(created, { name: "a" })).toBe(created);
+    expect(createBucket(created, { name: "a", r: 0 })).toMatchObject({ code: "BUCKET_EXISTS" });
     expect(setBucket(created, { name: "b", r: 1 })).toMatchObject({ code: "BUCKET_UNKNOWN" });
   });
 

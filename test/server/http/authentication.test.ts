@@ -206,11 +206,11 @@ test("a writer may repeat the creation of a bucket, but not change or drop one",
   // The token is as `token create --out` writes it.
   await using client = await node.client({ token: `${writer}\n` });
   await client.createBucket("names", { consistent: true });
-  await client.createBucket("cache", { resolver: "lww", ttlMs: 60_000 });
+  await client.createBucket("cache", { resolver: "lww" });
   for (const [name, properties] of [
-    ["names", {}],
+    ["names", { consistent: false }],
     ["names", { consistent: true, ttlMs: 1 }],
-    ["cache", { resolver: "lww" }],
+    ["cache", { resolver: "lww", ttlMs: 1 }],
     ["cache", { consistent: true }],
     ["nmaes", { consistent: true }],
     ["nmaes", {}],

@@ -130,7 +130,8 @@ test("creating a bucket is idempotent, and refuses other settings", async () => 
   const create = (body) => sendJson("PUT /v1/buckets/caf%C3%A9", body);
   const bucket = { name: "café", r: 0, w: 0, resolver: "lww", ttlMs: 0 };
   for (let i = 0; i < 2; i++) expect((await create({ resolver: "lww" })).json).toEqual(bucket);
-  expect((await create({})).outcome).toBe("409 BUCKET_EXISTS");
+  expect((await create({})).json).toEqual(bucket);
+  expect((await create({ ttlMs: 5 })).outcome).toBe("409 BUCKET_EXISTS");
   expect((await create({ ttl: 5 })).outcome).toBe("400 INVALID_ARGUMENT");
   expect((await send(node, "PUT /v1/buckets/")).outcome).toBe("400 INVALID_ARGUMENT");
   expect((await send(node, "PUT /v1/buckets/plain")).json.resolver).toBe("siblings");
@@ -160,4 +161,18 @@ test("the OpenAPI document declares the headers of a TTL change of an absent key
 test("the items of a list that is too long are not validated", () => {
   const { error } = keysBody.safeParse({ keys: new Array(100_000).fill(0) });
   expect(error?.issues.map(({ code }) => code)).toEqual(["too_big"]);
+});
+
+test.each([
+  ["PUT /v1/kv/kept", "If-Unmodified-Since", "Sat, 01 Jan 2000 00:00:00 GMT"],
+  ["PUT /v1/kv/kept", "Everwrite-Ttl-Ms", "1000"],
+  ["DELETE /v1/kv/kept", "Everwrite-Bucket", "other"],
+  ["DELETE /v1/kv/kept", "Everwrite-Contxt", "0"],
+  ["DELETE /v1/kv?prefix=k", "Everwrite-Key", "kelp"],
+  ["DELETE /v1/kv?prefix=k", "Everwrite-Context", "0"],
+])("%s refuses the header %s, which it would ignore", async (line, name, value) => {
+  await client.set("kept", "old");
+  const { outcome } = await send(node, line, { headers: { [name]: value } });
+  expect(outcome).toBe("400 INVALID_ARGUMENT");
+  expect((await client.get("kept", { valueEncoding: "utf8" })).value).toBe("old");
 });

@@ -40,9 +40,10 @@ test.each(layouts)(
           const startedAt = cluster.timeline.now;
           await scenario.settle(client.createBucket("counter", { resolver: "counter" }));
           await scenario.settle(client.createBucket("orders", { consistent: true }));
+          await scenario.settle(client.createBucket("counter"));
           for (const conflicting of [
             () => client.createBucket("counter", { resolver: "lww" }),
-            () => client.createBucket("orders"),
+            () => client.createBucket("orders", { consistent: false }),
             () => client.createBucket("orders", { consistent: true, ttlMs: 1_000 }),
           ])
             await expect(scenario.settle(conflicting())).rejects.toMatchObject({

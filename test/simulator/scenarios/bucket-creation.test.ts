@@ -92,6 +92,11 @@ describe("creating a consistent bucket", () => {
       await expect(changed).rejects.toThrow("INVALID_ARGUMENT");
     }
     for (const args of [{ name: "locks", ttlMs: 9 }, consistent])
+      await cluster.admin(1, "bucket-create", args);
+    for (const args of [
+      { name: "locks", resolver: "siblings" },
+      { ...consistent, ttlMs: 0 },
+    ])
       await expect(cluster.admin(1, "bucket-create", args)).rejects.toThrow("BUCKET_EXISTS");
   });
 

@@ -14,7 +14,7 @@ test("a node without a vote changes buckets and members through a voter", async 
   const { cluster, voters, other } = await start();
   await cluster.admin(other, "bucket-create", { name: "names", consistent: true });
   expect(cluster.ringOf(other).buckets).toMatchObject([{ name: "names", consistency: {} }]);
-  await expect(cluster.admin(other, "bucket-create", { name: "names" })).rejects.toThrow(
+  await expect(cluster.admin(other, "bucket-create", { name: "names", w: 1 })).rejects.toThrow(
     "BUCKET_EXISTS",
   );
   await cluster.admin(other, "weight", { node: voters[0], weight: 2 });
