@@ -21,6 +21,10 @@ import {
   scanRecords,
 } from "./record.ts";
 
+/** A closed database keeps its newest writes in a WAL, which tools mistake for a diagnostic log. */
+const missingLogAdvice =
+  'it holds the newest writes, so copy it from the original directory (a rule such as "*.log" in .gitignore omits it)';
+
 /** A WAL that was synced by a clean close or by recovery. Its first `end` bytes must be valid. */
 export interface SealedLog {
   readonly number: number;
@@ -85,7 +89,10 @@ export function replayLogs(options: {
   for (const { number } of options.sealed) {
     if (number < options.oldestNeeded || options.numbers.includes(number)) continue;
     const file = logName(number);
-    throw corruptionError({ file }, "the file is listed in the manifest but is missing");
+    throw corruptionError(
+      { file },
+      `the file is listed in the manifest but is missing; ${missingLogAdvice}`,
+    );
   }
   const missingPredecessor = describeMissingPredecessor(options.oldestNeeded, loaded[0]);
   const logs: ReplayedLog[] = [];

@@ -30,7 +30,7 @@ import {
   socketPathOf,
   touchLockFile,
 } from "../files/directory-holder.ts";
-import { accessOfOthers, findDatabaseDirectory } from "../files/volumes.ts";
+import { accessOfOthers, findDatabaseDirectory, isWritable } from "../files/volumes.ts";
 import type { NodeConfig } from "../server/config/config.ts";
 import type { NodeServer } from "../server/running-node.ts";
 import { pathSettings } from "../settings/node-settings.ts";
@@ -221,7 +221,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
       (
         await import("../server/storage/private-directory.ts").catch(rethrowLoadFailure)
       ).prepareDirectory(this.#path);
-    else if (access === "read") {
+    else if (access === "read" && isWritable(directory)) {
       const problem = `other users can read the database in ${directory}, and its next start may fail`;
       warnOnce("EVERWRITE_DIRECTORY_MODE", `${problem}; run "chmod 700 ${directory}"`);
     }

@@ -1,5 +1,5 @@
 /** `open` and kvctl on a read-only mount, and as a user who may only read. */
-import { chmodSync, mkdirSync, readdirSync } from "node:fs";
+import { chmodSync, cpSync, mkdirSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -80,6 +80,31 @@ describe("a directory that cannot be written", skipIf(!canMount, "needs root and
     expect(directoryContents(join(base, "data"))).toEqual(before);
   });
 
+  function printOpenError(base: string, restriction: string, options: string): TestProcess {
+    const source = `import { open } from "./checkout/dist/src/index.js";
+      await open("data", ${options}).catch((error) => console.log(error.code, error.message));`;
+    return runNode(base, restriction, "--input-type=module", "-e", source);
+  }
+
+  test.each([
+    ["on a read-only mount", readOnlyMount, () => {}],
+    ["of mode 0755 on a read-only mount", readOnlyMount, setImageModes],
+    ["of another user", otherUser, setImageModes],
+  ])("%s makes a plain open name readOnly", async (_, restriction, prepare) => {
+    const base = await killedDatabase();
+    prepare(join(base, "data"));
+    const child = printOpenError(base, restriction, "{}");
+    await child.exited;
+    expect(child.output).toMatch(/^DATA_DIR_INVALID .*pass readOnly: true/);
+    expect(child.output).not.toContain("chmod");
+  });
+
+  test("that is private tells another user's reader to read a copy", async () => {
+    const child = printOpenError(await killedDatabase(), otherUser, "{ readOnly: true }");
+    await child.exited;
+    expect(child.output).toMatch(/^DATA_DIR_INVALID .*read a copy.*a writer refuses/);
+  });
+
   test("a reader on a read-only mount follows a running writer", async () => {
     const base = scratch();
     await using writer = await open(join(base, "data"), { node: { partitions: 4 } });
@@ -104,4 +129,24 @@ test("kvctl reads a bucket of a checkpoint, and does not change it", async () =>
   const before = directoryContents(checkpoint);
   const { stdout } = await kvctl(["--db", checkpoint, "get", "tea", "--bucket", "main"]);
   expect([stdout.trim(), directoryContents(checkpoint)]).toEqual(["3", before]);
+});
+
+test("a copy without its WAL names the cause, and a compacted database needs no WAL", async () => {
+  const [path, options] = [join(scratch(), "data"), { readOnly: true }];
+  const copyWithoutLogs = (): string => {
+    const copy = join(scratch(), "clone");
+    cpSync(path, copy, { recursive: true, filter: (file) => !file.endsWith(".log") });
+    return copy;
+  };
+  {
+    await using db = await open(path);
+    await db.set("tea", 3);
+  }
+  await expect(open(copyWithoutLogs(), options)).rejects.toMatchObject({
+    code: "CORRUPTION",
+    message: expect.stringMatching(/copy it from the original.*"\*\.log" in \.gitignore/),
+  });
+  expect((await kvctl(["--db", path, "compact"])).code).toBe(0);
+  await using shipped = await open(copyWithoutLogs(), options);
+  expect((await shipped.get("tea")).value).toBe(3);
 });

@@ -17,6 +17,7 @@ import {
   findDatabaseDirectory,
   hasFsGroupMode,
   isVolumeRoot,
+  isWritable,
   privateDirectoryName,
 } from "../../files/volumes.ts";
 
@@ -39,8 +40,17 @@ export function prepareDirectory(data: string): string {
     requireWritable(directory);
     return directory;
   } catch (cause) {
+    if (!isWritable(data) && existsSync(join(findDatabaseDirectory(data), currentFileName)))
+      throw unwritableDatabase(data, cause);
     throw cause instanceof ClusterError ? cause : unusableDirectory(data, cause);
   }
+}
+
+function unwritableDatabase(data: string, cause: unknown): ClusterError {
+  const problem = `cannot write to the database in ${data}: its file system is read-only, or denies user ${process.geteuid?.()} (EROFS or EACCES)`;
+  const remedy =
+    "to read it, pass readOnly: true to open; to write, run as the same user as its files, on a writable mount";
+  return new ClusterError("DATA_DIR_INVALID", `${problem}; ${remedy}`, { cause });
 }
 
 /** True if `data` has a database whose directory is setgid and group-writable. */
@@ -133,5 +143,6 @@ function insecureDirectory(path: string): ClusterError {
   const octal = (mode & 0o7777).toString(8).padStart(4, "0");
   const chown = uid === user ? "" : `chown -R ${user} ${path} && `;
   const problem = `${path} is mode ${octal}, but contains a database and its secrets`;
-  return new ClusterError("INSECURE_PERMISSIONS", `${problem}; run "${chown}chmod 700 ${path}"`);
+  const remedy = `run "${chown}chmod 700 ${path}", and give other users a copy to read`;
+  return new ClusterError("INSECURE_PERMISSIONS", `${problem}; ${remedy}`);
 }

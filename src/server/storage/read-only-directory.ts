@@ -2,6 +2,7 @@
 import { accessSync, constants } from "node:fs";
 import { join } from "node:path";
 import { currentFileName } from "../../../native-free-engine/base/file-names.ts";
+import { hasCode } from "../../../native-free-engine/errors.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { findDatabaseDirectory } from "../../files/volumes.ts";
 
@@ -13,7 +14,10 @@ export function findReadableDatabase(data: string): string {
     return directory;
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === "ENOENT") throw missingDatabaseError(data);
-    const remedy = "pass a database's directory, and give this user read access to its files";
+    const remedy = hasCode(cause, "EACCES")
+      ? "run as the database's user, or read a copy that this user can read; " +
+        "a writer refuses a directory that other users or a group can access"
+      : "pass a database's directory";
     const message = `cannot read ${data}: ${messageOf(cause)}; ${remedy}`;
     throw new ClusterError("DATA_DIR_INVALID", message, { cause });
   }
