@@ -1,4 +1,5 @@
 /** Runs `compact()`: flushes, moves a key range down the levels, and frees its blob garbage. */
+
 import { formatVersionMax } from "./base/format-version.ts";
 import { levelCount } from "./base/limits.ts";
 import type { BlobFileUsage } from "./blob/usage.ts";
@@ -7,6 +8,7 @@ import { blobFilesWithGarbage } from "./compaction/blob-relocation.ts";
 import { isBlobFileOutdated, isTableOutdated } from "./compaction/outdated-files.ts";
 import { RangeCompaction } from "./compaction/range-compaction.ts";
 import { type EngineComponents, flushMemtables } from "./components.ts";
+import { discardTime } from "./env/clock.ts";
 import { isDiskFullError } from "./env/disk-space.ts";
 import { retryWhileBusy } from "./env/retries.ts";
 import {
@@ -78,7 +80,7 @@ export class ManualCompaction {
     await this.#preloadTableProperties();
     await scheduler.runManualCompaction((version) => {
       this.#checkOpen();
-      return compaction.next(version, clock.now());
+      return compaction.next(version, discardTime(clock));
     });
   }
 

@@ -28,9 +28,13 @@ export let clearTimeout = unlessFake(timers.clearTimeout, () => closeTimer);
 export let clearInterval = unlessFake(timers.clearInterval, () => closeTimer);
 export let setImmediate = unlessFake(timers.setImmediate, () => runNextTurn);
 export let performance = realPerformance;
-/** Replaces `Date.now`. Clients and nodes must agree on the time with other processes. */
-export let dateNow = (): number =>
-  isFake(Date) ? Math.floor(performance.timeOrigin + performance.now()) : Date.now();
+/**
+ * Replaces `Date.now`, and ignores any later fake of it. Clients and nodes must agree on the time with
+ * other processes, and a fake date must not remove stored data.
+ */
+export let dateNow: () => number = isDateFake()
+  ? () => Math.floor(performance.timeOrigin + performance.now())
+  : Date.now;
 
 /**
  * Lets Everwrite's own tests and simulator control time: binds the exports above to the globals
@@ -55,6 +59,12 @@ const resolved = Promise.resolve();
 
 export function queueMicrotask(callback: () => void): void {
   void resolved.then(callback);
+}
+
+/** True if a test has replaced the class `Date`, as `vi.setSystemTime` does, or spies on `Date.now`. */
+function isDateFake(): boolean {
+  const isSpy = ["mock", "isSinonProxy"].some((name) => Reflect.get(Date.now, name));
+  return isSpy || isFake(Date) || !Function.prototype.toString.call(Date).includes("[native code]");
 }
 
 /** A substitute supports only the forms of call that the library uses. */

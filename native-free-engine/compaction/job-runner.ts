@@ -3,7 +3,7 @@
 import { blobName, pathIn, tableName } from "../base/file-names.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import { type BlobFileUsage, totalReferencedBytes } from "../blob/usage.ts";
-import type { Clock } from "../env/clock.ts";
+import { type Clock, discardTime } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { DirectoryGuard } from "../env/directory-guard.ts";
 import type { Disk } from "../env/disk.ts";
@@ -262,7 +262,10 @@ export class JobRunner {
   #isFullyExpired(table: TableInfo): boolean {
     const { tree, clock, snapshots } = this.#deps;
     const { fullyExpiredAt } = tree.tableSet.handle(table.number)!;
-    return fullyExpiredAt <= clock.now() && snapshots().every(({ time }) => fullyExpiredAt <= time);
+    return (
+      fullyExpiredAt <= discardTime(clock) &&
+      snapshots().every(({ time }) => fullyExpiredAt <= time)
+    );
   }
 
   /** Each attempt needs new file numbers, because the outputs of a failed one may be busy. */
@@ -310,7 +313,7 @@ export class JobRunner {
       format: tableFormatFor(settings, { hashSeed, level, databaseBytes }),
       blobFileBytes: blobFileBytesOf(settings),
       snapshots: snapshots(),
-      now: clock.now(),
+      now: discardTime(clock),
     };
   }
 }

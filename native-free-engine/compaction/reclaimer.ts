@@ -19,7 +19,7 @@ import { sampleCount } from "../base/entry-sample.ts";
 import { levelCount } from "../base/limits.ts";
 import type { RepairHooks } from "../base/repair-hooks.ts";
 import type { BlobFileUsage } from "../blob/usage.ts";
-import type { Clock } from "../env/clock.ts";
+import { type Clock, discardTime } from "../env/clock.ts";
 import type { DiskSpaceMonitor } from "../env/disk-space.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { isEngineError } from "../errors.ts";
@@ -128,7 +128,7 @@ export class SpaceReclaimer {
   async checkBeforeClose(): Promise<void> {
     const { tree, clock, repair } = this.#deps;
     const state = this.#garbageState("closing");
-    const hasExpired = (table: TableInfo): boolean => hasExpiredEntries(table, clock.now());
+    const hasExpired = (table: TableInfo): boolean => hasExpiredEntries(table, discardTime(clock));
     const hasKnownGarbage =
       state.version.levels.flat().some(hasExpired) || selectBlobFiles(state).length > 0;
     // A program that runs for longer leaves known garbage to its next run, and closes sooner.
@@ -265,7 +265,7 @@ export class SpaceReclaimer {
   async #checkTables(load: Load, isFull: boolean): Promise<void> {
     const { tree, clock } = this.#deps;
     const { version } = tree.tableSet;
-    const now = clock.now();
+    const now = discardTime(clock);
     const snapshots = this.#deps.snapshots();
     const readState = JSON.stringify([tree.sequence, snapshots, load === "disk-full"]);
     const clean = this.#cleanCheck;
@@ -319,7 +319,7 @@ export class SpaceReclaimer {
 
   /** Only a full check examines the memtable, and looks for newer versions of the sampled keys. */
   async #estimate(version: Version, sampled: ReadonlySet<TableInfo>, isFull: boolean) {
-    const retention = new VersionRetention(this.#deps.snapshots(), this.#deps.clock.now());
+    const retention = new VersionRetention(this.#deps.snapshots(), discardTime(this.#deps.clock));
     const estimates = isFull ? [this.#estimator.estimateMemtable(retention)] : [];
     for (const [level, tables] of version.levels.entries()) {
       for (const table of tables) {

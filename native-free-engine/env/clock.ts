@@ -2,6 +2,8 @@
 export interface Clock {
   /** Wall-clock time in Unix milliseconds. May jump in either direction. */
   now(): number;
+  /** The real wall-clock time, if `now` may follow the fake date of an application's tests. */
+  realNow?(): number;
   /** Monotonic time in fractional milliseconds, from an arbitrary origin. */
   elapsed(): number;
   /** Resolves after at least `ms` milliseconds, or on the next event-loop turn if `ms` is 0. */
@@ -19,4 +21,12 @@ export interface Clock {
    * omits this method, because its disk does not use the pool.
    */
   runEmptyPoolTask?(): Promise<void>;
+}
+
+/**
+ * Returns the time up to which a flush or compaction may drop expired entries. A fake date hides
+ * entries only while it lasts.
+ */
+export function discardTime(clock: Clock): number {
+  return Math.min(clock.now(), clock.realNow?.() ?? Number.POSITIVE_INFINITY);
 }

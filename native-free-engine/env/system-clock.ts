@@ -4,12 +4,19 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { clearTimeout, performance, setImmediate, setTimeout } from "../base/real-timers.ts";
+import {
+  clearTimeout,
+  dateNow,
+  performance,
+  setImmediate,
+  setTimeout,
+} from "../base/real-timers.ts";
 import type { Clock } from "./clock.ts";
 
 export const systemClock: Clock = {
   // Unlike `dateNow`, this follows a fake date, so that an application's tests can expire TTLs.
   now: () => globalThis.Date.now(),
+  realNow: () => dateNow(),
   elapsed: () => performance.now(),
   sleep: (ms) => (ms <= 0 ? nextTurn() : sleepUntil(performance.now() + ms)),
   setBackgroundTimer(ms, task) {

@@ -8,7 +8,7 @@ import { assert } from "../base/assert.ts";
 import { blobName, logName, tableName } from "../base/file-names.ts";
 import type { JobResult } from "../compaction/job.ts";
 import type { Workers } from "../compaction/workers.ts";
-import type { Clock } from "../env/clock.ts";
+import { type Clock, discardTime } from "../env/clock.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
 import { retryWhileBusy } from "../env/retries.ts";
 import { EngineError } from "../errors.ts";
@@ -142,7 +142,7 @@ async function flushLog(
     directory,
     format: tableFormatFor(settings, { hashSeed: state.hashSeed, level: 0, databaseBytes: 0 }),
     snapshots: [],
-    now: clock.now(),
+    now: discardTime(clock),
     number,
     arena: log.arena,
     end: log.end,

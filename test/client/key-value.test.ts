@@ -1,4 +1,5 @@
 /** Tests `set`, encodings, TTL calls, batches and scans on a real three-node cluster. */
+
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
 import { KeyRequests } from "../../src/client/key-requests.ts";
@@ -12,6 +13,7 @@ import {
 } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
+import { spyOnWallClock } from "../support/fake-timers.ts";
 
 const fixture = new NodeFixture();
 const hourMs = 3_600_000;
@@ -331,8 +333,7 @@ describe("round trips of set", () => {
 
   function freezeClock(offsetMs: number) {
     const time = Date.now() + offsetMs;
-    const now = vi.spyOn(Date, "now").mockReturnValue(time);
-    onTestFinished(() => now.mockRestore());
+    const now = spyOnWallClock().mockReturnValue(time);
     return now;
   }
 

@@ -14,12 +14,18 @@ import { decodeRecord } from "../../src/store/record.ts";
 import { Build, clockVariables } from "./build.mjs";
 import { freePorts } from "./ports.mjs";
 
+// A node ignores a `Date.now` that is replaced after the import.
+const realNow = Date.now;
+let clockOffsetMs = 0;
+Date.now = () => realNow() + clockOffsetMs;
+
 const build = new Build();
 export const everwrite = await build.import();
 
 // Register the mock cleanup first. Cleanup hooks run in reverse order, so the mocks stay in place
 // until every node has closed.
 beforeEach(() => {
+  clockOffsetMs = 0;
   onTestFinished(() => void vi.restoreAllMocks());
 });
 
@@ -109,11 +115,9 @@ export function kvctl(...args: string[]): Promise<string> {
   return build.output(args, { env: clockVariables(Date.now()) });
 }
 
-/** Mocks `Date.now` in this thread so that it starts at `date` and advances in real time. */
+/** Sets the clock of this thread to `date`, from which it advances in real time. */
 export function setClock(date: string): void {
-  const realNow = Date.now;
-  const offsetMs = Date.parse(date) - realNow();
-  vi.spyOn(Date, "now").mockImplementation(() => realNow() + offsetMs);
+  clockOffsetMs = Date.parse(date) - realNow();
 }
 
 /**

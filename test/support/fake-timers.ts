@@ -22,3 +22,14 @@ export function useFakeTimers(...toFake: TimerName[]): void {
     vi.useRealTimers();
   });
 }
+
+/** Returns a spy on `Date.now` that also sets the wall clock of nodes and clients in this test. */
+export function spyOnWallClock() {
+  const spy = vi.spyOn(Date, "now");
+  const unbind = bindToGlobals();
+  onTestFinished(() => {
+    unbind();
+    spy.mockRestore();
+  });
+  return spy;
+}

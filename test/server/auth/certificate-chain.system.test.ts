@@ -1,4 +1,5 @@
 /** Tests intermediate CAs, the checks on a reloaded certificate, and the reporting of expiry. */
+import { spyOnWallClock } from "../../support/fake-timers.ts";
 import "reflect-metadata";
 import { KeyObject, webcrypto, X509Certificate } from "node:crypto";
 import { closeSync, openSync, renameSync, utimesSync } from "node:fs";
@@ -177,7 +178,7 @@ describe("a reload", () => {
     const tomorrow = Date.now() + dayMs;
     install(await issueCertificate(fixture.authority, nodeIdentity, validFor(20, tomorrow)));
     expect(reload()).toMatchObject([{ event: "protection.kept" }]);
-    vi.spyOn(Date, "now").mockReturnValue(tomorrow);
+    spyOnWallClock().mockReturnValue(tomorrow);
     expect(reload()).toMatchObject(reloaded);
   });
 

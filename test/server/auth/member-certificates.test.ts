@@ -1,6 +1,7 @@
 /** Tests which certificates may authenticate a member, and the warning before one expires. */
+
 import { X509Certificate } from "node:crypto";
-import { afterAll, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, expect, test, vi } from "vitest";
 import { issueCertificate, validFor } from "../../../bin/certificates/authority.ts";
 import { bindCertificate } from "../../../src/core/admin/certificates.ts";
 import { failed } from "../../../src/core/base/failure.ts";
@@ -13,6 +14,7 @@ import {
 } from "../../../src/server/auth/member-certificates.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
 import { CertificateRecorder } from "../../../src/server/membership/certificate-recorder.ts";
+import { spyOnWallClock } from "../../support/fake-timers.ts";
 import { AuthFixture } from "../auth-fixture.ts";
 
 const fixture = new AuthFixture();
@@ -62,8 +64,7 @@ test("the expiry warning starts without a reload and repeats hourly", async () =
   const files = new CredentialFiles(await fixture.tls(), log);
   files.close();
   const start = Date.now();
-  const clock = vi.spyOn(Date, "now");
-  onTestFinished(() => clock.mockRestore());
+  const clock = spyOnWallClock();
   // The certificate is valid for 720 hours.
   for (const hours of [1, 480, 480.5, 481, 721]) {
     clock.mockReturnValue(start + hours * 3_600_000);
