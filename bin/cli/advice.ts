@@ -26,7 +26,9 @@ export const advice: Readonly<Record<string, string>> = {
   CONTEXT_TOO_LARGE: "read the key again and use the returned context",
   CONTEXT_WRONG_CLUSTER: "read the key from this cluster and use the returned context",
   CONTEXT_WRONG_KEY: "read the key that you want to write and use the returned context",
-  CORRUPTION: 'run "kvctl verify" to locate the corruption, and "kvctl salvage" to recover data',
+  CORRUPTION:
+    'put back any file that a copy omitted; otherwise run "kvctl verify" to locate the damage, ' +
+    'and "kvctl salvage" to recover the intact data',
   DATABASE_MISSING: 'check the path, or create a database with "kvctl put" or "kvctl import"',
   DATA_DIR_INVALID: "set --data to an empty directory or a node's data directory",
   DATA_DIR_NOT_EMPTY: "use a directory that is empty or does not exist",
