@@ -46,7 +46,8 @@ spec:
   replicas: 3
   # OrderedReady would deadlock, because the first pod is not ready until the others run.
   podManagementPolicy: Parallel
-  # Gives a restarted pod time to receive its hints. With Parallel, this needs Kubernetes 1.34.
+  # Gives a restarted pod time to receive its hints.
+  # Before Kubernetes 1.37, a rollout can stop a pod while another is down; see docs/deployment.md.
   minReadySeconds: 30
   selector:
     matchLabels:
