@@ -50,7 +50,7 @@ export function checkClearOptions(options: unknown): void {
   for (const name of [...boundNames, "limit"]) {
     if (!(name in fields)) continue;
     // abstract-level would encode an undefined bound as the key "undefined".
-    if (fields[name] === undefined || fields[name] === null)
+    if (fields[name] === undefined || fields[name] === null || Number.isNaN(fields[name]))
       throw optionError(`option ${name} of clear is ${fields[name]}; set it or omit it`);
     if (!Object.hasOwn(fields, name))
       throw optionError(`option ${name} of clear is inherited; pass a plain object`);

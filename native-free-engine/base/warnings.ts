@@ -1,4 +1,4 @@
-/** Process warnings about calls that may lose or misplace data. docs/warnings.md lists the codes. */
+/** Process warnings, which are only for conditions that lose no data. docs/warnings.md lists the codes. */
 
 const rememberedMax = 1_024;
 const emitted = new Set<string>();

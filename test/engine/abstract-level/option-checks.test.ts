@@ -32,6 +32,7 @@ describe.each([0, 1, 2])("in a sublevel of depth %i", (depth) => {
       { keys: ["a/1"] },
       { gte: "a", lt: undefined },
       { lt: null },
+      { lt: Number.NaN },
       ...["1", 1.5, Number.NaN, -2, undefined].map((limit) => ({ limit })),
       Object.create({ lt: "b" }),
       "a/",
