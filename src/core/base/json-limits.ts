@@ -63,7 +63,7 @@ function codeAt(json: string | Uint8Array, at: number): number {
 }
 
 /** Returns at least the length of `json` if the string is not closed. */
-function closingQuoteAt(json: string | Uint8Array, openingAt: number): number {
+export function closingQuoteAt(json: string | Uint8Array, openingAt: number): number {
   // `indexOf` skips a long value faster than the loop below, which only escaped quotes need.
   let at =
     typeof json === "string"

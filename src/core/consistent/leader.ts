@@ -27,6 +27,7 @@ import { isReadOnly, isResolve, type ResultOf } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
+  deferTasks,
   handOverTasks,
   type KeyQueue,
   KeyQueues,
@@ -584,7 +585,7 @@ export class Leader {
   ): BatchOutcome | undefined {
     assert(steps.length > 0 || batch.tasks.length === 0, "an evaluator makes progress");
     if (steps.length < batch.tasks.length)
-      batch.queue.tasks = [...batch.tasks.splice(steps.length), ...batch.queue.tasks];
+      deferTasks(now, batch.queue, batch.tasks.splice(steps.length));
     const outcome = applyBatch(versions, receipts, batch.tasks, steps, options);
     if (outcome.record === undefined) return outcome;
     this.#write(now, batch, outcome, outcome.record, round);

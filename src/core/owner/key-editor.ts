@@ -8,6 +8,7 @@ import type { Millis } from "../base/ids.ts";
 import { valueBytesMax } from "../base/limits.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
 import { type KeyView, viewOf } from "../requests/visible.ts";
+import { BatchWork } from "../updates/batch-work.ts";
 import {
   concurrentNumbers,
   counterOf,
@@ -18,7 +19,8 @@ import {
   withStart,
 } from "../updates/counter.ts";
 import { baseOfCounts, replacedByAll } from "../updates/counter-base.ts";
-import { patchSiblings } from "../updates/fields.ts";
+import { FieldEditor } from "../updates/fields.ts";
+import { invalidPatch, parsePatch } from "../updates/patch.ts";
 import { hasInformedStart, isStartValue, keepsContainedStart } from "../updates/start-values.ts";
 import { expiryAfter, nextExpiry, type Sum, type Update } from "../updates/update.ts";
 import { type Edit, unassignedDot } from "../versions/edit.ts";
@@ -56,6 +58,18 @@ interface Expiry {
   readonly version: Millis;
 }
 
+/**
+ * Consecutive patches with the same expiry options. They share one view of the key and one expiry, so
+ * that none of them visits every field.
+ */
+interface PatchRun {
+  readonly first: UpdateOf<"patch">;
+  readonly view: KeyView;
+  readonly expiry: Expiry;
+  readonly fields: FieldEditor;
+  hasChanged: boolean;
+}
+
 /** An allowance for the metadata of a sibling. */
 const siblingOverheadBytes = 32;
 
@@ -77,10 +91,16 @@ export class KeyEditor {
   readonly #read: Versions;
   readonly #context: EditorContext;
   readonly #time: Millis;
+  readonly #work: BatchWork;
+  /** Lacks the changes of `#run`. */
   #siblings: readonly Sibling[];
+  /** The view of `#siblings`, once it is needed. */
+  #view: KeyView | undefined;
+  #run: PatchRun | undefined;
   #hasChanged = false;
 
-  constructor(read: Versions, context: EditorContext) {
+  constructor(read: Versions, context: EditorContext, work = new BatchWork()) {
+    this.#work = work;
     this.#read = read;
     this.#context = context;
     this.#time = Math.floor(context.now);
@@ -94,15 +114,17 @@ export class KeyEditor {
   /** A set must satisfy `isUninformedModify`, and its condition must hold. */
   apply(update: Update, operation: Operation): Edited | Failed {
     assert(update.kind !== "delete", "a delete is no edit");
-    const view = viewOf(this.#siblings, { now: this.#context.now, resolver: "siblings" });
+    if (update.kind === "patch") return this.#patch(update, operation);
+    this.#endRun();
+    const view = this.#currentView();
     if (update.kind === "increment") return this.#increment(view, update);
-    if (update.kind === "patch") return this.#patch(view, update, operation);
     if (update.kind === "set") return this.#modify(view, update, operation);
     return this.#expire(view, update);
   }
 
   /** `kept` is the read, with the changed expiry times. `operations` are the IDs to remember. */
   result(operations: readonly Operation[]): { kept: Versions; edit: Edit } {
+    this.#endRun();
     const stored = new Map(this.#siblings.map((one) => [one.dot, one]));
     const added = this.#siblings.filter(({ dot }) => dot === unassignedDot);
     const superseded = this.#read.siblings.filter(({ dot }) => !stored.has(dot));
@@ -117,11 +139,20 @@ export class KeyEditor {
     return { kept, edit: { superseded, added, operations: others } };
   }
 
+  #currentView(): KeyView {
+    if (this.#view !== undefined) return this.#view;
+    this.#view = viewOf(this.#siblings, { now: this.#context.now, resolver: "siblings" });
+    const bytes = this.#view.values.reduce((sum, { value }) => sum + value.length, 0);
+    this.#work.addCopy(bytes, this.#siblings.length);
+    return this.#view;
+  }
+
   #increment(view: KeyView, update: UpdateOf<"increment">): Edited | Failed {
     const { visible, counted, number } = view;
     if (number === "conflict") return concurrentNumbers();
     const values =
       number === undefined ? view.values.map(({ value }) => value) : [encodeDecimal(number)];
+    for (const { length } of values) this.#work.addParse(length);
     const sum = this.#context.add(values, update.by, replacedByAll(counted));
     if (sum.kind === "failed") return sum;
     const starts = visible.filter(isStartValue);
@@ -137,19 +168,35 @@ export class KeyEditor {
     return { kind: "applied", count: sum.count };
   }
 
-  #patch(view: KeyView, update: UpdateOf<"patch">, operation: Operation): Edited | Failed {
-    const expiry = this.#expiryAfter(view, update);
+  #patch(update: UpdateOf<"patch">, operation: Operation): Edited | Failed {
+    const patch = parsePatch(update.fields, this.#work);
+    if (patch === undefined) return invalidPatch();
+    if (this.#run !== undefined && !hasSameExpiry(this.#run.first, update)) this.#endRun();
+    this.#run ??= this.#startRun(update);
+    const { view, expiry, fields } = this.#run;
     const expirySetAt = expiry.version || undefined;
-    const patched = patchSiblings(
-      view.visible,
-      update.fields,
-      operation,
-      (field, value, role, after) =>
-        this.#newSibling(view, value, operation, expiry, { expirySetAt, field, role }, after),
+    const refusal = fields.patch(patch, operation, (field, value, role, after) =>
+      this.#newSibling(view, value, operation, expiry, { expirySetAt, field, role }, after),
     );
-    if (patched.kind === "failed") return patched;
-    this.#replace(view, patched.siblings, expiry, false);
+    if (refusal !== undefined) return refusal;
+    this.#run.hasChanged = true;
+    this.#hasChanged = true;
+    // The next patch would create the key again, with a new lifetime.
+    const hasExpired = expiry.expiresAt !== 0 && expiry.expiresAt <= this.#context.now;
+    if (hasExpired || !fields.hasObject) this.#endRun();
     return { kind: "applied", count: undefined };
+  }
+
+  #startRun(first: UpdateOf<"patch">): PatchRun {
+    const view = this.#currentView();
+    const fields = new FieldEditor(view.visible, this.#work);
+    return { first, view, expiry: this.#expiryAfter(view, first), fields, hasChanged: false };
+  }
+
+  #endRun(): void {
+    const run = this.#run;
+    this.#run = undefined;
+    if (run?.hasChanged) this.#replace(run.view, run.fields.siblings, run.expiry, false);
   }
 
   #modify(view: KeyView, update: UpdateOf<"set">, operation: Operation): Edited | Failed {
@@ -223,6 +270,7 @@ export class KeyEditor {
     );
     const deletes = holdsResets ? [] : this.#siblings.filter(({ role }) => role === "delete");
     this.#siblings = [...deletes, ...this.#endedSiblingsToKeep(view), ...current];
+    this.#view = undefined;
     this.#hasChanged = true;
   }
 
@@ -246,6 +294,10 @@ export class KeyEditor {
     }
     return kept;
   }
+}
+
+function hasSameExpiry(a: UpdateOf<"patch">, b: UpdateOf<"patch">): boolean {
+  return a.ttlMs === b.ttlMs && a.expiresAt === b.expiresAt && a.initialTtlMs === b.initialTtlMs;
 }
 
 /** Returns the latest expiry time of the values, 0 for never, or undefined if the key is absent. */

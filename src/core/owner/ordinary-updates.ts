@@ -7,7 +7,13 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, Partition } from "../base/ids.ts";
 import type { CommandOf, Result, ResultCallback, ResultOf, UpdateCommand } from "../commands.ts";
 import { failedReadPrefix } from "../quorum/set.ts";
-import { handOverTasks, type KeyQueue, KeyQueues, type KeyTask } from "../requests/key-queues.ts";
+import {
+  deferTasks,
+  handOverTasks,
+  type KeyQueue,
+  KeyQueues,
+  type KeyTask,
+} from "../requests/key-queues.ts";
 import type { CoordinatorDeps } from "../requests/pending-request.ts";
 import { isEdit } from "./key-editor.ts";
 import { remainingMsOf, UpdatePlanner, updateOf } from "./update-planner.ts";
@@ -118,8 +124,10 @@ export class OrdinaryUpdates {
     );
   }
 
-  #write(queue: KeyQueue, tasks: readonly KeyTask[], found: Found): void {
+  #write(queue: KeyQueue, tasks: KeyTask[], found: Found): void {
     const { outcomes, put } = this.#planner.plan(queue.key, tasks, found);
+    if (outcomes.length < tasks.length)
+      deferTasks(this.#deps.now(), queue, tasks.splice(outcomes.length));
     const finish = (stored: Result): void =>
       this.#finish(queue, tasks, (index) => {
         const outcome = outcomes[index]!;

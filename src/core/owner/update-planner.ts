@@ -19,6 +19,7 @@ import { type KeyTask, latestDeadlineOf } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
 import { supports } from "../ring/features.ts";
+import { BatchWork } from "../updates/batch-work.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import {
   baseOfIncrement,
@@ -65,6 +66,7 @@ const noBytes = new Uint8Array(0);
 
 /** The updates of one write, applied in order. */
 export interface Plan {
+  /** One for each leading task. The other tasks exceed the batch's work, and must be queued again. */
   readonly outcomes: readonly (Edited | Failed)[];
   /** Undefined if nothing must be written. */
   readonly put: PutCommand | undefined;
@@ -126,16 +128,20 @@ export class UpdatePlanner {
     return expiresAsWhole(visible) || found.values.some(hasPnCounterPrefix);
   }
 
-  /** Calls `apply` for each update that is neither late nor a duplicate. It returns whether to write. */
+  /**
+   * Calls `apply` for each update that is neither late nor a duplicate, until `work` is full. It returns
+   * whether to write.
+   */
   #applyEach(
     tasks: readonly KeyTask[],
     found: Found,
+    work: BatchWork,
     apply: (update: Update, operation: Operation) => (Edited & { isWrite: boolean }) | Failed,
   ): AppliedBatch {
     const check = new LateCheck(this.#deps, this.#deps.now());
     const operations: Operation[] = [];
     let mustWrite = false;
-    const outcomes = tasks.map(updateOf).map((command): Edited | Failed => {
+    const outcomeOf = (command: UpdateCommand): Edited | Failed => {
       const { key, operation, sent } = command;
       const update = ordinaryUpdateOf(command);
       const isRemembered = isDeduplicated(update);
@@ -164,7 +170,12 @@ export class UpdatePlanner {
         operations.push(update.kind === "patch" ? operation : { ...operation, retried: true });
       mustWrite ||= outcome.isWrite;
       return outcome;
-    });
+    };
+    const outcomes: (Edited | Failed)[] = [];
+    while (outcomes.length < tasks.length && !work.isFull) {
+      work.addUpdate();
+      outcomes.push(outcomeOf(updateOf(tasks[outcomes.length]!)));
+    }
     return { outcomes, operations, mustWrite };
   }
 
@@ -176,19 +187,27 @@ export class UpdatePlanner {
       endedKeptMax: this.#mayMissWrites(key, found) ? siblingsMax : healthyExpiredKeptMax,
       add: this.#adderFor(key),
     };
-    const editor = new KeyEditor(found.stored!.versions, context);
+    const work = new BatchWork();
+    const editor = new KeyEditor(found.stored!.versions, context, work);
     const digest = (): string | undefined => (editor.hasChanged ? undefined : readDigestOf(found));
-    const { outcomes, operations, mustWrite } = this.#applyEach(tasks, found, (update, id) => {
-      const condition = conditionOf(update);
-      const refusal =
-        condition && checkCondition(condition, true, { digest, version: () => undefined });
-      const outcome = refusal ?? editor.apply(update, id);
-      if (outcome.kind === "failed") return outcome;
-      return { kind: "applied", count: outcome.count, isWrite: editor.hasChanged };
-    });
+    const { outcomes, operations, mustWrite } = this.#applyEach(
+      tasks,
+      found,
+      work,
+      (update, id) => {
+        const condition = conditionOf(update);
+        const refusal =
+          condition && checkCondition(condition, true, { digest, version: () => undefined });
+        const outcome = refusal ?? editor.apply(update, id);
+        if (outcome.kind === "failed") return outcome;
+        return { kind: "applied", count: outcome.count, isWrite: editor.hasChanged };
+      },
+    );
     if (!mustWrite) return { outcomes, put: undefined };
     const { kept, edit } = editor.result(operations);
-    const put = copyPut(this.#basicPut(tasks, updateOf(tasks[0]!).operation));
+    const put = copyPut(
+      this.#basicPut(tasks.slice(0, outcomes.length), updateOf(tasks[0]!).operation),
+    );
     put.kept = kept;
     put.edit = edit;
     return { outcomes, put };
@@ -217,8 +236,12 @@ export class UpdatePlanner {
     let digest: string | undefined;
     let last: Update | undefined;
     let keepsExpired = !isLww;
-    const { outcomes, operations, mustWrite } = this.#applyEach(tasks, found, (update) => {
+    const work = new BatchWork();
+    const { outcomes, operations, mustWrite } = this.#applyEach(tasks, found, work, (update) => {
       if (update.kind === "patch") return failed("NOT_READY", "the bucket has changed; retry");
+      // An expire compares the siblings, and an increment parses them.
+      if (isEdit(update) && state.values.length > 1)
+        for (const { length } of state.values) work.addCopy(length * state.values.length);
       const outcome = applyUpdate(state, update, context);
       if (outcome.kind === "failed") return outcome;
       // An overwrite also replaces expired counts, which a concurrent write may have extended.
@@ -255,7 +278,7 @@ export class UpdatePlanner {
       role: isNumber ? (isModify ? "modify" : "set") : undefined,
       isModify,
     };
-    const put = this.#putFor(tasks, found, replacement);
+    const put = this.#putFor(tasks.slice(0, outcomes.length), found, replacement);
     // A duplicate must store a deleted counter again as it is.
     const isKept =
       put.value !== undefined || stored.versions.siblings.some(({ role }) => role === "delete");

@@ -1,8 +1,10 @@
 /** The queues in which a key's owner collects the requests that it applies together. */
+import { overloaded } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { KeyTable } from "../base/key-table.ts";
-import type { OwnerCommand, Result } from "../commands.ts";
+import { retryMs } from "../base/timeouts.ts";
+import { isResolve, type OwnerCommand, type Result } from "../commands.ts";
 import type { Versions } from "../versions/versions.ts";
 
 /** A request in the queue of its key. */
@@ -72,6 +74,19 @@ export function handOverTasks(now: Millis, queue: KeyQueue, isDeposed = false): 
     .splice(0)
     .filter((task) => !task.isAnswered && !task.handOver(now, isDeposed && task.hasMetLock));
   queue.tasks = [...kept, ...queue.tasks];
+}
+
+/**
+ * Returns to the head of the queue the tasks that a batch has left because of its limit on work. Refuses
+ * those that have used half of their time. They could time out during their write, with an unknown outcome.
+ */
+export function deferTasks(now: Millis, queue: KeyQueue, tasks: readonly KeyTask[]): void {
+  const problem = `the key has ${tasks.length + queue.tasks.length} waiting requests, and cannot serve this one in time`;
+  const refusal = overloaded(`${problem}; retry later, or send fewer at a time`, retryMs);
+  const isLate = ({ command, deadlineAt, mayBeApplied }: KeyTask): boolean =>
+    deadlineAt - now < command.deadlineMs / 2 && !mayBeApplied && !isResolve(command);
+  queue.tasks = [...tasks.filter((task) => !isLate(task)), ...queue.tasks];
+  for (const task of tasks.filter(isLate)) task.finish(now, refusal);
 }
 
 export function latestDeadlineOf(tasks: readonly KeyTask[]): Millis {

@@ -10,7 +10,9 @@ import type { AtomicCommand, Result } from "../commands.ts";
 import { receiptOutcomeOf, usedIdFailure } from "../consistent/receipts.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import { checkValueBytes, type TransactionInput } from "../updates/atomic.ts";
+import { BatchWork } from "../updates/batch-work.ts";
 import type { IdempotentResponse } from "../updates/idempotency.ts";
+import { objectOf } from "../updates/patch.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
 import { absentKey, type KeyState } from "../updates/update.ts";
 import { isUsed, type NewReceipt } from "../updates/write-id.ts";
@@ -75,6 +77,7 @@ export class GroupEvaluation {
   #laterPartCount: number;
   #writtenBytes = 0;
   #redisWorkBytes = 0;
+  readonly #work = new BatchWork();
 
   /** Changes `keys` as the members write them. */
   constructor(deps: EvaluationDeps, keys: Map<string, LockedKey>, members: readonly Transaction[]) {
@@ -181,7 +184,9 @@ export class GroupEvaluation {
     const workBytes = redisWorkBytesOf(member, keys);
     const refusal = checkValueBytes("old", oldBytes);
     const isFull =
-      this.#redisWorkBytes + workBytes > redisWorkBytesMax || this.#deps.now() > this.#endsAt;
+      this.#work.isFull ||
+      this.#redisWorkBytes + workBytes > redisWorkBytesMax ||
+      this.#deps.now() > this.#endsAt;
     // A later group finds the response that this one stores.
     const isRepeat =
       this.#responders.size > 0 && member.names.some((one) => this.#responders.has(one));
@@ -192,6 +197,7 @@ export class GroupEvaluation {
     }
     this.#redisWorkBytes += workBytes;
     evaluate(member.command, { keys, now: this.#now, bucketTtlMs }, (evaluation) => {
+      addWorkOf(this.#work, member.command, keys, evaluation.result);
       let [newBytes, groupBytes] = [0, this.#writtenBytes];
       for (const [name, state] of evaluation.written) {
         newBytes += bytesOf(state);
@@ -284,6 +290,23 @@ function redisWorkBytesOf({ command }: Transaction, keys: ReadonlyMap<string, Lo
   for (const { commands } of command.redis.update.transactions)
     for (const argv of commands) for (const argument of argv) bytes += sizes.get(argument) ?? 0;
   return bytes;
+}
+
+/** Counts the values that a transaction has patched, and those that its reply will carry. */
+function addWorkOf(
+  work: BatchWork,
+  { operations }: AtomicCommand,
+  keys: ReadonlyMap<string, LockedKey>,
+  result: Result,
+): void {
+  for (const { key, update } of operations) {
+    if (update?.kind !== "patch") continue;
+    const [value] = keys.get(toMapKey(key))!.state.values;
+    work.addParse(update.fields.length);
+    if (value !== undefined) work.addCopy(value.length, objectOf(value)?.size);
+  }
+  if (result.kind === "atomic")
+    for (const { value } of result.results) work.addCopy(value?.length ?? 0);
 }
 
 function isWriting({ written, responseName }: Evaluation): boolean {

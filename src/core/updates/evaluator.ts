@@ -6,7 +6,9 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
+import { BatchWork } from "./batch-work.ts";
 import { addToDecimal } from "./counter.ts";
+import { unserialized, ValuePatcher } from "./patch.ts";
 import type { RedisUpdate, TransactionReplies } from "./redis-update.ts";
 import { applyUpdate, type KeyState, type Update, type UpdateContext } from "./update.ts";
 
@@ -30,7 +32,7 @@ export interface EvaluatorInput {
 /** The effect of one update. */
 export interface Step {
   readonly kind: "step";
-  /** Undefined if the key is unchanged. */
+  /** Undefined if the key is unchanged. The value is exact only if it is read or stored. */
   readonly written: KeyState | undefined;
   /** What the result says about the key: the version of this write, its revision, or nothing. */
   readonly reports: "version" | "revision" | "nothing";
@@ -52,22 +54,50 @@ const readStep: Step = { kind: "step", written: undefined, reports: "nothing" };
 export const valueEvaluator: Evaluator = {
   evaluate(input) {
     let { state } = input;
-    let followsWrite = false;
+    let lastWriteAt = -1;
+    const steps: (Step | Failed)[] = [];
+    const work = new BatchWork();
+    const patcher = new ValuePatcher(work);
     const context: UpdateContext = {
       now: input.now,
       bucketTtlMs: input.bucketTtlMs,
-      version: () => (followsWrite ? undefined : input.version),
+      version: () => (lastWriteAt >= 0 ? undefined : input.version),
       add: addToDecimal,
+      patcher,
     };
-    return input.updates.map((update, index): Step | Failed => {
-      if (update === undefined) return readStep;
+    for (const update of input.updates) {
+      if (work.isFull) break;
+      work.addUpdate();
+      // Only patches and expires do not look at the value's bytes.
+      if (state.values[0] === unserialized && update?.kind !== "patch" && update?.kind !== "expire")
+        state = serializeWrite(steps, lastWriteAt, patcher);
+      if (update === undefined) {
+        steps.push(readStep);
+        continue;
+      }
       assert(update.kind !== "redis", "a batch has one evaluator");
-      const outcome = input.refusalOf(index, followsWrite) ?? applyUpdate(state, update, context);
-      if (outcome.kind === "failed") return outcome;
+      if (update.kind === "increment") work.addParse(state.values[0]?.length ?? 0);
+      const outcome =
+        input.refusalOf(steps.length, lastWriteAt >= 0) ?? applyUpdate(state, update, context);
+      if (outcome.kind === "failed") {
+        steps.push(outcome);
+        continue;
+      }
       const written = outcome.state === state ? undefined : outcome.state;
-      followsWrite ||= written !== undefined;
+      if (written !== undefined) lastWriteAt = steps.length;
       state = outcome.state;
-      return { kind: "step", written, reports: "version", count: outcome.count };
-    });
+      steps.push({ kind: "step", written, reports: "version", count: outcome.count });
+    }
+    if (state.values[0] === unserialized) serializeWrite(steps, lastWriteAt, patcher);
+    return steps;
   },
 };
+
+/** Gives the step at `index` the bytes of the patched object, and returns its new state. */
+function serializeWrite(steps: (Step | Failed)[], index: number, patcher: ValuePatcher): KeyState {
+  const step = steps[index];
+  assert(step?.kind === "step" && step.written !== undefined, "the step is a write");
+  const written = { values: [patcher.serialize()], expiresAt: step.written.expiresAt };
+  steps[index] = { kind: "step", written, reports: step.reports, count: step.count };
+  return written;
+}

@@ -12,16 +12,15 @@ import { isLaterSibling } from "../versions/last-write-wins.ts";
 import type { Operation } from "../versions/operations.ts";
 import { holdsValue, isField } from "../versions/sibling.ts";
 import type { Sibling } from "../versions/versions.ts";
+import type { BatchWork } from "./batch-work.ts";
 import {
-  checkGrowth,
   type Fields,
-  invalidPatch,
   isNull,
   joinObject,
+  MutableObject,
+  noFields,
   notAnObject,
   objectOf,
-  splitObject,
-  withPatch,
 } from "./patch.ts";
 
 /** Creates the sibling of a field, with the patch's ID and expiry, and a time after `after`. */
@@ -41,7 +40,6 @@ interface Overlay {
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
-const noFields: Fields = new Map();
 
 /** Returns the values that clients see, as siblings without names. */
 export function withFieldsApplied(siblings: readonly Sibling[]): Sibling[] {
@@ -56,48 +54,87 @@ export function withFieldsApplied(siblings: readonly Sibling[]): Sibling[] {
   });
 }
 
-/** Returns the unexpired siblings after a patch. */
-export function patchSiblings(
-  siblings: readonly Sibling[],
-  text: Uint8Array,
-  operation: Operation,
-  newField: NewField,
-): { readonly kind: "patched"; readonly siblings: Sibling[] } | Failed {
-  const patch = splitObject(text);
-  if (patch === undefined) return invalidPatch();
-  const overlays = overlaysOf(siblings);
-  const objects = overlays.flatMap(({ fields }) => fields ?? []);
-  if (objects.length === 0 && overlays.length > 0) return notAnObject();
-  for (const before of objects.length > 0 ? objects : [noFields]) {
-    const refusal = checkGrowth(before, withPatch(before, patch));
-    if (refusal !== undefined) return refusal;
+/** Applies consecutive patches to the unexpired siblings of a key, each in time for its own fields. */
+export class FieldEditor {
+  readonly #plain: readonly Sibling[];
+  /** What clients see: one object for each plain object, or else one of the fields alone. */
+  readonly #objects: readonly MutableObject[];
+  readonly #hasPlainObject: boolean;
+  readonly #hasWrongType: boolean;
+  /** Oldest first. */
+  readonly #siblings = new Set<Sibling>();
+  readonly #byField = new Map<string, Sibling[]>();
+
+  constructor(siblings: readonly Sibling[], work: BatchWork) {
+    const overlays = overlaysOf(siblings);
+    const objects = overlays.flatMap(({ fields }) => fields ?? []);
+    for (const { size } of objects) work.addCopy(0, size);
+    this.#plain = siblings.filter(isPlain);
+    this.#objects = (objects.length > 0 ? objects : [noFields]).map(
+      (one) => new MutableObject(one),
+    );
+    this.#hasPlainObject = this.#plain.some(({ value }) => objectOf(value) !== undefined);
+    this.#hasWrongType = objects.length === 0 && overlays.length > 0;
+    for (const one of siblings)
+      if (one.role !== "removal" || this.#plain.some((other) => hides(one, other))) this.#add(one);
   }
-  const plain = siblings.filter(isPlain);
-  const patched: Sibling[] = [];
-  const rivalTimes = new Map<string, Millis>();
-  for (const one of siblings) {
-    const { field } = one;
-    const value = field === undefined ? undefined : patch.get(field);
-    if (one.role === "removal") {
-      // Another attempt of the removal may supersede this patch, so the removal must still hide the old field.
-      const isReplaced = value !== undefined && isNull(value) && !mayBeSupersededBy(operation, one);
-      if (!isReplaced && plain.some((other) => hides(one, other))) patched.push(one);
-    } else if (value === undefined) patched.push(one);
-    else if (!isNull(value) && mayBeSupersededBy(operation, one)) {
-      patched.push(one);
-      rivalTimes.set(field!, Math.max(one.time, rivalTimes.get(field!) ?? 0));
+
+  get siblings(): Sibling[] {
+    return [...this.#siblings];
+  }
+
+  /** False once the object has no sibling left. The next patch then needs a new editor. */
+  get hasObject(): boolean {
+    return this.#hasPlainObject || this.#objects[0]!.fields.size > 0;
+  }
+
+  /** Changes nothing if it returns a failure. */
+  patch(patch: Fields, operation: Operation, newField: NewField): Failed | undefined {
+    if (this.#hasWrongType) return notAnObject();
+    for (const object of this.#objects) {
+      const refusal = object.check(patch);
+      if (refusal !== undefined) return refusal;
     }
-  }
-  for (const [name, value] of patch) {
-    if (!isNull(value)) {
-      patched.push(newField(name, value, undefined, rivalTimes.get(name) ?? 0));
-      continue;
+    for (const object of this.#objects) object.apply(patch);
+    for (const [name, value] of patch) {
+      const rivalTime = this.#supersede(name, isNull(value), operation);
+      if (!isNull(value)) {
+        this.#add(newField(name, value, undefined, rivalTime));
+        continue;
+      }
+      const seen = this.#plain.filter((one) => objectOf(one.value)?.has(name));
+      if (seen.length > 0)
+        this.#add(newField(name, encoder.encode(seen.flatMap(namesOf).join()), "removal", 0));
     }
-    const seen = plain.filter((one) => objectOf(one.value)?.has(name));
-    if (seen.length > 0)
-      patched.push(newField(name, encoder.encode(seen.flatMap(namesOf).join()), "removal", 0));
+    return undefined;
   }
-  return { kind: "patched", siblings: patched };
+
+  /** Drops the field's siblings that a patch replaces. Returns the latest time of a value that stays, or 0. */
+  #supersede(name: string, isRemoval: boolean, operation: Operation): Millis {
+    const siblings = this.#byField.get(name);
+    if (siblings === undefined) return 0;
+    this.#byField.delete(name);
+    let rivalTime = 0;
+    for (const one of siblings) {
+      if (one.role === "removal") {
+        // Another attempt of the removal may supersede this patch, so the removal must still hide the old field.
+        const isReplaced = isRemoval && !mayBeSupersededBy(operation, one);
+        if (isReplaced) this.#siblings.delete(one);
+        else this.#add(one);
+      } else if (!isRemoval && mayBeSupersededBy(operation, one)) {
+        this.#add(one);
+        rivalTime = Math.max(rivalTime, one.time);
+      } else this.#siblings.delete(one);
+    }
+    return rivalTime;
+  }
+
+  #add(sibling: Sibling): void {
+    const { field } = sibling;
+    this.#siblings.add(sibling);
+    if (field !== undefined)
+      this.#byField.get(field)?.push(sibling) ?? this.#byField.set(field, [sibling]);
+  }
 }
 
 /**

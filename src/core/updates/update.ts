@@ -7,7 +7,7 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import { patchValue } from "./patch.ts";
+import { patchValue, type ValuePatcher } from "./patch.ts";
 
 export type Update =
   | ({
@@ -61,6 +61,8 @@ export interface UpdateContext {
   digest?(): string | undefined;
   /** The two kinds of bucket encode counters differently (counter.ts). */
   add(values: readonly Uint8Array[], by: number): Sum | Failed;
+  /** If set, a patch leaves the value `unserialized`, and the caller serializes it. */
+  readonly patcher?: ValuePatcher;
 }
 
 export interface Sum {
@@ -114,7 +116,8 @@ export function applyUpdate(
       );
     }
     case "patch": {
-      const patched = patchValue(values[0], update.fields);
+      const patched =
+        context.patcher?.patch(values[0], update.fields) ?? patchValue(values[0], update.fields);
       if (patched.kind === "failed") return patched;
       if (patched.value === undefined) return applied(state, undefined);
       const expiresAt = nextExpiry(update, current, context);

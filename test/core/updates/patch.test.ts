@@ -40,6 +40,11 @@ test.each([
   ['{"type":"pn-counter","up":{},"down":{}}', '{"a":1}', "WRONG_TYPE"],
   ['{"type":"pn-counter","z":1}', '{"z":null}', '{"type":"pn-counter"}'],
   ["{}", "[]", "INVALID_ARGUMENT"],
+  ["{}", '{"a"}', "INVALID_ARGUMENT"],
+  ["{}", '{"a",1}', "INVALID_ARGUMENT"],
+  ["{}", '{"a":1:"b":2}', "INVALID_ARGUMENT"],
+  ["{}", '{"a":1]}', "INVALID_ARGUMENT"],
+  ["{}", "{1:2}", "INVALID_ARGUMENT"],
   ["{}", "", "INVALID_ARGUMENT"],
   ["{}", '{"a":1,}', "INVALID_ARGUMENT"],
 ])("%s patched with %s gives %s", (value, patch, expected) => {
@@ -51,4 +56,16 @@ test("an object may have exactly 1 MiB", () => {
   const fitting = (1 << 20) - Buffer.byteLength('{"a":1,"é😀":""}');
   expect(Buffer.byteLength(patched('{"a":1}', patchOf(fitting))!)).toBe(1 << 20);
   expect(patched('{"a":1}', patchOf(fitting + 1))).toBe("VALUE_TOO_LARGE");
+});
+
+test("text is split exactly if JSON.parse reads it as an object", () => {
+  const tokens = fc.constantFrom(...'{}[]:,, "\\1', '"a"', '"a":1', '"\\u0061"', "null");
+  const check = (inner: string[], end: string) => {
+    const text = `{${inner.join("")}${end}`;
+    const fields = splitObject(Buffer.from(text));
+    if (fields === undefined) expect(() => JSON.parse(text)).toThrow();
+    else expect(JSON.parse(Buffer.from(joinObject(fields)).toString())).toEqual(JSON.parse(text));
+  };
+  const ends = fc.constantFrom("}", "}", "]", "} ", "");
+  fc.assert(fc.property(fc.array(tokens, { maxLength: 5 }), ends, check), { seed, numRuns: 3_000 });
 });
