@@ -5,7 +5,7 @@ import { describeType } from "../../native-free-engine/base/text.ts";
 import { describeKey, type ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { exceededJsonLimit, valueJsonLimits } from "../core/base/json-limits.ts";
 import { fieldsMax, valueBytesMax } from "../core/base/limits.ts";
-import type { Fields } from "../core/updates/patch.ts";
+import { type Fields, MutableObject, objectOf, splitObject } from "../core/updates/patch.ts";
 import {
   ClusterError,
   invalidArgument,
@@ -19,6 +19,9 @@ import { withKey } from "./key-errors.ts";
 import { withoutVersion } from "./results.ts";
 import { KeyUpdate } from "./update.ts";
 import { batchByShare, type Combiner } from "./update-batch.ts";
+
+/** Halving fewer refused patches than this takes no more time than a read of the object. */
+const readAfterRefusedMin = 8;
 
 /** A field's value as valid JSON text. */
 class JsonText {
@@ -100,20 +103,31 @@ export const patchCombiner: Combiner<Patch, Stored> = {
   ),
   async write(tasks, call) {
     const update = new KeyUpdate(tasks[0]!.target, call, tasks[0]!.options);
-    const patches = tasks.map(({ change }) => change);
-    // Removals at the end go alone. They must succeed where a write is over the limit, and must not
-    // cancel the writes that create the key.
-    const end = patches.findLastIndex(writesField) + 1;
-    if (end === 0 || end === patches.length) return writePatches(update, patches);
-    return writeInTwo(update, patches, end);
+    return writeInOrder(
+      update,
+      tasks.map(({ change }) => change),
+    );
   },
 };
+
+/**
+ * Removals at the end go alone. They must succeed where a write is over the limit, and must not cancel
+ * the writes that create the key.
+ */
+function writeInOrder(
+  update: KeyUpdate,
+  patches: readonly Patch[],
+): Promise<PromiseSettledResult<Stored>[]> {
+  const end = patches.findLastIndex(writesField) + 1;
+  if (end === 0 || end === patches.length) return writePatches(update, patches);
+  return writeInTwo(update, patches, end);
+}
 
 function writesField({ fields }: Patch): boolean {
   return [...fields.values()].some((text) => text !== "null");
 }
 
-/** If the patches together exceed a limit, writes each half, so that only the excess fails. */
+/** If the patches together exceed a limit, writes them in parts, so that only the excess fails. */
 async function writePatches(
   update: KeyUpdate,
   patches: readonly Patch[],
@@ -128,8 +142,46 @@ async function writePatches(
   } catch (reason) {
     if (patches.length === 1 || !isOverLimit(reason) || update.hasTimedOut)
       return patches.map(() => ({ status: "rejected", reason }));
-    return writeInTwo(update, patches, patches.length >> 1);
+    const refusals = await findRefusals(update, patches);
+    if (refusals.size === 0) return writeInTwo(update, patches, patches.length >> 1);
+    const others = patches.filter((patch) => !refusals.has(patch));
+    const outcomes = others.length === 0 ? [] : await writeInOrder(update, others);
+    let next = 0;
+    return patches.map((patch) =>
+      refusals.has(patch) ? { status: "rejected", reason: refusals.get(patch) } : outcomes[next++]!,
+    );
   }
+}
+
+/**
+ * Reads the object, and returns the errors of the patches that exceed its limits both before and after
+ * the earlier ones. Halving alone would take two requests for each of them.
+ */
+async function findRefusals(
+  update: KeyUpdate,
+  patches: readonly Patch[],
+): Promise<Map<Patch, ClusterError>> {
+  const refusals = new Map<Patch, ClusterError>();
+  if (patches.length < readAfterRefusedMin) return refusals;
+  // After a failed read, the key's owner decides about each patch.
+  const values = await update.readValues().catch(() => []);
+  const fields = values.length === 1 ? objectOf(values[0]!) : undefined;
+  if (fields === undefined) return refusals;
+  const [read, patched] = [new MutableObject(fields), new MutableObject(fields)];
+  let error: ClusterError | undefined;
+  for (const patch of patches) {
+    const change = splitObject(patch.bytes);
+    if (change === undefined) continue;
+    const refusal = patched.check(change);
+    if (refusal === undefined) patched.apply(change);
+    else if (read.check(change) !== undefined) {
+      // Equal refusals share an error, whose stack trace costs more than the check.
+      if (error?.message !== refusal.message)
+        error = new ClusterError("VALUE_TOO_LARGE", refusal.message, { applied: "no" });
+      refusals.set(patch, error);
+    }
+  }
+  return refusals;
 }
 
 async function writeInTwo(update: KeyUpdate, patches: readonly Patch[], at: number) {

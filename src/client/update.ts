@@ -141,6 +141,11 @@ export class KeyUpdate {
     return (await this.#applyAtOwner(update)).stored;
   }
 
+  /** Returns the key's siblings. */
+  async readValues(): Promise<readonly Uint8Array[]> {
+    return (await this.#inClient.read()).values;
+  }
+
   get hasTimedOut(): boolean {
     return this.#inClient.remainingMs() <= deadlineMsMin;
   }

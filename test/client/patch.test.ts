@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { type Client, connect, type RunningNode } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
+import { send } from "../server/http/http-client.ts";
 import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { sized } from "../support/test-size.ts";
@@ -19,6 +20,14 @@ const codeOf = (call: Promise<unknown>) =>
     () => "ok",
     ({ code }) => code,
   );
+
+async function patchRequestCount(): Promise<number> {
+  const texts = await Promise.all(
+    nodes.map(async (node) => (await send(node, "GET /metrics")).text),
+  );
+  const counts = texts.join("").matchAll(/^everwrite_requests_total\{.*op="patch".* (\d+)$/gm);
+  return [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
+}
 
 beforeAll(async () => {
   nodes = await startCluster(fixture);
@@ -91,6 +100,20 @@ describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
     );
     const kept = range(1_000).slice(1);
     expect(await read("full")).toEqual(Object.fromEntries(kept.map((i) => [`f${i}`, i])));
+  });
+
+  test("2,000 patches over the limit take few requests, and later valid ones succeed", async () => {
+    const sentBefore = await patchRequestCount();
+    const calls = range(3_000).map((i) => bucket().patch("excess", { [`f${i}`]: i }));
+    for (const fields of [{ f1: "changed" }, { f2: null }, { last: 1 }, { refused: 1 }])
+      calls.push(bucket().patch("excess", fields));
+    const codes = await Promise.all(calls.map(codeOf));
+    expect(codes.slice(0, 3_000)).toEqual(
+      range(3_000).map((i) => (i < 1_000 ? "ok" : "VALUE_TOO_LARGE")),
+    );
+    expect(codes.slice(3_000)).toEqual(["ok", "ok", "ok", "VALUE_TOO_LARGE"]);
+    expect(await read("excess")).toMatchObject({ f1: "changed", f999: 999, last: 1 });
+    expect((await patchRequestCount()) - sentBefore).toBeLessThan(50);
   });
 
   test("concurrent patches of different keys all apply", async () => {
