@@ -1,6 +1,6 @@
 /** Reads JSON request bodies, and converts the keys and values in JSON to and from bytes. */
 import { isUtf8 } from "node:buffer";
-import type { IncomingHttpHeaders } from "node:http";
+import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import { exceededJsonLimit } from "../../core/base/json-limits.ts";
 import type { NumberVerdict } from "../../core/updates/counter.ts";
@@ -12,6 +12,7 @@ import { problemResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
 export const jsonBodyBytesMax = 4 << 20;
+const acceptedPatchTypes = "application/json, application/merge-patch+json";
 
 /** Builds a handler that receives the validated body. An empty body stands for `{}`. */
 export function withJsonBody<Schema extends z.ZodType>(
@@ -26,7 +27,7 @@ export function withJsonBody<Schema extends z.ZodType>(
   return async (request: AuthenticatedRequest, query: Query): Promise<HttpResponse> => {
     const bytes = await request.readBody(bytesMax);
     const isOmitted = bytes.length === 0 && schema.safeParse({}).success;
-    const refusal = isOmitted ? undefined : refuseUnlessJson(request.message.headers);
+    const refusal = isOmitted ? undefined : refuseUnlessJson(request.message);
     if (refusal !== undefined) return refusal;
     const parsed = schema.safeParse(bytes.length === 0 ? {} : parseJson(bytes));
     if (parsed.success) return handle(request, query, parsed.data);
@@ -48,12 +49,18 @@ export function boundedList<Item extends z.ZodType>(list: z.ZodArray<Item>, maxi
   }, list.max(maximum));
 }
 
-export function refuseUnlessJson(headers: IncomingHttpHeaders): HttpResponse | undefined {
+export function refuseUnlessJson({ headers, method }: IncomingMessage): HttpResponse | undefined {
   const { "content-type": type = "", "content-encoding": encoding = "identity" } = headers;
   if (/^application\/(merge-patch\+)?json\s*(;|$)/i.test(type) && encoding === "identity")
     return undefined;
   const message = "the body must be uncompressed JSON; send Content-Type: application/json";
-  return problemResponse(invalidArgument(message), { status: 415 });
+  return unsupportedTypeResponse(method, message);
+}
+
+/** A 415 to a PATCH lists the accepted types (RFC 5789, section 2.2). */
+export function unsupportedTypeResponse(method: string | undefined, message: string): HttpResponse {
+  const headers = method === "PATCH" ? { "Accept-Patch": acceptedPatchTypes } : {};
+  return problemResponse(invalidArgument(message), { status: 415, headers });
 }
 
 /** Waits for the end of the request, so that a truncated one has no effect. */
@@ -64,7 +71,7 @@ export async function checkNoBody(
   if ((await readBody()).length > 0) throw invalidArgument(`this route takes no body; ${remedy}`);
 }
 
-export function parseJson(bytes: Uint8Array): unknown {
+function parseJson(bytes: Uint8Array): unknown {
   const excess = exceededJsonLimit(bytes);
   if (excess !== undefined)
     throw invalidArgument(`the body ${excess}; send a smaller request, as in /v1/openapi.json`);

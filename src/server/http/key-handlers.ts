@@ -4,9 +4,17 @@ import { z } from "zod";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import type { Key } from "../../core/base/key.ts";
 import type { ResultOf } from "../../core/commands.ts";
+import { type Fields, invalidPatch, splitObject } from "../../core/updates/patch.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";
-import { checkNoBody, parseJson, refuseUnlessJson, totalOf, withJsonBody } from "./json-body.ts";
+import { hasIdempotencyKey } from "./idempotency-key.ts";
+import {
+  checkNoBody,
+  refuseUnlessJson,
+  totalOf,
+  unsupportedTypeResponse,
+  withJsonBody,
+} from "./json-body.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
 import {
@@ -24,6 +32,7 @@ import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
  */
 const emptyContextText = "0";
 const noBytes = new Uint8Array(0);
+const openBrace = 0x7b;
 const byteOrderMark = Buffer.from("\ufeff");
 
 export async function readKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
@@ -118,31 +127,30 @@ export async function patchKey(request: AuthenticatedRequest, query: Query): Pro
   const { operations, message } = request;
   const key = authorizeUpdate(request, query, "a patch");
   const ttls = ttlsOf(query.ttlMs, query.initialTtlMs);
-  const unsupported = refuseUnlessJson(message.headers);
+  const unsupported = refuseUnlessJson(message);
   if (unsupported !== undefined) return unsupported;
   const body = await request.readBody();
   const fields = byteOrderMark.equals(body.subarray(0, 3)) ? body.subarray(3) : body;
-  const refusal = refuseNestedMergePatch(message.headers, fields);
-  if (refusal !== undefined) return refusal;
+  const isMergePatch = /^application\/merge-patch/i.test(message.headers["content-type"] ?? "");
+  // The key's owner also validates the patch, but its refusal would use up an idempotency key.
+  if (isMergePatch || hasIdempotencyKey(message)) {
+    const patch = splitObject(fields);
+    if (patch === undefined) throw invalidArgument(invalidPatch().message);
+    const refusal = isMergePatch ? refuseNestedMergePatch(patch) : undefined;
+    if (refusal !== undefined) return refusal;
+  }
   const hasCallerClosed = await watchCallerClose(message);
   const { result } = await operations.patch({ key, fields, ...ttls, hasCallerClosed }, query);
   return { status: 204, headers: { ...quorumHeaders(result), ...entityTagHeader(result.version) } };
 }
 
 /** JSON Merge Patch (RFC 7396) keeps the other fields of a nested object, which a patch would drop. */
-function refuseNestedMergePatch(
-  headers: IncomingHttpHeaders,
-  body: Uint8Array,
-): HttpResponse | undefined {
-  if (!/^application\/merge-patch/i.test(headers["content-type"] ?? "")) return undefined;
-  const isObject = (json: unknown): json is object =>
-    typeof json === "object" && json !== null && !Array.isArray(json);
-  const patch = parseJson(body);
-  const [name] = (isObject(patch) && Object.entries(patch).find(([, one]) => isObject(one))) || [];
+function refuseNestedMergePatch(patch: Fields): HttpResponse | undefined {
+  const [name] = [...patch].find(([, json]) => json[0] === openBrace) ?? [];
   if (name === undefined) return undefined;
-  const problem = `the field ${quote(name)} is an object, which a patch replaces and JSON Merge Patch would merge`;
+  const problem = `the field ${quote(JSON.parse(`"${name}"`))} is an object, which a patch replaces and JSON Merge Patch would merge`;
   const remedy = "send its whole new value, with Content-Type: application/json";
-  return problemResponse(invalidArgument(`${problem}; ${remedy}`), { status: 415 });
+  return unsupportedTypeResponse("PATCH", `${problem}; ${remedy}`);
 }
 
 export async function expireKey(

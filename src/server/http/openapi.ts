@@ -208,9 +208,14 @@ export const responses = {
     413: problem(
       `The body or the object would exceed ${valueBytesMax} bytes or ${fieldsMax} fields.`,
     ),
-    415: problem(
-      "The body is not uncompressed JSON, or is application/merge-patch+json with a nested object.",
-    ),
+    415: {
+      ...problem(
+        "The body is not uncompressed JSON, or is application/merge-patch+json with a nested object.",
+      ),
+      headers: {
+        "Accept-Patch": { description: "The accepted media types.", schema: { type: "string" } },
+      },
+    },
   },
   expire: {
     204: { description: "The key has the new TTL.", headers: writeHeaders },
@@ -418,7 +423,11 @@ export function describeOperation(operation: Operation): object {
   if (operation.takesIdempotencyKey) parameters.push(idempotencyKeyParameter);
   const all = { ...commonErrors, ...operation.responses };
   const rawBody = isValueRoute && method === "PUT" ? { content: rawBytes } : undefined;
-  const requestBody = operation.body ? describeJsonBody(operation.body) : rawBody;
+  const { body } = operation;
+  // An omitted JSON body stands for `{}`, except in the patch of a key.
+  const requestBody = body
+    ? describeJsonBody(body, isValueRoute || !body.safeParse({}).success)
+    : rawBody;
   return {
     operationId,
     summary,
@@ -441,9 +450,9 @@ function withReplays(all: Record<string, { description: string; headers?: object
   return { 409: conflict, ...Object.fromEntries(entries), 422: reused };
 }
 
-function describeJsonBody(body: z.ZodType): object {
+function describeJsonBody(body: z.ZodType, required: boolean): object {
   const { $schema: _dialect, ...schema } = z.toJSONSchema(body, { io: "input" });
-  return { content: { "application/json": { schema } } };
+  return { required, content: { "application/json": { schema } } };
 }
 
 /** Serves the document. It is built on the first request, so it includes routes added later. */

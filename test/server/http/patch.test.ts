@@ -65,6 +65,53 @@ test("a JSON Merge Patch is accepted unless it would merge a nested object", asy
   expect((await call("GET /v1/kv/merge")).text).toBe('{"a":[{}]}');
 });
 
+test.each(["application/json", "application/merge-patch+json"])(
+  "a field of %s may have 150,000 numbers",
+  async (type) => {
+    const body = JSON.stringify({ list: Array.from({ length: 150_000 }, () => 0) });
+    expect((await call("PATCH /v1/kv/list", body, { "content-type": type })).status).toBe(204);
+    expect((await call("GET /v1/kv/list")).text).toBe(body);
+  },
+);
+
+test.each(["/v1/kv/a", "/v1/buckets/lww"])(
+  "a 415 to a PATCH of %s names the accepted types",
+  async (path) => {
+    const { status, headers } = await call(`PATCH ${path}`, "[]", {
+      "content-type": "application/json-patch+json",
+    });
+    expect([status, headers["accept-patch"]]).toEqual([
+      415,
+      "application/json, application/merge-patch+json",
+    ]);
+  },
+);
+
+test.each(["{a:1}", "[]", ""])(
+  "the invalid patch '%s' leaves its Idempotency-Key unused",
+  async (body) => {
+    const send = (text: string) =>
+      call("PATCH /v1/kv/once?bucket=consistent", text, { "idempotency-key": `key${body}` });
+    expect((await send(body)).outcome).toBe("400 INVALID_ARGUMENT");
+    expect((await send('{"a":1}')).outcome).toBe("204");
+  },
+);
+
+test("the OpenAPI document requires the bodies whose absence is an error", async () => {
+  const { paths } = (await call("GET /v1/openapi.json")).json;
+  const required = Object.values(paths)
+    .flatMap(Object.values)
+    .filter(({ requestBody }) => requestBody?.required);
+  expect(required.map(({ operationId }) => operationId).sort()).toEqual([
+    "deleteBatch",
+    "getBatch",
+    "incrementKey",
+    "patchKey",
+    "putBatch",
+    "runAtomic",
+  ]);
+});
+
 const invalid = "400 INVALID_ARGUMENT";
 const manyFields = JSON.stringify({ ...Array.from({ length: 1_001 }, () => 0) });
 
