@@ -23,8 +23,3 @@ export function bufferScale(memoryBytes: number): number {
   const scale = 2 ** Math.floor(Math.log2(memoryBytes / fullSizeMemoryBytes));
   return Math.max(bufferScaleMin, Math.min(1, scale));
 }
-
-/** Loads node:v8, so call it only once a limit matters. */
-export function heapLimitBytes(): number {
-  return process.getBuiltinModule("node:v8").getHeapStatistics().heap_size_limit;
-}

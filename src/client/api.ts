@@ -119,7 +119,7 @@ export interface ConnectOptions {
   readonly timeoutMs?: number | undefined;
   /**
    * Maximum number of pending calls, besides sets and other updates that wait for their key. Further
-   * calls fail with OVERLOADED. Default: as many as fit in a third of the heap limit.
+   * calls fail with OVERLOADED. Default: as many as fit in a third of V8's old generation.
    */
   readonly requestsMax?: number | undefined;
   /**

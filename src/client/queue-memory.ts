@@ -1,5 +1,5 @@
 /** Limits the memory of waiting calls. All clients of a process share the limit, as they share the heap. */
-import { heapLimitBytes } from "../../native-free-engine/base/memory.ts";
+import { oldGenerationBytes } from "../calls/old-generation.ts";
 
 /** The memory of a waiting call, besides its keys and values. */
 export const callOverheadBytes = 1 << 10;
@@ -17,9 +17,9 @@ export class QueueMemory {
   /** Returns the message of a refusal if no further call may wait. */
   check(): string | undefined {
     if (this.#bytes < reservedBytes) return undefined;
-    totalBytesMax ??= heapFraction * heapLimitBytes();
+    totalBytesMax ??= heapFraction * oldGenerationBytes();
     if (totalBytes < totalBytesMax) return undefined;
-    const problem = `waiting calls fill their limit of ${Math.round(totalBytesMax / 2 ** 20)} MiB, a third of the heap limit`;
+    const problem = `waiting calls fill their limit of ${Math.round(totalBytesMax / 2 ** 20)} MiB, a third of the heap's old generation`;
     return `${problem}; await some calls before starting more, or raise --max-old-space-size`;
   }
 

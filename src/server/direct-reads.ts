@@ -7,9 +7,10 @@
  * - The value has expired. An expiry is written before it is revealed.
  * - The read must wait for a slow disk, and so needs a timeout.
  */
-import { heapLimitBytes } from "../../native-free-engine/base/memory.ts";
+
 import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { EventLoopBudget, log2BytesPerWorkUnit } from "../../native-free-engine/online-repair.ts";
+import { oldGenerationBytes } from "../calls/old-generation.ts";
 import type { Key } from "../core/base/key.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import type { ResultOf } from "../core/commands.ts";
@@ -26,7 +27,7 @@ export interface DirectReadsDeps {
 
 /** The memory of a result, besides its value. */
 const resultOverheadBytes = 512;
-/** The results that wait for a later turn may take this share of the heap limit. Further reads queue. */
+/** The results that wait for a later turn may take this share of V8's old generation. Further reads queue. */
 const heapFraction = 1 / 16;
 /** Each end of the queue releases this many results in a turn. A whole burst would block the event loop. */
 const resultsPerTurn = 2_048;
@@ -79,7 +80,7 @@ export class DirectReads {
   get #isFull(): boolean {
     if (this.#waiting.length === 0) this.#waitingBytes = 0;
     if (this.#waitingBytes < 1 << 20) return false;
-    this.#waitingBytesMax ??= heapFraction * heapLimitBytes();
+    this.#waitingBytesMax ??= heapFraction * oldGenerationBytes();
     return this.#waitingBytes >= this.#waitingBytesMax;
   }
 
