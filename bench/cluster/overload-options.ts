@@ -3,7 +3,7 @@ import { parseIntegerFlag, UsageError } from "../lib/arguments.ts";
 
 const targets = ["ordinary", "consistent", "directory"] as const;
 /** A protocol's name selects the open-loop load through that protocol. */
-const loads = ["burst", "native", "http", "redis"] as const;
+const loads = ["burst", "native", "http", "redis", "patch"] as const;
 
 export type Target = (typeof targets)[number];
 export type Load = (typeof loads)[number];
@@ -32,10 +32,10 @@ export const overloadFlags = {
 export const overloadUsage = `\
 Options of overload:
 --targets a,b          ordinary, consistent (buckets on three nodes), directory (default: all)
---loads a,b            burst, or an open loop through native, http, redis (default: all)
+--loads a,b            burst, patch, or an open loop through native, http, redis (default: all)
 --n 200000             calls in a burst
 --seconds 5            duration of each capacity measurement
---duration 10          seconds of an open loop
+--duration 10          seconds of an open loop, and of the looping callers of patch
 --factor 10            its rate, as a multiple of capacity
 --clients 20           its clients
 --sync-ms 300          its delay of each fdatasync
@@ -53,8 +53,10 @@ export function parseOverloadOptions(values: Partial<Record<Flag, string>>): Ove
     throw new UsageError(`--${flag}: unknown name ${unknown}; choose from ${known.join(", ")}`);
   };
   const selected = { targets: select("targets", targets), loads: select("loads", loads) };
-  if (selectCases(selected).length === 0)
-    throw new UsageError("--loads redis needs a consistent bucket; use --targets consistent");
+  if (selectCases(selected).length === 0) {
+    const problem = "--loads redis needs a consistent bucket, and patch needs three nodes";
+    throw new UsageError(`${problem}; use --targets consistent`);
+  }
   return {
     ...selected,
     burstCalls: integer("n", 200_000, 1000, 10_000_000),
@@ -74,5 +76,6 @@ export interface OverloadCase {
 export function selectCases(options: Pick<OverloadOptions, "targets" | "loads">): OverloadCase[] {
   return options.targets
     .flatMap((target) => options.loads.map((load) => ({ target, load })))
-    .filter(({ target, load }) => target !== "ordinary" || load !== "redis");
+    .filter(({ target, load }) => target !== "ordinary" || load !== "redis")
+    .filter(({ target, load }) => target !== "directory" || load !== "patch");
 }

@@ -61,7 +61,7 @@ test("a row has the given size as JSON", () => {
 
 test("flags select the cases, and Redis skips the ordinary bucket", () => {
   expect(plan("faults")).toEqual([]);
-  expect(plan("overload")).toHaveLength(11);
+  expect(plan("overload")).toHaveLength(13);
   expect(plan("overload --loads redis --duration 1").map(({ target }) => target)).toEqual([
     "consistent",
     "directory",

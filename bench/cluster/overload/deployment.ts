@@ -6,6 +6,7 @@ import { withTempDirectory } from "../../lib/cleanup.ts";
 import { SlowSyncs } from "../injection/slow-syncs.ts";
 import { fetchNodeStats, type NodeStatsReply, sumCounters } from "../node-stats.ts";
 import type { OverloadCase } from "../overload-options.ts";
+import { takeTurnsMs, turnTimingFlags } from "../scale/turns.ts";
 import { freePorts } from "../servers.ts";
 import { type ClusterStatus, spawnBenchCluster } from "../stores/everwrite.ts";
 import {
@@ -36,8 +37,11 @@ export interface Deployment {
   electLeaders(): Promise<void>;
   /** Returns the changes since the previous call, or since the start. */
   takeChanges(): Promise<Changes>;
+  /** For the load `patch` on Linux: the most CPU time of a node's event-loop turn since the previous call. */
+  takeLongestTurnMs(): number | undefined;
 }
 
+type Started = Addresses & { readonly pids?: readonly number[] };
 type Defer = (close: () => unknown) => void;
 
 /** These keys miss a given partition with a probability of e^-12. */
@@ -64,14 +68,19 @@ async function deploy(options: DeploymentOptions, defer: Defer): Promise<Deploym
   const { directory, target, load, task } = options;
   const syncs = new SlowSyncs(join(directory, "sync-ms"));
   const start = target === "directory" ? startDirectory : startCluster;
-  const addresses = await start(options, load === "burst" ? [] : syncs.flags, defer);
+  const timesTurns = load === "patch" && process.platform === "linux";
+  const isOpenLoop = load !== "burst" && load !== "patch";
+  const flags = isOpenLoop ? syncs.flags : timesTurns ? turnTimingFlags : [];
+  const { pids = [], ...addresses } = await start(options, flags, defer);
   const generator = forkChild(task, ["--expose-gc"], defer);
   await generator.call("connect", { addresses, load });
   const reader = await connectClient(addresses, load, 0);
   defer(reader.close);
   const observer = await observe(addresses, defer);
   syncs.setDelay(task.syncMs);
-  return { generator, reader, ...observer };
+  const takeLongestTurnMs = (): number | undefined =>
+    timesTurns ? Math.max(0, ...pids.flatMap((pid) => takeTurnsMs(directory, pid))) : undefined;
+  return { generator, reader, takeLongestTurnMs, ...observer };
 }
 
 async function observe(
@@ -114,7 +123,7 @@ async function startCluster(
   { directory, target, load }: DeploymentOptions,
   flags: readonly string[],
   defer: Defer,
-): Promise<Addresses> {
+): Promise<Started> {
   const settings = load === "redis" ? { redis: "127.0.0.1:0" } : {};
   const nodes = await spawnBenchCluster(
     { directory, nodes: 3, durability: "sync", settings },
@@ -127,7 +136,7 @@ async function startCluster(
   const redisPorts = nodes.flatMap(({ redisUrl }) =>
     redisUrl ? Number(new URL(redisUrl).port) : [],
   );
-  return { endpoints, redisPorts };
+  return { endpoints, redisPorts, pids: nodes.map(({ server }) => server.pid) };
 }
 
 /** The process of a burst holds the directory itself. An open loop has a separate holder. */
@@ -135,7 +144,7 @@ async function startDirectory(
   { directory, load, task }: DeploymentOptions,
   flags: readonly string[],
   defer: Defer,
-): Promise<Addresses> {
+): Promise<Started> {
   const path = join(directory, "db");
   if (load === "burst") return { directory: path, endpoints: [], redisPorts: [] };
   const [httpPort, redisPort] = await freePorts(2);

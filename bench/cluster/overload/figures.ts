@@ -4,6 +4,7 @@ import { alignColumns } from "../../report/table.ts";
 import { metric } from "../faults/recording.ts";
 import type { Changes } from "./deployment.ts";
 import type { Outcomes, ReaderFigures } from "./outcomes.ts";
+import type { WriterFigures } from "./patches.ts";
 
 export interface LoadRecording extends Changes {
   readonly outcomes: Outcomes;
@@ -43,6 +44,28 @@ export function loadFigures(
       figure(`${place}: failed reads`, "", reads.no + reads.maybe, zero),
       figure(`${place}: read p99`, "ms", reads.p99Ms, { most: 299 + syncMs }),
     ]),
+    figure("leader changes", "", leaderChanges, zero),
+    figure("health changes", "", healthChanges, zero),
+  ];
+}
+
+export function patchFigures(
+  { succeeded, no, maybe, seconds }: Outcomes,
+  writer: WriterFigures,
+  { leaderChanges, healthChanges }: Changes,
+  longestTurnMs: number | undefined,
+): BenchMetric[] {
+  return [
+    figure("calls", "", succeeded + no + maybe),
+    figure("successes", "calls/s", succeeded / seconds),
+    figure('failed, applied "no"', "", no),
+    figure('failed, applied "maybe"', "", maybe, zero),
+    figure("other keys: writes", "", writer.succeeded + writer.no + writer.maybe),
+    figure("other keys: failed writes", "", writer.no + writer.maybe, zero),
+    figure("other keys: longest wait", "ms", writer.longestMs, { most: 299 }),
+    ...(longestTurnMs === undefined
+      ? []
+      : [figure("most CPU time of a turn", "ms", longestTurnMs)]),
     figure("leader changes", "", leaderChanges, zero),
     figure("health changes", "", healthChanges, zero),
   ];

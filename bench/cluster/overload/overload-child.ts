@@ -12,6 +12,7 @@ import {
   readDuring,
   readerKeys,
 } from "./outcomes.ts";
+import { type PatchLoad, preparePatches } from "./patches.ts";
 
 export interface LoadTask extends OverloadOptions {
   readonly valueBytes: number;
@@ -30,6 +31,8 @@ const sendIntervalMs = 5;
 const task = JSON.parse(process.argv[2] ?? "null") as LoadTask;
 const clients: RowClient[] = [];
 let running: Promise<[Outcomes, ReaderFigures]> | undefined;
+let endpoints: readonly string[] = [];
+let sendPatches: (() => Promise<Outcomes>) | undefined;
 
 const idAt = (index: number): string => `row-${index}`;
 const rowAt = (index: number) => rowOf(idAt(index), task.valueBytes);
@@ -40,7 +43,8 @@ const calls = {
   },
 
   async connect({ addresses, load }: { addresses: Addresses; load: Load }) {
-    const count = load === "burst" ? 1 : task.clients;
+    ({ endpoints } = addresses);
+    const count = load === "burst" || load === "patch" ? 1 : task.clients;
     for (let i = 0; i < count; i++) clients.push(await connectClient(addresses, load, i));
     for (const client of clients) await client.fillPool?.();
     await Promise.all(readerKeys.map((id) => clients[0]!.set(rowOf(id, task.valueBytes))));
@@ -61,6 +65,15 @@ const calls = {
 
   async startOpenLoop(rate: number) {
     startReader(writeAtRate(rate));
+  },
+
+  async preparePatches(load: PatchLoad) {
+    sendPatches = await preparePatches(endpoints, load, task.seconds);
+  },
+
+  async sendPatches() {
+    if (sendPatches === undefined) throw new Error("no patches were prepared");
+    return sendPatches();
   },
 
   /** Waits for the load that was started last. */

@@ -11,8 +11,10 @@ import {
   type LoadRecording,
   loadFigures,
   memoryFigure,
+  patchFigures,
 } from "./figures.ts";
-import { readDuring } from "./outcomes.ts";
+import { type Outcomes, readDuring } from "./outcomes.ts";
+import { describePatchLoad, patchLoads, writeDuring } from "./patches.ts";
 
 interface PlannedCase extends OverloadCase {
   readonly seconds: number;
@@ -26,7 +28,7 @@ interface SuiteContext {
   readonly progress: BenchProgress;
 }
 
-type Report = (name: string, figures: readonly BenchMetric[], recording?: LoadRecording) => void;
+type Report = (name: string, figures: readonly BenchMetric[], errors?: readonly string[]) => void;
 
 const estimatedSetupSeconds = 8;
 const estimatedCallsPerSecond = 12_000;
@@ -61,15 +63,15 @@ export async function runOverload(
   };
   for (const { target, load, seconds } of cases) {
     const setup = { target, load, directory, task };
-    const report: Report = (name, figures, recording) => {
+    const report: Report = (name, figures, errors = []) => {
       const title = `${target}, ${name}`;
-      const errors = recording === undefined ? [] : describeErrors(recording);
       output.print(["", figuresTable(title, figures), ...errors].join("\n"));
       save(title, figures, findMisses(figures));
     };
     progress.beginStep(`overload, ${target}, ${load}`);
     try {
       if (load === "burst") await withDeployment(setup, (nodes) => runBursts(nodes, report));
+      else if (load === "patch") await withDeployment(setup, (nodes) => runPatches(nodes, report));
       else {
         const capacity = capacities.get(target) ?? (await measureSlowCapacity(setup));
         capacities.set(target, capacity);
@@ -94,9 +96,32 @@ async function runBursts(deployment: Deployment, report: Report): Promise<void> 
   for (const [kind, recording] of recordings) {
     const capacity = await generator.call("measureCapacity", kind);
     const figures = loadFigures(recording, { capacity, syncMs: 0, mayRefuse: false });
-    report(`burst of ${kind}s`, figures, recording);
+    report(
+      `burst of ${kind}s`,
+      figures,
+      describeErrors({ load: recording.outcomes, ...recording.readers }),
+    );
   }
   report("waiting set", [memoryFigure(await generator.call("measureWaitingCall"))]);
+}
+
+async function runPatches(deployment: Deployment, report: Report): Promise<void> {
+  const { generator, reader, electLeaders, takeChanges, takeLongestTurnMs } = deployment;
+  await electLeaders();
+  for (const load of patchLoads) {
+    await generator.call("preparePatches", load);
+    await takeChanges();
+    takeLongestTurnMs();
+    const sent = generator.call("sendPatches");
+    const writer = await writeDuring(reader, sent);
+    const [outcomes, turnMs] = [await sent, takeLongestTurnMs()];
+    const figures = patchFigures(outcomes, writer, await takeChanges(), turnMs);
+    report(
+      describePatchLoad(load),
+      figures,
+      describeErrors({ load: outcomes, "other keys": writer }),
+    );
+  }
 }
 
 /** Uses its own deployment, so that the nodes of each open loop are cold. */
@@ -115,7 +140,11 @@ function runOpenLoop(setup: DeploymentOptions, capacity: number, report: Report)
     await deployment.generator.call("startOpenLoop", factor * capacity);
     const recording = await recordLoad(deployment);
     const figures = loadFigures(recording, { capacity, syncMs, mayRefuse: true });
-    report(`${setup.load} at ${factor} × capacity`, figures, recording);
+    report(
+      `${setup.load} at ${factor} × capacity`,
+      figures,
+      describeErrors({ load: recording.outcomes, ...recording.readers }),
+    );
   });
 }
 
@@ -127,8 +156,8 @@ async function recordLoad({ generator, reader, takeChanges }: Deployment): Promi
   return { outcomes, readers, ...(await takeChanges()) };
 }
 
-function describeErrors({ outcomes, readers }: LoadRecording): string[] {
-  return Object.entries({ load: outcomes, ...readers }).flatMap(([source, { errors }]) =>
+function describeErrors(bySource: Record<string, Outcomes>): string[] {
+  return Object.entries(bySource).flatMap(([source, { errors }]) =>
     errors.map((error) => `  ${source}: ${error}`),
   );
 }
