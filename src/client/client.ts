@@ -180,7 +180,7 @@ class ClusterClient
       hasNodeInThread,
       checkClock: () => pool.clock.check(),
       incrementer: new Incrementer(),
-      watches: new ClientWatches(pool),
+      watches: new ClientWatches(pool, local),
       wallTime: local?.wallTime,
     };
     super("", deps, encodings);

@@ -33,6 +33,8 @@ export interface LocalDatabase {
   readonly startProgressAt?: number;
   /** Calls `send` once the node has every write that precedes the request. Default: at once. */
   runRequest?<T>(send: () => Promise<T>): Promise<T>;
+  /** True while the node runs on a private view, whose own writes never reach the database. */
+  readonly hasPrivateView?: boolean;
   /** The wall clock by which values expire. Default: the real one. */
   readonly wallTime?: () => number;
   /** Called when the client has closed. */

@@ -37,6 +37,7 @@ import {
   numberFound,
   unexpectedReplyError,
 } from "./results.ts";
+import type { LocalDatabase } from "./transport.ts";
 import { WatchIterator } from "./watch-iterator.ts";
 
 interface Encodings {
@@ -61,6 +62,7 @@ const pollMarginMs = 2_000;
 
 export class ClientWatches {
   readonly #pool: ConnectionPool;
+  readonly #local: LocalDatabase | undefined;
   readonly #shared = new SharedWatches({ batchBytes: 0 });
   readonly #running = new Set<RunningWatch>();
   readonly #aborts = new AbortWatch<RunningWatch>((watch) =>
@@ -68,8 +70,9 @@ export class ClientWatches {
   );
   #isClosed = false;
 
-  constructor(pool: ConnectionPool) {
+  constructor(pool: ConnectionPool, local: LocalDatabase | undefined) {
     this.#pool = pool;
+    this.#local = local;
   }
 
   open(
@@ -123,7 +126,13 @@ export class ClientWatches {
       ring,
       timeoutMs: deps.timeoutMs,
       localDc: () => this.#pool.localDc,
-      poll: (command, answer) => this.#poll(command, answer),
+      // A private view finishes interrupted transactions under a ballot above the writer's. The watcher
+      // would take such a state for newer than the writer's later values, so it reads each key instead.
+      poll: (command, answer) =>
+        this.#poll(
+          this.#local?.hasPrivateView ? { ...command, wantsStates: false } : command,
+          answer,
+        ),
       async get(command) {
         const { result, signedContext } = await run(command);
         if (result.kind !== "found") throw unexpectedReplyError(result);

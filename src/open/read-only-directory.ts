@@ -54,6 +54,10 @@ export class ReadOnlyDirectory implements Transport, LocalDatabase {
     return this.#directory.holderPid;
   }
 
+  get hasPrivateView(): boolean {
+    return this.holderPid === undefined;
+  }
+
   get startProgressAt(): number {
     return this.#directory.startProgressAt;
   }

@@ -8,7 +8,8 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { type Database, type OpenOptions, open, openEngine } from "../../src/index.ts";
 import { startNode } from "../../src/server/server.ts";
@@ -41,6 +42,12 @@ async function contentOf(db: Database): Promise<object> {
 /** Hides the holder's socket, as its record's mode does from another user. */
 function hideHolder(path: string): void {
   rmSync(join(path, "LOCK-holder"));
+}
+
+/** Copies an open database without its lock and socket, which makes `to` a directory without a holder. */
+function copyFiles(from: string, to: string): void {
+  const filter = (file: string): boolean => !basename(file).startsWith("LOCK");
+  cpSync(from, to, { recursive: true, filter });
 }
 
 function copyFixture(name: string): string {
@@ -233,6 +240,61 @@ describe("beside a writer", () => {
     }
     await writing;
     expect([...state]).toEqual([["b", 2]]);
+  });
+
+  test("a watch does not go back to a transaction that an outdated view has finished", async () => {
+    const [source, path, later] = [newPath(), newPath(), newPath()];
+    const writer = await opened(source);
+    const keys = ["a", "b", "c"];
+    const addOne = () => writer.atomic(keys.map((key) => ({ type: "increment", key })));
+    await addOne();
+    // This read waits for the unlocks, so the next change of the WAL locks the key "a".
+    await writer.getMany(keys);
+    const wal = () => readFileSync(join(source, "000001.log"));
+    const unlocked = wal();
+    const adding = addOne();
+    while (wal().equals(unlocked)) await setImmediate();
+    copyFiles(source, path);
+    await adding;
+    await addOne();
+    await writer.getMany(keys);
+    copyFiles(source, later);
+
+    const db = await reader(path);
+    // This read keeps the first view open until that view has finished the transaction.
+    const locked = db.getNumber("a");
+    await db.get("other");
+    copyFiles(later, path);
+    const values = new Set<unknown>();
+    for await (const event of db.watch({ key: "a" })) {
+      if (event.type !== "put") continue;
+      if (values.size === 0) await writer.set("a", 4).then(() => copyFiles(source, path));
+      if (values.add(event.value).has(4)) break;
+    }
+    await locked;
+    expect([...values]).toEqual([3, 4]);
+  });
+
+  test("every kind of read sees the last write of a holder that it cannot reach", async () => {
+    const path = newPath();
+    const writer = await opened(path);
+    hideHolder(path);
+    const db = await reader(path);
+    const reads: (() => Promise<unknown>)[] = [
+      async () => (await db.get("n")).value,
+      async () => (await db.getMany(["n"]))[0]!.value,
+      async () => (await db.atomic([{ type: "get", key: "n" }]))[0].value,
+      async () => (await db.scan().toArray())[0]![1].value,
+      () => db.getNumber("n"),
+      () => db.client.bucket("ordinary").getNumber("n"),
+      () => db.client.bucket("ordinary").count(),
+    ];
+    for (const [i, read] of reads.entries()) {
+      await writer.increment("n");
+      await writer.client.bucket("ordinary").increment("n");
+      if (i > 0) await writer.client.bucket("ordinary").set(`${i}`, 1);
+      expect(await read()).toBe(i + 1);
+    }
   });
 
   test("a reader of a replaced database fails", async () => {
