@@ -68,9 +68,11 @@ export async function expectBucket(
   bucket: Bucket,
   expected: Record<string, string[]>,
   r = 3,
+  scanOptions: { r?: number } = {},
 ): Promise<void> {
   const scanned: Record<string, string[]> = {};
-  for await (const [key, { values }] of bucket.scan()) scanned[text(key)] = texts(values);
+  for await (const [key, { values }] of bucket.scan(scanOptions))
+    scanned[text(key)] = texts(values);
   expect(scanned).toEqual(expected);
   const found = await bucket.getMany(Object.keys(expected).map(bytes), { r });
   expect(found.map(({ values }) => texts(values))).toEqual(Object.values(expected));

@@ -11,9 +11,11 @@ import { pathToFileURL } from "node:url";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { Build, clockVariables, waitForConvergence } from "./build.mjs";
+import { writeBomHints } from "./fixture-writers/bom-hints.mjs";
 import { copyDirectory, dayMs, startFixtureNode, withClient } from "./fixture-writers/common.mjs";
 import { writePatches } from "./fixture-writers/patches.mjs";
 import { writeReceipts } from "./fixture-writers/receipts.mjs";
+import { writeAcceptedVote, writePendingMove } from "./fixture-writers/ring-changes.mjs";
 import { writeStructuredValues } from "./fixture-writers/structured.mjs";
 import { writeInterruptedTransaction } from "./fixture-writers/transaction.mjs";
 import { buildReleased, releasedVersions, releases } from "./released.mjs";
@@ -47,6 +49,9 @@ const { connect, open, openEngine, orSet, pnCounter, startNode } = library;
 const writers = [
   { protocol: 1, creates: "engine-closed", write: writeEngines },
   { protocol: 1, creates: "cluster", write: writeCluster },
+  { protocol: 1, creates: "pending-move", write: writePendingMove },
+  { protocol: 1, creates: "accepted-vote", write: writeAcceptedVote },
+  { protocol: 1, creates: "bom-hints", write: writeBomHints },
   { protocol: 4, creates: "engine-format-3", write: writeFormat3Engine },
   { protocol: 4, creates: "transaction-locked", write: writeInterruptedTransaction },
   { protocol: 5, creates: "open-closed", write: writeOpenDirectories },
