@@ -2,6 +2,7 @@
  * One opener of a data directory. It connects to the holder of the directory's lock, or else takes the
  * lock and runs the node. It decides again before each connection, so it can succeed a holder.
  */
+
 import { once } from "node:events";
 import type { Socket as NetSocket } from "node:net";
 import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
@@ -15,6 +16,7 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import { warnOnce } from "../../native-free-engine/base/warnings.ts";
 import { hasNamedPipes } from "../../native-free-engine/env/platform.ts";
+import { isEngineError } from "../../native-free-engine/errors.ts";
 import { replacedDatabaseMessage } from "../client/local-errors.ts";
 import type { DirectReader, LocalDatabase, Transport } from "../client/transport.ts";
 import { deadlineMsDefault } from "../core/base/limits.ts";
@@ -141,7 +143,10 @@ export class SharedDirectory implements Transport, LocalDatabase {
     for (const cleanUp of this.#cleanups) cleanUp();
     await keepingProcessAlive(this.#preparing?.catch(() => undefined));
     this.#stream?.destroy();
-    await this.stopNode();
+    await this.stopNode().catch((cause: unknown) => {
+      if (!isEngineError(cause, "LOG_FAILED")) throw cause;
+      throw new ClusterError("LOG_FAILED", cause.message, { cause });
+    });
   }
 
   async #findNode(ring: RingState | undefined): Promise<void> {

@@ -1,4 +1,5 @@
 /** `open` within one process. sharing.system.test.ts covers several processes. */
+
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { connect } from "node:net";
@@ -19,6 +20,7 @@ import { locationOf } from "../../src/open/location.ts";
 import { startNode } from "../../src/server/server.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 import { contract } from "../runtimes/app/open-contract.mjs";
+import { skipOnWindows } from "../support/skips.ts";
 import { eventsUntil } from "../support/watch-events.ts";
 
 const node = { partitions: 4 };
@@ -253,6 +255,18 @@ describe("a shared directory", () => {
     await expect(watch.next()).rejects.toMatchObject({ code: "DATA_DIR_INVALID" });
     expect(existsSync(path)).toBe(false);
   });
+
+  test(
+    "close rejects if the directory was deleted after a write",
+    skipOnWindows("open files cannot be deleted"),
+    async () => {
+      const path = newPath();
+      const db = await open(path);
+      await db.set("k", 1);
+      rmSync(path, { recursive: true });
+      await expect(db.close()).rejects.toMatchObject({ name: "ClusterError", code: "LOG_FAILED" });
+    },
+  );
 
   test("a directory from git, with only a placeholder, opens", async () => {
     const path = newPath();
