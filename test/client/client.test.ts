@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import type { Command, Result } from "../../src/core/commands.ts";
+import type { Command, CommandOf, Result } from "../../src/core/commands.ts";
 import { FakeNode, found, page, refusal, stored, text } from "./fake-node.ts";
 
 const closers: (() => unknown)[] = [];
@@ -135,10 +135,12 @@ describe("arguments", () => {
 });
 
 describe("one deadline covers", () => {
-  test("the read and the write of a delete", async () => {
+  test("the read and the write of an update", async () => {
     const { node, client } = await connectToFakeNode();
     node.answer = () => "silence";
-    const outcome = client.delete("key", { timeoutMs: 60_000 }).catch((error: unknown) => error);
+    const outcome = client
+      .update("key", () => "new", { timeoutMs: 60_000 })
+      .catch((error: unknown) => error);
     await expect.poll(() => node.requests.length).toBe(1);
     const now = performance.now.bind(performance);
     const later = vi.spyOn(performance, "now").mockImplementation(() => now() + 20_000);
@@ -221,14 +223,23 @@ describe("update", () => {
   });
 });
 
-describe("scan", () => {
+describe("a scan in token order, while the node builds its key index,", () => {
+  /** Refuses listings in key order. Returns the requests for pages in token order. */
+  function answerScans(
+    node: FakeNode,
+    answer: (command: CommandOf<"scan">) => ReturnType<FakeNode["answer"]>,
+  ) {
+    node.answer = (command) =>
+      command.kind === "scan" ? answer(command) : refusal("INDEX_BUILDING");
+    return () => node.requests.filter(({ command }) => command.kind === "scan");
+  }
+
   test("reads every page of every partition and returns write times", async () => {
     const { node, client } = await connectToFakeNode();
-    node.answer = (command) => {
-      if (command.kind !== "scan") return stored;
+    answerScans(node, (command) => {
       if (command.partition !== 1) return page(command.bucket, [`p${command.partition}`]);
       return command.after === undefined ? page("", ["a", "b"], "b") : page("", ["c"]);
-    };
+    });
     const seen: string[] = [];
     for await (const [key, { value, written }] of client.scan()) {
       seen.push(text(key));
@@ -242,14 +253,14 @@ describe("scan", () => {
 
   test("prefetches partitions and reports their errors in scan order", async () => {
     const { node, client } = await connectToFakeNode();
-    node.answer = () => "silence";
+    const scans = answerScans(node, () => "silence");
     const keys = client.scan({ timeoutMs: 5_000 })[Symbol.asyncIterator]();
     const first = keys.next();
-    await expect.poll(() => node.requests.length).toBe(4);
+    await expect.poll(() => scans().length).toBe(4);
     const reply = (at: number, result: Result): void => {
       node.broadcast({
         kind: "result",
-        request: node.requests[at]?.request ?? 0,
+        request: scans()[at]?.request ?? 0,
         result,
         signedContext: undefined,
       });
@@ -262,10 +273,9 @@ describe("scan", () => {
 
   test.each([1, 2, 3])("completes with requestsMax %i", async (requestsMax) => {
     const { node, client } = await connectToFakeNode({ requestsMax });
-    node.answer = (command) =>
-      command.kind === "scan" && command.after === undefined
-        ? page("", ["a"], "a")
-        : page("", ["b"]);
+    answerScans(node, ({ after }) =>
+      after === undefined ? page("", ["a"], "a") : page("", ["b"]),
+    );
     const seen: string[] = [];
     for await (const [key] of client.scan()) seen.push(text(key));
     expect(seen.join("")).toBe("abababab");
@@ -273,22 +283,23 @@ describe("scan", () => {
 
   test("stops at the limit, and requests only one more key", async () => {
     const { node, client } = await connectToFakeNode();
-    node.answer = (command) => page("", ["a", "b", "c"].slice(0, command.limit));
+    const scans = answerScans(node, ({ limit }) => page("", ["a", "b", "c"].slice(0, limit)));
     const seen: string[] = [];
     for await (const [key] of client.scan({ limit: 4 })) seen.push(text(key));
     expect(seen).toEqual(["a", "b", "c", "a"]);
-    expect(node.commands).toMatchObject([{ limit: 5 }, { limit: 2 }]);
+    expect(scans().map(({ command }) => command)).toMatchObject([{ limit: 5 }, { limit: 2 }]);
     for await (const _ of client.scan({ limit: 0 })) expect.unreachable();
   });
 
   test("sends the bucket and a copy of the prefix", async () => {
     const { node, client } = await connectToFakeNode();
+    const scans = answerScans(node, ({ bucket }) => page(bucket, []));
     const prefix = Buffer.from("user:");
     const scan = client.bucket("people").scan({ prefix });
     prefix.fill(0);
     for await (const _ of scan) expect.unreachable();
-    expect(node.commands.length).toBe(4);
-    for (const command of node.commands) {
+    expect(scans().length).toBe(4);
+    for (const { command } of scans()) {
       expect(command).toMatchObject({
         bucket: "people",
         prefix: new Uint8Array(Buffer.from("user:")),
@@ -299,8 +310,7 @@ describe("scan", () => {
   test("retries a page after a disconnect", async () => {
     const { node, client } = await connectToFakeNode();
     let cuts = 0;
-    node.answer = (command) =>
-      command.kind === "scan" && command.partition === 2 && cuts++ < 2 ? "cut" : page("", ["k"]);
+    answerScans(node, ({ partition }) => (partition === 2 && cuts++ < 2 ? "cut" : page("", ["k"])));
     const seen: string[] = [];
     for await (const [key] of client.scan()) seen.push(text(key));
     expect(seen.length).toBe(4);

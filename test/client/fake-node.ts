@@ -180,7 +180,8 @@ export class FakeNode {
 function defaultReply(command: Command): Result {
   if (command.kind === "get") return found("value");
   if (command.kind === "put") return stored;
-  return command.kind === "scan" ? page(command.bucket, []) : { kind: "answer", json: "{}" };
+  if (command.kind === "scan" || command.kind === "range") return page(command.bucket, []);
+  return { kind: "answer", json: "{}" };
 }
 
 function send(socket: Socket, message: ClientMessage): void {

@@ -5,6 +5,7 @@ import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { connect } from "../../src/client/client.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Client, RunningNode } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { ringOf } from "../server/network-fixture.ts";
@@ -113,7 +114,7 @@ test("a cursor of release 0.2.0 resumes in token order", async () => {
 
 test.each([
   [2, "PROTOCOL_UNSUPPORTED"],
-  [3, "INDEX_BUILDING"],
+  [protocolVersionMax, "INDEX_BUILDING"],
 ])(
   "without key indexes, under protocol %i, only a scan that needs key order fails",
   async (protocol, code) => {

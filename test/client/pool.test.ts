@@ -344,7 +344,7 @@ describe("a connection", () => {
     ["is not resent after go-away and a proxy's close frame", true, "proxy restart", 0],
     ["is not resent after a ring change without go-away", false, "the node is shutting down", 0],
   ])("with an unanswered increment: it %s", async (_name, sendsGoAway, reason, resent) => {
-    const [a, b] = (await startNodes(2, { protocol: 3 })) as [FakeNode, FakeNode];
+    const [a, b] = (await startNodes(2)) as [FakeNode, FakeNode];
     const client = await open([b]);
     await roundTripTo(client, [a]);
     // Hedged reads may still arrive, so count only the updates.

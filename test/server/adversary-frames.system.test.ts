@@ -6,6 +6,8 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Context } from "../../src/calls/context.ts";
 import type { Client } from "../../src/client/api.ts";
 import { keyOf } from "../../src/core/base/key.ts";
+import { siblingSetBytesMax } from "../../src/core/base/limits.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { FrameWriter } from "../../src/core/protocol/codec.ts";
 import { parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
@@ -56,7 +58,7 @@ function putRequest(name = key): Message {
 }
 
 function payloadOf(...messages: readonly Message[]): Uint8Array {
-  const writer = new FrameWriter();
+  const writer = new FrameWriter(protocolVersionMax);
   for (const message of messages) writer.add(message);
   return Buffer.concat(writer.take());
 }
@@ -96,7 +98,7 @@ describe("a frame is rejected without effect", () => {
   });
 
   test("if its actual or declared length is over the limit", async () => {
-    const huge = new Uint8Array(requestFrameBytesMax + 1);
+    const huge = new Uint8Array(requestFrameBytesMax + siblingSetBytesMax + 1);
     huge.set(put);
     expect(await send(rawFrame(huge))).toBe(1009);
     // The node must reject a huge length in a frame header without allocating that much memory.

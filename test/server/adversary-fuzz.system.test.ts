@@ -278,7 +278,7 @@ describe("a running node", () => {
       "Connection: Upgrade",
       "Sec-WebSocket-Version: 13",
       "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
-      "Sec-WebSocket-Protocol: everwrite.client.1",
+      "Sec-WebSocket-Protocol: everwrite.client.6",
       "Authorization: Bearer none",
       "",
       "",

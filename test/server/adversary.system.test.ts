@@ -8,6 +8,7 @@ import type { CertificatePair } from "../../bin/certificates/certificate.ts";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { keyOf } from "../../src/core/base/key.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { FrameWriter } from "../../src/core/protocol/codec.ts";
 import { parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
@@ -55,7 +56,7 @@ function hello(overrides: Partial<Hello> = {}): Headers {
 }
 
 function framesOf(...messages: readonly Message[]): Uint8Array {
-  const writer = new FrameWriter();
+  const writer = new FrameWriter(protocolVersionMax);
   for (const message of messages) writer.add(message);
   return Buffer.concat(writer.take().map((frame) => rawFrame(frame)));
 }

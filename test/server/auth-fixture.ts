@@ -123,12 +123,12 @@ export class AuthFixture {
   tryUpgrade(
     { address }: Pick<RunningNode, "address">,
     options: {
-      readonly protocol?: "everwrite.client.1" | "everwrite.peer.6";
+      readonly protocol?: "everwrite.client.6" | "everwrite.peer.6";
       readonly headers?: Readonly<Record<string, string>>;
       readonly tls?: object | undefined;
     } = {},
   ): Promise<UpgradeOutcome> {
-    const { protocol = "everwrite.client.1", headers = {}, tls } = options;
+    const { protocol = "everwrite.client.6", headers = {}, tls } = options;
     const scheme = tls === undefined ? "ws" : "wss";
     const socket = new WebSocket(`${scheme}://${address}/`, protocol, { headers, ...tls });
     this.#closers.push(() => socket.terminate());

@@ -1,5 +1,6 @@
 /** Fixtures for connection tests: a ring, a loopback listener, allow-all auth and polling. */
 import { expect } from "vitest";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { noOutboundAuth } from "../../src/server/auth/authenticator.ts";
 import type { ClientAuthenticator } from "../../src/server/connections/clients.ts";
@@ -50,6 +51,7 @@ export function ringOf(
     moves: [],
     buckets: [],
     staged: [],
+    protocol: protocolVersionMax,
     ...overrides,
   };
 }

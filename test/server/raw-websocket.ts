@@ -83,7 +83,7 @@ export async function rawUpgrade(
   options: RawUpgradeOptions = {},
 ): Promise<RawUpgradeResponse> {
   const {
-    protocol = "everwrite.client.1",
+    protocol = "everwrite.client.6",
     headers = {},
     earlyData,
     ignoresClose = false,

@@ -8,6 +8,7 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
 import type { Key } from "../../src/core/base/key.ts";
 import { keyRangeOf, rangeAfter } from "../../src/core/base/key-range.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import { hasCausalMetadata } from "../../src/core/versions/gc-watermark.ts";
@@ -42,7 +43,10 @@ export class CostModel {
     this.#engine = engine;
     this.#store = await Store.open({ engine, partitions, newActor, ...options });
     // The first byte of a ring is its cluster protocol.
-    await this.#run({ kind: "save-meta", name: "ring", bytes: Uint8Array.of(4) }, "durable");
+    await this.#run(
+      { kind: "save-meta", name: "ring", bytes: Uint8Array.of(protocolVersionMax) },
+      "durable",
+    );
   }
 
   async close(savesSummary: boolean): Promise<void> {

@@ -13,6 +13,7 @@ import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadat
 import { TableWriter } from "../../native-free-engine/sstable/writer.ts";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import { keyRangeOf } from "../../src/core/base/key-range.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import {
   affectedPartitions,
@@ -456,7 +457,11 @@ test.each([
     refillState: () => "no-other-replica",
   });
   const store = healer as unknown as Store;
-  await runWork(store, { kind: "save-meta", name: "ring", bytes: Uint8Array.of(4) });
+  await runWork(store, {
+    kind: "save-meta",
+    name: "ring",
+    bytes: Uint8Array.of(protocolVersionMax),
+  });
   await (await openStore.mock.results[0]!.value).ready();
   const { context } = await writeDurably(store, keys[0]!, change("old".repeat(1_000)));
   await writeDurably(store, keys[1]!, change("small"));

@@ -3,6 +3,7 @@ import { expect, test, vi } from "vitest";
 import { EngineError } from "../../native-free-engine/errors.ts";
 import { partitionOf } from "../../src/core/base/key.ts";
 import { keyRangeOf } from "../../src/core/base/key-range.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { encodeIndexKey, metaKey } from "../../src/store/keyspace.ts";
 import { markIncomplete } from "../../src/store/mark-incomplete.ts";
 import {
@@ -23,13 +24,17 @@ const indexed = async (engine) =>
   (await engine.scan({ gte: Uint8Array.of(5) }).nextMany(10_000)).length;
 
 async function upgrade(store) {
-  await runWork(store, { kind: "save-meta", name: "ring", bytes: Uint8Array.of(3) });
+  await runWork(store, {
+    kind: "save-meta",
+    name: "ring",
+    bytes: Uint8Array.of(protocolVersionMax),
+  });
   await store.ready();
 }
 
-async function openUpgraded() {
-  const opened = await openStore();
-  await upgrade(opened.store);
+async function openIndexed(protocol?: number) {
+  const opened = await openStore(undefined, { protocol });
+  await opened.store.ready();
   return opened;
 }
 
@@ -58,7 +63,7 @@ function list(store, query = {}, work = {}) {
 const keysOf = (page) => page.entries.map(({ key }) => text(key.bytes));
 
 test("a store that may roll back has no index, and builds one after the upgrade", async () => {
-  const opened = await openStore();
+  const opened = await openStore(undefined, { protocol: 2 });
   const { store, engine } = opened;
   await load(store, names(900));
   expect(await indexed(engine)).toBe(0);
@@ -69,9 +74,13 @@ test("a store that may roll back has no index, and builds one after the upgrade"
 });
 
 test("an interrupted build resumes after a restart", async () => {
-  const first = await openStore();
+  const first = await openStore(undefined, { protocol: 2 });
   await load(first.store, names(900));
-  await runWork(first.store, { kind: "save-meta", name: "ring", bytes: Uint8Array.of(3) });
+  await runWork(first.store, {
+    kind: "save-meta",
+    name: "ring",
+    bytes: Uint8Array.of(protocolVersionMax),
+  });
   await closeStore(first);
   const second = await openStore(first.disk);
   await second.store.ready();
@@ -80,7 +89,7 @@ test("an interrupted build resumes after a restart", async () => {
 });
 
 test("a salvaged store indexes its records again, and lists nothing meanwhile", async () => {
-  const first = await openUpgraded();
+  const first = await openIndexed();
   await load(first.store, names(5));
   await first.store.close();
   await first.engine.delete(encodeIndexKey(keyFrom("k1002")));
@@ -96,7 +105,7 @@ test("a salvaged store indexes its records again, and lists nothing meanwhile", 
 });
 
 test("only the creation and the removal of a record write to the index", async () => {
-  const opened = await openUpgraded();
+  const opened = await openIndexed();
   const { store, engine } = opened;
   const key = keyFrom("k");
   const { context } = await writeDurably(store, key, change("1"));
@@ -113,7 +122,7 @@ test("only the creation and the removal of a record write to the index", async (
 });
 
 test("a record is indexed if the write that created it fails and the next one succeeds", async () => {
-  const opened = await openUpgraded();
+  const opened = await openIndexed();
   const { store, engine } = opened;
   const versions = remoteWrite("first");
   await runWork(store, { kind: "merge", entries: [{ key: keyFrom("a"), versions }], round: 0 });
@@ -126,7 +135,7 @@ test("a record is indexed if the write that created it fails and the next one su
 });
 
 test("a page has the requested bucket and partitions, and tombstones do not fill it", async () => {
-  const opened = await openUpgraded();
+  const opened = await openIndexed();
   const { store } = opened;
   for (const bucket of ["", "b", "bb", "c"]) await load(store, names(40), bucket, bucket);
   for (const key of names(30)) await writeDurably(store, keyFrom(key, "d"), change(undefined));
@@ -164,11 +173,10 @@ test("a filtered page in token order has no other keys and no unwanted values", 
 
 test.each([
   [3, false],
-  [4, true],
+  [protocolVersionMax, true],
 ])("with protocol %i, the index has the header of a large record: %s", async (protocol, has) => {
-  const opened = await openUpgraded();
+  const opened = await openIndexed(protocol);
   const { store, engine } = opened;
-  await runWork(store, { kind: "save-meta", name: "ring", bytes: Uint8Array.of(protocol) });
   const key = keyFrom("k");
   const { context } = await writeDurably(store, key, change("v".repeat(2_000)));
   expect((await engine.get(encodeIndexKey(key))).length > 0).toBe(has);

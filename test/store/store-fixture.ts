@@ -6,7 +6,9 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { StoreOutcome } from "../../src/core/events.ts";
+import { encodeRing } from "../../src/core/protocol/ring.ts";
 import {
   applyWrite,
   type CausalContext,
@@ -16,6 +18,8 @@ import {
   type Versions,
 } from "../../src/core/versions/versions.ts";
 import { Store, type StoreOptions } from "../../src/store/store.ts";
+import { detectStoreFormat, ringWrites } from "../../src/store/store-format.ts";
+import { membersOf, ringOf } from "../core/harness/rings.ts";
 import { runTestWork, type TestWork } from "../core/harness/single-writes.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
@@ -36,13 +40,27 @@ export interface OpenStore {
   readonly store: Store;
 }
 
+interface OpenStoreOptions extends Partial<StoreOptions> {
+  readonly durability?: Durability;
+  /** The cluster protocol that selects the version of a new store. Default: the current one. */
+  readonly protocol?: number;
+}
+
 export async function openStore(
   disk = new MemoryDisk(),
-  options: Partial<StoreOptions> & { readonly durability?: Durability } = {},
+  { durability, protocol, ...options }: OpenStoreOptions = {},
 ): Promise<OpenStore> {
-  const engine = await openEngineOn(disk, options.durability);
+  const engine = await openEngineOn(disk, durability);
+  await saveFirstRing(engine, protocol);
   const store = await Store.open({ engine, partitions, newActor, ...options });
   return { disk, engine, store };
+}
+
+/** Saves a ring in a new database, as a node does before it opens its store. That sets the store version. */
+export async function saveFirstRing(engine: Engine, protocol = protocolVersionMax): Promise<void> {
+  if ((await detectStoreFormat(engine)).kind !== "empty") return;
+  const ring = { ...ringOf(membersOf(3), partitions), protocol };
+  await engine.batch(ringWrites(encodeRing(ring)), { sync: true });
 }
 
 export function openEngineOn(disk: MemoryDisk, durability: Durability = "sync"): Promise<Engine> {

@@ -47,6 +47,7 @@ import {
   openEngineOn,
   readVersions,
   remoteWrite,
+  saveFirstRing,
 } from "./store-fixture.ts";
 
 export const modelPartitions = 4;
@@ -83,6 +84,7 @@ export class StoreModel {
 
   async open(): Promise<void> {
     this.engine = await openEngineOn(this.disk);
+    await saveFirstRing(this.engine);
     this.store = await Store.open({
       engine: withDiskFullFaults(this.engine, this.#faults),
       partitions: modelPartitions,

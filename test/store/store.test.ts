@@ -233,7 +233,7 @@ describe("metadata", () => {
       kind: "meta",
       bytes,
     });
-    expect(await runWork(second.store, { kind: "load-meta", name: "ring" })).toEqual({
+    expect(await runWork(second.store, { kind: "load-meta", name: "recall" })).toEqual({
       kind: "meta",
       bytes: undefined,
     });

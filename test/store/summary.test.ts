@@ -17,6 +17,7 @@ import {
   partitions,
   readVersions,
   runWork,
+  saveFirstRing,
   writeDurably,
 } from "./store-fixture.ts";
 
@@ -30,6 +31,7 @@ const clock = { now: () => now, elapsed: () => 0 };
 async function open(disk: MemoryDisk, options: Partial<StoreOptions> = {}) {
   const engine = await openEngineOn(disk);
   await engine.put(metaKey("node"), "identity");
+  await saveFirstRing(engine);
   const scan = vi.spyOn(engine, "scan");
   const defaults = { engine, partitions, newActor, clock, summaryStoreBytesMin: 0 };
   const store = await Store.open({ ...defaults, ...options });

@@ -8,7 +8,7 @@ import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/e
 import { encodeRing } from "../../src/core/protocol/ring.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import { applyWrite, contextOf, noVersions } from "../../src/core/versions/versions.ts";
-import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.ts";
+import { encodeRecordKey, kindData, metaKey, selfTarget } from "../../src/store/keyspace.ts";
 import { NodeDirectory } from "../../src/store/node-directory.ts";
 import type { Store } from "../../src/store/store.ts";
 import { membersOf, ringOf } from "../core/harness/rings.ts";
@@ -242,16 +242,17 @@ describe("a large record", () => {
     const opened = await openStore();
     const { store, engine } = opened;
     await writeDurably(store, cart, change(large, { expiresAt: 2e12 }));
-    const put = vi.spyOn(engine, "put");
+    const batch = vi.spyOn(engine, "batch");
     for (const text of [large, large.slice(100)]) {
       const context = { ...contextOf(await readVersions(store, cart)), operations: [] };
       await runGcRound(store, text.length === large.length ? 1 : 2);
       await writeDurably(store, cart, change(text), { context });
     }
-    expect(put.mock.calls.map(([, , options]) => options?.useReservedSpace)).toEqual([
-      undefined,
-      true,
-    ]);
+    // A large record is written in a batch with its header in the key index.
+    const records = batch.mock.calls.filter(([writes]) =>
+      writes.some(({ key }) => key[0] === kindData),
+    );
+    expect(records.map(([, options]) => options?.useReservedSpace)).toEqual([undefined, true]);
     await closeStore(opened);
   });
 });

@@ -1,10 +1,11 @@
 import { expect, test } from "vitest";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { redialCheckMs } from "../../src/transport/redial-policy.ts";
 import { type DialEvents, Redialer } from "../../src/transport/redialer.ts";
 import type { Socket } from "../../src/transport/sockets.ts";
 
 class FakeSocket {
-  version = 5;
+  version = protocolVersionMax;
   receiveProgress = 0;
   isConnecting = true;
   isClosed = false;

@@ -2,6 +2,8 @@
 import { type AddressInfo, connect as connectTcp, createServer } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { WebSocket } from "ws";
+import { siblingSetBytesMax } from "../../src/core/base/limits.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import {
   type Admission,
   type IncomingConnection,
@@ -225,16 +227,17 @@ test("a refusal's code and message reach the client", async () => {
 test("closes with 1003 for text, 1009 for oversize and 1008 for too many fragments", async () => {
   const node = await startServer();
   const closeCodeAfter = (act: (socket: WebSocket) => void) =>
-    withRawSocket(node.address, "everwrite.client.1", act);
+    withRawSocket(node.address, `everwrite.client.${protocolVersionMax}`, act);
   expect(await closeCodeAfter((socket) => socket.send("hello"))).toBe(1003);
-  const exact = new Uint8Array(requestFrameBytesMax);
+  const bytesMax = requestFrameBytesMax + siblingSetBytesMax;
+  const exact = new Uint8Array(bytesMax);
   expect(
     await closeCodeAfter((socket) => {
       socket.send(exact);
-      socket.send(new Uint8Array(requestFrameBytesMax + 1));
+      socket.send(new Uint8Array(bytesMax + 1));
     }),
   ).toBe(1009);
-  expect(node.received.map(({ length }) => length)).toEqual([requestFrameBytesMax]);
+  expect(node.received.map(({ length }) => length)).toEqual([bytesMax]);
   expect(
     await closeCodeAfter((socket) => {
       for (let i = 0; i < 10; i++) socket.send(Uint8Array.of(i), { fin: false });

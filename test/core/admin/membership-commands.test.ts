@@ -7,6 +7,7 @@ import type { AdminArguments } from "../../../src/core/admin/handler.ts";
 import type { MembershipDeps } from "../../../src/core/admin/membership.ts";
 import type { StateReport } from "../../../src/core/admin/report.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { finishMoves, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
@@ -101,6 +102,7 @@ const joinArgs = (id: number, more: AdminArguments = {}): AdminArguments => ({
   dc: "dc1",
   rack: "r1",
   weight: 1,
+  protocol: protocolVersionMax,
   ...more,
 });
 

@@ -10,8 +10,8 @@ function haveConverged(cluster: ReplicaCluster): boolean {
   });
 }
 
-function hasPulled(cluster: ReplicaCluster): boolean {
-  return cluster.sent.some(({ message }) => message.kind === "tree-pull");
+function hasPushed(cluster: ReplicaCluster): boolean {
+  return cluster.sent.some(({ message }) => message.kind === "tree-push");
 }
 
 describe(`replicas that differ in many keys (seed ${seed})`, () => {
@@ -43,12 +43,13 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
       for (let i = 0; i < 1_500; i++) cluster.put(1, numberedKey(i), "older", [1, 2]);
       cluster.start();
       cluster.run(5_000);
-      for (let i = 0; i < 1_500; i++) cluster.put(2, numberedKey(i), "newer", [2]);
+      // A rebuild fetches the keys of other nodes in a transfer. Its exchange then sends its own.
+      for (let i = 0; i < 1_500; i++) cluster.put(1, numberedKey(i), "newer", [1]);
       cluster.sent.length = 0;
       begin(cluster);
       let from: number | undefined;
       cluster.run(60_000, () => {
-        if (hasPulled(cluster)) from ??= cluster.now;
+        if (hasPushed(cluster)) from ??= cluster.now;
         return haveConverged(cluster);
       });
       expect(haveConverged(cluster)).toBe(true);

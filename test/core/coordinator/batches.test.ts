@@ -1,6 +1,7 @@
 /** Tests how a coordinator groups the commands of one turn, and splits a batch whose keys diverge. */
 import { describe, expect, test } from "vitest";
 import { toMapKey } from "../../../src/core/base/key.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { remoteWrite } from "../../store/store-fixture.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
@@ -14,7 +15,11 @@ const rotations = [
   [3, 1, 2],
 ];
 
-function startCluster({ nodes = 3, protocol = 2, owners = [...rotations, [1, 2, 3]] } = {}) {
+function startCluster({
+  nodes = 3,
+  protocol = protocolVersionMax,
+  owners = [...rotations, [1, 2, 3]],
+} = {}) {
   const ring = ringWith(membersOf(nodes), owners, { n: 3, protocol });
   return new QuorumCluster({ nodes, ring });
 }

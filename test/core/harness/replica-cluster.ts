@@ -43,7 +43,7 @@ export interface ReplicaClusterOptions extends NetworkOptions {
   readonly nodes: number;
   readonly n?: number;
   readonly partitions?: number;
-  /** The cluster's protocol version. Default: 1. */
+  /** The cluster's protocol version. Default: the current one. */
   readonly protocol?: number;
   readonly transfers?: Partial<TransferTuning>;
 }
@@ -82,16 +82,13 @@ export class ReplicaCluster extends Network<ClusterNode> {
 
   constructor(options: ReplicaClusterOptions) {
     super(options);
-    const { nodes, n = 3, partitions = 4 } = options;
+    const { nodes, n = 3, partitions = 4, protocol = protocolVersionMax } = options;
     this.#transfers = { ...transferDefaults, ...options.transfers };
     const members = membersOf(nodes);
     const owners = Array.from({ length: partitions }, (_, partition) =>
       members.slice(0, n).map((_member, i) => 1 + ((partition + i) % nodes)),
     );
-    const state = ringWith(members, owners, {
-      n,
-      ...(options.protocol && { protocol: options.protocol }),
-    });
+    const state = ringWith(members, owners, { n, protocol });
     for (const { id } of members) this.#addNode(id, state);
   }
 

@@ -1,6 +1,7 @@
 /** Builds rings for tests, and applies single membership changes to them. */
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { applyChanges } from "../../../src/core/ring/membership-changes.ts";
 import { planOwners } from "../../../src/core/ring/planner.ts";
 import type { JoinCandidate, Member, RingState } from "../../../src/core/ring/ring-state.ts";
@@ -20,14 +21,18 @@ export function membersOf(count: number): Member[] {
   return Array.from({ length: count }, (_, i) => memberOf(i + 1));
 }
 
-/** Builds a ring with the given owners for each partition. By default, n is 3 and the epoch is 1. */
+/**
+ * Builds a ring with the given owners for each partition. By default, n is 3, the epoch is 1
+ * and the protocol is the current one.
+ */
 export function ringWith(
   members: readonly Member[],
   owners: RingState["owners"],
   more: Partial<RingState> = {},
 ): RingState {
   const empty = { moves: [], buckets: [], staged: [] };
-  return { clusterId, generation: 1, epoch: 1, n: 3, members, owners, ...empty, ...more };
+  const defaults = { clusterId, generation: 1, epoch: 1, n: 3, protocol: protocolVersionMax };
+  return { ...defaults, members, owners, ...empty, ...more };
 }
 
 /** Builds a ring, and assigns its partitions with the planner. */

@@ -60,7 +60,7 @@ describe("hints", () => {
   });
 
   test("are sent again within 2 s if a marker shows that their batch was lost", () => {
-    const cluster = new ReplicaCluster({ nodes: 4, n: 2, partitions: 4, protocol: 5 });
+    const cluster = new ReplicaCluster({ nodes: 4, n: 2, partitions: 4 });
     const entries = storeHints(cluster, 20);
     cluster.start();
     const { handoff } = cluster.services(2);

@@ -9,7 +9,7 @@ function stopPeer(
   how: "shutdown" | "crash" | "shutdown of a slow node",
   state = ringOf(["a:1", "b:1", "c:1"]),
 ) {
-  const ring = new Ring({ ...state, protocol: 5 }, 1);
+  const ring = new Ring(state, 1);
   let [sequence, time] = [0, 0];
   const { peers, setTime } = startPeers({ ring: () => ring });
   const { health } = peers;

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { StoreWork } from "../../../src/core/events.ts";
 import type { MarkerMessage } from "../../../src/core/messages.ts";
 import { Markers } from "../../../src/core/peers/markers.ts";
@@ -9,7 +10,7 @@ import { stubEffects } from "../harness/node-context.ts";
 const write: StoreWork = { kind: "replicate", writes: [] };
 const durable = { kind: "durable" } as const;
 
-function startPair({ protocol = 5, started = 1 } = {}) {
+function startPair({ protocol = protocolVersionMax, started = 1 } = {}) {
   const ring = new Ring(ringOf(["a:1", "b:1"], { protocol }), 1);
   const markers: MarkerMessage[] = [];
   const replies: MarkerMessage[] = [];

@@ -7,7 +7,7 @@ import { stubContext } from "../harness/node-context.ts";
 
 export function startPeers(overrides: Partial<PeersDeps> = {}) {
   const { peers: _, load: __, ...context } = stubContext();
-  const ring = new Ring({ ...ringOf(["a:1", "b:1", "c:1"]), protocol: 5 }, 1);
+  const ring = new Ring(ringOf(["a:1", "b:1", "c:1"]), 1);
   const loop = new EventLoopMonitor();
   const peers = new Peers({
     ...context,

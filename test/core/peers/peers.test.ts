@@ -1,5 +1,6 @@
 /** Tests how events change the records of node 1. */
 import { expect, test } from "vitest";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { ringOf } from "../../server/network-fixture.ts";
 import { startPeers } from "./peers-fixture.ts";
@@ -7,7 +8,7 @@ import { startPeers } from "./peers-fixture.ts";
 const gossip = { kind: "gossip-reply", heartbeats: [] } as const;
 const pong = { kind: "pong", sequence: 0 } as const;
 
-function startGrowing(protocol = 5) {
+function startGrowing(protocol = protocolVersionMax) {
   const ringOfSize = (size: number) =>
     new Ring({ ...ringOf(["a:1", "b:1", "c:1"].slice(0, size)), protocol }, 1);
   let ring = ringOfSize(2);

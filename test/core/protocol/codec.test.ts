@@ -103,7 +103,7 @@ test("a message sent to several peers decodes identically at any frame offset", 
   );
   fc.assert(
     fc.property(several, messages, (sends, any) => {
-      const writers = [new FrameWriter(4), new FrameWriter(4), new FrameWriter(4)];
+      const writers = [0, 1, 2].map(() => new FrameWriter(protocolVersionMax));
       const sent: Message[][] = [[], [], []];
       for (const [to, which] of sends) {
         writers[to]?.add(any[which] as Message);
@@ -181,7 +181,7 @@ describe("frames", () => {
   });
 
   test("exceed the target size by at most one message", () => {
-    const writer = new FrameWriter();
+    const writer = new FrameWriter(protocolVersionMax);
     const message = pull(100);
     for (let i = 0; i < 500; i++) writer.add(message);
     const held = writer.bufferedBytes;
@@ -197,18 +197,21 @@ describe("frames", () => {
 
   test("carry the sender's cluster tag and epoch", () => {
     let epoch = 7;
-    const writer = new FrameWriter(1, () => ({ clusterTag: 0xdeadbeef, epoch }));
+    const writer = new FrameWriter(protocolVersionMax, () => ({ clusterTag: 0xdeadbeef, epoch }));
     writer.add({ kind: "ring-ask" });
     const [first = new Uint8Array(0)] = writer.take();
-    expect(decodeFrame(first)).toMatchObject({ clusterTag: 0xdeadbeef, epoch: 7 });
+    expect(decodeFrame(first, protocolVersionMax)).toMatchObject({
+      clusterTag: 0xdeadbeef,
+      epoch: 7,
+    });
     epoch = 8;
     writer.add({ kind: "ring-ask" });
     const [second = new Uint8Array(0)] = writer.take();
-    expect(decodeFrame(second)).toMatchObject({ epoch: 8 });
+    expect(decodeFrame(second, protocolVersionMax)).toMatchObject({ epoch: 8 });
   });
 
   test("reject an oversized message without affecting the others", () => {
-    const writer = new FrameWriter();
+    const writer = new FrameWriter(protocolVersionMax);
     expect(writer.add(pull(listLengthMax + 1))).toBe(false);
     expect(writer.bufferedBytes).toBe(0);
     writer.add(pull(1));

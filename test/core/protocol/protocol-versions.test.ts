@@ -15,7 +15,8 @@ import { emptyContext } from "../../../src/core/versions/versions.ts";
 import { ringOf } from "../../server/network-fixture.ts";
 import { anyMessageOf, everyKind } from "../any-message.ts";
 
-const oldRing = ringOf(["127.0.0.1:1", "127.0.0.1:2"]);
+/** A ring of protocol 1 has no `protocol` field. */
+const { protocol: _, ...oldRing } = ringOf(["127.0.0.1:1", "127.0.0.1:2"]);
 const ring = { ...oldRing, protocol: 2 };
 const ballot = { round: 1, node: 1 };
 const ping = { kind: "ping", sequence: 9 };

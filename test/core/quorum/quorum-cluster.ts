@@ -11,7 +11,7 @@ import { DueExpiries } from "../../../src/core/consistent/due-expiries.ts";
 import { Coordinator } from "../../../src/core/coordinator/coordinator.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import type { Message, ReplicaMessage, ReplicaStatus } from "../../../src/core/messages.ts";
-import type { PeerView } from "../../../src/core/node-context.ts";
+import type { MarkerView, PeerView } from "../../../src/core/node-context.ts";
 import { PeerClocks } from "../../../src/core/peers/peer-clocks.ts";
 import { ReplicaHandler } from "../../../src/core/quorum/replica.ts";
 import { storedReply } from "../../../src/core/quorum/write-replies.ts";
@@ -99,8 +99,15 @@ export class QuorumNode {
       recordTimeout: (node) => this.timeouts.push(node),
       recordFullDisk: (node) => full.add(node),
     };
+    // A marker follows the requests on their link, so a held link leaves it unanswered.
+    // A lost link loses only requests and replies. The marker is answered and shows the loss.
+    const markers: MarkerView = {
+      poll: (now, node, _lane, dueAt) =>
+        now >= dueAt && cluster.linkOf(id, node) !== "held" ? "cleared" : "pending",
+    };
     const deps = {
       ...stubContext(),
+      markers,
       self: id,
       effects: cluster.effectSinkFor(id, this),
       ring: () => this.ring,
@@ -173,6 +180,10 @@ export class QuorumCluster extends Network<QuorumNode> {
       this.link(peer, id, "open");
       this.link(id, peer, "open");
     }
+  }
+
+  linkOf(from: NodeId, to: NodeId): Link {
+    return this.#links.get(`${from}>${to}`) ?? "open";
   }
 
   link(from: NodeId, to: NodeId, state: Link): void {
@@ -281,7 +292,7 @@ export class QuorumCluster extends Network<QuorumNode> {
 
   #send(envelope: Envelope): void {
     if ("request" in envelope.message) this.lastRequest = envelope.message.request;
-    const state = this.#links.get(`${envelope.from}>${envelope.to}`) ?? "open";
+    const state = this.linkOf(envelope.from, envelope.to);
     const suffix = state === "open" ? "" : ` (${state})`;
     this.log.push(`n${envelope.from} > n${envelope.to} ${messageText(envelope.message)}${suffix}`);
     if (state === "open") this.schedule(0, () => this.#deliver(envelope));

@@ -1,5 +1,6 @@
 /** Tests how often the coordinator resends a write, and what DISK_FULL then reports. */
 import { expect, test } from "vitest";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
 import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
@@ -8,7 +9,7 @@ const diskFull = { kind: "failed", code: "DISK_FULL", message: "no space", appli
 
 /** Node 1 applies and sends each write, and then fails to commit it. Node 3 is full. */
 function clusterWithSpaceOnNode2(): QuorumCluster {
-  const ring = ringWith(membersOf(3), [[1, 2, 3]], { protocol: 5 });
+  const ring = ringWith(membersOf(3), [[1, 2, 3]]);
   const cluster = new QuorumCluster({ ring });
   const { store } = cluster.node(1);
   store.submit = (work, done) => {
@@ -42,7 +43,7 @@ test("DISK_FULL says applied: maybe if a replica refuses a resent write that it 
 
 test.each([
   [4, 1],
-  [5, 4],
+  [protocolVersionMax, 4],
 ])("with protocol %i, a replica that never replies gets %i copies in 3.5 s", (protocol, copies) => {
   const cluster = new QuorumCluster({ ring: ringWith(membersOf(3), [[1, 2, 3]], { protocol }) });
   cluster.down(3);

@@ -18,7 +18,8 @@ function countHedges({ log }: QuorumCluster): number {
 describe("reads sent to an unresponsive replica", () => {
   test("are hedged after two checks, regardless of the hedge budget", () => {
     const cluster = clusterWithFrozenNode();
-    for (let i = 0; i < 100; i++) cluster.request(1, cluster.get(cart));
+    // Traced reads are not batched. A batch would be hedged as a whole, on the budget of one read.
+    for (let i = 0; i < 100; i++) cluster.request(1, cluster.get(cart, { trace: true }));
     cluster.run(30);
     expect(cluster.results.length).toBeGreaterThan(0);
     expect(cluster.results.length).toBeLessThan(10);

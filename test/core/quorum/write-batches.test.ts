@@ -21,7 +21,7 @@ function startNode(): Node {
     [1, 2],
     [2, 3],
   ];
-  const ring = ringWith(membersOf(3), owners, { epoch: 5, n: 2, protocol: 2 });
+  const ring = ringWith(membersOf(3), owners, { epoch: 5, n: 2 });
   const node = new Node({ self: 1, started: 1, ring, random: seededRandom(1), r: 2, w: 2 });
   node.start(1);
   return node;
@@ -31,8 +31,10 @@ function writeOf(request: number, overrides: Partial<Write> = {}): Write {
   return replicaWrite({ request, key: ownedKey, ...overrides });
 }
 
+/** Omits the pings with which a node announces its full disk. */
 function messagesIn(effects: readonly Effect[]): Message[] {
-  return effects.flatMap((effect) => (effect.kind === "send" ? [effect.message] : []));
+  const messages = effects.flatMap((effect) => (effect.kind === "send" ? [effect.message] : []));
+  return messages.filter(({ kind }) => kind !== "ping");
 }
 
 describe("a replica", () => {

@@ -378,7 +378,7 @@ describe("a new owner", () => {
     runUntilCurrent(cluster, 1, 2, 3);
     let { state } = cluster;
     for (const owners of [state.owners.with(0, [2, 3]), state.owners, state.owners]) {
-      const next = { ...state, epoch: state.epoch + 1, owners, protocol: 5 };
+      const next = { ...state, epoch: state.epoch + 1, owners };
       state = withReplicaEpochs(new Ring(state, 2), next);
     }
     cluster.change(() => state);

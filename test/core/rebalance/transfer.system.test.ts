@@ -1,6 +1,7 @@
 /** Tests cost and fault tolerance of partition transfers. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { isEqual } from "../../../src/core/versions/versions.ts";
@@ -21,7 +22,6 @@ function startJoin(options: Partial<ReplicaClusterOptions> = {}, count = keys): 
   const cluster = new ReplicaCluster({
     nodes: 3,
     partitions: 8,
-    protocol: 3,
     ...options,
     transfers,
   });
@@ -72,7 +72,7 @@ function keysSent(cluster: ReplicaCluster): number {
 
 /** Returns the encoded size of all entries, at one entry per message. */
 function bytesOfAll(cluster: ReplicaCluster): number {
-  const writer = new FrameWriter();
+  const writer = new FrameWriter(protocolVersionMax);
   for (const entry of cluster.store(2).data.values()) {
     writer.add({ kind: "hints", request: 0, entries: [entry], keepFor: undefined });
   }
@@ -190,7 +190,7 @@ describe("a transfer", () => {
 
   test("to a wiped owner is not duplicated by periodic anti-entropy", () => {
     const transfers = { bytesPerSecond: 100 };
-    const cluster = new ReplicaCluster({ nodes: 3, protocol: 3, transfers });
+    const cluster = new ReplicaCluster({ nodes: 3, transfers });
     for (let i = 0; i < 400; i++) cluster.put(1, numberedKey(i), "x".repeat(200), [1, 2, 3]);
     cluster.start();
     cluster.run(4_000);

@@ -5,6 +5,7 @@ import { afterAll, expect, test, vi } from "vitest";
 import { issueCertificate, validFor } from "../../../bin/certificates/authority.ts";
 import { bindCertificate } from "../../../src/core/admin/certificates.ts";
 import { failed } from "../../../src/core/base/failure.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { CredentialFiles } from "../../../src/server/auth/credential-files.ts";
 import {
@@ -53,7 +54,7 @@ test.each([
       certificate: { ...removed, isRevoked: true },
     },
   ];
-  const ring = { protocol: 2, members } as unknown as RingState;
+  const ring = { protocol: protocolVersionMax, members } as unknown as RingState;
   expect(checkMemberCertificate(ring, 1, presented)?.message ?? "accepted").toContain(outcome);
 });
 
@@ -81,7 +82,7 @@ test("a certificate is logged as recorded once, even if its proposal is decided 
     request: (_command, reply) => reply(failed("WRITE_TIMEOUT", "no answer", { applied: "maybe" })),
   });
   const members = [{ id: 1, address: "a.db.example:7400", state: "member" }];
-  const ring = { epoch: 1, protocol: 2, members } as unknown as RingState;
+  const ring = { epoch: 1, protocol: protocolVersionMax, members } as unknown as RingState;
   recorder.update(ring, own);
   expect(info).not.toHaveBeenCalled();
   const certificate = { name: own.name, keyHash: own.keyHash };

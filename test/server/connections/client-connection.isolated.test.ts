@@ -1,5 +1,6 @@
 /** Tests when a client with unsent responses is disconnected. */
 import { expect, test, vi } from "vitest";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import {
   ClientConnection,
   clientLimits,
@@ -10,7 +11,7 @@ import { useFakeTimers } from "../../support/fake-timers.ts";
 test("a slow client stays connected while it makes progress", () => {
   useFakeTimers("setInterval", "clearInterval");
   const socket = {
-    version: 2,
+    version: protocolVersionMax,
     bufferedBytes: 2 * clientLimits.pauseBytes,
     sendProgress: 0,
     send: vi.fn(),

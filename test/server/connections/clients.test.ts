@@ -3,6 +3,7 @@ import { afterEach, describe, expect, test } from "vitest";
 import { WebSocket } from "ws";
 import { failed } from "../../../src/core/base/failure.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
@@ -88,7 +89,7 @@ interface Client {
   send(...messages: Message[]): void;
 }
 
-async function connect({ address }: TestServer, protocol = 1): Promise<Client> {
+async function connect({ address }: TestServer, protocol = protocolVersionMax): Promise<Client> {
   const socket = new WebSocket(`ws://${address}/`, `everwrite.client.${protocol}`);
   closers.push(() => socket.terminate());
   const received: Message[] = [];
@@ -150,7 +151,7 @@ async function expectStillServing(node: TestServer): Promise<void> {
 
 test("a listing with countOnly receives the number of keys and the next key, but no entries", async () => {
   const node = await startServer();
-  const client = await connect(node, 6);
+  const client = await connect(node);
   const range = { gte: new Uint8Array(0), lt: undefined };
   const query = { bucket: "", range, reverse: false, keysOnly: true, limit: 2, deadlineMs: 100 };
   client.send(request(1, { kind: "range", ...query, countOnly: true }));
@@ -271,9 +272,9 @@ test("a ring watcher receives the current ring and every change", async () => {
 });
 
 describe("a protocol violation closes only its own connection, with a reason", () => {
-  const cut = new FrameWriter();
+  const cut = new FrameWriter(protocolVersionMax);
   cut.add({ kind: "watch-ring" });
-  const ping = new FrameWriter();
+  const ping = new FrameWriter(protocolVersionMax);
   ping.add({ kind: "ping", sequence: 1 });
   test.each([
     ["a malformed frame", Uint8Array.of(200, 1, 2), /^FRAME_INVALID at byte 0/],

@@ -1,5 +1,6 @@
 /** Tests peer connections: admission, message loss and reconnection. */
 import { afterEach, describe, expect, test } from "vitest";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { noVersions } from "../../../src/core/versions/versions.ts";
@@ -239,7 +240,10 @@ describe("the handshake refuses", () => {
 });
 
 test("a peer's first connection is refused if its certificate belongs to another host", async () => {
-  const network = await createPeerNetwork(2);
+  const created = await createPeerNetwork(2);
+  const recorded = { name: "db", keyHash: "0".repeat(64), isRevoked: false };
+  const members = created.ring.members.map((member) => ({ ...member, certificate: recorded }));
+  const network = { ...created, ring: { ...created.ring, members } };
   const certificate = { name: "other", keyHash: "", covers: () => false };
   const authenticatePeer = () =>
     ({ kind: "proved", headers: {}, credential: undefined, certificate }) as const;
@@ -297,11 +301,11 @@ test("a peer with clock skew is accepted and the skew is logged", async () => {
 
 describe("a peer's protocol violation closes only that connection", () => {
   const framed = (message: Message): Uint8Array => {
-    const frame = new FrameWriter(1, () => ({ clusterTag: 0x01234567, epoch: 1 }));
+    const frame = new FrameWriter(protocolVersionMax, () => ({ clusterTag: 0x01234567, epoch: 1 }));
     frame.add(message);
     return frame.take()[0] as Uint8Array;
   };
-  const unmarked = new FrameWriter();
+  const unmarked = new FrameWriter(protocolVersionMax);
   unmarked.add(ping(1));
   test.each([
     ["a malformed frame", Uint8Array.of(9, 9, 9)],

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { WebSocket } from "ws";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { ConnectionLimit } from "../../../src/server/listener/connection-limit.ts";
 import { listen } from "../../../src/server/listener/listener.ts";
 import { descriptorBudget } from "../../../src/server/resource-limits.ts";
@@ -35,7 +36,10 @@ async function openListener(connectionsMax: number) {
     return socket;
   };
   const upgrade = (protocol: string) =>
-    once(new WebSocket(`ws://127.0.0.1:${port}/`, `everwrite.${protocol}.1`), "open");
+    once(
+      new WebSocket(`ws://127.0.0.1:${port}/`, `everwrite.${protocol}.${protocolVersionMax}`),
+      "open",
+    );
   return { reached, openTcp, request, upgrade };
 }
 

@@ -1,6 +1,7 @@
 /** Tests the log lines about peers and ring changes. */
 import { expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { createBucket, removeBucket, setBucket } from "../../../src/core/ring/bucket-changes.ts";
 import {
   admitNode,
@@ -115,7 +116,10 @@ test.each<[string, (ring: RingState) => RingState | Failed]>([
     (ring) => ({ ...ring, members: ring.members.with(0, memberOf(1, { address: "moved:1" })) }),
   ],
   ["ring force started generation 2", (ring) => forceGeneration(ring, [2, 3])],
-  ["the cluster uses protocol 2", (ring) => ({ ...ring, protocol: 2 })],
+  [
+    `the cluster uses protocol ${protocolVersionMax + 1}`,
+    (ring) => ({ ...ring, protocol: protocolVersionMax + 1 }),
+  ],
   [
     'bucket "new" was created: r=0 w=0 resolver=siblings ttlMs=0',
     (ring) => createBucket(ring, { ...carts, name: "new" }),

@@ -13,7 +13,7 @@ type Change = (ring: RingState) => RingState | Failed;
 
 /** Applies each change in its own epoch, and returns the sentences of all epochs. */
 function sentencesOf(...changes: Change[]): string[] {
-  let ring: RingState = { ...ringOf(membersOf(3)), protocol: 3 };
+  let ring: RingState = ringOf(membersOf(3));
   return changes.flatMap((change) => {
     const [before, after] = [ring, change(ring)];
     if ("kind" in after) throw new Error(after.message);

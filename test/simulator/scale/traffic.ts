@@ -1,5 +1,6 @@
 /** Counts inter-node messages and their encoded bytes, by message kind. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
 
@@ -35,7 +36,7 @@ export class Traffic {
 
   record(from: NodeId, to: NodeId, message: Message): void {
     if (from === to) return;
-    const writer = new FrameWriter();
+    const writer = new FrameWriter(protocolVersionMax);
     writer.add(message);
     let sum = this.#sums.get(message.kind);
     if (sum === undefined) {
