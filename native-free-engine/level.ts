@@ -12,6 +12,7 @@ import {
   type AbstractValueIterator,
   type Transcoder,
 } from "abstract-level";
+import { addArgumentChecks } from "./abstract-level/argument-checks.ts";
 import { ensureAutoOpen } from "./abstract-level/auto-open.ts";
 import { EntryReader, type EntryReaderOptions } from "./abstract-level/entry-reader.ts";
 import { notOpenError, throwLevelError, toLevelError } from "./abstract-level/errors.ts";
@@ -60,7 +61,6 @@ import {
   EverwriteSnapshot,
   unwrapSnapshot,
 } from "./abstract-level/resources.ts";
-import { addWarnings } from "./abstract-level/warnings.ts";
 import type { Engine } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { argumentError, isEngineError } from "./errors.ts";
@@ -143,7 +143,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     ensureAutoOpen(this);
     this.#directory = directory;
     this.#location = typeof location === "string" ? location : directory;
-    addWarnings(this);
+    addArgumentChecks(this);
   }
 
   /** The directory path that was passed to the constructor. */

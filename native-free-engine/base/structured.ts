@@ -1,22 +1,59 @@
 /**
  * `valueEncoding: "structured"`: JSON in which each part that JSON would change is a tagged array
  * that holds devalue's serialization of it. docs/formats/values.md describes the format.
+ *
+ * Only references inside one tagged array can point to the same object. A top-level field that
+ * reaches an object twice is therefore tagged whole. If two fields reach the same object, the whole
+ * value is tagged. Any other object stays a JSON object, whose fields `patch` can replace.
  */
 
-import { Buffer } from "node:buffer";
 import { types } from "node:util";
-import { defaultStringifyOperations, type StringifyOptions, stringify, unflatten } from "devalue";
-import { asBuffer } from "./bytes.ts";
+import { flattenGraph, isPlainArray, isPlainObject, unflattenGraph } from "./value-graph.ts";
 
 const marker = "$devalue";
-/** Encoding and decoding are recursive. The limit ensures that a stored value can be read back. */
-const depthMax = 500;
+/** A deeper part is tagged whole, because encoding and decoding of the JSON form are recursive. */
+const jsonDepthMax = 500;
 /** Readers return a value that starts with this text as a counter's total. */
 const pnCounterPrefix = '{"type":"pn-counter"';
 
+/** The objects that a text holds. An object maps to true if it is a Date outside any collection. */
+type Reached = Map<object, boolean>;
+
+/** Throws an error that names the path of a part that cannot be stored. */
 export function encodeStructured(value: unknown): string {
-  const text = jsonOf(value, []);
-  return text === undefined || text.startsWith(pnCounterPrefix) ? taggedText(value, 0) : text;
+  const text = isPlainObject(value) ? objectText(value) : jsonText(value, [], new Map());
+  return text === undefined || text.startsWith(pnCounterPrefix) ? taggedText(value, []).text : text;
+}
+
+/** Returns the text of each field, or undefined if two fields, or a field and `object`, share an object. */
+export function encodeStructuredFields(object: object): Map<string, string> | undefined {
+  const fields = new Map<string, string>();
+  const reached: Reached = new Map([[object, false]]);
+  for (const [name, value] of Object.entries(object)) {
+    if (isJsonPrimitive(value)) {
+      fields.set(name, JSON.stringify(value));
+      continue;
+    }
+    const ofField: Reached = new Map();
+    let text = jsonText(value, [name], ofField);
+    if (text === undefined) {
+      const tagged = taggedText(value, [name]);
+      for (const member of tagged.objects) ofField.set(member, false);
+      text = tagged.text;
+    }
+    for (const [member, isDate] of ofField) if (!addOnce(reached, member, isDate)) return undefined;
+    fields.set(name, text);
+  }
+  return fields;
+}
+
+export function isStorableAsStructured(value: unknown): boolean {
+  try {
+    encodeStructured(value);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 export function decodeStructured(text: string): unknown {
@@ -25,21 +62,45 @@ export function decodeStructured(text: string): unknown {
   return text.includes(marker) ? revive(value) : value;
 }
 
-/** Returns undefined if an object or array contains itself, which only devalue can represent. */
-function jsonOf(value: unknown, ancestors: object[]): string | undefined {
+export function isTaggedArray(value: unknown): value is [typeof marker, number | unknown[]] {
+  return Array.isArray(value) && value.length === 2 && value[0] === marker;
+}
+
+function objectText(object: object): string | undefined {
+  const fields = encodeStructuredFields(object);
+  if (fields === undefined) return undefined;
+  return `{${Array.from(fields, ([name, text]) => `${JSON.stringify(name)}:${text}`).join(",")}}`;
+}
+
+/** Returns undefined if the value reaches an object twice, or is too deep. */
+function jsonText(value: unknown, path: (string | number)[], reached: Reached): string | undefined {
   if (isJsonPrimitive(value)) return JSON.stringify(value);
   const isArray = isJsonArray(value);
-  if (!isArray && !isJsonObject(value)) return taggedText(value, ancestors.length);
-  if (ancestors.includes(value)) return undefined;
-  checkDepth(ancestors.push(value));
+  if (!isArray && !isPlainObject(value)) {
+    const { text, objects } = taggedText(value, path);
+    return objects.every((each) => addOnce(reached, each, types.isDate(value))) ? text : undefined;
+  }
+  if (path.length === jsonDepthMax || !addOnce(reached, value, false)) return undefined;
   const members: string[] = [];
   for (const [name, member] of isArray ? value.entries() : Object.entries(value)) {
-    const text = jsonOf(member, ancestors);
+    path.push(name);
+    const text = jsonText(member, path, reached);
     if (text === undefined) return undefined;
+    path.pop();
     members.push(isArray ? text : `${JSON.stringify(name)}:${text}`);
   }
-  ancestors.pop();
   return isArray ? `[${members.join(",")}]` : `{${members.join(",")}}`;
+}
+
+/**
+ * Returns false if the object was reached before. A Date may repeat outside collections, and is then
+ * stored twice, so that `{ createdAt: now, updatedAt: now }` stays a JSON object.
+ */
+function addOnce(reached: Reached, object: object, isDate: boolean): boolean {
+  const wasDate = reached.get(object);
+  if (wasDate !== undefined) return wasDate && isDate;
+  reached.set(object, isDate);
+  return true;
 }
 
 function isJsonPrimitive(value: unknown): boolean {
@@ -49,92 +110,20 @@ function isJsonPrimitive(value: unknown): boolean {
 
 /** False for an array with holes, and for one that a reader would take for a tagged array. */
 function isJsonArray(value: unknown): value is unknown[] {
-  if (!Array.isArray(value) || classOf(value) !== "Array" || isTagged(value)) return false;
+  if (!isPlainArray(value) || isTaggedArray(value)) return false;
   for (let i = 0; i < value.length; i++) if (!(i in value)) return false;
   return true;
 }
 
-function isJsonObject(value: unknown): value is object {
-  if (typeof value !== "object" || value === null || classOf(value) !== "Object") return false;
-  return !Object.getOwnPropertySymbols(value).some((symbol) =>
-    Object.prototype.propertyIsEnumerable.call(value, symbol),
-  );
-}
-
-function isTagged(value: unknown): value is [typeof marker, number | unknown[]] {
-  return Array.isArray(value) && value.length === 2 && value[0] === marker;
-}
-
-/** Returns a name, because an object from another realm, as in Jest, has other prototypes. */
-function classOf(value: object): string {
-  const prototype: object | null = Object.getPrototypeOf(value);
-  if (prototype === null) return "Object";
-  const isOwn = Object.hasOwn(prototype, "constructor");
-  return (isOwn && prototype.constructor?.name) || "an unnamed class";
-}
-
-/** devalue would return a Buffer as a Uint8Array. */
-const reducers = {
-  Buffer: (value: unknown) => Buffer.isBuffer(value) && new Uint8Array(value),
-};
-const revivers = {
-  Buffer(bytes: unknown): Buffer {
-    if (types.isUint8Array(bytes)) return asBuffer(bytes);
-    throw new Error("a Buffer must contain a Uint8Array");
-  },
-};
-
-const stringifyOptions: StringifyOptions = {
-  operations: {
-    // devalue would store the whole buffer of a view, which may hold unrelated data.
-    viewInfo(view: ArrayBufferView) {
-      const { buffer } = new Uint8Array(view.buffer, view.byteOffset, view.byteLength).slice();
-      const info = defaultStringifyOperations.viewInfo(view);
-      return { ...info, buffer, byteOffset: 0, bufferByteLength: buffer.byteLength };
-    },
-  },
-};
-
-function taggedText(value: unknown, depth: number): string {
-  checkStorable(value, depth, new Set());
-  return `["${marker}",${stringify(value, reducers, stringifyOptions)}]`;
-}
-
-const storableClasses =
-  /^(Object|Array|Map|Set|Date|RegExp|URL|URLSearchParams|Number|String|Boolean|BigInt|ArrayBuffer|DataView|(Big)?(Int|Uint|Float)\d+(Clamped)?Array)$/;
-
-/** devalue has no depth limit, and would store an instance of a subclass as its built-in base class. */
-function checkStorable(value: unknown, depth: number, seen: Set<object>): void {
-  if (typeof value === "function" || typeof value === "symbol")
-    throw new Error(`a ${typeof value} cannot be stored; remove it from the value`);
-  if (typeof value !== "object" || value === null || seen.has(value)) return;
-  if (Buffer.isBuffer(value)) return;
-  seen.add(value);
-  const name = classOf(value);
-  if (!storableClasses.test(name) || Object.prototype.toString.call(value) !== `[object ${name}]`)
-    throw new Error(`an instance of ${name} cannot be stored; convert it to a plain object`);
-  const members = membersOf(value, name);
-  if (members === undefined) return;
-  checkDepth(depth + 1);
-  for (const member of members) checkStorable(member, depth + 1, seen);
-}
-
-/** Returns the members in devalue's order, or undefined if the value is not a collection. */
-function membersOf(value: object, className: string): Iterable<unknown> | undefined {
-  if (types.isMap(value)) return [...value].flat();
-  if (types.isSet(value)) return value;
-  return className === "Object" || className === "Array" ? Object.values(value) : undefined;
-}
-
-function checkDepth(depth: number): void {
-  if (depth > depthMax)
-    throw new Error(`the value is nested deeper than the limit of ${depthMax} levels; flatten it`);
+function taggedText(value: unknown, path: readonly (string | number)[]) {
+  const { text, objects } = flattenGraph(value, path);
+  return { text: `["${marker}",${text}]`, objects };
 }
 
 /** Replaces the tagged arrays in a result of `JSON.parse`. */
 function revive(value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
-  if (isTagged(value)) return unflatten(value[1], revivers);
+  if (isTaggedArray(value)) return unflattenGraph(value[1]);
   const members = value as Record<string, unknown>;
   // A member named `__proto__` is an own property here, so the assignment changes no prototype.
   for (const name of Object.keys(members)) members[name] = revive(members[name]);

@@ -5,7 +5,8 @@ import { TextDecoder, types } from "node:util";
 import { argumentError, errorMessage } from "../errors.ts";
 import { asBuffer } from "./bytes.ts";
 import { copyForCaller } from "./copy-out.ts";
-import { rejectLossyJson, warnAboutLossyJson } from "./lossy-json.ts";
+import { withStoredDigits } from "./json-numbers.ts";
+import { encodeJsonValue } from "./json-value.ts";
 import { decodeStructured, encodeStructured } from "./structured.ts";
 import { describeType, findLoneSurrogate } from "./text.ts";
 
@@ -60,8 +61,17 @@ type ErrorClass = new (
 export interface ValueCodec {
   /** True for "utf8", "json" and "structured". */
   readonly isText?: boolean;
+  /** True for "json" and "structured". */
+  readonly isJson?: boolean;
   readonly isStructured?: boolean;
-  encode(value: unknown, key: string | Uint8Array): string | Uint8Array;
+  /** True for `{ encode, decode }`. */
+  readonly isCustom?: boolean;
+  /** `replaced` holds the stored values from which the caller's function computed `value`. */
+  encode(
+    value: unknown,
+    key: string | Uint8Array,
+    replaced?: readonly Uint8Array[],
+  ): string | Uint8Array;
   decode(bytes: Uint8Array, key: string | Uint8Array): unknown;
 }
 
@@ -79,13 +89,7 @@ const utf8Encoding: CustomEncoding<unknown> = {
 };
 
 const jsonEncoding: CustomEncoding<unknown> = {
-  encode(value) {
-    rejectLossyJson(value);
-    const text = JSON.stringify(value);
-    warnAboutLossyJson(value, text);
-    if (text === undefined) throw new Error(`JSON cannot represent ${describeType(value)}`);
-    return text;
-  },
+  encode: encodeJsonValue,
   decode: (bytes) => JSON.parse(decodeUtf8(bytes)),
 };
 
@@ -107,16 +111,19 @@ export function findValueCodec(encoding: unknown, errorClass: ErrorClass): Value
   if (encoding === "buffer") return bufferCodec;
   if (encoding === "utf8")
     return { ...checkedCodec(utf8Encoding, 'valueEncoding "utf8"', errorClass), isText: true };
-  if (encoding === "json")
-    return { ...checkedCodec(jsonEncoding, 'valueEncoding "json"', errorClass), isText: true };
+  if (encoding === "json") {
+    const codec = checkedCodec(jsonEncoding, 'valueEncoding "json"', errorClass);
+    return { ...codec, isText: true, isJson: true };
+  }
   if (encoding === "structured") {
     const codec = checkedCodec(structuredEncoding, 'valueEncoding "structured"', errorClass);
-    return { ...codec, isText: true, isStructured: true };
+    return { ...codec, isText: true, isJson: true, isStructured: true };
   }
   if (!isCustomEncoding(encoding)) return undefined;
   const { encode, decode } = checkedCodec(encoding, "the custom valueEncoding", errorClass);
   // Scans return unaligned views, but a custom decoder may create a typed array over its input.
   return {
+    isCustom: true,
     encode,
     decode: (bytes, key) => decode(bytes.byteOffset % 8 === 0 ? bytes : copyForCaller(bytes), key),
   };
@@ -137,13 +144,15 @@ function checkedCodec(
     `cannot ${verb} the value of key ${describeKey(key)} with ${name}: ` +
     // JSON.parse quotes stored data in its messages, so remove control characters.
     errorMessage(cause).replace(/[\0- \x7f-\x9f]+/g, " ");
+  const isJson = encoding === jsonEncoding || encoding === structuredEncoding;
   return {
-    encode(value, key) {
+    encode(value, key, replaced) {
       try {
         if (value === undefined) throw new Error("the value is undefined; delete the key instead");
         const encoded = encoding.encode(value);
         // JSON.stringify escapes lone surrogates, which saves a pass over the text.
-        return encoding === jsonEncoding ? encoded : checkEncoded(encoded);
+        if (!isJson || typeof encoded !== "string") return checkEncoded(encoded);
+        return replaced === undefined ? encoded : withStoredDigits(encoded, replaced);
       } catch (cause) {
         throw new errorClass("VALUE_ENCODING", describeFailure("encode", key, cause), { cause });
       }

@@ -101,7 +101,7 @@ export class Updater {
       if (next === undefined && call === "modify" && current !== undefined)
         throw argumentError(missingResultMessage);
       if (next === undefined || next === DELETE) return { value: undefined, result: undefined };
-      const value = checkedCopy(key, codec.encode(next, key));
+      const value = checkedCopy(key, codec.encode(next, key, current && [current.value]));
       // Decode the stored bytes, so that the result equals what `get` would return. Pass a copy,
       // because a custom decoder may modify its input.
       return { value, result: codec.decode(copyForCaller(value), key) };

@@ -1,5 +1,6 @@
 /** Built-in sibling resolvers. They are pure, so all clients compute the same bytes. */
 
+import { isTaggedArray } from "../../native-free-engine/base/structured.ts";
 import { decodeJson } from "../core/crdt/crdt.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { counterOf } from "../core/updates/counter.ts";
@@ -44,7 +45,8 @@ const union: Resolver = (siblings) => {
   const elements = new Set<string>();
   for (const { value } of siblings) {
     const array = decodeJson(value);
-    if (!Array.isArray(array)) return undefined;
+    // The two elements of a tagged array are the encoding of one structured value.
+    if (!Array.isArray(array) || isTaggedArray(array)) return undefined;
     for (const element of array) {
       const text = canonicalJson(element, depthMax);
       if (text === undefined) return undefined;

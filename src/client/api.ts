@@ -472,11 +472,13 @@ export type AtomicOperation<V = Uint8Array> = { readonly key: BytesInput } & (
 );
 
 /**
- * A `get` or `set` of `atomic` with its own `valueEncoding`. Its value need not have the type of the
- * bucket's values, so one transaction can write a record and its index entry.
+ * An operation of `atomic` with its own `valueEncoding`. Its value need not have the type of the
+ * bucket's values, so one transaction can write a record and its index entry. An `increment` needs
+ * one only if the call has a custom encoding.
  */
 export type EncodedAtomicOperation =
   | (Extract<AtomicOperation, { type: "get" }> & EncodingOption)
+  | (Extract<AtomicOperation, { type: "increment" }> & EncodingOption<"json" | "structured">)
   | (Extract<AtomicOperation, { type: "set" }> & EncodingOption<"view" | "buffer" | "utf8">)
   | (Extract<AtomicOperation<unknown>, { type: "set" }> &
       EncodingOption<"json" | "structured" | CustomEncoding<unknown>>);
@@ -713,12 +715,20 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * counter, which `isWrongTypeError` recognises. In a consistent bucket, an increment applies once,
    * also if a node fails. In an ordinary bucket, one that may have arrived is not repeated, and fails
    * with `applied: "maybe"`.
+   *
+   * A counter is stored as JSON. With a custom encoding, the call therefore rejects with VALUE_ENCODING
+   * unless it passes `valueEncoding: "json"` or `"structured"`.
    */
-  increment(key: BytesInput, by?: number, options?: IncrementOptions): Promise<number>;
+  increment(
+    key: BytesInput,
+    by?: number,
+    options?: IncrementOptions & Partial<EncodingOption<"json" | "structured">>,
+  ): Promise<number>;
   /**
    * Changes top-level fields of the key's JSON object at its owner. `null` removes a field, and any other
    * value replaces it, also a nested object. An absent key starts as `{}`. The fields are encoded as
-   * `structured` if that is the `valueEncoding`, and as `json` otherwise.
+   * `structured` if that is the `valueEncoding`, and as `json` otherwise. With a custom encoding, the
+   * call rejects with VALUE_ENCODING unless it passes one of those two.
    * The fields of one call apply together, and one client's calls apply in order.
    *
    * In an ordinary bucket, concurrent patches merge by field: the latest value wins, and a write wins

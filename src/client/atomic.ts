@@ -18,6 +18,7 @@ import type { ClientDeps } from "./client-deps.ts";
 import {
   checkedCodec,
   checkedCondition,
+  checkedOwnerCodec,
   checkedValue,
   checkIncrement,
   isOptionsObject,
@@ -34,7 +35,7 @@ const fieldsByType: Readonly<Record<Input["type"], readonly string[]>> = {
   check: ["ifVersion", "ifAbsent"],
   set: ["value", "ttlMs", "expiresAt", "ifVersion", "ifAbsent", "valueEncoding"],
   delete: ["ifVersion"],
-  increment: ["by", "initialTtlMs", "ttlMs", "expiresAt"],
+  increment: ["by", "initialTtlMs", "ttlMs", "expiresAt", "valueEncoding"],
 };
 
 export async function runAtomic(
@@ -108,6 +109,7 @@ function encodeOperation(bucket: string, input: Input, codec: ValueCodec): KeyOp
   if (input.type !== "increment") return toKeyOperation(key, { type: input.type, condition });
   const { by = 1, initialTtlMs, ttlMs, expiresAt } = input;
   checkIncrement(by, {});
+  checkedOwnerCodec("increment", input.valueEncoding, codec);
   return toKeyOperation(key, { type: "increment", by, initialTtlMs, ttlMs, expiresAt });
 }
 

@@ -68,6 +68,7 @@ import {
   checkedContext,
   checkedKeyEncoding,
   checkedKeyList,
+  checkedOwnerCodec,
   checkedQuorum,
   checkedSiblings,
   checkedValue,
@@ -230,7 +231,9 @@ export class ClusterBucket
         staysAbsent = value === undefined;
         if (staysAbsent && current !== undefined) throw invalidType(missingResultMessage);
         written =
-          staysAbsent || value === DELETE ? undefined : checkedValue(codec.encode(value, key));
+          staysAbsent || value === DELETE
+            ? undefined
+            : checkedValue(codec.encode(value, key, current && [current]));
         return written;
       });
     };
@@ -249,18 +252,16 @@ export class ClusterBucket
     checkFunction("update", merge);
     const codec = this.#codecOf(options);
     let written: Uint8Array | undefined;
-    const encode = (value: unknown): Uint8Array | undefined => {
-      const isDelete = value === undefined || value === DELETE;
-      written = isDelete ? undefined : checkedValue(codec.encode(value, key));
-      return written;
-    };
     const change = (found: Found) => {
       const total = counterTotalFor(codec, found);
-      if (total !== undefined) return encodeResult(merge([total]), encode);
-      return encodeResult(
-        merge(mergedValues(found).map((bytes) => codec.decode(bytes, key))),
-        encode,
-      );
+      const stored = mergedValues(found);
+      const values =
+        total === undefined ? stored.map((bytes) => codec.decode(bytes, key)) : [total];
+      return encodeResult(merge(values), (value) => {
+        const isDelete = value === undefined || value === DELETE;
+        written = isDelete ? undefined : checkedValue(codec.encode(value, key, stored));
+        return written;
+      });
     };
     const stored = await this.#runUpdate(
       key,
@@ -273,10 +274,15 @@ export class ClusterBucket
     return Object.defineProperty({ ...stored }, "value", { get }) as Updated<unknown>;
   }
 
-  increment(key: BytesInput, by = 1, options: IncrementOptions = noOptions): Promise<number> {
+  increment(
+    key: BytesInput,
+    by = 1,
+    options: WithEncoding<IncrementOptions> = noOptions,
+  ): Promise<number> {
     return rejecting(() => {
       const name = this.#nameOf(key);
       checkIncrement(by, options);
+      checkedOwnerCodec("increment", options.valueEncoding, this.#encodings.codec);
       const isLww = findBucketResolver(this.#deps.ring(), this.#name) === lww;
       if ((isLww && !this.#requests.isConsistent) || options.resolve !== undefined) {
         const problem = "an lww bucket or a resolve option would discard concurrent increments";
@@ -298,7 +304,8 @@ export class ClusterBucket
       const name = this.#nameOf(key);
       checkOptions("patch", options);
       checkOwnerUpdate(options);
-      const patch = checkedPatch(key, fields, this.#codecOf(options));
+      const codec = checkedOwnerCodec("patch", options.valueEncoding, this.#encodings.codec);
+      const patch = checkedPatch(key, fields, codec);
       requireFeature(this.#deps.ring(), "patches", "patch");
       const task = new CombinableTask(this.#target, patchCombiner, patch, copyOf(options));
       // A patch holds its fields as text and as bytes.
@@ -636,7 +643,7 @@ function withByteResolver(
   const decode = (bytes: Uint8Array) => codec.decode(bytes, key);
   return {
     ...copyOf(options),
-    resolve: (values) => codec.encode(resolve(values.map(decode)), key),
+    resolve: (values) => codec.encode(resolve(values.map(decode)), key, values),
   };
 }
 

@@ -116,7 +116,7 @@ const optionNamesByMethod = {
   putSiblings: { ...writeOptionNames, valueEncoding: true },
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
   modify: { ...getOptionNames, w: true, ...valueOptionNames },
-  increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true },
+  increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true, valueEncoding: true },
   patch: { ...readWriteOptionNames, ...valueOptionNames, initialTtlMs: true },
   atomic: { timeoutMs: true, signal: true, valueEncoding: true },
   scan: { ...keysOptionNames, values: true, valueEncoding: true, as: true },
@@ -214,6 +214,22 @@ export function checkOwnerUpdate(options: IncrementOptions): void {
   const hasInitialTtl = toWireTtl(options.initialTtlMs, "initialTtlMs") !== undefined;
   if (hasInitialTtl && (options.ttlMs ?? options.expiresAt) !== undefined)
     throw invalidArgument("pass only one of initialTtlMs, ttlMs and expiresAt");
+}
+
+/**
+ * The owner of a key applies an increment or a patch to the stored bytes, as JSON. That would bypass a
+ * custom encoding. `encoding` is the call's own option, and `fallback` the codec without it.
+ */
+export function checkedOwnerCodec(
+  call: "increment" | "patch",
+  encoding: unknown,
+  fallback: ValueCodec,
+): ValueCodec {
+  const codec = checkedCodec(encoding, fallback);
+  if (codec.isJson || !(codec.isCustom || fallback.isCustom)) return codec;
+  const problem = `${call} stores JSON, which would bypass the custom valueEncoding`;
+  const remedy = 'use modify(), or pass valueEncoding "json" or "structured" to this call';
+  throw new ClusterError("VALUE_ENCODING", `${problem}; ${remedy}`);
 }
 
 export function checkedSignal(input: AbortSignal | undefined): AbortSignal | undefined {

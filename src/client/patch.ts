@@ -1,6 +1,6 @@
 /** The client's part of `patch`: encodes the caller's fields, and combines waiting calls. */
-import { rejectLossyJson, warnAboutLossyJson } from "../../native-free-engine/base/lossy-json.ts";
-import { encodeStructured } from "../../native-free-engine/base/structured.ts";
+import { checkedJsonValue } from "../../native-free-engine/base/json-value.ts";
+import { encodeStructuredFields } from "../../native-free-engine/base/structured.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { describeKey, type ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { exceededJsonLimit, valueJsonLimits } from "../core/base/json-limits.ts";
@@ -55,14 +55,12 @@ export function checkedPatch(key: BytesInput, input: unknown, codec: ValueCodec)
     const problem = `patch takes a plain object of fields, got ${describeType(input)}`;
     throw invalidType(`${problem}; ${remedyFor(input)}`);
   }
-  const fields = new Map<string, string>();
-  for (const [name, value] of Object.entries(input)) {
-    try {
-      fields.set(name, encodeField(value, codec));
-    } catch (cause) {
-      const message = `cannot encode the field ${describeKey(name)}: ${messageOf(cause)}`;
-      throw new ClusterError("VALUE_ENCODING", withKey(key, message), { cause });
-    }
+  let fields: Patch["fields"];
+  try {
+    fields = encodeFields(input, codec);
+  } catch (cause) {
+    const message = `cannot encode the patch: ${messageOf(cause)}`;
+    throw new ClusterError("VALUE_ENCODING", withKey(key, message), { cause });
   }
   const bytes = checkedValue(objectText(fields));
   const excess = exceededJsonLimit(bytes, valueJsonLimits);
@@ -77,19 +75,30 @@ function remedyFor(input: unknown): string {
   return "pass { name: value }, or use set() for a whole value";
 }
 
-/** `JSON.stringify` would omit some values and turn others into null, which removes the field. */
-function encodeField(value: unknown, codec: ValueCodec): string {
+function encodeFields(input: object, codec: ValueCodec): Patch["fields"] {
+  const values: Record<string, unknown> = { ...input };
+  const names = Object.keys(values);
+  const missing = names.find((name) => values[name] === undefined);
+  if (missing !== undefined)
+    throw new Error(
+      `the field ${describeKey(missing)} is undefined; pass null to remove it, or omit it`,
+    );
+  if (codec.isStructured) {
+    const fields = encodeStructuredFields(input);
+    if (fields !== undefined) return fields;
+    const problem = "two fields refer to the same object, but a patch stores each field separately";
+    throw new Error(`${problem}; copy the object with structuredClone(), or use modify()`);
+  }
+  const checked = checkedJsonValue(values) as Record<string, unknown>;
+  return new Map(names.map((name) => [name, fieldText(name, values[name], checked[name])]));
+}
+
+/** A `toJSON` method can return undefined, or null, which would remove the field. */
+function fieldText(name: string, value: unknown, checked: unknown): string {
   if (value instanceof JsonText) return value.text;
-  if (value === undefined) throw new Error("it is undefined; pass null to remove it, or omit it");
-  if (codec.isStructured) return encodeStructured(value);
-  if (typeof value === "bigint" || ArrayBuffer.isView(value))
-    throw new Error(`JSON cannot represent ${describeType(value)}; convert it to a string`);
-  rejectLossyJson(value);
-  const text: string | undefined = JSON.stringify(value);
-  if (text === undefined || (text === "null" && value !== null))
-    throw new Error(`JSON cannot represent this ${describeType(value)}; pass null to remove it`);
-  warnAboutLossyJson(value, text);
-  return text;
+  if (value === null || (checked !== undefined && checked !== null)) return JSON.stringify(checked);
+  const problem = `JSON cannot represent the ${describeType(value)} in the field ${describeKey(name)}`;
+  throw new Error(`${problem}; pass null to remove it`);
 }
 
 function objectText(fields: Patch["fields"]): string {

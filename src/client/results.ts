@@ -7,8 +7,10 @@ import { Context, missingScanContext } from "../calls/context.ts";
 import type { Resolver } from "../calls/resolvers.ts";
 import { writtenValues } from "../calls/siblings.ts";
 import type { PageEntry, Result } from "../core/commands.ts";
+import { initialWriter, pnCounter } from "../core/crdt/pn-counter.ts";
 import type { NumberVerdict } from "../core/updates/counter.ts";
-import { isPnCounter, readNumber } from "../core/updates/counter.ts";
+import { counterOf, isPnCounter, readNumber } from "../core/updates/counter.ts";
+import { isNodeWriter } from "../core/updates/counter-writers.ts";
 import { formatKeyVersion, isBallot } from "../core/versions/ballots.ts";
 import { areAllEqual } from "../core/versions/equal-siblings.ts";
 import { ClusterError } from "../errors.ts";
@@ -96,12 +98,23 @@ export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): F
   return new FoundValues(found, values, found.context, decoded, conflictOf(key, found.values));
 }
 
-/** Returns the total of an ordinary bucket's counter, if `codec` reads counters as numbers. */
+/**
+ * Returns the total of an ordinary bucket's counter, if `codec` reads counters as numbers. With "json",
+ * a PN-Counter that only the application writes stays an object, so that it can add to its own counts.
+ */
 export function counterTotalFor(codec: ValueCodec, found: Found): number | undefined {
-  if (codec.isStructured !== true) return undefined;
+  if (codec.isJson !== true) return undefined;
   const values = mergedValues(found);
-  const total = values.some(isPnCounter) ? readNumber(values, verdictOf(found)) : undefined;
+  if (!values.some(isPnCounter)) return undefined;
+  if (!codec.isStructured && isOfApplication(values)) return undefined;
+  const total = readNumber(values, verdictOf(found));
   return typeof total === "number" ? total : undefined;
+}
+
+function isOfApplication(values: readonly Uint8Array[]): boolean {
+  const { up, down } = counterOf(values) ?? pnCounter.empty;
+  const writers = [...up.keys(), ...down.keys()].filter((name) => name !== initialWriter);
+  return writers.length > 0 && !writers.some(isNodeWriter);
 }
 
 /** Returns the total of the key's counter, or undefined if the key is absent. */

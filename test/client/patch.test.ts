@@ -67,9 +67,8 @@ describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
     expect(await nextEvent(watch)).toBe('put watched {"b":2}');
   });
 
-  test("the encoding of the handle does not apply to the fields", async () => {
-    const refusing = { encode: () => expect.fail("encoded"), decode: () => 0 };
-    for (const [i, valueEncoding] of (["view", "utf8", refusing] as const).entries())
+  test("a byte or text encoding of the handle does not apply to the fields", async () => {
+    for (const [i, valueEncoding] of (["view", "utf8", "buffer"] as const).entries())
       await client.bucket(name, { valueEncoding }).patch("encodings", { [`f${i}`]: "é" });
     expect(await read("encodings")).toEqual({ f0: "é", f1: "é", f2: "é" });
   });
@@ -212,9 +211,9 @@ test.each([
   ["a Map", new Map([["a", 1]]), "INVALID_ARGUMENT", /Object.fromEntries/],
   ["an undefined field", { a: undefined }, "VALUE_ENCODING", /field "a".*pass null to remove/],
   ["NaN", { a: Number.NaN }, "VALUE_ENCODING", /cannot represent NaN/],
-  ["an invalid Date", { a: new Date("x") }, "VALUE_ENCODING", /cannot represent this Date/],
-  ["a function", { a: () => 1 }, "VALUE_ENCODING", /cannot represent this function/],
-  ["a BigInt", { a: 1n }, "VALUE_ENCODING", /bigint; convert it to a string/],
+  ["an invalid Date", { a: new Date("x") }, "VALUE_ENCODING", /an invalid Date at value.a/],
+  ["a function", { a: () => 1 }, "VALUE_ENCODING", /a function at value.a/],
+  ["a BigInt", { a: 1n }, "VALUE_ENCODING", /BigInt at value.a; convert it to a string/],
   ["a Set in a field", { a: new Set() }, "VALUE_ENCODING", /convert it to an array/],
   ["a cycle", cycle, "VALUE_ENCODING", /circular/],
   ["deep nesting", { deep }, "INVALID_ARGUMENT", /levels deep/],

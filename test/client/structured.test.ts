@@ -22,25 +22,31 @@ afterAll(async () => {
 });
 
 describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
-  test("every read returns a counter as a number", async () => {
-    const db = client.bucket(name);
-    await db.set("a/count", 5);
-    await db.set("a/date", new Date(0));
-    expect(await db.increment("a/count")).toBe(6);
-    const expected = [6, new Date(0)];
-    expect((await db.getMany(["a/count", "a/date"])).map(({ value }) => value)).toEqual(expected);
-    const entries = await db.scan({ prefix: "a/" }).toArray();
-    expect(entries.map(([, { value }]) => value)).toEqual(expected);
-    const watched = new Map<string, unknown>();
-    for await (const event of db.watch({ prefix: "a/" })) {
-      if (event.type === "put") watched.set(event.key, event.value);
-      if (event.type === "ready") break;
-    }
-    expect([watched.get("a/count"), watched.get("a/date")]).toEqual(expected);
-    expect(await db.modify<number>("a/count", (count = 0) => 2 * count)).toBe(12);
-    await db.increment("a/count");
-    expect((await db.update<number>("a/count", ([count]) => count)).value).toBe(13);
-  });
+  test.each(["structured", "json"] as const)(
+    "every %s read returns a counter as a number",
+    async (valueEncoding) => {
+      const db = client.bucket(name, { valueEncoding });
+      await db.delete("views");
+      await db.increment("views", 3);
+      expect(await db.get("views")).toMatchObject({ value: 3, values: [3] });
+      await db.set("a/count", 5);
+      await db.set("a/text", "a");
+      expect(await db.increment("a/count")).toBe(6);
+      const expected = [6, "a"];
+      expect((await db.getMany(["a/count", "a/text"])).map(({ value }) => value)).toEqual(expected);
+      const entries = await db.scan({ prefix: "a/" }).toArray();
+      expect(entries.map(([, { value }]) => value)).toEqual(expected);
+      const watched = new Map<string, unknown>();
+      for await (const event of db.watch({ prefix: "a/" })) {
+        if (event.type === "put") watched.set(event.key, event.value);
+        if (event.type === "ready") break;
+      }
+      expect([watched.get("a/count"), watched.get("a/text")]).toEqual(expected);
+      expect(await db.modify<number>("a/count", (count = 0) => 2 * count)).toBe(12);
+      await db.increment("a/count");
+      expect((await db.update<number>("a/count", ([count]) => count)).value).toBe(13);
+    },
+  );
 
   test("patch and modify keep the types of all fields", async () => {
     const db = client.bucket<object>(name);
@@ -58,6 +64,27 @@ describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
     await expect(db.patch("c", { a: 2 })).rejects.toMatchObject({ code: "WRONG_TYPE" });
   });
 
+  test("patch refuses an object that is stored as one graph, and changes nothing", async () => {
+    const db = client.bucket<Record<string, unknown>>(name);
+    const address = { city: "Berlin" };
+    await db.set("g", { billing: address, shipping: address });
+    await expect(db.patch("g", { n: 1 })).rejects.toMatchObject({ code: "WRONG_TYPE" });
+    const { value } = await db.get("g");
+    expect(value).toEqual({ billing: address, shipping: address });
+    expect(value?.["billing"]).toBe(value?.["shipping"]);
+  });
+
+  test("patch keeps a cycle within a field, and refuses an object that two fields share", async () => {
+    const db = client.bucket<Record<string, unknown>>(name);
+    const [now, ring] = [new Date(0), new Set<unknown>()];
+    await db.set("h", { createdAt: now, updatedAt: now });
+    await db.patch("h", { ring: ring.add(ring) });
+    await expect(db.patch("h", { a: ring, b: [ring] })).rejects.toThrow("two fields refer to");
+    const { ring: read, ...others } = (await db.get("h")).value!;
+    expect((read as Set<unknown>).has(read)).toBe(true);
+    expect(others).toEqual({ createdAt: now, updatedAt: now });
+  });
+
   test("an object that looks like a counter stays an object", async () => {
     const value = { type: "pn-counter", up: { a: 1 }, down: {} };
     await client.bucket(name).set("d", value);
@@ -71,6 +98,23 @@ test("the siblings of a counter read as one total", async () => {
   }));
   await client.putSiblings("e", siblings, { valueEncoding: "json" });
   expect(await client.get("e")).toMatchObject({ value: 4, values: [4] });
+});
+
+test("with JSON, a PN-Counter of the application's own writers stays an object", async () => {
+  const value = { type: "pn-counter", up: { web: 2 }, down: {} };
+  await client.set("own", value, { valueEncoding: "json" });
+  expect((await client.get("own", { valueEncoding: "json" })).value).toEqual(value);
+});
+
+test("the union resolver keeps siblings that are tagged arrays", async () => {
+  const values = [new Set(["a"]), new Set(["b"])];
+  await client.putSiblings(
+    "sets",
+    values.map((value) => ({ value })),
+  );
+  const found = await client.get("sets", { resolve: "union" });
+  expect(found.values).toEqual(expect.arrayContaining(values));
+  expect(() => found.value).toThrow("concurrent writes");
 });
 
 test("an operation of atomic may have its own encoding", async () => {

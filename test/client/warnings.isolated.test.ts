@@ -16,10 +16,10 @@ afterEach(async () => {
   await fixture.close();
 });
 
-test("the client warns once about a Set in a JSON value", async () => {
+test("the client warns once about a Date in a JSON value", async () => {
   const { connect } = await import("../../src/client/client.ts");
   const node = await fixture.start("a", { n: 1, partitions: 16 });
   await using client = await connect(node.address, { valueEncoding: "json" });
-  for (const key of "ab") await client.set(key, { tags: new Set([1]) });
+  for (const key of "ab") await client.set(key, { at: new Date(0) });
   expect(warn.mock.calls).toEqual([[expect.any(String), { code: "EVERWRITE_LOSSY_JSON" }]]);
 });

@@ -4,6 +4,7 @@
  *     {"type":"g-set","items":["x","y"]}
  */
 import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "../../core/crdt/crdt.ts";
+import { sortedStrings } from "./items.ts";
 
 export type GSet = ReadonlySet<string>;
 
@@ -19,6 +20,6 @@ export const gSet: GSetType = {
   empty: new Set(),
   add: (set, item) => new Set(set).add(item),
   merge: (a, b) => new Set([...a, ...b]),
-  encode: (set) => encodeJson({ type: "g-set", items: [...set].sort() }),
+  encode: (set) => encodeJson({ type: "g-set", items: sortedStrings(set) }),
   decode: (bytes) => parseStringSet(decodeTaggedObject(bytes, "g-set", ["items"])?.["items"]),
 };

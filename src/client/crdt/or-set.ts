@@ -6,6 +6,7 @@
  *     {"type":"or-set","items":{"milk":["5f0c…"]},"removed":["91ab…"]}
  */
 import { type Crdt, decodeTaggedObject, encodeJson, parseStringSet } from "../../core/crdt/crdt.ts";
+import { sortedStrings } from "./items.ts";
 
 type Tags = ReadonlySet<string>;
 
@@ -62,9 +63,9 @@ export const orSet: OrSetType = {
     encodeJson({
       type: "or-set",
       items: Object.fromEntries(
-        [...items.keys()].sort().map((item) => [item, [...(items.get(item) ?? [])].sort()]),
+        sortedStrings(items.keys()).map((item) => [item, sortedStrings(items.get(item) ?? [])]),
       ),
-      removed: [...removed].sort(),
+      removed: sortedStrings(removed),
     }),
 
   decode: (bytes) => {

@@ -14,37 +14,68 @@ const constants = new Map<unknown, string>([
   [-6, "-0"],
 ]);
 const sparseArray = -7;
-/** A shared entry is printed for each reference, so the text can grow exponentially. */
-const textLengthMax = 8 << 20;
+/** A shared entry is printed for each reference, so the text could grow exponentially. */
+const growthMax = 16;
+const extraLengthMax = 64 << 10;
+/** Matches a string, a bracket, a number or white space. */
+const jsonToken = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]]|-?\d[\d.eE+-]*|\s+/g;
+const typeName = /^[A-Za-z][\w.]*$/;
 
-/** Returns undefined for any other value, and for a structured value that is plain JSON. */
+/**
+ * Returns one line without tabs. The JSON outside tagged arrays keeps its stored digits. Returns
+ * undefined for any other value, and for a structured value that is plain JSON.
+ */
 export function formatStructured(text: string): string | undefined {
   if (!text.includes(`"${marker}"`)) return undefined;
   try {
-    const formatter = new Formatter();
-    const formatted = formatter.json(JSON.parse(text));
-    return formatter.hasTaggedArray ? formatted : undefined;
+    JSON.parse(text);
+    return replaceTaggedArrays(text.replace(jsonToken, (token) => token.trim()));
   } catch {
     // The value is malformed, too deep or too long, so the caller shows its stored form.
     return undefined;
   }
 }
 
+/** `json` is valid, and has no white space outside strings. */
+function replaceTaggedArrays(json: string): string | undefined {
+  const formatter = new Formatter(growthMax * json.length + extraLengthMax);
+  let formatted = "";
+  let copiedEnd = 0;
+  let start = 0;
+  /** The number of open brackets of the current tagged array. */
+  let depth = 0;
+  for (const { 0: token, index } of json.matchAll(jsonToken)) {
+    if (depth === 0) {
+      if (token !== "[" || !json.startsWith(`["${marker}",`, index)) continue;
+      start = index;
+    }
+    if (token === "[") depth += 1;
+    else if (token === "]") depth -= 1;
+    else if (token[0] !== '"' && `${Number(token)}` !== token)
+      throw new Error("parsing would change a number");
+    if (depth > 0) continue;
+    const array: unknown[] = JSON.parse(json.slice(start, index + 1));
+    if (array.length !== 2) continue;
+    formatted += json.slice(copiedEnd, start) + formatter.taggedArray(array[1]);
+    copiedEnd = index + 1;
+  }
+  return copiedEnd === 0 ? undefined : formatted + json.slice(copiedEnd);
+}
+
 class Formatter {
-  hasTaggedArray = false;
-  /** The length of the entries printed so far, without the entries that they contain. */
-  #length = 0;
+  /** The length of the entries that may still be printed, without the entries that they contain. */
+  #lengthLeft: number;
   #entries: readonly unknown[] = [];
   readonly #ancestors = new Set<unknown>();
 
-  json(value: unknown): string {
-    if (!Array.isArray(value)) return formatObject(value, (member) => this.json(member));
-    if (value.length !== 2 || value[0] !== marker)
-      return `[${value.map((member) => this.json(member)).join(",")}]`;
-    this.hasTaggedArray = true;
-    const isConstant = !Array.isArray(value[1]);
-    this.#entries = isConstant ? [] : value[1];
-    return this.#reference(isConstant ? value[1] : 0);
+  constructor(lengthMax: number) {
+    this.#lengthLeft = lengthMax;
+  }
+
+  taggedArray(content: unknown): string {
+    const isConstant = !Array.isArray(content);
+    this.#entries = isConstant ? [] : content;
+    return this.#reference(isConstant ? content : 0);
   }
 
   #reference(index: unknown): string {
@@ -53,8 +84,8 @@ class Formatter {
     const entry = typeof index === "number" ? this.#entries[index] : undefined;
     if (entry === undefined) throw new Error("an entry is missing");
     if (this.#ancestors.has(index)) return "circular";
-    this.#length += JSON.stringify(entry).length;
-    if (this.#length > textLengthMax) throw new Error("the text is too long");
+    this.#lengthLeft -= JSON.stringify(entry).length;
+    if (this.#lengthLeft < 0) throw new Error("the text is too long");
     this.#ancestors.add(index);
     const text = Array.isArray(entry)
       ? this.#arrayEntry(entry)
@@ -67,10 +98,12 @@ class Formatter {
     const [type, ...rest] = entry;
     const reference = (index: unknown) => this.#reference(index);
     const named = (name: unknown, index: unknown) => `${JSON.stringify(name)}:${reference(index)}`;
-    if (type === sparseArray) return `Array(${rest[0]}){${pairsOf(rest.slice(1), named)}}`;
+    if (type === sparseArray)
+      return `Array(${integerText(rest[0])}){${pairsOf(rest.slice(1), named)}}`;
     if (typeof type !== "string") return `[${entry.map(reference).join(",")}]`;
+    if (!typeName.test(type)) throw new Error("a type is invalid");
     if (type === "null") return `{${pairsOf(rest, named)}}`;
-    if (type === "BigInt") return `${rest[0]}n`;
+    if (type === "BigInt") return `${integerText(rest[0])}n`;
     if (type === "Map")
       return `Map(${pairsOf(rest, (key, value) => `${reference(key)} => ${reference(value)}`)})`;
     const parts = rest.map((part) =>
@@ -82,6 +115,12 @@ class Formatter {
     const bytes = type === "Set" ? null : /^\w+\((base64 "[^"]*")\)$/.exec(content);
     return `${type}(${bytes?.[1] ?? content})`;
   }
+}
+
+function integerText(value: unknown): string {
+  const text = `${value}`;
+  if (!/^-?\d+$/.test(text)) throw new Error("an integer is invalid");
+  return text;
 }
 
 /** Also formats a primitive. */

@@ -20,6 +20,8 @@ export interface Crdt<State> {
   encode(state: State): Uint8Array;
   /** Returns undefined if `bytes` is not a valid encoding of this type. */
   decode(bytes: Uint8Array): State | undefined;
+  /** Only a counter has this method. It converts the total that a read with `"json"` returns. */
+  fromTotal?(total: number): State;
 }
 
 /**
@@ -30,6 +32,9 @@ export function fromSiblings<State>(
   crdt: Crdt<State>,
   values: readonly unknown[],
 ): State | undefined {
+  const [total] = values;
+  if (values.length === 1 && typeof total === "number" && Number.isSafeInteger(total))
+    return crdt.fromTotal?.(total);
   let merged = crdt.empty;
   for (const value of values) {
     const state = crdt.decode(toStoredBytes(value));

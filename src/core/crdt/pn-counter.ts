@@ -45,6 +45,7 @@ export const pnCounter: PnCounterType = {
       ? { up, down: addToWriter(down, writer, -by) }
       : { up: addToWriter(up, writer, by), down },
   value: ({ up, down }) => Number(sum(up) - sum(down)),
+  fromTotal: (by) => pnCounter.add(pnCounter.empty, { by, writer: initialWriter }),
   merge: (a, b) => ({ up: maxPerWriter(a.up, b.up), down: maxPerWriter(a.down, b.down) }),
   encode: ({ up, down }) =>
     encoder.encode(`{"type":"pn-counter","up":${formatCounts(up)},"down":${formatCounts(down)}}`),
