@@ -2,6 +2,7 @@
 
 import fc from "fast-check";
 import { keyOf } from "../../src/core/base/key.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import { atomicCommand } from "../../src/core/commands.ts";
 import type { Message } from "../../src/core/messages.ts";
@@ -172,7 +173,11 @@ export const anyRing: fc.Arbitrary<RingState> = fc.integer({ min: 1, max: 4 }).c
 
 export const anyConsistentRing: fc.Arbitrary<RingState> = fc
   .tuple(anyRing, fc.array(consistentBucket, { minLength: 1, maxLength: 2 }))
-  .map(([ring, more]) => ({ ...ring, protocol: 3, buckets: [...ring.buckets, ...more] }));
+  .map(([ring, more]) => ({
+    ...ring,
+    protocol: protocolVersionMax,
+    buckets: [...ring.buckets, ...more],
+  }));
 
 const quorum = fc.option(small, { nil: undefined });
 const requestOptions = { strict: fc.boolean(), trace: fc.boolean(), deadlineMs: safeInteger };

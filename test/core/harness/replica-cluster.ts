@@ -24,6 +24,7 @@ import {
   transferDefaults,
 } from "../../../src/core/rebalance/transfer-tuning.ts";
 import { Transfers } from "../../../src/core/rebalance/transfers.ts";
+import { withReplicaEpochs } from "../../../src/core/ring/replica-epochs.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import {
@@ -139,7 +140,10 @@ export class ReplicaCluster extends Network<ClusterNode> {
 
   /** Installs a new ring on every node and creates nodes for new members. */
   change(change: (state: RingState) => Partial<RingState>): void {
-    const state = { ...this.state, epoch: this.state.epoch + 1, ...change(this.state) };
+    const next = { ...this.state, epoch: this.state.epoch + 1, ...change(this.state) };
+    // A test that skips epochs computes the replica epochs of the skipped rings itself.
+    const isSuccessor = next.epoch === this.state.epoch + 1;
+    const state = isSuccessor ? withReplicaEpochs(this.node(1).ring, next) : next;
     for (const { id } of state.members) if (!this.nodes.has(id)) this.#addNode(id, state);
     for (const host of this.nodes.values()) {
       host.ring = new Ring(state, host.id);

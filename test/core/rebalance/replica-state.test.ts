@@ -360,7 +360,7 @@ describe("a new owner", () => {
   });
 
   test("before protocol 5, rebuilds after missing two epochs, but not one", () => {
-    const cluster = new ReplicaCluster({ nodes: 3 });
+    const cluster = new ReplicaCluster({ nodes: 3, protocol: 4 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     const { epoch } = cluster.state;
@@ -387,8 +387,8 @@ describe("a new owner", () => {
     expect(areCurrent(cluster, 2, 3)).toBe(true);
   });
 
-  test("rebuilds a partition that was moving away before a missed epoch", () => {
-    const cluster = new ReplicaCluster({ nodes: 3 });
+  test("before protocol 5, rebuilds a partition that was moving away before a missed epoch", () => {
+    const cluster = new ReplicaCluster({ nodes: 3, protocol: 4 });
     cluster.start();
     runUntilCurrent(cluster, 1, 2, 3);
     const { epoch } = cluster.state;

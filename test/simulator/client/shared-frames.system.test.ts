@@ -39,7 +39,7 @@ test("64 concurrent puts with contexts need one coordinator's frames", () =>
   }));
 
 test("a number, a counter and a delete go to the preferred owner beside an open frame", () =>
-  runInBucket("siblings", { conditions, protocol: 5 }, async (scenario) => {
+  runInBucket("siblings", { conditions }, async (scenario) => {
     const { network } = scenario;
     const contexts = await writeThroughEachNode(scenario);
     const client = await network.connect();

@@ -77,7 +77,7 @@ test("scripts that wait for a key for several seconds each apply once", async ()
   expect(await scenario.call(1, get)).toMatchObject({ result: 60 });
 });
 
-test("a read-only commit that times out after a long wait for a lock fails with CONFLICT", () =>
+test("below protocol 5, a read-only commit that times out after a long wait for a lock fails with CONFLICT", () =>
   runTransactions(
     async (scenario) => {
       const { cluster, recorder, names } = scenario;
