@@ -117,7 +117,7 @@ function withRestorableSiblings(job: BackupJob, entry: ExportedEntry): ExportedE
   while (bytes > siblingSetBytesMax - recordOverheadBytes) bytes -= siblings.shift()!.value.length;
   const omitted = `the oldest ${entry.siblings.length - siblings.length} of ${entry.siblings.length} values`;
   const subject = describeKey(entry.key, entry.bucket);
-  job.warn(
+  job.warnOfIncompleteBackup(
     "UNMERGED_KEY",
     `the backup omits ${omitted} of ${subject}, which exceed 16 MiB together`,
   );
@@ -137,7 +137,10 @@ function snapshotOptions(job: BackupJob, manifest: Draft, mayRestart: boolean): 
         throw new ClusterError("SNAPSHOT_UNAVAILABLE", error.message);
       }
       manifest.snapshot = null;
-      job.warn("NO_SNAPSHOT", `this backup may hold parts of transactions: ${error.message}`);
+      job.warnOfIncompleteBackup(
+        "NO_SNAPSHOT",
+        `this backup may hold parts of transactions: ${error.message}`,
+      );
     },
   };
 }
@@ -160,7 +163,7 @@ async function checkSource(job: BackupJob, client: Client) {
     throw new CommandError("CLUSTER_DEGRADED", message);
   }
   for (const key of status.unmergedKeys ?? [])
-    job.warn(
+    job.warnOfIncompleteBackup(
       "UNMERGED_KEY",
       `the backup may lack values of ${describeUnmergedKey(key)}, which are too large to merge; ${key.remedy}`,
     );

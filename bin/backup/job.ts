@@ -20,6 +20,8 @@ export class BackupJob {
   /** Enforces --rate, if given. */
   readonly rateLimiter: RateLimiter | undefined;
   readonly progress: ReturnType<typeof createProgress>;
+  /** Set once the backup is known to lack values or a snapshot. The command then exits 9. */
+  isIncomplete = false;
 
   constructor(invocation: Invocation, path: string, signal: AbortSignal) {
     const { wait, bucket, rate } = invocation.options;
@@ -38,6 +40,11 @@ export class BackupJob {
       if (!total) return `${verb} ${count(done)} ${unit}`;
       return `${progressBar(done / total, 24)} ${verb} ${count(done)} of ${count(total)} ${unit}`;
     });
+  }
+
+  warnOfIncompleteBackup(code: "NO_SNAPSHOT" | "UNMERGED_KEY", message: string): void {
+    this.isIncomplete = true;
+    this.warn(code, message);
   }
 
   warn(code: string, message: string): void {

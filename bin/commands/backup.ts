@@ -75,7 +75,9 @@ async function backup(invocation: Invocation): Promise<number> {
       return exitCodes.ok;
     }
     await printSummary(verb, job, summary, Math.round(performance.now() - started));
-    return verb === "create" && summary.degraded ? exitCodes.partial : exitCodes.ok;
+    return verb === "create" && (summary.degraded || job.isIncomplete)
+      ? exitCodes.partial
+      : exitCodes.ok;
   } catch (error) {
     if (!job.signal.aborted) throw error;
     throw new CommandError("INTERRUPTED", `interrupted; ${actions[verb].ifInterrupted}`);

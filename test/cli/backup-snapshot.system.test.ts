@@ -70,7 +70,7 @@ test.each([
   const { file, run } = await start();
   loseSnapshots(count);
   const result = await run("reader", "backup", "create", file);
-  expect(outcome(result)).toEqual([0, ...warnings]);
+  expect(outcome(result)).toEqual([snapshot === null ? 9 : 0, ...warnings]);
   expect(JSON.parse(result.stdout)).toMatchObject({ keys: 3, snapshot });
 });
 
@@ -182,6 +182,6 @@ test("a backup of a 0.4.0 node warns if it has a consistent bucket", async () =>
   await client.createBucket("jobs", { consistent: true });
   await client.bucket("jobs").set("k", "v");
   const result = await create();
-  expect(outcome(result)).toEqual([0, "NO_SNAPSHOT"]);
+  expect(outcome(result)).toEqual([9, "NO_SNAPSHOT"]);
   expect(JSON.parse(result.stdout)).toMatchObject({ keys: 1, snapshot: null });
 });

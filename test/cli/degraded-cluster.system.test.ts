@@ -97,7 +97,7 @@ test("status names a key that cannot be merged, a backup restores, and a delete 
 
   const file = join(scratch(), "backup");
   const created = await run("backup", "create", file);
-  expect(created.code).toBe(0);
+  expect(created.code).toBe(9);
   expect(created.stderr).toContain('omits the oldest 2 of 18 values of key "big\\x1b[31m"');
   const target = await world.start("target", { n: 1 });
   expect((await kvctlInProcess(["-e", target.address, "backup", "restore", file])).code).toBe(0);
