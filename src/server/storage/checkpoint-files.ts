@@ -15,6 +15,11 @@ import {
 import { tryMakePrivate } from "./private-directory.ts";
 
 const disk = nodeDisk();
+/**
+ * The staging directories of a restore and of a checkpoint have fixed names, so that the next attempt
+ * can remove what a crash has left. This file tells them from a user's directory of the same name.
+ */
+const stagingMarkerName = "EVERWRITE-STAGING";
 
 /**
  * Returns DATA-checkpoints, or DATA/checkpoints if the former would be outside the data volume or
@@ -79,13 +84,29 @@ export async function renameDurably(from: string, to: string): Promise<void> {
   await disk.syncDirectory(dirname(to));
 }
 
-/** Removes a temporary directory recursively. Ignores errors, because a leftover is harmless. */
-export async function removeDirectory(path: string): Promise<void> {
-  try {
-    await retryFileCall(() => fs.promises.rm(path, { recursive: true, force: true }));
-  } catch {
-    // Ignore the error. With ENOTDIR, for example, there is nothing to remove.
-  }
+/** Whether `path` has the marker, or is empty, as after a crash just before the marker was written. */
+export function isStagingDirectory(path: string): boolean {
+  if (!fs.lstatSync(path, { throwIfNoEntry: false })?.isDirectory()) return false;
+  const names = fs.readdirSync(path);
+  return names.length === 0 || names.includes(stagingMarkerName);
+}
+
+/** Durably creates the directory, with mode 0700, and its marker. */
+export async function makeStagingDirectory(path: string): Promise<void> {
+  await makeCheckpointDirectory(path);
+  await retryFileCall(() =>
+    fs.promises.writeFile(join(path, stagingMarkerName), "", { flag: "wx" }),
+  );
+  await disk.syncDirectory(path);
+}
+
+/** Does nothing if `path` is not a staging directory. The marker goes last, in case of a crash. */
+export async function removeStagingDirectory(path: string): Promise<void> {
+  if (!isStagingDirectory(path)) return;
+  const others = fs.readdirSync(path).filter((name) => name !== stagingMarkerName);
+  for (const name of [...others, stagingMarkerName])
+    await retryFileCall(() => fs.promises.rm(join(path, name), { recursive: true, force: true }));
+  await retryFileCall(() => fs.promises.rmdir(path));
 }
 
 /**

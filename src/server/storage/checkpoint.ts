@@ -5,14 +5,15 @@
  */
 
 import { join, resolve } from "node:path";
-import type { Engine } from "../../../native-free-engine/index.ts";
+import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import {
   makeCheckpointDirectory,
   makeCheckpointsPrivate,
+  makeStagingDirectory,
   pathKind,
-  removeDirectory,
+  removeStagingDirectory,
   renameDurably,
   totalFileBytes,
 } from "./checkpoint-files.ts";
@@ -38,15 +39,24 @@ async function makeCheckpoint(engine: Engine, parent: string, id: NodeId) {
       throw new ClusterError("CHECKPOINT_EXISTS", message);
     }
     // Remove a partial checkpoint left by a crash.
-    await removeDirectory(partial);
-    await makeCheckpointDirectory(partial);
-    await engine.checkpoint(partial);
-    await renameDurably(partial, path);
+    await removeStagingDirectory(partial);
+    if (pathKind(partial) !== "missing") {
+      const message = `${partial} already exists; move it, or choose another checkpoint name`;
+      throw new ClusterError("CHECKPOINT_EXISTS", message);
+    }
+    await makeStagingDirectory(partial);
+    const staged = join(partial, "data");
+    await makeCheckpointDirectory(staged);
+    await engine.checkpoint(staged);
+    await renameDurably(staged, path);
     return { path, bytes: totalFileBytes(path) };
   } catch (error) {
     if (error instanceof ClusterError) throw error;
-    await removeDirectory(partial);
     const message = `cannot create checkpoint ${path}: ${messageOf(error)}`;
-    throw new ClusterError("IO", message, { cause: error, applied: "no" });
+    const code = isEngineError(error, "CORRUPTION") ? "CORRUPTION" : "IO";
+    throw new ClusterError(code, message, { cause: error, applied: "no" });
+  } finally {
+    // A leftover is harmless.
+    await removeStagingDirectory(partial).catch(() => {});
   }
 }

@@ -5,7 +5,7 @@
  */
 
 import { existsSync, lstatSync } from "node:fs";
-import { rm, rmdir } from "node:fs/promises";
+import { rmdir } from "node:fs/promises";
 import { join } from "node:path";
 import { currentFileName, parseFileName } from "../../../native-free-engine/base/file-names.ts";
 import { listUserEntries } from "../../../native-free-engine/base/volume-entries.ts";
@@ -15,6 +15,11 @@ import { listOwnFiles } from "../../../native-free-engine/recovery/own-files.ts"
 import { ClusterError, messageOf } from "../../errors.ts";
 import { retryFileCall } from "../../files/busy-files.ts";
 import { checkpointsDirectoryName, findDatabaseDirectory } from "../../files/volumes.ts";
+import {
+  isStagingDirectory,
+  makeStagingDirectory,
+  removeStagingDirectory,
+} from "./checkpoint-files.ts";
 import { prepareDirectory, stagingName, unusableDirectory } from "./private-directory.ts";
 
 const disk = nodeDisk();
@@ -38,14 +43,16 @@ export function requireEmptyTarget(data: string): void {
   const directory = findDatabaseDirectory(data);
   const movedFiles = listMovedFiles(directory);
   for (const name of listTarget(directory)) {
-    if (name === checkpointsDirectoryName || name === stagingName || isLockFile(name)) continue;
+    if (name === checkpointsDirectoryName || isLockFile(name)) continue;
+    if (name === stagingName && isStagingDirectory(join(directory, name))) continue;
     if (!movedFiles.includes(name)) throw notEmpty(directory, `: it contains ${name}`);
   }
 }
 
 /** Lists the files that an uncommitted restore has moved out of the staging directory. */
 function listMovedFiles(directory: string): readonly string[] {
-  return hasUnfinishedRestore(directory) ? listOwnFiles(disk, directory) : [];
+  const isOwn = isStagingDirectory(join(directory, stagingName));
+  return isOwn && hasUnfinishedRestore(directory) ? listOwnFiles(disk, directory) : [];
 }
 
 function listTarget(directory: string): string[] {
@@ -91,7 +98,7 @@ async function stageAndCommit<T>(directory: string, build: (staging: string) => 
     retryFileCall(() => disk.renameSync(join(staging, name), join(directory, name)));
   await removeStagedFiles(directory);
   try {
-    disk.makeDirectorySync(staging);
+    await makeStagingDirectory(staging);
     const result = await build(staging);
     for (const name of disk.listSync(staging)) {
       if (name !== currentFileName && isDatabaseFile(name)) await moveUp(name);
@@ -113,5 +120,5 @@ async function removeStagedFiles(directory: string): Promise<void> {
     }
     await disk.syncDirectory(directory);
   }
-  await retryFileCall(() => rm(join(directory, stagingName), { recursive: true, force: true }));
+  await removeStagingDirectory(join(directory, stagingName));
 }

@@ -298,6 +298,31 @@ test("an interrupted restore prevents startup until it is repeated", async () =>
   expect(Buffer.from(value ?? []).toString()).toBe("value");
 });
 
+test("a user's directory with the name of a staging directory is never deleted", async () => {
+  const first = await start("n1");
+  const path = checkpointPathOf(await checkpoint(first, "a"), 1);
+  const data = join(base, "new");
+  const [forRestore, forCheckpoint] = [
+    join(data, "restore.partial"),
+    join(path, "..", "..", "b", ".node-1.partial"),
+  ];
+  for (const directory of [forRestore, forCheckpoint]) {
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
+    writeFileSync(join(directory, "notes.txt"), "mine");
+  }
+  const restore = () => restoreNode({ checkpoint: path, data, whole: "again" });
+  await expect(restore()).rejects.toMatchObject({ code: "DATA_DIR_NOT_EMPTY" });
+  expect((await checkpoint(first, "b")).missing).toMatchObject([{ code: "CHECKPOINT_EXISTS" }]);
+  for (const directory of [forRestore, forCheckpoint]) {
+    expect(readdirSync(directory)).toEqual(["notes.txt"]);
+    // With the marker, the directory is what a crash has left.
+    writeFileSync(join(directory, "EVERWRITE-STAGING"), "");
+  }
+  await restore();
+  expect((await checkpoint(first, "b")).missing).toEqual([]);
+  expect([forRestore, forCheckpoint].filter((one) => existsSync(one))).toEqual([]);
+});
+
 test("a checkpoint is restored in a folder whose files are reparse points", async () => {
   listEntriesAsLinks();
   const first = await start("n1");
@@ -347,7 +372,7 @@ describe("a restore is refused", () => {
       code: "CHECKPOINT_INVALID",
       message: expect.stringMatching(/the path does not exist; pass .*node-ID/),
     });
-    const other = await openLocalEngine(join(base, "embedded"));
+    const other = await openLocalEngine(join(base, "embedded"), {});
     await other.put("key", "value");
     await other.close();
     expect(await restoreError(join(base, "embedded"))).toMatchObject({
