@@ -14,6 +14,7 @@ import type { EngineComponents } from "./components.ts";
 import { writeFullySync } from "./env/disk.ts";
 import { forEachWithRetries, retryWhileBusy } from "./env/retries.ts";
 import { EngineError } from "./errors.ts";
+import { LostKeysError } from "./manifest/lost-keys.ts";
 import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
 import { liveFiles, type Version } from "./manifest/version.ts";
 import { listedBlobFilesMaxOf } from "./options.ts";
@@ -33,6 +34,8 @@ export async function createCheckpoint(
   // write could start a WAL record that is still incomplete when the WAL is sealed.
   while (!commit.flushGroup()) await commit.waitForWrites();
   commit.throwIfFailed();
+  const lost = tree.tableSet.version.lostKeys?.[0];
+  if (lost !== undefined) throw new LostKeysError(lost);
   // Do not await between this check and the creation of the first file. Otherwise two concurrent
   // checkpoints could both find the directory empty.
   if (checkpointDirectories.has(directory)) throw notEmptyError(directory);

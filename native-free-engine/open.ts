@@ -33,6 +33,7 @@ import {
   recoverReadOnly,
 } from "./recovery/recovery.ts";
 import { offlineMetadataHooks, waitForMetadataCopy } from "./repair/metadata-copy.ts";
+import { StandaloneRepair } from "./repair/standalone-repair.ts";
 import type { TableRepair } from "./repair/table-repair.ts";
 
 /** Internal parameters for opening an engine. Tests can override them. */
@@ -105,6 +106,7 @@ async function openReadWrite(
     if (env.repair !== undefined) await waitForMetadataCopy(disk, clock, directory);
     const repair = env.repair ?? offlineMetadataHooks(disk, directory, () => components);
     const components: EngineComponents = createComponents({ ...env, repair }, recovered, lock);
+    components.errors.repair ??= new StandaloneRepair(components);
     // Measure free space now, so that even the first write is rejected on a full disk.
     await components.diskSpace.refresh();
     if (env.repair !== undefined) await env.repair.attach(components);

@@ -6,14 +6,16 @@ const stateText: Readonly<Record<DamagedTable["state"], string>> = {
   rebuilding: "quarantined; refilling from the other replicas",
   lost: 'data lost: no other replica has it; restore a backup, then run "kvctl verify --accept-loss"',
 };
+const noReplicaText =
+  'no other replica has its keys, so their reads fail; run "kvctl verify --accept-loss" to give them up, then restore a backup';
 
 export function fileKind(file: string): string {
   return file.endsWith(".blob") ? "blob file" : "table";
 }
 
 export function damageLines(tables: Status["damagedTables"] = []): string[] {
-  return tables.flatMap(({ node, file, problem, state }) => [
+  return tables.flatMap(({ node, file, problem, state, hasNoReplica }) => [
     `! damaged ${fileKind(file)} on node ${node}: ${problem}`,
-    `  ${stateText[state]}`,
+    `  ${hasNoReplica ? noReplicaText : stateText[state]}`,
   ]);
 }

@@ -13,7 +13,11 @@ const pollIntervalMs = 200;
 
 export async function verifyCluster(invocation: Invocation): Promise<number> {
   const { nodes, unreachable } = await scrubAllNodes(invocation);
-  const damaged = nodes.flatMap(damagedFiles);
+  const acceptsLoss = invocation.options["acceptLoss"] === true;
+  // Damage whose loss has just been accepted is no failure.
+  const damaged = nodes.flatMap((node) =>
+    damagedFiles(acceptsLoss ? { ...node, problems: [] } : node),
+  );
   const noun = damaged.every((file) => fileKind(file) === "table") ? "table" : "file";
   const unverified = [
     ...unreachable.map((node) => ({ node, failure: "it did not answer" })),
@@ -28,7 +32,7 @@ export async function verifyCluster(invocation: Invocation): Promise<number> {
     damaged: (row) => count(damagedFiles(row).length),
   });
   const lines = [
-    ...nodes.flatMap(problemLines),
+    ...nodes.flatMap((node) => problemLines(node, acceptsLoss ? "removed" : "repaired")),
     ...unverified.map(({ node, failure }) => `! node ${node} was not verified: ${failure}`),
     ok
       ? `ok: ${plural(nodes.length, "node")} verified`
@@ -58,11 +62,11 @@ function damagedFiles({ problems, damagedTables }: NodeReport): string[] {
   return [...new Set([...problems, ...damagedTables].map(({ file }) => file))];
 }
 
-function problemLines({ node, problems, damagedTables }: NodeReport): string[] {
+function problemLines({ node, problems, damagedTables }: NodeReport, verb: string): string[] {
   const repaired = problems.filter(({ file }) => !damagedTables.some((one) => one.file === file));
   return [
     ...repaired.map(
-      ({ file, problem }) => `  repaired a damaged ${fileKind(file)} on node ${node}: ${problem}`,
+      ({ file, problem }) => `  ${verb} a damaged ${fileKind(file)} on node ${node}: ${problem}`,
     ),
     ...damageLines(damagedTables.map((table) => ({ node, ...table }))),
   ];

@@ -1,9 +1,11 @@
 /** salvage: recovers the readable data of a corrupt database. */
 
+import { join } from "node:path";
 import type { Engine, SalvageReport } from "../../native-free-engine/index.ts";
 import { quote } from "../cli/bytes.ts";
 import type { CommandSpec, Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
+import { exists } from "../cli/files.ts";
 import { count, plural } from "../cli/units.ts";
 import { requireDatabasePath, withDatabase } from "../data/database.ts";
 
@@ -17,7 +19,13 @@ export const salvageCommand: CommandSpec = {
 async function salvage(invocation: Invocation): Promise<number> {
   const { output } = invocation;
   const { salvageLocalEngine } = await import("../../native-free-engine/salvage-local.ts");
-  const report = await salvageLocalEngine(requireDatabasePath(invocation));
+  const directory = requireDatabasePath(invocation);
+  // Only a node writes this file.
+  if (exists(join(directory, "METADATA"))) {
+    const { quarantineOffline } = await import("../../src/store/healing/quarantine-offline.ts");
+    await quarantineOffline(directory);
+  }
+  const report = await salvageLocalEngine(directory);
   const mayLackData = isIncomplete(report) || report.orderInferred;
   const recordsDeleted = mayLackData ? await withDatabase(invocation, "write", repairNode) : 0;
   await output.result({ ...report, recordsDeleted }, salvageText(report, recordsDeleted));
@@ -40,14 +48,20 @@ async function repairNode(engine: Engine): Promise<number> {
 }
 
 /** True if salvage could not recover some of the data. */
-function isIncomplete({ tablesLost, recordsSkipped, bytesLost }: SalvageReport): boolean {
-  return tablesLost + recordsSkipped + bytesLost > 0;
+function isIncomplete({ tablesLost, recordsSkipped, bytesLost, lost }: SalvageReport): boolean {
+  return tablesLost + recordsSkipped + bytesLost > 0 || lost.some(isQuarantined);
+}
+
+function isQuarantined({ offset, bytes }: SalvageReport["lost"][number]): boolean {
+  return offset === 0 && bytes === 0;
 }
 
 function salvageText(report: SalvageReport, recordsDeleted: number): string {
   const { tablesKept, tablesRewritten, tablesLost, logEntries, filesMoved } = report;
-  const lines = report.lost.map(
-    ({ file, offset, bytes }) => `lost: ${plural(bytes, "byte")} of ${file} from byte ${offset}`,
+  const lines = report.lost.map((region) =>
+    isQuarantined(region)
+      ? `lost: the unreadable keys of ${region.file}`
+      : `lost: ${plural(region.bytes, "byte")} of ${region.file} from byte ${region.offset}`,
   );
   for (const { key, file } of report.lostValues) {
     lines.push(

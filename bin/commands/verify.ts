@@ -1,8 +1,10 @@
 /** verify: checks the files of a database, or the tables and blob files of a cluster. */
 
+import { resolve } from "node:path";
 import type { VerifyReport } from "../../native-free-engine/index.ts";
+import { mayBeNodeDirectory } from "../../src/files/volumes.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
-import { exitCodes } from "../cli/exit.ts";
+import { exitCodes, usageError } from "../cli/exit.ts";
 import { plural } from "../cli/units.ts";
 import { requireDatabasePath } from "../data/database.ts";
 
@@ -11,7 +13,10 @@ export const verifyCommand: CommandSpec = {
   summary: "check all database files for corruption; exit 1 if any is found",
   options: [
     flags.timeout,
-    ["--accept-loss", "with -e: stop reporting lost data that had no other replica"],
+    [
+      "--accept-loss",
+      "give up the damaged keys that no other replica has; they then read as absent",
+    ],
   ],
   examples: ["kvctl --db data verify", "kvctl -e localhost:7400 verify"],
   run: verify,
@@ -20,12 +25,25 @@ export const verifyCommand: CommandSpec = {
 async function verify(invocation: Invocation): Promise<number> {
   const { output, endpoints, options } = invocation;
   if (endpoints !== undefined || options["acceptLoss"] === true) {
-    return (await import("../cluster/verify-cluster.ts")).verifyCluster(invocation);
+    const { verifyCluster } = await import("../cluster/verify-cluster.ts");
+    return verifyCluster(await withDirectoryNode(invocation));
   }
   const { verifyEngine } = await import("../../native-free-engine/index.ts");
   const report = await verifyEngine(requireDatabasePath(invocation));
   await output.result(report, verifyText(report));
   return report.ok ? exitCodes.ok : exitCodes.failure;
+}
+
+/** Sends the request to the node in the directory of `--db`, and starts that node if it is stopped. */
+async function withDirectoryNode(invocation: Invocation): Promise<Invocation> {
+  const { db, endpoints } = invocation;
+  if (!db || endpoints) return invocation;
+  if (!mayBeNodeDirectory(db))
+    throw usageError(
+      `--accept-loss needs a directory of open or of a node, and ${db} is neither`,
+      'for a database of openEngine, run "kvctl salvage"',
+    );
+  return { ...invocation, db: undefined, endpoints: resolve(db), isLocalNode: true };
 }
 
 function verifyText(report: VerifyReport): string {

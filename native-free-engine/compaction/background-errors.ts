@@ -1,7 +1,8 @@
 /**
  * The error policy of all background work. A failed job keeps its inputs, so repeating it is safe.
  * - A full disk, a busy file, or a shortage of descriptors or threads: retry with backoff, forever.
- * - Corruption, or a failure of the WAL or the manifest: reject all later writes.
+ * - A damaged file that can be quarantined: pause compactions until then.
+ * - Other corruption, or a failure of the WAL or the manifest: reject all later writes.
  * - Any other error: retry once, then reject all later writes.
  */
 import type { RepairHooks } from "../base/repair-hooks.ts";
@@ -41,12 +42,15 @@ interface Retry {
 export class BackgroundErrors {
   /** Set while a damaged file awaits online repair. Flushes and writes continue. */
   isAwaitingRepair = false;
+  /** Starts the quarantine of a damaged file, or returns false. */
+  repair: Pick<RepairHooks, "report"> | undefined;
   readonly #deps: BackgroundErrorsDeps;
   readonly #retries = new Map<WorkKind, Retry>();
   #failure: EngineError | undefined;
 
   constructor(deps: BackgroundErrorsDeps) {
     this.#deps = deps;
+    this.repair = deps.repair;
   }
 
   /** The first fatal error. */
@@ -96,14 +100,16 @@ export class BackgroundErrors {
     return retry === undefined ? 0 : Math.max(0, retry.dueAtMs - this.#deps.clock.elapsed());
   }
 
-  /** Records the first fatal error. All later writes fail with that error, but reads continue. */
+  /** Stops writes, unless the error is damage to a file that will be quarantined. */
   fail(error: unknown): void {
     if (this.#failure !== undefined) return;
-    // A damaged file is not fatal if it will be quarantined.
-    if (isFileDamage(error) && this.#deps.repair?.report(error)) {
-      this.isAwaitingRepair = true;
-      return;
-    }
+    if (isFileDamage(error) && this.repair?.report(error)) this.isAwaitingRepair = true;
+    else this.stopWrites(error);
+  }
+
+  /** Records the first fatal error. All later writes fail with that error, but reads continue. */
+  stopWrites(error: unknown): void {
+    if (this.#failure !== undefined) return;
     this.#failure = toEngineError(error);
     this.#deps.onFatal(this.#failure);
   }

@@ -14,6 +14,7 @@ import type { RepairHooks } from "../base/repair-hooks.ts";
 import { referencedBlobBytes } from "../blob/usage.ts";
 import { EngineError, isFileDamage, isResourceShortage } from "../errors.ts";
 import type { VersionRetention } from "../iterator/visibility.ts";
+import { isInRange } from "../manifest/lost-keys.ts";
 import { overlappingTables, overlaps, type Version } from "../manifest/version.ts";
 import { sampleMemtable } from "../memtable/sample.ts";
 import type { LsmTree } from "../read/tree.ts";
@@ -89,7 +90,12 @@ export class GarbageEstimator {
       const { version } = this.#tree.tableSet;
       const mayExistDeeper =
         sample.kind === kindTombstone &&
-        version.levels.some((_, at) => at > level && tablesAt(version, at, sample.key).length > 0);
+        (version.levels.some(
+          (_, at) => at > level && tablesAt(version, at, sample.key).length > 0,
+        ) ||
+          (version.lostKeys ?? []).some(({ ranges }) =>
+            ranges.some((one) => isInRange(one, sample.key)),
+          ));
       let isObsolete = isGarbage(retention, sample, sample.newerSequence, mayExistDeeper);
       if (!isObsolete && searchesNewerData) {
         const name = toLatin1(sample.key);

@@ -362,9 +362,14 @@ function nextLevelOverlapBytes(tables: SortedTables, below: SortedTables): Float
 
 /** Returns the sorted, coalesced key ranges of the tables below `level` that overlap `bounds`. */
 function rangesBelow(version: Version, level: number, bounds: KeyRange): readonly KeyRange[] {
+  // Without its tombstone, a key that was deleted in a lost range would count as lost again.
+  const lost = (version.lostKeys ?? [])
+    .flatMap(({ ranges }) => ranges)
+    .map(({ gte, lt }) => ({ smallest: gte, largest: lt }));
   const tables = version.levels
     .slice(level + 1)
-    .flatMap((below) => overlappingTables(below, bounds))
+    .flatMap((below): readonly KeyRange[] => overlappingTables(below, bounds))
+    .concat(lost)
     .sort((a, b) => compare(a.smallest, b.smallest));
   const joined: { smallest: Uint8Array; largest: Uint8Array }[] = [];
   for (const { smallest, largest } of tables) {

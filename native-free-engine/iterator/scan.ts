@@ -5,7 +5,7 @@
  */
 
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
-import { compare, compareBytes, prefixEnd } from "../base/bytes.ts";
+import { compare, compareBytes, prefixEnd, successorKey } from "../base/bytes.ts";
 import {
   allocateResultBytes,
   allocateScanValue,
@@ -23,6 +23,7 @@ import type { Clock } from "../env/clock.ts";
 import { type EventLoopBudget, log2BytesPerWorkUnit } from "../env/event-loop-budget.ts";
 import { retryWhileBusy } from "../env/retries.ts";
 import { argumentError, EngineError } from "../errors.ts";
+import { findLostRange, type LostKeys, LostKeysError } from "../manifest/lost-keys.ts";
 import type { KeySpan } from "../sstable/block-columns.ts";
 import type { MergingIterator } from "./merging-iterator.ts";
 
@@ -48,6 +49,8 @@ export interface ScanSettings {
   readonly budget: EventLoopBudget;
   readonly isLowPriority: boolean;
   readonly blobs: BlobReader;
+  /** The scan fails when it reaches one of their ranges. */
+  readonly lostKeys: readonly LostKeys[] | undefined;
   readonly clock: Clock;
 }
 
@@ -70,6 +73,10 @@ export class EngineScan implements Scan {
   readonly #valueCopier = new ScanValueCopier();
   /** The blob values of the current batch that are not read yet. */
   #blobReads: BlobReadBatch | undefined;
+  /** The scan's bounds, shortened to end at the next lost range. */
+  #readableBounds: ScanBounds;
+  /** The keys of that range. */
+  #lostKeysAhead: LostKeys | undefined;
   #remainingEntryCount: number;
   #isPositioned = false;
   #isReading = false;
@@ -81,6 +88,7 @@ export class EngineScan implements Scan {
   constructor(options: ScanSettings, source: ScanSource) {
     this.#source = source;
     this.#options = options;
+    this.#readableBounds = options.bounds;
     this.#remainingEntryCount = options.limit;
     this.#emptyValue = options.values ? undefined : allocateResultBytes(0);
   }
@@ -192,13 +200,30 @@ export class EngineScan implements Scan {
     this.#isPositioned = true;
     if (startBound !== undefined && (reverse ? order >= 0 : order < 0))
       this.#seekToRangeStart(iterator);
-    else iterator.seek(key, 0, length, true);
+    else {
+      if (this.#options.lostKeys !== undefined) {
+        const target = key.subarray(0, length);
+        if (reverse) this.#findLostKeysAhead(bounds.low, successorKey(target));
+        else this.#findLostKeysAhead(target, bounds.high);
+      }
+      iterator.seek(key, 0, length, true);
+    }
+  }
+
+  /** `low` and `high` bound the keys that the scan has yet to read. */
+  #findLostKeysAhead(low: Uint8Array | undefined, high: Uint8Array | undefined): void {
+    const { lostKeys = [], bounds, reverse } = this.#options;
+    const range = findLostRange(lostKeys, low, high, reverse);
+    this.#lostKeysAhead = range?.lost;
+    if (range === undefined) this.#readableBounds = bounds;
+    else this.#readableBounds = reverse ? { low: range.lt, high } : { low, high: range.gte };
   }
 
   #seekToRangeStart(iterator: MergingIterator): void {
     const { reverse, bounds } = this.#options;
     this.#isPositioned = true;
     const { low, high } = bounds;
+    if (this.#options.lostKeys !== undefined) this.#findLostKeysAhead(low, high);
     const from = reverse ? high : low;
     if (from === undefined) iterator.start();
     else iterator.seek(from, 0, from.length, !reverse);
@@ -222,6 +247,7 @@ export class EngineScan implements Scan {
         unchecked = 0;
       }
       if (iterator.state === atEnd || this.#isPastEnd(iterator.current)) {
+        if (this.#lostKeysAhead !== undefined) throw new LostKeysError(this.#lostKeysAhead);
         this.#hasReachedEnd = true;
         break;
       }
@@ -240,8 +266,9 @@ export class EngineScan implements Scan {
   }
 
   #isPastEnd(cursor: CursorEntry): boolean {
-    const { bounds, reverse } = this.#options;
-    if (reverse) return bounds.low !== undefined && compareEntryToKey(cursor, bounds.low) < 0;
+    const bounds = this.#readableBounds;
+    if (this.#options.reverse)
+      return bounds.low !== undefined && compareEntryToKey(cursor, bounds.low) < 0;
     return bounds.high !== undefined && compareEntryToKey(cursor, bounds.high) >= 0;
   }
 

@@ -46,7 +46,7 @@ export function resolveBlobFileRanges(
       return blobFiles?.length ? { ...info, blobFiles } : info;
     }),
   );
-  return { ...state, version: { levels }, hasBlobFileRanges: true };
+  return { ...state, version: { ...state.version, levels }, hasBlobFileRanges: true };
 }
 
 /** Returns undefined for an unreadable table. Whatever uses the table later reports the error. */

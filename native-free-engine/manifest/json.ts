@@ -14,6 +14,7 @@ import {
   listedBlobFilesMaxDefault,
   type RecordedTable,
 } from "./blob-file-ranges.ts";
+import { decodeLostKeys, encodeLostKeys, type LostKeys } from "./lost-keys.ts";
 import {
   type AddedTable,
   emptyVersion,
@@ -48,6 +49,7 @@ const knownFields: readonly unknown[] = [
   "removed",
   "blobFiles",
   "blobFileRange",
+  "lostKeys",
 ];
 const numericTableFields = [
   "number",
@@ -73,20 +75,29 @@ export function encodeState(state: ManifestState, listMax = listedBlobFilesMaxDe
     logNumber: state.logNumber,
     sealedLogs: state.sealedLogs,
     unfinishedFiles: state.unfinishedFiles,
-    ...encodeAdded(added, listMax),
+    ...encodeContents(added, state.version.lostKeys, listMax),
   });
 }
 
 export function encodeEdit(edit: VersionEdit, listMax: number): string {
-  const { added, removed, ...numbers } = edit;
-  return JSON.stringify({ ...numbers, ...encodeAdded(added, listMax), removed });
+  const { added, removed, lostKeys, ...numbers } = edit;
+  return JSON.stringify({ ...numbers, ...encodeContents(added, lostKeys, listMax), removed });
 }
 
-/** A reader of an older format must refuse a record with blob files, instead of deleting them. */
-function encodeAdded(added: readonly AddedTable[], listMax: number): Record<string, unknown> {
+/** An older reader must refuse a record if it would delete blob files, or take lost keys for absent. */
+function encodeContents(
+  added: readonly AddedTable[],
+  lostKeys: readonly LostKeys[] | undefined,
+  listMax: number,
+): Record<string, unknown> {
   const tables = added.map((table) => encodeAddedTable(table, listMax));
   const must = ["blobFiles", "blobFileRange"].filter((name) => tables.some((one) => name in one));
-  return { added: tables, ...(must.length > 0 && { must }) };
+  if (lostKeys?.length) must.push("lostKeys");
+  return {
+    added: tables,
+    lostKeys: lostKeys?.map(encodeLostKeys),
+    ...(must.length > 0 && { must }),
+  };
 }
 
 export function parsePayload(json: string): ParsedPayload {
@@ -146,6 +157,9 @@ export function decodeEdit(fields: PayloadFields): VersionEdit | string {
   const sealed = fields.get("sealedLogs");
   const sealedLogs = sealed === undefined ? undefined : readList(sealed, readSealedLog);
   if (typeof sealedLogs === "string") return `sealedLogs: ${sealedLogs}`;
+  const lost = fields.get("lostKeys");
+  const lostKeys = lost === undefined ? undefined : readList(lost, decodeLostKeys);
+  if (typeof lostKeys === "string") return `lostKeys: ${lostKeys}`;
   const numbers: { nextFile?: number; lastSequence?: number; logNumber?: number } = {};
   for (const name of ["nextFile", "lastSequence", "logNumber"] as const) {
     const value = fields.get(name);
@@ -158,6 +172,7 @@ export function decodeEdit(fields: PayloadFields): VersionEdit | string {
     removed,
     ...numbers,
     ...(sealedLogs !== undefined && { sealedLogs }),
+    ...(lostKeys !== undefined && { lostKeys }),
     ...(fields.get("isClosed") === true && { isClosed: true }),
   };
 }

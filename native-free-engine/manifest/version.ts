@@ -14,10 +14,13 @@ import { type BlobFileUsage, blobUsage, referencedBlobBytes } from "../blob/usag
 import { byNumber, updateBlobUsage } from "../blob/usage-update.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
+import type { LostKeys } from "./lost-keys.ts";
 
 export interface Version {
   /** Always has `levelCount` elements. */
   readonly levels: readonly (readonly TableInfo[])[];
+  /** Undefined if no key is lost. */
+  readonly lostKeys?: readonly LostKeys[] | undefined;
 }
 
 export interface AddedTable {
@@ -34,6 +37,8 @@ export interface RemovedTable {
 export interface VersionEdit {
   readonly added: readonly AddedTable[];
   readonly removed: readonly RemovedTable[];
+  /** Replaces the list of lost keys. */
+  readonly lostKeys?: readonly LostKeys[] | undefined;
   /** Number of the oldest WAL file that recovery needs. */
   readonly logNumber?: number;
   /** Lower bound for file numbers allocated in the future. */
@@ -97,7 +102,8 @@ export function tryApplyEdit(version: Version, edit: VersionEdit): Version | str
     if (overlap !== undefined) return `${overlap} at level ${level}`;
     levels[level] = tables;
   }
-  return { levels };
+  const lostKeys = edit.lostKeys ?? version.lostKeys;
+  return lostKeys?.length ? { levels, lostKeys } : { levels };
 }
 
 /**

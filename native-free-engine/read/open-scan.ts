@@ -56,6 +56,7 @@ export function openScan(
     budget: deps.budget,
     isLowPriority: (options.lowPriority ?? options.patient) === true,
     blobs: deps.tableCache.blobs,
+    lostKeys: deps.tree.tableSet.version.lostKeys,
     clock: deps.clock,
   };
   const source = new TreeScanSource(deps, settings, mark);

@@ -23,6 +23,7 @@ import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { retryWhileBusy } from "../env/retries.ts";
 import { isBusyError } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
+import { checkKeyNotLost } from "../manifest/lost-keys.ts";
 import { findTableInRun, type TableHandle, type TableSet } from "../manifest/table-set.ts";
 import type { BlockCache } from "../sstable/block-cache.ts";
 import { BlobCache } from "./blob-cache.ts";
@@ -184,7 +185,12 @@ export class PointReader {
         return present;
       }
     }
-    return findInTables(tree.tableSet, length, hash, end - 1, readLatency);
+    const outcome = findInTables(tree.tableSet, length, hash, end - 1, readLatency);
+    const { lostKeys } = tree.tableSet.version;
+    if (lostKeys === undefined || outcome === needsDisk) return outcome;
+    if (outcome === absent || sharedResult.kind === kindTombstone)
+      checkKeyNotLost(lostKeys, keyBuffer.subarray(0, length), hash, outcome === present);
+    return outcome;
   }
 
   #copyValue(result: LookupResult, mark: SnapshotMark | undefined): Value {
@@ -277,22 +283,28 @@ export class PointReader {
     readsBlobs: boolean,
   ): Promise<Value> {
     const { sequence } = mark;
+    const { lostKeys } = set.version;
+    const copyFound = (): Promise<Value> => {
+      if (lostKeys && result.kind === kindTombstone) checkKeyNotLost(lostKeys, key, hash, true);
+      return this.#copyValueAsync(result, mark, readsBlobs);
+    };
     for (const handle of candidateTables(set, key)) {
       if (handle.info.minSequence > sequence) continue;
       const mayBlock = this.#readLatency.allowsSyncReads();
       const table = mayBlock ? handle.table() : await handle.tableAsync();
       const syncOutcome = table.find(key, 0, key.length, hash, sequence, result, mayBlock);
       // Copy the value before any await, because the cache may evict its block.
-      if (syncOutcome === present) return this.#copyValueAsync(result, mark, readsBlobs);
+      if (syncOutcome === present) return copyFound();
       if (syncOutcome === absent) continue;
       table.retain();
       try {
         const asyncOutcome = await table.findAsync(key, 0, key.length, hash, sequence, result);
-        if (asyncOutcome === present) return this.#copyValueAsync(result, mark, readsBlobs);
+        if (asyncOutcome === present) return copyFound();
       } finally {
         table.release();
       }
     }
+    if (lostKeys !== undefined) checkKeyNotLost(lostKeys, key, hash, false);
     return undefined;
   }
 }

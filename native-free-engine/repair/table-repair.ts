@@ -1,5 +1,5 @@
 /**
- * Online repair of tables and blob files, for a caller that can refill lost keys from replicas. An
+ * Online repair of tables and blob files, for a caller that may refill lost keys from replicas. An
  * engine opened with a `TableRepair` stays writable when it finds a damaged file, and the caller
  * quarantines it.
  */
@@ -18,6 +18,7 @@ import {
   isBusyError,
   isFileDamage,
 } from "../errors.ts";
+import type { LostKeys } from "../manifest/lost-keys.ts";
 import { type LiveFile, liveFiles, type Version } from "../manifest/version.ts";
 import { removeTrimmedFiles } from "../recovery/lost-directory.ts";
 import { checkFileSize } from "../recovery/recovery.ts";
@@ -100,6 +101,19 @@ export class TableRepair implements RepairHooks {
     return [...this.#problems].map(([file, problem]) => ({ file, problem }));
   }
 
+  /** The keys of quarantined files whose reads fail with CORRUPTION. */
+  get lostKeys(): readonly LostKeys[] {
+    return this.#engine.components.tree.tableSet.version.lostKeys ?? [];
+  }
+
+  /** Durably replaces `lostKeys`. A key that is no longer listed reads as absent. */
+  async setLostKeys(lostKeys: readonly LostKeys[]): Promise<void> {
+    const { versions } = this.#engine.components;
+    await versions.installEdit({ added: [], removed: [], lostKeys });
+    // Releases before 0.7.0 refuse a manifest in which any record lists lost keys.
+    if (lostKeys.length === 0) await versions.rollManifest();
+  }
+
   /** Called by the engine as it opens. Reports missing and truncated files. */
   async attach(components: EngineComponents): Promise<void> {
     this.#attached = { components, copy: new MetadataCopy(components, this.#options.metadataEnd) };
@@ -124,10 +138,13 @@ export class TableRepair implements RepairHooks {
   }
 
   /**
-   * Replaces the damaged files. Keys in the lost ranges read as absent afterwards, so
-   * `beforeInstall` must durably record the ranges. After a failure, the call can be repeated.
+   * Replaces the damaged files. `beforeInstall` returns the keys to add to `lostKeys`. The other keys
+   * in the lost ranges read as absent afterwards, so it must durably record their ranges. After a
+   * failure, the call can be repeated.
    */
-  async quarantine(beforeInstall: (losses: readonly TableLoss[]) => Promise<void>): Promise<void> {
+  async quarantine(
+    beforeInstall: (losses: readonly TableLoss[]) => Promise<readonly LostKeys[] | undefined>,
+  ): Promise<void> {
     const { components } = this.#engine;
     const { scheduler, versions, errors } = components;
     await scheduler.runExclusively(async () => {
@@ -138,14 +155,15 @@ export class TableRepair implements RepairHooks {
         this.#markDamaged(file, problem);
         return { file, problem, ranges };
       });
+      let lostKeys: readonly LostKeys[];
       try {
         await this.#restoreMetadata(losses);
-        await beforeInstall(losses);
+        lostKeys = [...this.lostKeys, ...((await beforeInstall(losses)) ?? [])];
       } catch (error) {
         discardOutputs(components, plan.edit);
         throw error;
       }
-      await versions.installEdit(plan.edit).catch((error: unknown) => {
+      await versions.installEdit({ ...plan.edit, lostKeys }).catch((error: unknown) => {
         errors.fail(error);
         throw error;
       });

@@ -32,6 +32,8 @@ export interface SalvageInventory {
   readonly missingTables: readonly TableInfo[];
   /** The tables that the latest manifest lists, or undefined if that manifest is not intact. */
   readonly listedTables: readonly TableInfo[] | undefined;
+  /** The quarantined files whose lost keys the manifest lists. */
+  readonly quarantinedFiles: readonly string[];
   /** File numbers, in ascending order. */
   readonly tableNumbers: readonly number[];
   readonly blobNumbers: readonly number[];
@@ -84,6 +86,7 @@ export function takeInventory(
     missingTables,
     identity: { databaseId: identity.databaseId, hashSeed: identity.hashSeed },
     listedTables,
+    quarantinedFiles: [...new Set(found?.version.lostKeys?.map(({ file }) => file))],
     tableNumbers,
     blobNumbers,
     logNumbers,

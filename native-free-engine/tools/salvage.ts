@@ -71,6 +71,7 @@ export interface SalvageReport {
   readonly lostValues: readonly LostValue[];
   /** Total size in bytes of the unreadable regions that the `lost` array lists. */
   readonly bytesLost: number;
+  /** A file that was quarantined earlier has a region of 0 bytes. Its lost keys now read as absent. */
   readonly lost: readonly LostRegion[];
   /** True if there was no usable manifest and the relative age of some tables was guessed. */
   readonly orderInferred: boolean;
@@ -149,7 +150,11 @@ class Salvage {
     } finally {
       this.#blobs.close();
     }
-    const lost = [...this.#lostRegions, ...this.#blobs.lostRegions];
+    const lost = [
+      ...this.#lostRegions,
+      ...this.#blobs.lostRegions,
+      ...this.#inventory.quarantinedFiles.map((file) => ({ file, offset: 0, bytes: 0 })),
+    ];
     await this.#preserveDamagedFiles();
     await this.#installManifest();
     await this.#removeReplacedFiles();

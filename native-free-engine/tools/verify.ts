@@ -108,6 +108,8 @@ function verifyUntilUnchanged(
         const logCounts = verifyLogs(logProblems, pinnedDisk, directory, fileNames, state);
         const fileCounts = verifyLiveFiles(problems, pinnedDisk, directory, state, verified);
         problems.push(...logProblems);
+        for (const { file, problem } of state.version.lostKeys ?? [])
+          problems.push({ file, offset: undefined, what: `${problem}; its keys are lost` });
         return { ...fileCounts, ...logCounts };
       });
     }

@@ -224,6 +224,9 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   }
 
   transientCodeOf(error: unknown): string | undefined {
+    // No replica can repair a damaged key that has only one owner.
+    const hasSoleOwner = this.#ring?.owners.some(({ length }) => length === 1);
+    if (hasSoleOwner && isClusterError(error, "CORRUPTION")) return undefined;
     return isClusterError(error) && !permanentCodes.has(error.code) ? error.code : undefined;
   }
 

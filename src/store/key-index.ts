@@ -12,7 +12,11 @@ import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import { sleep } from "../../native-free-engine/base/real-timers.ts";
 import { isFileDamage } from "../../native-free-engine/errors.ts";
 import { type BatchOperation, type Engine, isEngineError } from "../../native-free-engine/index.ts";
-import type { TableLoss } from "../../native-free-engine/online-repair.ts";
+import {
+  LostKeysError,
+  type TableLoss,
+  type TableRepair,
+} from "../../native-free-engine/online-repair.ts";
 import type { IndexState } from "../core/events.ts";
 import {
   decodeRecordKey,
@@ -44,7 +48,14 @@ export async function isBucketUnused(engine: Engine, bucket: string): Promise<bo
   return (await scan.nextMany(1).finally(() => scan.close())).length === 0;
 }
 
+/** Also works while a damaged file that holds the progress record awaits quarantine. */
+export function isIndexComplete(repair: TableRepair): boolean {
+  return states[repair.readMetadata(progressKey)?.[0] ?? 0] === "complete";
+}
+
 export class KeyIndex {
+  /** Set if the build has stopped at lost records. It resumes when their loss is accepted. */
+  lostKeysError: LostKeysError | undefined;
   readonly #engine: Engine;
   readonly #onError: (error: unknown) => void;
   #state: IndexState = "building";
@@ -108,6 +119,7 @@ export class KeyIndex {
       } catch (error) {
         if (isEngineError(error, "CLOSED")) return;
         this.#onError(error);
+        if (error instanceof LostKeysError) this.lostKeysError = error;
         // The repair of a table opens a new store, which starts another build.
         if (isFileDamage(error)) return;
         await sleep(retryMs);

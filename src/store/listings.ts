@@ -52,7 +52,8 @@ const keysPerReadMax = 64;
 const noBytes = new Uint8Array(0);
 
 export function checkIndexComplete(context: StoreContext): void {
-  const { state } = context.index;
+  const { state, lostKeysError } = context.index;
+  if (lostKeysError !== undefined) throw lostKeysError;
   if (state !== "complete") {
     const code = state === "building" ? "INDEX_BUILDING" : "NOT_READY";
     throw new ClusterError(code, `the node is ${state} its key index`);

@@ -3,6 +3,7 @@
 import { queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isTransientError } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
+import { damageRemedy } from "../core/base/damage.ts";
 import type { StoreOutcome } from "../core/events.ts";
 import { isClusterCode, isClusterError, messageOf } from "../errors.ts";
 
@@ -34,7 +35,9 @@ export class OutcomeQueue {
   toFailure(error: unknown): FailedOutcome {
     if (isEngineError(error, "CORRUPTION")) this.#onCorruption?.(error);
     if (isEngineError(error) || isClusterError(error)) {
-      const { code, message, applied } = error;
+      const { code, applied } = error;
+      const isDamage = isEngineError(error, "CORRUPTION");
+      const message = isDamage ? `${error.message}; ${damageRemedy}` : error.message;
       return { kind: "failed", code: isClusterCode(code) ? code : "INTERNAL", message, applied };
     }
     return { kind: "failed", code: "INTERNAL", message: messageOf(error), applied: "maybe" };

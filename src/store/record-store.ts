@@ -8,11 +8,7 @@ import {
   valueBytesMax,
   type WriteOptions,
 } from "../../native-free-engine/index.ts";
-import {
-  checkSpaceForPut,
-  getDirect,
-  stallQueueOf,
-} from "../../native-free-engine/online-repair.ts";
+import { checkSpaceForPut, stallQueueOf } from "../../native-free-engine/online-repair.ts";
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { hasOwnToken, type Key, partitionOf } from "../core/base/key.ts";
 import { stampOf } from "../core/versions/ballots.ts";
@@ -33,6 +29,7 @@ import { headerRecordBytesMin } from "./key-index.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { isFatal } from "./outcomes.ts";
 import { PendingCommit } from "./pending-writes.ts";
+import { readRecord } from "./read-record.ts";
 import { decodeRecord, encodeHeader, encodeRecord, valueBytesOf } from "./record.ts";
 import {
   type CachedRecord,
@@ -81,7 +78,7 @@ export class RecordStore {
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
     this.cache = new RecordCache({
-      fetch: (key, target) => getDirect(deps.engine, encodeRecordKey(key, target)),
+      fetch: (key, target) => readRecord(deps.engine, key, target),
       decode: (key, target, bytes) => {
         const versions = this.#strip(key, target, this.decode(bytes));
         return { versions, digest: digestOf(versions), bytes: bytes.length };
@@ -94,7 +91,7 @@ export class RecordStore {
    * write. Returns a promise only if the read waits for a slow disk, and may throw.
    */
   read(key: Key, target: NodeId): Versions | Promise<Versions> {
-    const record = getDirect(this.#deps.engine, encodeRecordKey(key, target));
+    const record = readRecord(this.#deps.engine, key, target);
     if (!(record instanceof Promise))
       return record === undefined ? noVersions : this.decode(record);
     return record.then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));

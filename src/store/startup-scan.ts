@@ -6,6 +6,7 @@
 
 import { isTransientError } from "../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../native-free-engine/index.ts";
+import { LostKeysError } from "../../native-free-engine/online-repair.ts";
 import type { Partition } from "../core/base/ids.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import {
@@ -131,7 +132,8 @@ export class StartupScan {
     const reportDamage = (error: unknown): void => {
       if (isEngineError(error, "CLOSED")) return;
       trees.markDamaged(partition);
-      onDamage(partition, error);
+      // No replica has lost keys, so a rebuild could only make the intact ones unavailable.
+      if (!(error instanceof LostKeysError)) onDamage(partition, error);
     };
     try {
       await this.#scanRange(rangeOfPartition(partition, partitions), ([engineKey, record]) => {

@@ -454,7 +454,7 @@ test.each([
   await healer.open({
     ...{ engine, partitions, newActor, onDataRemoved() {} },
     scrub: { scrubBytesPerSecond: 0, scrubIntervalMs: 0 },
-    refillState: () => "no-other-replica",
+    refillState: () => "done",
   });
   const store = healer as unknown as Store;
   await runWork(store, {

@@ -23,7 +23,7 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
   const allUp = nodes.length === 1 ? "The only node is up" : `All ${nodes.length} nodes are up`;
   const liveness = down === 0 ? allUp : `${down} of ${nodes.length} nodes ${be(down)} down`;
   const { damagedTables = [], unmergedKeys = [] } = status;
-  const lost = damagedTables.filter(({ state }) => state === "lost").length;
+  const lost = damagedTables.filter((one) => one.hasNoReplica || one.state === "lost").length;
   const problems = (status.healthIssues ?? []).filter(({ severity }) => severity !== "info");
   const unhealthy = new Set(problems.map(({ node }) => node)).size;
   const details = [

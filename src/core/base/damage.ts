@@ -1,21 +1,39 @@
 /** Reports of damaged tables and blob files, and of the scrub that finds them. */
 
+import { type Failed, failed } from "./failure.ts";
+import type { NodeId } from "./ids.ts";
+
+/** Ends the message of a read that failed with CORRUPTION. */
+export const damageRemedy =
+  'if the error lasts, restore a backup, or give up the damaged keys with "kvctl verify --accept-loss" or "kvctl salvage"';
+
+/** The failure of a read that found damage on each of a partition's `owners`. */
+export function damagedOwners(owners: readonly NodeId[]): Failed {
+  const nodes = owners.map((node) => `node ${node}`).join(", ");
+  return failed(
+    "CORRUPTION",
+    `the read needs keys that are damaged in the files of ${nodes}; ${damageRemedy}`,
+  );
+}
+
 /** A damaged table or blob file whose data has not been restored. */
 export interface DamagedTable {
   /** The file's name in the data directory. A quarantine moves it to `lost/`. */
   readonly file: string;
   readonly problem: string;
   /**
-   * `detected`: not quarantined yet. `rebuilding`: replicas are refilling the unreadable keys.
-   * `lost`: no other replica has them.
+   * `detected`: the node's reads of the damaged keys fail with CORRUPTION. `rebuilding`: replicas
+   * are refilling those keys. Only a node older than 0.7.0 reports `lost`, for keys that it dropped.
    */
   readonly state: "detected" | "rebuilding" | "lost";
+  /** True if no other replica has the damaged keys. Their reads fail until the loss is accepted. */
+  readonly hasNoReplica?: boolean;
 }
 
 /** Whether the keys that a partition lost on this node have been copied from other replicas. */
 export type RefillState = "rebuilding" | "done" | "no-other-replica";
 
-/** `accept-loss` clears the reports of lost data, then starts a scrub as `start` does. */
+/** `accept-loss` scrubs as `start` does, then gives up the damaged keys that have no other replica. */
 export type ScrubAction = "start" | "poll" | "accept-loss";
 
 export interface ScrubProgress {
@@ -25,7 +43,7 @@ export interface ScrubProgress {
   readonly blobFiles?: number;
   readonly bytes: number;
   /** The damage that this scrub found. It may already be repaired. */
-  readonly problems: readonly Omit<DamagedTable, "state">[];
+  readonly problems: readonly Pick<DamagedTable, "file" | "problem">[];
   /** Why the scrub did not finish, or null. */
   readonly failure: string | null;
 }

@@ -7,6 +7,7 @@
  * pending owners, none from a newer epoch. They show that those owners have not taken over yet.
  */
 
+import { damagedOwners } from "../base/damage.ts";
 import type { ClusterCode } from "../base/error-codes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -314,7 +315,13 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       this.reply(failed(code, `${problem} ${condition}`));
       return;
     }
-    const quorum = this.#plan.quorums[partition]!.size;
+    const { owners, size: quorum } = this.#plan.quorums[partition]!;
+    const isDamaged = (owner: NodeId): boolean =>
+      this.#queries.some(({ node, reply }) => node === owner && reply?.failure === "CORRUPTION");
+    if (owners.length > 0 && owners.every(isDamaged)) {
+      this.reply(damagedOwners(owners));
+      return;
+    }
     const failures = this.#queries.flatMap(({ node, reply }) =>
       reply?.failure === undefined ? [] : [`node ${node}: ${reply.failure}`],
     );

@@ -10,6 +10,7 @@
  * pending owners, because the move may have finished in an epoch that this node has not seen.
  */
 
+import { damagedOwners } from "../base/damage.ts";
 import type { ClusterCode } from "../base/error-codes.ts";
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
@@ -45,6 +46,8 @@ import { withWatermark } from "../versions/watermark-context.ts";
 import {
   countReplies,
   emptyDigest,
+  hasOnlyDamagedCopy,
+  isDamagedOwner,
   isDegradedRead,
   isDigestResolved,
   isInFlight,
@@ -319,8 +322,20 @@ export class PendingGet extends PendingBatch {
     const { reads, quorum } = this;
     const { strong, weak } = countQuorumVotes(reads, quorum);
     if (lastReadStep(reads, quorum) !== "fail") this.#succeed(now);
+    else if (hasOnlyDamagedCopy(reads)) this.#failDamaged(code, condition);
     else if (strong + weak < quorum.size) this.#failQuorum(code, condition, []);
     else this.#failPendingOwnerQuorum(code, condition, countReplies(reads, quorum.pendingOwners));
+  }
+
+  /** An owner that is down or rebuilding may still have the key, so the read is then worth a retry. */
+  #failDamaged(code: ClusterCode, condition: string): void {
+    const { owners } = this.quorum;
+    const damaged = this.reads.filter(isDamagedOwner).map(({ node }) => node);
+    if (owners.every((node) => damaged.includes(node))) this.#fail(damagedOwners(owners));
+    else {
+      const problem = `the key is damaged on node ${damaged.join(", ")} (CORRUPTION)`;
+      this.#fail(failed(code, `${problem}, and no owner with an intact copy ${condition}`));
+    }
   }
 
   #onDeadline(now: Millis): void {

@@ -74,6 +74,21 @@ export function isDegradedRead(
   return owners < (merged.siblings.some(holdsValue) ? 1 : quorumSize);
 }
 
+/**
+ * Whether an owner's copy is damaged, and no other reply shows what the key holds. A fallback node
+ * without a hint would otherwise make the key look absent.
+ */
+export function hasOnlyDamagedCopy(reads: readonly ReplicaRead[]): boolean {
+  const isInformed = (read: ReplicaRead): boolean =>
+    read.state === "answered" &&
+    (read.isOwner ? voteOf(read) !== "none" : !isSameHash(read.digest, emptyDigest));
+  return reads.some(isDamagedOwner) && !reads.some(isInformed);
+}
+
+export function isDamagedOwner({ isOwner, failure }: ReplicaRead): boolean {
+  return isOwner && failure === "CORRUPTION";
+}
+
 export interface VoteCount {
   /** Number of replies that always count towards the read quorum. */
   readonly strong: number;

@@ -6,6 +6,7 @@ import {
   countReplies,
   countStrictVotes,
   countVotes,
+  hasOnlyDamagedCopy,
   isInFlight,
   type ReplicaRead,
   type VoteCount,
@@ -51,6 +52,7 @@ export function nextReadStep(
 /** Ends a read that has too few up-to-date replies, and can wait no longer. */
 export function lastReadStep(reads: readonly ReplicaRead[], quorum: ReadQuorum): ReadStep {
   const { strong, weak } = countQuorumVotes(reads, quorum);
+  if (hasOnlyDamagedCopy(reads)) return "fail";
   return strong + weak >= quorum.size && hasPendingQuorum(reads, quorum) ? "answer-weakly" : "fail";
 }
 

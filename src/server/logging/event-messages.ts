@@ -71,7 +71,8 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "ring.join-finished": "a new member owns all its partitions",
   "ring.leave-finished": "a leaving member is out of the ring and holds no partitions",
   "ring.settled": "no partition moves remain",
-  "table.data-lost": "a damaged file held keys that have no other replica; restore a backup",
+  "table.data-lost":
+    'a damaged file held keys that have no other replica; their reads fail until "kvctl verify --accept-loss"',
   "table.quarantined": "moved a damaged table or blob file to lost/ and kept its intact data",
   "table.repair-failed": "a scrub, quarantine or metadata copy failed and will be retried",
   "table.repaired": "the partitions that a damaged file affected are complete again",

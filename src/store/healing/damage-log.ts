@@ -4,7 +4,8 @@
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type {
-  LostRange,
+  HalfOpenRange,
+  LostKeys,
   TableDamage,
   TableLoss,
   TableRepair,
@@ -16,6 +17,7 @@ import {
   encodeReplicaState,
 } from "../../core/rebalance/replica-state-record.ts";
 import { kindData, metaKey } from "../keyspace.ts";
+import { dataKeyAt } from "./sole-copies.ts";
 
 /** An inclusive range of the upper 32 bits of key tokens. */
 type TokenRange = readonly [first: number, last: number];
@@ -23,8 +25,6 @@ type TokenRange = readonly [first: number, last: number];
 export interface DamageEntry extends TableDamage {
   /** Tokens are stored instead of partitions, because a quarantine may precede reading the ring. */
   readonly tokens: readonly TokenRange[];
-  /** True if an affected partition had no other replica. */
-  readonly isLost: boolean;
 }
 
 const recordKey = metaKey("damage");
@@ -42,11 +42,11 @@ export function saveDamageLog(engine: Engine, entries: readonly DamageEntry[]): 
   return engine.put(recordKey, JSON.stringify(entries), writeOptions);
 }
 
-export function toDamageEntries(losses: readonly TableLoss[]): DamageEntry[] {
+export function toDamageEntries(losses: readonly (TableLoss | LostKeys)[]): DamageEntry[] {
   const countMax = Math.max(1, Math.floor(rangesMax / losses.length));
   return losses.map(({ file, problem, ranges }) => {
     const tokens = coalesce(ranges.flatMap(toTokenRanges), countMax);
-    return { file, problem, tokens, isLost: false };
+    return { file, problem, tokens };
   });
 }
 
@@ -58,6 +58,14 @@ export function affectedPartitions(entries: readonly DamageEntry[], count: numbe
       affected.add(partition);
   }
   return [...affected];
+}
+
+/** Returns the data keys that the entry's tokens cover. */
+export function toTableLoss({ file, problem, tokens }: DamageEntry): TableLoss {
+  const ranges = tokens.map(([first, last]) => {
+    return { gte: dataKeyAt(first), lt: dataKeyAt(last + 1), filter: undefined };
+  });
+  return { file, problem, ranges };
 }
 
 /** Marks the affected partitions as rebuilding in the saved replica state. */
@@ -93,9 +101,12 @@ function coalesce(ranges: readonly TokenRange[], countMax: number): readonly Tok
 }
 
 /** Returns no range for lost hints: anti-entropy delivers those writes from the other owners. */
-function toTokenRanges({ gte, lt }: LostRange): TokenRange[] {
+function toTokenRanges({ gte, lt }: HalfOpenRange): TokenRange[] {
   if (gte[0]! > kindData || lt[0]! < kindData) return [];
   const tokenOf = (key: Uint8Array, otherwise: number): number =>
-    key[0] === kindData ? Buffer.from(key).readUInt32BE(1) : otherwise;
-  return [[tokenOf(gte, 0), tokenOf(lt, tokenCount - 1)]];
+    key[0] === kindData && key.length >= 5 ? Buffer.from(key).readUInt32BE(1) : otherwise;
+  // A bound of only 5 bytes precedes every key with its token.
+  return [
+    [tokenOf(gte, 0), tokenOf(lt, tokenCount - 1) - Number(lt[0] === kindData && lt.length === 5)],
+  ];
 }

@@ -9,6 +9,9 @@
  * 5. Report the damage until anti-entropy has refilled the partitions.
  *
  * If the damage loses no key, the store stays open.
+ *
+ * Only a partition with another owner is rebuilt. In any other partition, reads and writes of the
+ * lost keys keep failing (sole-copies.ts). Steps 2 to 5 follow when the operator accepts the loss.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -16,6 +19,7 @@ import { type EngineError, isFileDamage } from "../../../native-free-engine/erro
 import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
 import {
   isDiskFullError,
+  type LostKeys,
   type TableLoss,
   TableRepair,
 } from "../../../native-free-engine/online-repair.ts";
@@ -28,10 +32,11 @@ import type {
 import type { Partition } from "../../core/base/ids.ts";
 import type { Key } from "../../core/base/key.ts";
 import type { StoreWork } from "../../core/events.ts";
+import { decodeRing } from "../../core/protocol/ring.ts";
 import type { Versions } from "../../core/versions/versions.ts";
 import { messageOf } from "../../errors.ts";
-import { affectsKeyIndex, invalidateKeyIndex } from "../key-index.ts";
-import { kindData } from "../keyspace.ts";
+import { affectsKeyIndex, invalidateKeyIndex, isIndexComplete } from "../key-index.ts";
+import { kindData, metaKey } from "../keyspace.ts";
 import type { OutcomeCallback } from "../outcomes.ts";
 import { Store, type StoreOptions } from "../store.ts";
 import {
@@ -41,8 +46,10 @@ import {
   markRebuilding,
   saveDamageLog,
   toDamageEntries,
+  toTableLoss,
 } from "./damage-log.ts";
 import { Scrubber, type ScrubSettings } from "./scrubber.ts";
+import { rangesOfPartitions, type SoleCopies, splitLosses } from "./sole-copies.ts";
 
 type HealerLog = Record<"warn" | "error", (event: string, fields: Record<string, unknown>) => void>;
 
@@ -66,6 +73,11 @@ export class Healer {
   #entries: readonly DamageEntry[] = [];
   #hasUnsavedEntries = false;
   #damageFound = 0;
+  /** Set from a request to accept the loss until its scrub has ended and the keys are given up. */
+  #isAcceptingLoss = false;
+  #acceptFailure: string | undefined;
+  /** Cached, because each tick checks these partitions. */
+  #lostPartitions: { lostKeys: readonly LostKeys[]; partitions: readonly Partition[] } | undefined;
   /** Work that arrived while the store was being replaced. */
   #queuedWork: [StoreWork, OutcomeCallback][] | undefined;
   #runningTick: Promise<void> | undefined;
@@ -101,6 +113,7 @@ export class Healer {
     const { engine, partitions, scrub } = options;
     await this.repair.saveMetadata();
     this.#entries = loadDamageLog(this.repair);
+    if (this.#mayRepair && this.#entries.length > 0) await this.#listUnrefilledKeys(engine);
     await markRebuilding(engine, this.#entries, partitions);
     const scrubber = new Scrubber({
       engine,
@@ -110,6 +123,11 @@ export class Healer {
     });
     this.#opened = { store: await this.#openStore(options), options, scrubber };
     if (this.#mayRepair) this.#scheduleTick(tickMs);
+  }
+
+  /** Whether a partition has only one owner. The engine must be open. */
+  get hasSoleCopies(): boolean {
+    return this.#soleCopies().ranges.length > 0;
   }
 
   /** See `Store.run`. */
@@ -174,6 +192,8 @@ export class Healer {
       this.#runningTick = this.#tick().then(
         () => this.#scheduleTick(tickMs),
         (error: unknown) => {
+          if (this.#isAcceptingLoss) this.#acceptFailure = messageOf(error);
+          this.#isAcceptingLoss = false;
           this.#logFailure(error);
           this.#scheduleTick(retryMs);
         },
@@ -186,7 +206,105 @@ export class Healer {
     await this.#state.scrubber.tick();
     this.#updateEntries();
     await this.#saveEntries();
+    const { engine, partitions } = this.#state.options;
+    // The other owners can be removed before they have refilled a partition.
+    if (affectedPartitions(this.#entries, partitions).some(this.#isSoleOwner))
+      await this.#withClosedStore(() => this.#listUnrefilledKeys(engine));
     if (this.repair.pending.length > 0) await this.#quarantineOnline();
+    await this.#releaseLostKeys();
+  }
+
+  /** Makes reads fail in each quarantined range that awaits a refill, but has no other owner. */
+  async #listUnrefilledKeys(engine: Engine): Promise<void> {
+    // The index entries of those records may be gone.
+    const sole = { ...this.#soleCopies(), isIndexComplete: false };
+    const { lostKeys, refillable } = splitLosses(this.#entries.map(toTableLoss), sole);
+    if (lostKeys.length === 0) return;
+    await this.repair.setLostKeys([...this.repair.lostKeys, ...lostKeys]);
+    // One call for all files could join their ranges across a partition that is now listed.
+    this.#entries = refillable
+      .flatMap((loss) => toDamageEntries([loss]))
+      .filter(({ tokens }) => tokens.length > 0);
+    await saveDamageLog(engine, this.#entries);
+    this.#logLoss(lostKeys);
+  }
+
+  /** Stops failing reads if the loss is accepted, or every affected partition now has another owner. */
+  async #releaseLostKeys(): Promise<void> {
+    const { options, scrubber } = this.#state;
+    const { engine } = options;
+    const isAccepted =
+      this.#isAcceptingLoss && !scrubber.progress.isRunning && this.repair.pending.length === 0;
+    const { lostKeys } = this.repair;
+    if (
+      lostKeys.length > 0 &&
+      (isAccepted || !this.#partitionsOf(lostKeys).some(this.#isSoleOwner))
+    ) {
+      const { refillable } = splitLosses(
+        lostKeys.map((lost) => ({
+          ...lost,
+          ranges: lost.ranges.map((range) => ({ ...range, filter: undefined })),
+        })),
+        this.#soleCopies(),
+      );
+      const added = toDamageEntries(refillable).filter(({ tokens }) => tokens.length > 0);
+      await this.#withClosedStore(async () => {
+        for (const partition of this.#partitionsOf(lostKeys)) options.onDataRemoved(partition);
+        this.#entries = [...this.#entries, ...added];
+        await invalidateKeyIndex(engine);
+        await saveDamageLog(engine, this.#entries);
+        await this.repair.setLostKeys([]);
+      });
+      if (this.#entries.length === 0) this.repair.removeTrimmedFiles();
+      for (const file of isAccepted ? filesOf(lostKeys) : [])
+        this.#log.warn("table.loss-accepted", { file });
+    }
+    if (isAccepted) this.#isAcceptingLoss = false;
+  }
+
+  readonly #isSoleOwner = (partition: Partition): boolean =>
+    this.#state.options.refillState(partition) === "no-other-replica";
+
+  #partitionsOf(lostKeys: readonly LostKeys[]): readonly Partition[] {
+    if (this.#lostPartitions?.lostKeys !== lostKeys) {
+      const partitions = affectedPartitions(
+        toDamageEntries(lostKeys),
+        this.#state.options.partitions,
+      );
+      this.#lostPartitions = { lostKeys, partitions };
+    }
+    return this.#lostPartitions.partitions;
+  }
+
+  async #withClosedStore(change: () => Promise<void>): Promise<void> {
+    this.#queuedWork = [];
+    try {
+      await this.#state.store.close();
+      await change();
+    } finally {
+      await this.#reopenStore();
+    }
+  }
+
+  /**
+   * Before the store opens, the node's ID is unknown, so every partition with one owner counts. If
+   * that owner is another node, `#releaseLostKeys` corrects this.
+   */
+  #soleCopies(): SoleCopies {
+    const options = this.#opened?.options;
+    const savedRing = options ? undefined : this.repair.readMetadata(metaKey("ring"));
+    const isSole = options
+      ? Array.from({ length: options.partitions }, (_, partition) => this.#isSoleOwner(partition))
+      : ((savedRing && decodeRing(savedRing))?.owners.map(({ length }) => length === 1) ?? []);
+    return {
+      ranges: rangesOfPartitions(isSole),
+      listed: this.repair.lostKeys,
+      isIndexComplete: isIndexComplete(this.repair),
+    };
+  }
+
+  #logLoss(lostKeys: readonly LostKeys[]): void {
+    for (const file of filesOf(lostKeys)) this.#log.error("table.data-lost", { file });
   }
 
   async #quarantineOnline(): Promise<void> {
@@ -233,21 +351,31 @@ export class Healer {
     engine: Engine,
     prepare: (added: readonly DamageEntry[], losses: readonly TableLoss[]) => Promise<void>,
   ): Promise<void> {
-    let added: readonly DamageEntry[] = [];
+    let files: readonly string[] = [];
+    let lostKeys: readonly LostKeys[] = [];
     await this.repair.quarantine(async (losses: readonly TableLoss[]) => {
-      added = toDamageEntries(losses);
+      const split = splitLosses(losses, this.#soleCopies());
+      [files, lostKeys] = [filesOf(losses), split.lostKeys];
+      const unrefillable = new Set(filesOf(lostKeys));
+      const added = toDamageEntries(split.refillable).filter(
+        ({ file, tokens }) => tokens.length > 0 || !unrefillable.has(file),
+      );
       await prepare(added, losses);
       const known = this.#opened === undefined ? loadDamageLog(this.repair) : this.#entries;
       const addedFiles = new Set(added.map(({ file }) => file));
       const others = known.filter(({ file }) => !addedFiles.has(file));
       this.#entries = [...others, ...added];
-      if (losses.some(affectsKeyIndex)) await invalidateKeyIndex(engine);
+      // A rebuild of the index cannot pass lost records, so it waits for their release.
+      const hasLostKeys = lostKeys.length + this.repair.lostKeys.length > 0;
+      if (!hasLostKeys && losses.some(affectsKeyIndex)) await invalidateKeyIndex(engine);
       await saveDamageLog(engine, this.#entries);
+      return lostKeys;
     });
-    for (const { file } of added) this.#log.warn("table.quarantined", { file });
+    for (const file of files) this.#log.warn("table.quarantined", { file });
+    this.#logLoss(lostKeys);
   }
 
-  /** Removes the entries whose partitions are rebuilt, and marks those that cannot be refilled. */
+  /** Removes the entries whose partitions are rebuilt. */
   #updateEntries(): void {
     if (this.#queuedWork !== undefined) return;
     const { partitions, refillState } = this.#state.options;
@@ -257,16 +385,12 @@ export class Healer {
       stateByPartition[partition] ??= refillState(partition);
       return stateByPartition[partition];
     };
-    this.#entries = this.#entries.flatMap((entry) => {
+    this.#entries = this.#entries.filter((entry) => {
       const affected = affectedPartitions([entry], partitions);
-      const states = affected.map(stateOf);
-      const isLost = states.includes("no-other-replica");
-      if (entry.isLost || (!isLost && states.includes("rebuilding"))) return [entry];
+      if (affected.some((partition) => stateOf(partition) !== "done")) return true;
       this.#hasUnsavedEntries = true;
-      const fields = { file: entry.file, partitions: affected.length };
-      if (isLost) this.#log.error("table.data-lost", fields);
-      else this.#log.warn("table.repaired", fields);
-      return isLost ? [{ ...entry, isLost }] : [];
+      this.#log.warn("table.repaired", { file: entry.file, partitions: affected.length });
+      return false;
     });
   }
 
@@ -274,14 +398,16 @@ export class Healer {
     if (!this.#hasUnsavedEntries) return;
     this.#hasUnsavedEntries = false;
     await saveDamageLog(this.#state.options.engine, this.#entries);
-    if (this.#entries.length === 0) this.repair.removeTrimmedFiles();
+    if (this.#entries.length + this.repair.lostKeys.length === 0) this.repair.removeTrimmedFiles();
   }
 
   #damagedTables(): DamagedTable[] {
     this.#updateEntries();
     const tables = new Map<string, DamagedTable>();
-    for (const { file, problem, isLost } of this.#entries)
-      tables.set(file, { file, problem, state: isLost ? "lost" : "rebuilding" });
+    for (const { file, problem } of this.#entries)
+      tables.set(file, { file, problem, state: "rebuilding" });
+    for (const { file, problem } of this.repair.lostKeys)
+      tables.set(file, { file, problem, state: "detected", hasNoReplica: true });
     for (const damage of this.repair.pending)
       tables.set(damage.file, { ...damage, state: "detected" });
     return [...tables.values()];
@@ -289,14 +415,18 @@ export class Healer {
 
   #scrub(action: ScrubAction): ScrubReport {
     const { scrubber } = this.#state;
-    if (action === "accept-loss") {
-      for (const { file, isLost } of this.#entries)
-        if (isLost) this.#log.warn("table.loss-accepted", { file });
-      this.#entries = this.#entries.filter(({ isLost }) => !isLost);
-      this.#hasUnsavedEntries = true;
+    if (action === "accept-loss") this.#isAcceptingLoss = this.#mayRepair;
+    if (action !== "poll") {
+      this.#acceptFailure = undefined;
+      scrubber.scrubNow();
     }
-    if (action !== "poll") scrubber.scrubNow();
-    return { ...scrubber.progress, damagedTables: this.#damagedTables() };
+    const { progress } = scrubber;
+    return {
+      ...progress,
+      isRunning: progress.isRunning || this.#isAcceptingLoss,
+      failure: progress.failure ?? this.#acceptFailure ?? null,
+      damagedTables: this.#damagedTables(),
+    };
   }
 
   #logFailure(error: unknown): void {
@@ -306,4 +436,8 @@ export class Healer {
     if (!isEngineError(error, "CLOSED") && !isEngineError(error, "LOG_FAILED"))
       this.#log.error("table.repair-failed", { why: messageOf(error) });
   }
+}
+
+function filesOf(damage: readonly { readonly file: string }[]): string[] {
+  return [...new Set(damage.map(({ file }) => file))];
 }

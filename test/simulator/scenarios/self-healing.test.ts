@@ -50,21 +50,6 @@ test("keys stay deleted when a lost table held their collected tombstones", asyn
   expect(cluster.monitor.violations).toEqual([]);
 });
 
-test("a node without other replicas reports the loss until it is accepted", async () => {
-  const cluster = new SimCluster({ seed: 2, nodes: 1, n: 1, r: 1, w: 1, selfHealing: true });
-  await cluster.start();
-  for (const key of keys) await put(cluster, 1, key, "value");
-  await flushAndTruncate(cluster);
-  await cluster.run(5_000);
-  cluster.crash(1);
-  await cluster.restart(1);
-  await cluster.run(2_000);
-  expect(await damagedTables(cluster)).toMatchObject([{ state: "lost" }]);
-  expect(await put(cluster, 1, "key 0", "new")).toMatchObject({ kind: "stored" });
-  await cluster.admin(1, "scrub", { acceptLoss: true });
-  expect(await damagedTables(cluster)).toEqual([]);
-});
-
 test("anti-entropy delivers the writes of lost hints", async () => {
   const cluster = new SimCluster({ seed: 3, nodes: 3, selfHealing: true });
   const status = async () => (await cluster.admin(1, "status", {})) as Status;
