@@ -67,6 +67,7 @@ import type { RedisOutcome } from "./redis/run.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
+import { consistentBucketsOf, homeOwnersOf } from "./ring/consistent-buckets.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, isSoleMember, type RingState } from "./ring/ring-state.ts";
 import type { LocalSnapshots } from "./snapshots/local-snapshots.ts";
@@ -401,6 +402,14 @@ export class Node implements EffectSink {
   /** The subscriptions of Redis connections. The server adds and removes them. */
   get subscriptions(): Subscriptions {
     return this.#pubsub.subscriptions;
+  }
+
+  /** Returns the node to which a request for the consistent key would go first. */
+  leaderOf(key: Key): NodeId | undefined {
+    const ring = this.#ring;
+    const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
+    if (home === undefined) return undefined;
+    return this.#peers.order(homeOwnersOf(ring, ring.partitionOf(key), home), "lead")[0];
   }
 
   get pubSubPhase(): PubSubPhase {

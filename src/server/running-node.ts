@@ -233,6 +233,7 @@ export class NodeServer implements RunningNode {
     requests.attach({
       id: this.id,
       contextKeys,
+      leaderOf: (key) => this.#core.leaderOf(key),
       pubsub: {
         subscriptions: () => this.#core.subscriptions,
         phase: () => this.#core.pubSubPhase,

@@ -158,6 +158,7 @@ export class ConsistentKeys {
     this.snapshots.tick(now);
     this.#rounds.tick(now);
     this.#elections.answerClaims(now);
+    this.#leader.checkWriteGroups(now);
     this.#leader.retryParked();
     this.#leader.checkLocks(now);
     this.#leader.retryExpiries(now);

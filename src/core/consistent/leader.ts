@@ -10,7 +10,8 @@
  * A sole member's record is the majority. It skips the majority read, the restamp and the confirmation,
  * and needs a term only to write.
  *
- * While a transaction has locked the key, only steps that pass the lock run (lock-steps.ts).
+ * While a transaction has locked the key, only steps that pass the lock run (lock-steps.ts). A batch
+ * with a pipelined Redis write waits between steps 2 and 3 for the rest of its group (write-groups.ts).
  *
  * A fence can interrupt step 3, as during a move. The leader then resumes the write in its next term,
  * unless another leader has changed the key meanwhile. A write without an ID would otherwise fail,
@@ -71,6 +72,7 @@ import {
 import type { RemoteCopies } from "./remote-copies.ts";
 import { hasJointMajority, type Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
+import { WriteGroups } from "./write-groups.ts";
 
 export interface LeaderDeps extends NodeContext {
   readonly rounds: Rounds;
@@ -105,6 +107,8 @@ interface Batch {
   readonly home: string | undefined;
   /** An earlier write of these tasks may still take effect. */
   readonly isResumed?: true;
+  /** A majority read has confirmed the ballot since the batch began. */
+  isConfirmed?: true;
   tasks: KeyTask[];
 }
 
@@ -128,6 +132,10 @@ export class Leader {
   readonly dueExpiries = new DueExpiries();
   readonly #deps: LeaderDeps;
   readonly #queues = new KeyQueues();
+  readonly #groups = new WriteGroups({
+    enqueue: (task) => this.#enqueue(task),
+    scheduleFlush: () => this.#deps.scheduleFlush(),
+  });
   #ready: KeyQueue[] = [];
   /** Queues that wait for an election or a retry. */
   #parked: KeyQueue[] = [];
@@ -145,6 +153,10 @@ export class Leader {
   }
 
   submit(task: KeyTask): void {
+    if (!this.#groups.add(task)) this.#enqueue(task);
+  }
+
+  #enqueue(task: KeyTask): void {
     const queue = this.#queues.add(task);
     if (queue !== undefined) this.#schedule(queue);
     else if (this.#blocked.size > 0) this.#onBlockedTask(task);
@@ -204,6 +216,11 @@ export class Leader {
   }
 
   /** Call on each tick. */
+  checkWriteGroups(now: Millis): void {
+    this.#groups.tick(now);
+  }
+
+  /** Call on each tick. */
   checkLocks(now: Millis): void {
     if (now < this.#nextLockCheckAt) return;
     this.#nextLockCheckAt = now + recheckIntervalMs;
@@ -226,6 +243,7 @@ export class Leader {
 
   /** Starts a batch for each waiting key. Their local reads share one store operation. */
   startBatches(now: Millis): void {
+    this.#groups.advance(now);
     const batches: Batch[] = [];
     for (const queue of this.#ready.splice(0)) {
       const batch = this.#takeBatch(now, queue);
@@ -420,6 +438,7 @@ export class Leader {
         if (round.isFenced) term.isEnded = true;
         if (!isMet || isBehind || !this.#isLeading(batch)) return this.#retry(batch);
         term.confirmedIn = contactVersion;
+        batch.isConfirmed = true;
         let { versions } = local;
         for (const { reply } of round.votes)
           if (reply?.status === "ok" && reply.isComplete && reply.versions)
@@ -518,14 +537,33 @@ export class Leader {
     const commands = batch.tasks.map(({ command }) => command);
     const receipts = new Receipts(stored.versions, options);
     const input = evaluatorInputOf(batch.queue.key, stored.versions, receipts, commands, options);
+    const commit = (at: Millis, steps: Steps): BatchOutcome | undefined => {
+      const resume = (later: Millis): void => {
+        if (!this.#isLeading(batch)) {
+          this.#retry(batch);
+          return;
+        }
+        batch.tasks = batch.tasks.filter(({ isAnswered }) => !isAnswered);
+        // The same options give the same verdicts, so no member of a started group is refused as late.
+        const outcome =
+          batch.tasks.length === commands.length
+            ? this.#commit(later, batch, stored, receipts, options, steps)
+            : this.#evaluate(later, batch, stored, options);
+        if (outcome === undefined) return;
+        if (batch.isConfirmed) this.#succeed(later, batch, outcome);
+        else this.#confirm(later, [[batch, outcome]]);
+      };
+      if (this.#groups.hold(batch.tasks, steps, resume)) return undefined;
+      return this.#commit(at, batch, stored, receipts, options, steps);
+    };
     const steps = this.#evaluatorOf(batch.tasks[0]).evaluate(input, (laterSteps, later) => {
       // A task that has timed out was reported as not applied, so the outcome must not be stored.
       if (!this.#isLeading(batch) || batch.tasks.some(({ isAnswered }) => isAnswered))
         return this.#retry(batch);
-      const outcome = this.#commit(later, batch, stored, receipts, options, laterSteps);
+      const outcome = commit(later, laterSteps);
       if (outcome !== undefined) this.#confirm(later, [[batch, outcome]]);
     });
-    return steps && this.#commit(now, batch, stored, receipts, options, steps);
+    return steps && commit(now, steps);
   }
 
   /** Writes the interrupted record under this term's ballot. `stored` is the merge of a majority. */

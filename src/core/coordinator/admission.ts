@@ -16,6 +16,7 @@ import type { NodeContext } from "../node-context.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { backlogWeightOf } from "../requests/replica-backlogs.ts";
+import { writeGroupOf } from "../updates/redis-update.ts";
 import { initialLimit } from "./concurrency-limit.ts";
 import { Admission, type Waiter } from "./load-shedding.ts";
 
@@ -35,7 +36,9 @@ export function admissionOf(
     isTimed && sent.deadlineAt > now ? Math.min(timeoutMs, sent.deadlineAt - now) : timeoutMs;
   // One large value must not block all other writes.
   const cost = Math.min(initialLimit / 2, backlogWeightOf({ length: valueBytesOf(command) }));
-  return new Admission(caller, now, leftMs, key, cost);
+  const admission = new Admission(caller, now, leftMs, key, cost);
+  admission.group = writeGroupOf(command);
+  return admission;
 }
 
 function valueBytesOf(write: WriteCommand): number {

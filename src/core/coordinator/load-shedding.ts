@@ -43,6 +43,8 @@ export class Admission {
   /** Set for a write. */
   readonly key: Key | undefined;
   readonly cost: number;
+  /** The ID of its write group. The members wait for each other at the leader, so they start together. */
+  group: number | undefined;
   running: Running | undefined;
   waiter: Waiter | undefined;
   queuedAt: Millis = 0;
@@ -80,6 +82,8 @@ export class LoadShedder {
   readonly #queues = new Map<CallerId, Set<Admission>>();
   /** The waiting writes of a key start together and in order, or an abandoned one could undo a later one. */
   readonly #writes = new KeyTable<Set<Admission>>();
+  /** The write groups that have a running member, and no finished one. */
+  readonly #startedGroups = new Set<number>();
   #isFlushScheduled = false;
   #overloadedUntil: Millis = 0;
   #longestTimeoutMs: Millis = 0;
@@ -104,6 +108,7 @@ export class LoadShedder {
     this.#counts.remove(caller);
     this.#dequeue(request);
     if (running === undefined) return;
+    if (request.group !== undefined) this.#startedGroups.delete(request.group);
     if (isSuccess) this.#limit.onSuccess(now, running, timeoutMs);
     else this.#limit.onFailure(running);
     if (this.waitingCount === 0 || this.#isFlushScheduled) return;
@@ -117,10 +122,12 @@ export class LoadShedder {
     const limit = this.#limit;
     const hasTurn =
       (this.waitingCount === 0 && limit.hasRoom(now)) ||
-      (limit.hasReserve && this.#counts.of(request.caller) === 1);
+      (limit.hasReserve && this.#counts.of(request.caller) === 1) ||
+      (request.group !== undefined && this.#startedGroups.has(request.group));
     if (!hasTurn || this.#cannotFinish(now, request)) return false;
     if (request.key !== undefined) this.startWritesOf(now, request.key);
     request.running = limit.start(now, request.cost);
+    this.#startGroupOf(now, request);
     return true;
   }
 
@@ -194,7 +201,15 @@ export class LoadShedder {
     if (waiter === undefined || this.#refuseIfOutOfTime(now, request)) return;
     this.#dequeue(request);
     request.running = this.#limit.start(now, request.cost);
+    this.#startGroupOf(now, request);
     waiter.start(now);
+  }
+
+  #startGroupOf(now: Millis, { group, caller }: Admission): void {
+    if (group === undefined || this.#startedGroups.has(group)) return;
+    this.#startedGroups.add(group);
+    for (const other of [...(this.#queues.get(caller) ?? [])])
+      if (other.group === group) this.startWritesOf(now, other.key!);
   }
 
   #dequeue(request: Admission): void {

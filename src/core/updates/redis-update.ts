@@ -44,3 +44,24 @@ export interface Transaction {
  * Undefined if the key's revision had changed.
  */
 export type TransactionReplies = readonly string[] | undefined;
+
+/** The most updates in one write group (consistent/write-groups.ts). */
+export const writeGroupSizeMax = 256;
+
+/** Returns the ID of a write group, which includes its size. `serial` must be below 2^44. */
+export function writeGroupId(serial: number, size: number): number {
+  return serial * writeGroupSizeMax + size - 1;
+}
+
+export function writeGroupSizeOf(id: number): number {
+  return (id % writeGroupSizeMax) + 1;
+}
+
+/** A Redis update never holds a reservation, so its `reservationId` is the ID of its write group. */
+export function writeGroupOf(command: {
+  readonly kind: string;
+  readonly update?: { readonly kind: string };
+  readonly reservationId?: number | undefined;
+}): number | undefined {
+  return command.update?.kind === "redis" ? command.reservationId : undefined;
+}

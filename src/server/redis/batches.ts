@@ -15,6 +15,8 @@ export interface KeyRequest {
   readonly isReadOnly: boolean;
   /** Set for a transaction or script, which no later command of any key may overtake. */
   readonly isOrdered: boolean;
+  /** The same object for all keys of a command that runs key by key. */
+  readonly partOf?: object | undefined;
 }
 
 export interface QueuedRequest {
@@ -31,7 +33,7 @@ const batchBytesTarget = 256 << 10;
  * previous group. So short pipelines are faster without locks: sharing a commit saves rounds from two
  * writing transactions on several keys, or from nine on different single keys.
  */
-const roundsPerTransaction = 8;
+export const roundsPerTransaction = 8;
 
 export function bytesOf(commands: Transaction["commands"]): number {
   let bytes = 0;

@@ -42,7 +42,7 @@ export interface Watch {
   readonly revisions: ReadonlyMap<string, string>;
 }
 
-/** The commands for one key, or for all keys of a transaction. */
+/** Consecutive commands for one key, or the commands for all keys of a transaction. */
 interface Group {
   readonly bucket: string;
   readonly key: string;
@@ -154,27 +154,37 @@ export async function runKeyCalls(
   calls: readonly KeyCall[],
   { locked, watch, run = session.pipeline.run }: RunOptions = {},
 ): Promise<string[] | undefined> {
-  const groups = new Map<string, Group>();
-  const groupOf = (bucket: string, key: string): Group => {
-    const name = locked ? bucket : `${bucket} ${key}`;
-    if (!groups.has(name))
-      groups.set(name, {
-        bucket,
-        key,
-        commands: [],
-        calls: [],
-        isReadOnly: true,
-        replies: undefined,
-      });
-    return groups.get(name)!;
+  const groups: Group[] = [];
+  const latestGroups = new Map<string, Group>();
+  let lastWritten: Group | undefined;
+  const addGroup = (name: string, bucket: string, key: string): Group => {
+    const group = { bucket, key, commands: [], calls: [], isReadOnly: true, replies: undefined };
+    groups.push(group);
+    latestGroups.set(name, group);
+    return group;
   };
-  const [watchedKey] = watch?.revisions.keys() ?? [];
-  const watched = watch && groupOf(watch.bucket, watchedKey!);
+  const nameOf = (bucket: string, key: string): string => (locked ? bucket : `${bucket} ${key}`);
+  const [watchedKey = ""] = watch?.revisions.keys() ?? [];
+  const watched = watch && addGroup(nameOf(watch.bucket, watchedKey), watch.bucket, watchedKey);
+  const groupOf = (call: KeyCall, key: string): Group => {
+    const [name, isWrite] = [nameOf(call.bucket, key), !isReadOnly(session, call)];
+    const latest = latestGroups.get(name);
+    // A write that joined an earlier group would overtake the writes of other keys.
+    const mayJoin =
+      locked ||
+      !isWrite ||
+      latest === watched ||
+      latest === lastWritten ||
+      latest?.calls[0] === call;
+    const group = latest && mayJoin ? latest : addGroup(name, call.bucket, key);
+    if (isWrite) lastWritten = group;
+    return group;
+  };
   const readers = calls.map((call): (() => string) => {
     try {
       const onReply = cacheScript(session, call.argv);
       const parts = partsOf(session, call, locked !== undefined).map(([key, argv]) => {
-        const group = groupOf(call.bucket, key);
+        const group = groupOf(call, key);
         group.isReadOnly &&= isReadOnly(session, call);
         group.calls.push(call);
         return { group, index: group.commands.push(argv) - 1 };
@@ -189,13 +199,13 @@ export async function runKeyCalls(
       return () => errorReply(error);
     }
   });
-  const [first = undefined, ...rest] = groups.values();
+  const [first = undefined, ...rest] = groups;
   const runsAlone = first !== undefined && (watched !== undefined || rest.length === 0);
   if (runsAlone) {
     first.replies = await runGroup(run, first, { locked, watch });
     if (first.replies === undefined) return undefined;
   }
-  const others = runsAlone ? rest : [...groups.values()];
+  const others = runsAlone ? rest : groups;
   let replyBytes = 0;
   for (let at = 0; at < others.length; at += concurrentKeysMax) {
     const runs = others.slice(at, at + concurrentKeysMax).map(async (group) => {
@@ -214,7 +224,7 @@ export async function runKeyCalls(
     });
     await Promise.all(runs);
   }
-  for (const { replies, calls: grouped } of groups.values())
+  for (const { replies, calls: grouped } of groups)
     for (const publication of decodePublications(replies!, grouped.length)) {
       const call = grouped[publication.command]!;
       call.publications ??= [];
@@ -225,7 +235,7 @@ export async function runKeyCalls(
 
 /** Without `transaction`, the group is one of several that run concurrently. */
 async function runGroup(run: RunRequest, group: Group, transaction?: RunOptions) {
-  const { bucket, key, commands, isReadOnly } = group;
+  const { bucket, key, commands, calls, isReadOnly } = group;
   // The queue of `MULTI` has a lower limit, but EVALSHA has since been replaced by its script.
   const bytes = bytesOf(commands);
   if (bytes > replyBytesMax) throw valueTooLarge("the transaction", bytes, replyBytesMax);
@@ -237,6 +247,7 @@ async function runGroup(run: RunRequest, group: Group, transaction?: RunOptions)
     watched: transaction?.watch?.revisions,
     isReadOnly,
     isOrdered: transaction !== undefined,
+    partOf: calls[0] === calls.at(-1) ? calls[0] : undefined,
   });
 }
 

@@ -2,8 +2,9 @@
  * Sends the commands of one connection to the cluster. Each queue has one request in flight, which
  * keeps its order through retries. The commands that wait meanwhile go into the next one together.
  *
- * Each key has a queue, and these run concurrently. A transaction or script, and every command
- * behind it, enters the ordered queue instead. That runs only while the keys' queues are empty.
+ * Each key has a queue. Reads of different keys run concurrently, but writes start only when the
+ * earlier writes have ended, or together with them (write-order.ts). A transaction or script, and every
+ * command behind it, enters the ordered queue instead. That runs only while the keys' queues are empty.
  */
 import {
   performance,
@@ -13,12 +14,19 @@ import {
 } from "../../../native-free-engine/base/real-timers.ts";
 import { toBytes } from "../../core/base/binary.ts";
 import { type Failed, failed, isTransient } from "../../core/base/failure.ts";
+import type { NodeId } from "../../core/base/ids.ts";
 import { keyOf } from "../../core/base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
 import type { ResultOf } from "../../core/commands.ts";
 import { keyCommands } from "../../core/redis/commands/table.ts";
 import { isScript } from "../../core/redis/run.ts";
-import type { RedisUpdate, TransactionReplies } from "../../core/updates/redis-update.ts";
+import { supports } from "../../core/ring/features.ts";
+import {
+  type RedisUpdate,
+  type TransactionReplies,
+  writeGroupId,
+  writeGroupSizeMax,
+} from "../../core/updates/redis-update.ts";
 import type { Caller } from "../auth/authorization.ts";
 import { halfCloseMsMax, Operations } from "../requests/operations.ts";
 import type { RequestService } from "../requests/request-service.ts";
@@ -26,12 +34,17 @@ import {
   bytesOf,
   countForUpdate,
   type KeyRequest,
-  type QueuedRequest,
   requestsPerBatchMax,
   selectBatch,
 } from "./batches.ts";
 import { failureError } from "./failures.ts";
 import { mayUseTransaction } from "./transaction-keys.ts";
+import {
+  isTransactionFaster,
+  type PendingWrites,
+  type QueuedWrite,
+  selectWrites,
+} from "./write-order.ts";
 
 /** What an update needs to know about the connection. */
 export interface PipelineSession
@@ -49,11 +62,14 @@ export type RunRequest = (request: KeyRequest, fallback?: Fallback) => Promise<T
 /** Runs a command key by key with `run`, if its transaction is impossible. */
 export type Fallback = (run: RunRequest) => Promise<TransactionReplies>;
 
-interface Entry extends QueuedRequest {
+interface Entry extends QueuedWrite {
+  request: KeyRequest;
   readonly fallback: Fallback | undefined;
-  /** Increases with each request. */
-  readonly position: number;
-  readonly isDelete: boolean;
+  /** The queue of its key, once it is there. */
+  queue: Queue | undefined;
+  /** Set once a write was sent outside a write group. From then on, it waits for no other key. */
+  hasStarted: boolean;
+  isDone: boolean;
   isFence: boolean;
   /** The earliest time at which the command may have reached this node's socket. */
   readonly arrivedAt: number;
@@ -67,6 +83,8 @@ interface Queue {
   readonly name: string;
   readonly entries: Entry[];
   lastFailure: Failed | undefined;
+  /** Set while a key's request is in flight, or waits for its retry. */
+  isBusy: boolean;
 }
 
 /** The entries of a queue that are in flight as one update or transaction. */
@@ -78,6 +96,13 @@ interface Batch {
   readonly isShared: boolean;
   /** A write is refused unless it starts by this time. */
   readonly startBy: number;
+  /** The number of writes in its write group, or 0. */
+  readonly groupWriteCount: number;
+}
+
+interface WriteGroup {
+  readonly id: number;
+  readonly writeCount: number;
 }
 
 const retryMs = 25;
@@ -99,9 +124,17 @@ export class KeyPipeline {
   readonly #requests: RequestService;
   readonly #session: PipelineSession;
   readonly #keyQueues = new Map<string, Queue>();
-  readonly #ordered: Queue = { name: "", entries: [], lastFailure: undefined };
+  readonly #ordered: Queue = { name: "", entries: [], lastFailure: undefined, isBusy: false };
   #isOrderedRunning = false;
-  #unsent: Queue[] = [];
+  /** The keys' queues that have changed since the last `#sendAll`, and the ordered queue if it is due. */
+  #unsent = new Set<Queue>();
+  #isScheduled = false;
+  /** The writes in the keys' queues, in order. Includes some that have ended. */
+  #writes: Entry[] = [];
+  /** The keys' queues whose writes are in flight, or wait for their retry. */
+  readonly #writing = new Set<Queue>();
+  /** The most writes in one write group. Halves when a group is refused. */
+  #groupSizeMax = writeGroupSizeMax;
   #lastPosition = 0;
   #lastSuccessAt = 0;
   /** The most requests in one transaction. Halves when one fails, or runs only some of them. */
@@ -158,6 +191,9 @@ export class KeyPipeline {
       bytes: bytesOf(commands),
       position: ++this.#lastPosition,
       isDelete: !isReadOnly && keyCommands.get(commands.at(-1)![0]!)?.op === "delete",
+      queue: undefined,
+      hasStarted: false,
+      isDone: false,
       isFence: false,
       runsAlone: false,
       arrivedAt: now - this.#requests.backlogAgeMs(),
@@ -172,11 +208,13 @@ export class KeyPipeline {
     const name = `${entry.request.bucket} ${entry.request.keys[0]}`;
     let queue = this.#keyQueues.get(name);
     if (queue === undefined) {
-      queue = { name, entries: [], lastFailure: undefined };
+      queue = { name, entries: [], lastFailure: undefined, isBusy: false };
       this.#keyQueues.set(name, queue);
-      this.#schedule(queue);
     }
     queue.entries.push(entry);
+    entry.queue = queue;
+    if (!entry.request.isReadOnly) this.#writes.push(entry);
+    this.#schedule(queue);
     return entry.replies;
   }
 
@@ -203,36 +241,124 @@ export class KeyPipeline {
 
   /** Waits for the rest of the input that has arrived, which may have more commands for the key. */
   #schedule(queue: Queue): void {
-    if (this.#unsent.push(queue) > 1) return;
-    const sendAll = (): void => {
-      const queues = this.#unsent;
-      this.#unsent = [];
-      for (const one of queues) this.#send(one);
-    };
+    this.#unsent.add(queue);
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    const sendAll = (): void => this.#sendAll();
     // After a pause, a close may be queued behind the command. It is read one event-loop turn later.
     if (this.#requests.backlogAgeMs() > 0) setImmediate(() => setImmediate(sendAll));
     else queueMicrotask(sendAll);
   }
 
-  #send(queue: Queue): void {
-    const { entries, lastFailure } = queue;
-    const now = performance.now();
-    if (lastFailure !== undefined && this.#hasGivenUp(entries[0]!, lastFailure)) {
-      this.#session.isEnding = true;
-      const later = this.#isOrderedRunning ? [] : this.#ordered.entries.splice(0);
-      for (const entry of [...entries.splice(0), ...later]) entry.reject(failureError(lastFailure));
+  #sendAll(): void {
+    const [queues, now] = [this.#unsent, performance.now()];
+    this.#unsent = new Set();
+    this.#isScheduled = false;
+    if (queues.delete(this.#ordered)) this.#sendOrdered();
+    if (this.#writing.size === 0 && this.#writes.length > 0) this.#sendWrites(now);
+    for (const queue of queues) {
+      if (queue.isBusy || queue.entries[0]?.request.isReadOnly !== true) continue;
+      if (this.#failExpired(queue, now)) this.#continue(queue);
+      else this.#submit(queue, updateOf(queue, 0), now);
     }
-    while (entries.length > 0 && entries[0]!.deadlineAt - now < 2 * deadlineMsMin) {
-      entries.shift()!.reject(failureError(lastFailure ?? queueTimeout));
-      if (queue === this.#ordered && entries.length > 0) this.#restartTimeout(entries[0]!);
-    }
-    if (entries.length === 0) {
-      this.#continue(queue);
+  }
+
+  #sendOrdered(): void {
+    const [queue, now] = [this.#ordered, performance.now()];
+    this.#failExpired(queue, now);
+    if (queue.entries.length === 0) this.#continue(queue);
+    else this.#submit(queue, this.#selectOrdered(), now);
+  }
+
+  /** Call only while no write is in flight. */
+  #sendWrites(now: number): void {
+    this.#writes = this.#writes.filter(({ isDone }) => !isDone);
+    if (this.#writes.length === 0) return;
+    const pending = this.#pendingWrites();
+    const mayShare = !this.#isOrderedRunning && mayUseTransaction(this.#requests, false);
+    if (mayShare && isTransactionFaster(pending)) {
+      this.#moveWritesToOrdered();
       return;
     }
-    const sent =
-      queue === this.#ordered ? this.#selectOrdered() : entries.slice(0, this.#countOrWait(queue));
-    if (sent.length > 0) this.#submit(queue, sent, now);
+    const { isReady } = this.#requests;
+    // A write group needs the field that names a reservation.
+    const hasGroups = isReady && supports(this.#requests.node.ring(), "reservations");
+    const { writes, isGroup } = selectWrites(pending, hasGroups ? this.#groupSizeMax : 1);
+    if (writes.length === 0) return;
+    const lastPositions = new Map(writes.map(({ queue, position }) => [queue!, position]));
+    const updates = [...lastPositions].map(
+      ([queue, last]) => [queue, updateOf(queue, last)] as const,
+    );
+    for (const [, sent] of updates)
+      for (const one of sent) if (!one.hasStarted) this.#restartTimeout(one);
+    const expired = [...lastPositions.keys()].filter((queue) => this.#failExpired(queue, now));
+    for (const queue of expired) this.#continue(queue);
+    if (expired.length > 0) return;
+    const group = isGroup
+      ? {
+          id: writeGroupId(Math.floor(Math.random() * 2 ** 44), updates.length),
+          writeCount: writes.length,
+        }
+      : undefined;
+    for (const write of writes) write.hasStarted ||= !isGroup;
+    for (const [queue] of updates) this.#writing.add(queue);
+    for (const [queue, sent] of updates) this.#submit(queue, sent, now, group);
+    const grown = Math.floor(1.25 * this.#groupSizeMax) + 1;
+    if (writes[0]!.queue!.lastFailure === undefined)
+      this.#groupSizeMax = Math.min(writeGroupSizeMax, grown);
+  }
+
+  #pendingWrites(): PendingWrites<Entry, Queue> {
+    const leaders = new Map<Queue | undefined, NodeId | undefined>();
+    const leaderOf = ({ queue, request: { bucket, keys } }: Entry): NodeId | undefined => {
+      if (!leaders.has(queue))
+        leaders.set(queue, this.#requests.node.leaderOf(keyOf(bucket, toBytes(keys[0]!))));
+      return leaders.get(queue);
+    };
+    const queues = this.#keyQueues.values();
+    return { writes: this.#writes, queues, queueOf: ({ queue }) => queue!, leaderOf };
+  }
+
+  /** Lets the pending writes share transactions. The reads that follow them on their keys move too. */
+  #moveWritesToOrdered(): void {
+    const moved: Entry[] = [];
+    for (const write of this.#writes.splice(0)) {
+      const { entries, name, isBusy } = write.queue!;
+      write.request = { ...write.request, isOrdered: true };
+      if (entries.includes(write)) moved.push(...entries.splice(entries.indexOf(write)));
+      if (entries.length === 0 && !isBusy) this.#keyQueues.delete(name);
+    }
+    this.#ordered.entries.unshift(...moved.sort((a, b) => a.position - b.position));
+    this.#advanceOrdered();
+  }
+
+  /** Fails the leading entries that have no time left, or whose client has gone. Returns true if any did. */
+  #failExpired(queue: Queue, now: number): boolean {
+    const { entries, lastFailure } = queue;
+    const count = entries.length;
+    if (lastFailure !== undefined && this.#hasGivenUp(entries[0]!, lastFailure))
+      this.#abandon(queue, lastFailure);
+    while (entries.length > 0 && entries[0]!.deadlineAt - now < 2 * deadlineMsMin) {
+      fail(entries.shift()!, lastFailure ?? queueTimeout);
+      if (queue === this.#ordered && entries.length > 0) this.#restartTimeout(entries[0]!);
+    }
+    return entries.length < count;
+  }
+
+  /** Fails the queue's commands, and the later writes and transactions that have not been sent. */
+  #abandon(queue: Queue, failure: Failed): void {
+    this.#session.isEnding = true;
+    const hasWrite = queue.entries.some(({ request }) => !request.isReadOnly);
+    const later = this.#isOrderedRunning ? [] : this.#ordered.entries.splice(0);
+    for (const entry of [...queue.entries.splice(0), ...later]) fail(entry, failure);
+    if (!hasWrite) return;
+    for (const write of this.#writes) {
+      const other = write.queue!;
+      if (write.isDone || this.#writing.has(other)) continue;
+      remove(other, [write]);
+      fail(write, failure);
+      if (!other.isBusy) this.#continue(other);
+    }
   }
 
   #selectOrdered(): Entry[] {
@@ -242,39 +368,8 @@ export class KeyPipeline {
     return selectBatch(entries, mayShare ? this.#batchCountMax : 1);
   }
 
-  /**
-   * A delete may release a lock, so an update that ends with one waits for the earlier commands of
-   * other keys, except deletes. Returns 0 after arranging to send the queue later.
-   */
-  #countOrWait(queue: Queue): number {
-    for (let count = countForUpdate(queue.entries); ; ) {
-      const at = queue.entries.findLastIndex((one, i) => i < count && !one.request.isReadOnly);
-      const last = at === -1 ? undefined : queue.entries[at];
-      const earlier = last?.isDelete ? this.#latestBefore(last, queue) : undefined;
-      if (earlier === undefined) return count;
-      count = at;
-      if (count > 0) continue;
-      const resume = (): void => {
-        for (const entry of queue.entries) this.#restartTimeout(entry);
-        this.#schedule(queue);
-      };
-      earlier.replies.then(resume, resume);
-      return 0;
-    }
-  }
-
-  #latestBefore({ position }: Entry, own: Queue): Entry | undefined {
-    let latest: Entry | undefined;
-    for (const queue of this.#keyQueues.values()) {
-      if (queue === own) continue;
-      for (const one of queue.entries)
-        if (!one.isDelete && one.position < position && one.position > (latest?.position ?? 0))
-          latest = one;
-    }
-    return latest;
-  }
-
-  #submit(queue: Queue, sent: readonly Entry[], now: number): void {
+  #submit(queue: Queue, sent: readonly Entry[], now: number, group?: WriteGroup): void {
+    queue.isBusy = true;
     const { caller, resp, closedAt } = this.#session;
     const { request: first, isFence, deadlineAt } = sent[0]!;
     const { bucket, watched } = first;
@@ -316,9 +411,11 @@ export class KeyPipeline {
         startWithinMs,
         hasCallerClosed: closedAt !== undefined,
         hasGivenUp,
+        writeGroup: group?.id,
       },
       (result) => {
-        const batch = { queue, sent, update, isShared, startBy: now + startWithinMs };
+        const [startBy, groupWriteCount] = [now + startWithinMs, group?.writeCount ?? 0];
+        const batch = { queue, sent, update, isShared, startBy, groupWriteCount };
         if (result.kind === "failed") this.#onFailed(batch, result);
         else this.#onReplies(batch, result as ResultOf<"stored">);
       },
@@ -344,7 +441,9 @@ export class KeyPipeline {
     this.#continue(queue);
   }
 
-  #onFailed({ queue, sent, update, isShared, startBy }: Batch, failure: Failed): void {
+  #onFailed(batch: Batch, failure: Failed): void {
+    const { queue, sent, update, isShared, startBy, groupWriteCount } = batch;
+    if (groupWriteCount > 0) this.#groupSizeMax = groupWriteCount >> 1;
     const first = sent[0]!;
     const mayBeApplied = !update.isReadOnly && failure.applied !== "no";
     const notApplied: Failed = { ...failure, applied: "no" };
@@ -360,7 +459,7 @@ export class KeyPipeline {
     else if (isImpossible && first.fallback) this.#runKeyByKey(first, first.fallback);
     else if (mustSplit || this.#mayRetry(update, failure)) {
       queue.lastFailure = notApplied;
-      setTimeout(() => this.#send(queue), Math.max(retryMs, failure.retryAfterMs));
+      setTimeout(() => this.#retry(queue), Math.max(retryMs, failure.retryAfterMs));
     } else {
       remove(queue, sent);
       for (const entry of sent)
@@ -403,15 +502,28 @@ export class KeyPipeline {
     };
     this.#fence = entry.replies.then(clear, clear);
     this.#ordered.entries.unshift(entry);
-    setTimeout(() => this.#send(this.#ordered), waitMs);
+    setTimeout(() => this.#sendOrdered(), waitMs);
+  }
+
+  #retry(queue: Queue): void {
+    if (queue === this.#ordered) this.#sendOrdered();
+    else this.#release(queue);
   }
 
   #continue(queue: Queue): void {
     queue.lastFailure = undefined;
     if (queue === this.#ordered) this.#isOrderedRunning = false;
-    else if (queue.entries.length === 0) this.#keyQueues.delete(queue.name);
-    else this.#schedule(queue);
+    else this.#release(queue);
     if (this.hasOrdered) this.#advanceOrdered();
+  }
+
+  /** Lets a key's queue send again, and the writes that waited for it. */
+  #release(queue: Queue): void {
+    queue.isBusy = false;
+    this.#writing.delete(queue);
+    if (queue.entries.length === 0) this.#keyQueues.delete(queue.name);
+    if (queue.entries.length > 0 || (this.#writes.length > 0 && this.#writing.size === 0))
+      this.#schedule(queue);
   }
 
   #hasGivenUp(entry: Entry, { retry }: Failed): boolean {
@@ -434,6 +546,20 @@ export class KeyPipeline {
   }
 }
 
+/** Returns the entries of a key's next update. It has no write after the position `lastWrite`. */
+function updateOf({ entries }: Queue, lastWrite: number): Entry[] {
+  const fitting = entries.slice(0, countForUpdate(entries));
+  const end = fitting.findIndex(
+    ({ request, position }) => !request.isReadOnly && position > lastWrite,
+  );
+  return end === -1 ? fitting : fitting.slice(0, end);
+}
+
+function fail(entry: Entry, failure: Failed): void {
+  entry.isDone = true;
+  entry.reject(failureError(failure));
+}
+
 /** `removed` must be in the order of the queue. */
 function remove({ entries }: Queue, removed: readonly Entry[]): void {
   let [keptCount, removedCount] = [0, 0];
@@ -442,6 +568,7 @@ function remove({ entries }: Queue, removed: readonly Entry[]): void {
     else entries[keptCount++] = entry;
   }
   entries.length = keptCount;
+  for (const entry of removed) entry.isDone = true;
 }
 
 const queueTimeout = failed(

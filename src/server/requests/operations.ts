@@ -393,10 +393,12 @@ export class Operations {
       hasCallerClosed: boolean;
       /** A transaction that writes is refused if this returns true at its last lock. */
       hasGivenUp?: () => boolean;
+      /** The ID of the update's write group. */
+      writeGroup?: number | undefined;
     },
     answer: ResultCallback,
   ): void {
-    const { timeoutMs, startWithinMs, hasCallerClosed, hasGivenUp } = options;
+    const { timeoutMs, startWithinMs, hasCallerClosed, hasGivenUp, writeGroup } = options;
     const deadlineMs = Math.floor(timeoutMs);
     let sent = update.isReadOnly
       ? undefined
@@ -406,7 +408,7 @@ export class Operations {
     const command =
       "revisions" in target
         ? { ...redisAtomicCommand(target, update, deadlineMs, sent), hasCallerClosed: hasGivenUp }
-        : updateCommand(target, update, {}, deadlineMs, sent);
+        : { ...updateCommand(target, update, {}, deadlineMs, sent), reservationId: writeGroup };
     this.#run(command, undefined, answer, options.outcomeTimeoutMs);
   }
 

@@ -12,6 +12,7 @@ import {
 import { callerIdCount } from "../../core/base/caller-counts.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../../core/base/ids.ts";
+import type { Key } from "../../core/base/key.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
@@ -84,6 +85,8 @@ export interface ServingNode {
   /** False while a new cluster waits for its initial members. */
   isReady(): boolean;
   ring(): RingState;
+  /** Returns the node to which a request for the consistent key would go first. */
+  leaderOf(key: Key): NodeId | undefined;
   /** Passes a command to the core, which calls `reply`. `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string, caller?: CallerId): void;
   /** Like `submit`, but the core runs the commands as one event. */

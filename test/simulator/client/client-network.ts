@@ -294,6 +294,7 @@ export class ClientNetwork {
         seal: (payload, key) => signContext(payload, { clusterId, key }, macKeys),
         open: (signed, key) => verifyContext(signed, { clusterId, key }, macKeys),
       },
+      leaderOf: (key) => incarnation.node.leaderOf(key),
       pubsub: {
         subscriptions: () => incarnation.node.subscriptions,
         phase: () => incarnation.node.pubSubPhase,

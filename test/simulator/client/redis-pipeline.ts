@@ -1,7 +1,9 @@
 /** A Redis connection whose client sends commands without waiting for earlier replies. */
 import { EventEmitter } from "node:events";
 import type { Socket } from "node:net";
+import type { Key } from "../../../src/core/base/key.ts";
 import { RedisConnection, type RedisConnectionDeps } from "../../../src/server/redis/connection.ts";
+import type { RequestService } from "../../../src/server/requests/request-service.ts";
 import { encodeCommand } from "../../server/redis/resp-client.mjs";
 import { openRedis, throwIfClusterError } from "./listener-operations.ts";
 
@@ -34,6 +36,19 @@ export function openPipeline(...node: Parameters<typeof openRedis>): Run {
     throwIfClusterError(reply);
     return reply;
   };
+}
+
+/** Reserves the key, as a contended `modify` does. */
+export function reserveKey(
+  requests: RequestService,
+  key: Key,
+  durationMs: number,
+): Promise<unknown> {
+  const reservation = { id: 1, durationMs, ageMs: 0 };
+  const options = { r: undefined, strict: false, deadlineMs: 1_000, trace: false };
+  return new Promise((done) =>
+    requests.submit({ kind: "get", key, reservation, ...options }, "test", done),
+  );
 }
 
 /** No value has a line break. */

@@ -10,7 +10,7 @@ import { randomFrom } from "../../support/random.ts";
 import { carriesRecords, fill } from "../consistent/scenario.ts";
 import { countReplicatedWrites } from "../consistent/transaction-load.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
-import { openPipeline } from "./redis-pipeline.ts";
+import { openPipeline, reserveKey } from "./redis-pipeline.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 const increment = "EVAL return(redis.call('incr',KEYS[1])) 1";
@@ -26,7 +26,7 @@ class RedisScenario {
     this.#scenario = scenario;
   }
 
-  /** The first owner leads every key. */
+  /** The owners of the key `a`, with its leader first. */
   get owners(): readonly NodeId[] {
     const ring = new Ring(this.cluster.ring, 0);
     return ring.owners(ring.partitionOf(keyOf("redis0", Buffer.from("a"))));
@@ -54,6 +54,13 @@ class RedisScenario {
       );
   }
 
+  reserve(name: string, durationMs: number): Promise<unknown> {
+    const requests = this.#scenario.network.requestServiceOf(this.owners[0]!)!;
+    return this.#scenario.settle(
+      reserveKey(requests, keyOf("redis0", Buffer.from(name)), durationMs),
+    );
+  }
+
   settle(replies: Promise<string>[]): Promise<string[]> {
     return this.#scenario.settle(Promise.all(replies));
   }
@@ -73,6 +80,11 @@ function runRedis(
     await s.cluster.run(1_000);
     await body(s);
   });
+}
+
+/** Places the keys as a real cluster of three nodes does. */
+function runWithOneLeader(body: (s: RedisScenario) => Promise<void>) {
+  return runRedis(body, { groupsFirstOwners: true });
 }
 
 const { runRedis: submit } = Operations.prototype;
@@ -98,9 +110,13 @@ test.each([
   ["SET a 1", `${increment} lock`],
   ["GET a", "MSET c 1 lock 2"],
   ["SET a 1", "DEL lock"],
+  ["GET a", "DEL lock"],
+  ["SET a 1", "SET lock 2"],
+  ["DEL a", "DEL lock"],
+  ["SET a 1; SET b 1; SET a 2", "INCR lock"],
   ["DEL a; RPUSH a 1", "UNLINK lock; GET lock"],
 ])("a pipeline keeps its order: %s, then %s", (first, second) =>
-  runRedis(async (s) => {
+  runWithOneLeader(async (s) => {
     await s.call("SET lock 1");
     const release = holdNextRequest();
     const replies = s.send(`${first}; ${second}`);
@@ -110,6 +126,129 @@ test.each([
     await s.settle(replies);
     expect(await s.call("GET lock")).not.toEqual(["1"]);
   }),
+);
+
+/** Returns a key that the node leads. */
+function keyLedBy({ cluster }: RedisScenario, leader: NodeId, prefix: string): string {
+  const ring = new Ring(cluster.ring, 0);
+  const leaderOf = (key: string) =>
+    ring.owners(ring.partitionOf(keyOf("redis0", Buffer.from(key))))[0];
+  return times(1_000, (i) => `${prefix}${i}`).find((key) => leaderOf(key) === leader)!;
+}
+
+test.each([
+  ["SET job x; LPUSH queue 7", 1],
+  ["SET job x; LPUSH queue 7", 20],
+  ["MULTI; SET job x; EXEC; LPUSH queue 7", 1],
+  ["MSET job x other x; LPUSH queue 7", 1],
+  [`${increment} job; LPUSH queue 7`, 1],
+])(
+  "behind a slow link of five nodes, a consumer finds the job of %s, sent %i times",
+  (lines, count) =>
+    runRedis(
+      async (s) => {
+        const { cluster } = s;
+        const [producer, consumer] = [s.connect(1), s.connect(3)];
+        const leaders = [...new Set(cluster.ring.owners.map(([first]) => first!))];
+        const [slow = 0, fast = 0] = leaders.filter((node) => node !== 1);
+        const [job, queue] = [keyLedBy(s, slow, "job:"), keyLedBy(s, fast, "queue")];
+        await s.settle(producer(`DEL ${job}; DEL ${queue}; ${times(50, () => "PING").join("; ")}`));
+        const { intercept } = cluster;
+        cluster.intercept = (from, to, message, send) => {
+          if (from !== 1 || to !== slow) return intercept?.(from, to, message, send);
+          cluster.timeline.after(150, send);
+          return true;
+        };
+        const pipeline = lines.replace("job", job).replace("queue", queue);
+        const replies = producer(times(count, () => pipeline).join("; "));
+        while ((await s.settle(consumer(`RPOP ${queue}`)))[0] === "nil");
+        expect(await s.settle(consumer(`EXISTS ${job}`))).toEqual(["1"]);
+        expect((await s.settle(replies)).join()).not.toMatch(/no|maybe/);
+      },
+      { nodes: 5, groupsFirstOwners: true },
+    ),
+);
+
+test("a write does not pass one that waits for a reservation", () =>
+  runWithOneLeader(async (s) => {
+    await s.call("SET job 0");
+    await s.reserve("job", 1_000);
+    const replies = s.send("SET job 1; LPUSH queue 7");
+    await s.cluster.run(100);
+    expect(await s.call("GET job; LLEN queue")).toEqual(["0", "0"]);
+    expect(await s.settle(replies)).toEqual(["OK", "1"]);
+  }));
+
+test("a write does not pass one that waits for a lock", () =>
+  runRedis(async (s) => {
+    const { cluster } = s;
+    const [primary, job, queue] = [
+      keyLedBy(s, 1, "a"),
+      keyLedBy(s, 2, "job"),
+      keyLedBy(s, 2, "queue"),
+    ];
+    const { intercept } = cluster;
+    const unlocks: (() => void)[] = [];
+    cluster.intercept = (from, to, message, send) =>
+      message.kind === "forward" &&
+      message.command.kind === "update" &&
+      message.command.update.kind === "unlock"
+        ? unlocks.push(send) > 0
+        : intercept(from, to, message, send);
+    const transaction = s.send(`MSET ${primary} 1 ${job} 1`, 1);
+    await cluster.runUntil(() => unlocks.length > 0, 1_000);
+    const replies = s.send(`SET ${job} 2; LPUSH ${queue} 7`);
+    await cluster.run(200);
+    expect(await s.call(`LLEN ${queue}`)).toEqual(["0"]);
+    cluster.intercept = intercept;
+    for (const send of unlocks) send();
+    expect(await s.settle([...transaction, ...replies])).toEqual(["OK", "OK", "1"]);
+    expect(await s.call(`GET ${job}`)).toEqual(["2"]);
+  }));
+
+test("a write does not pass one that is refused and sent again", () =>
+  runWithOneLeader(async (s) => {
+    spyOnRequests().mockImplementationOnce((_target, _update, _options, answer) =>
+      answer(overloaded("the node is overloaded", 1_000)),
+    );
+    const replies = s.send("SET job 1; LPUSH queue 7");
+    await s.cluster.run(900);
+    expect(await s.call("LLEN queue")).toEqual(["0"]);
+    expect(await s.settle(replies)).toEqual(["OK", "1"]);
+  }));
+
+test("a write does not pass the commands that a leader leaves for the next update", () =>
+  runWithOneLeader(async (s) => {
+    const send = s.connect();
+    await s.settle(send(`SET log ${"x".repeat(900_000)}; ${times(50, () => "PING").join("; ")}`));
+    const replies = send(`${times(40, () => "APPEND log y").join("; ")}; SET done 1`);
+    while ((await s.call("GET done"))[0] === "nil");
+    expect(await s.call("STRLEN log")).toEqual(["900040"]);
+    await s.settle(replies);
+  }));
+
+test.each([
+  [3, "SET job:# x; LPUSH queue #", 8],
+  [3, "INCR a; INCR b", 8],
+  [5, "SET job:# x; LPUSH queue #", 20],
+])("on %i nodes, a pipeline of 300 times %s needs under %i round trips", (nodes, lines, tripsMax) =>
+  runRedis(
+    async (s) => {
+      const send = s.connect();
+      await s.settle(send(times(50, () => "PING").join("; ")));
+      const sendTimes = new Set<number>();
+      spyOnRequests().mockImplementation(function (this: Operations, ...args) {
+        sendTimes.add(s.cluster.timeline.now);
+        submit.apply(this, args);
+      });
+      const replies = await s.settle(
+        send(times(300, (i) => lines.replaceAll("#", `${i}`)).join("; ")),
+      );
+      expect(replies.at(-1)).toBe("300");
+      expect(sendTimes.size).toBeLessThan(tripsMax);
+    },
+    { nodes, groupsFirstOwners: true },
+  ),
 );
 
 test("a read waits for an earlier transaction of other keys", () =>
@@ -287,6 +426,8 @@ test.each([
         const random = randomFrom(1);
         const key = () => `k${Math.floor(random() * keyCount)}`;
         await s.call(times(100, (i) => `SET k${i} 0`).join("; "));
+        // Those writes share a transaction, whose unlocks follow its reply.
+        await cluster.run(100);
         cluster.hasSlowScripts = false;
         for (const node of cluster.ids) cluster.setSyncDelay(node, 2);
         const writeCount = countReplicatedWrites(cluster);

@@ -1,13 +1,15 @@
 /** Redis commands over several keys of a group: transactions of every kind, and pipelines. */
-import { keyOf } from "../../../src/core/base/key.ts";
+import { type Key, keyOf, partitionOf } from "../../../src/core/base/key.ts";
+import { supports } from "../../../src/core/ring/features.ts";
 import { ClusterError } from "../../../src/errors.ts";
 import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
 import type { Attempt } from "../model/attempt.ts";
+import { replicationDelays, settleMs } from "../model/conditions.ts";
 import { type ModelBucket, type ModelKey, numberIn, type Observation } from "../model/history.ts";
 import type { Caller } from "./caller.ts";
 import type { Operation } from "./key-operations.ts";
 import { connect, openRedis, throwIfClusterError } from "./listener-operations.ts";
-import { openPipeline, type Run } from "./redis-pipeline.ts";
+import { openPipeline, type Run, reserveKey } from "./redis-pipeline.ts";
 import { type Part, pickGroupKeys, transact } from "./transaction-operations.ts";
 
 interface Plan {
@@ -154,9 +156,9 @@ function pickPipeline(caller: Caller, group: readonly ModelKey[]): Plan[] {
   const addPlain = (plan: Plan) => pipeline.push({ ...plan, isPlain: true });
   const oneKey = (): ModelKey[] => [caller.pick(group)!];
   const hasAmounts = (): boolean => group.every((key) => key.hasAmountsLeft);
-  for (let left = caller.pick([1, 1, 2, 5])!; hasAmounts(); left--) {
-    if (caller.chance(70))
-      addPlain(caller.chance(70) ? setMany("mset", oneKey()) : getMany(oneKey()));
+  for (let left = caller.pick([0, 1, 1, 2, 5])!; hasAmounts(); left--) {
+    for (let count = caller.pick([0, 1, 1, 2, 4])!; count > 0 && hasAmounts(); count--)
+      addPlain(caller.chance(80) ? setMany("mset", oneKey()) : getMany(oneKey()));
     if (caller.chance(30)) addPlain(countMany("del", oneKey()));
     if (left === 0 || !hasAmounts()) break;
     const keys = [...new Set([...oneKey(), ...oneKey()])];
@@ -168,15 +170,45 @@ function pickPipeline(caller: Caller, group: readonly ModelKey[]): Plan[] {
   return pipeline;
 }
 
-/** Other keys need not wait for a plain read, nor a read-only transaction for a plain write. */
-function precedesFrom(pipeline: readonly Plan[], index: number): number {
-  const isRead = ({ parts }: Plan) => parts.every(({ kind }) => kind === "get" || kind === "check");
-  if (!pipeline[index]!.isPlain) return index + 1;
-  if (isRead(pipeline[index]!)) return pipeline.length;
-  const later = pipeline.filter(({ isPlain }, i) => i > index && !isPlain);
-  const write = later.find((plan) => !isRead(plan));
-  if (write === later[0]) return index + 1;
-  return write === undefined ? pipeline.length : pipeline.indexOf(write);
+function isRead({ parts }: Plan): boolean {
+  return parts.every(({ kind }) => kind === "get" || kind === "check");
+}
+
+/**
+ * Returns the indexes of the later commands that must follow this one, whatever their keys. Other keys
+ * need not wait for a plain read, nor a read for a plain write. A leader change can reorder plain writes,
+ * except that a delete still follows the sets before it.
+ */
+function successorsOf(pipeline: readonly Plan[], index: number, mayReorder: boolean): number[] {
+  const plan = pipeline[index]!;
+  const later = [...pipeline.keys()].slice(index + 1);
+  if (!plan.isPlain) return later;
+  if (isRead(plan)) return [];
+  const transactionAt = later.find((i) => !pipeline[i]!.isPlain && !isRead(pipeline[i]!));
+  return later.filter((i) => {
+    const next = pipeline[i]!;
+    if (i >= (transactionAt ?? Infinity)) return true;
+    if (isRead(next)) return false;
+    return !mayReorder || (next.kind === "delete" && plan.kind !== "delete");
+  });
+}
+
+/** Whether a fault or a move made the partition of one of the keys elect a leader since `start`. */
+function hadLeaderChange(
+  { model: { conditions }, network: { cluster } }: Caller,
+  bucket: ModelBucket,
+  keys: readonly ModelKey[],
+  start: number,
+): boolean {
+  const partitions = keys.map(({ name }) =>
+    partitionOf(keyOf(bucket.name, Buffer.from(name)), cluster.newestRing.owners.length),
+  );
+  const hadElection = cluster.notices.some(
+    ({ at, notice }) =>
+      notice.kind === "elected" && at >= start && partitions.includes(notice.partition),
+  );
+  const causes = conditions.during(replicationDelays, start - settleMs, cluster.timeline.now);
+  return conditions.exemptions.applies("redis-leader-change", hadElection && causes.length > 0);
 }
 
 function runPlan(
@@ -208,6 +240,11 @@ async function runAlone(caller: Caller, name: string, bucket: ModelBucket, plan:
   );
 }
 
+/** Delays the key's next write, but not its reads. A failure only leaves the key unreserved. */
+function reserve(connection: NonNullable<ReturnType<typeof connect>>, key: Key): Promise<unknown> {
+  return connection.send((requests) => reserveKey(requests, key, 30)).catch(() => {});
+}
+
 export const redisTransactionOperations: Record<string, Operation> = {
   "redis-atomic": (caller, name) => {
     const bucket = caller.pickBucket(({ kind }) => kind === "redis");
@@ -227,15 +264,32 @@ export const redisTransactionOperations: Record<string, Operation> = {
     if (bucket === undefined || connection === undefined) return;
     const [keys, id] = [caller.pickGroup(bucket), caller.model.newId()];
     let run: Run | undefined;
-    const calls = pickPipeline(caller, keys).map((plan, index, pipeline) => {
+    const { cluster } = caller.network;
+    const pipeline = pickPipeline(caller, keys);
+    if (pipeline.length > 1 && supports(cluster.newestRing, "reservations") && caller.chance(30))
+      await reserve(connection, keyOf(bucket.name, Buffer.from(pipeline[0]!.parts[0]!.key.name)));
+    const start = cluster.timeline.now;
+    const positions = pipeline.map((_, index) => ({ id, index, successors: [] as number[] }));
+    const calls = pipeline.map((plan, index) => {
       const perform = () =>
         connection.send((...node) => {
           run ??= openPipeline(...node);
           return plan.perform(run);
         });
-      const position = { id, index, precedesFrom: precedesFrom(pipeline, index) };
-      return runPlan(caller, { ...connection.attempt, keys }, bucket, plan, perform, position);
+      const attempt = { ...connection.attempt, keys };
+      return runPlan(caller, attempt, bucket, plan, perform, positions[index]);
     });
-    await Promise.all([...calls, runAlone(caller, name, bucket, getMany(keys))]);
+    // A consumer of a queue reads the keys in the reverse order of their writes.
+    const readInReverse = async (): Promise<void> => {
+      const written = pipeline.filter((plan) => !isRead(plan)).map(({ parts }) => parts[0]!.key);
+      for (const key of new Set(written.toReversed())) {
+        await cluster.pause(caller.pick([0, 2, 10])!);
+        await runAlone(caller, name, bucket, getMany([key]));
+      }
+    };
+    await Promise.all([...calls, runAlone(caller, name, bucket, getMany(keys)), readInReverse()]);
+    const mayReorder = hadLeaderChange(caller, bucket, keys, start);
+    for (const position of positions)
+      position.successors = successorsOf(pipeline, position.index, mayReorder);
   },
 };

@@ -210,7 +210,8 @@ function precedesInPipeline(first: Action, second: Action): boolean {
   const [a, b] = [first.parts[0]!.call.pipeline, second.parts[0]!.call.pipeline];
   if (a === undefined || a.id !== b?.id || a.index >= b.index) return false;
   return (
-    b.index >= (a.precedesFrom ?? 0) || second.parts.some(({ key }) => key === first.parts[0]!.key)
+    (a.successors?.includes(b.index) ?? true) ||
+    second.parts.some(({ key }) => key === first.parts[0]!.key)
   );
 }
 

@@ -22,10 +22,10 @@ export interface Call {
   readonly transaction?: number | undefined;
   /**
    * The calls of one pipeline start together, and each precedes the later ones on its keys. It
-   * precedes those on other keys from the index `precedesFrom`.
+   * precedes those on other keys whose index is in `successors`. Default: all later ones.
    */
   readonly pipeline?:
-    | { readonly id: number; readonly index: number; readonly precedesFrom?: number }
+    | { readonly id: number; readonly index: number; readonly successors?: readonly number[] }
     | undefined;
   readonly start: number;
   readonly end: number;

@@ -18,6 +18,7 @@ export const valueExemptions = {
   "strict-small-dc": { knownLimit: "strict-new-dc", applies },
   "watch-unreachable-owner": { knownLimit: "watch-goes-back", applies },
   "redis-key-by-key": { knownLimit: "redis-key-by-key", applies },
+  "redis-leader-change": { knownLimit: "redis-leader-change", applies },
   "pubsub-lost-message": { knownLimit: "redis-lost-message", applies },
   "watch-log-overflow": { knownLimit: "watch-reset", applies },
   "watch-lost-owners": { knownLimit: "watch-reset", applies },
