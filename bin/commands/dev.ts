@@ -14,7 +14,7 @@ export const devCommand: CommandSpec = {
       "first of the Redis ports (default: 6380 with port 7400, else free ports)",
     ],
     ["--redis-split-multi", "run a Redis MSET or MULTI over several keys key by key"],
-    ["--redis-errors <form>", "err (default), or standard, which phpredis needs"],
+    ["--redis-errors <form>", "standard (default), or err to start all with ERR"],
     ["--log-level <level>", "silent (default), error, warn, info or debug"],
   ],
   examples: [

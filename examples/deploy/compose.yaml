@@ -8,7 +8,6 @@ x-node: &node
     - serve
     - --listen=0.0.0.0:7400
     - --redis=0.0.0.0:6380
-    - --redis-errors=standard
     - --bootstrap-expect=3
     - --join=db1:7400,db2:7400,db3:7400
     - --tls-ca=/etc/everwrite/ca.crt

@@ -92,7 +92,6 @@ spec:
             - --listen=0.0.0.0:7400
             - --advertise=$(POD).$(DOMAIN):7400
             - --redis=0.0.0.0:6380
-            - --redis-errors=standard
             - --bootstrap-expect=3
             - --join=everwrite-0.$(DOMAIN):7400,everwrite-1.$(DOMAIN):7400,everwrite-2.$(DOMAIN):7400
             - --tls-ca=/etc/everwrite/ca.crt

@@ -175,9 +175,9 @@ export const nodeSettings = {
   },
   redisErrors: {
     ...oneOf("err", "standard"),
-    default: "err",
+    default: "standard",
     argument: "<form>",
-    help: "first word of Redis failures and refusals: err (default), or standard, which phpredis needs",
+    help: "first word of Redis failures and refusals: standard (default), or err to start all with ERR",
   },
   memtableBytes: {
     ...size(65_536, memtableBytesMax),

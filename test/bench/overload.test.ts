@@ -38,6 +38,7 @@ test("each figure beyond its goal is a miss", () => {
 
 test.for([
   ["ERR OVERLOADED applied=no retry later", "no"],
+  ["CLUSTERDOWN OVERLOADED applied=no retry later", "no"],
   ["ERR WRITE_TIMEOUT applied=maybe no quorum", "maybe"],
   ['HTTP/1.1 503: {"code":"OVERLOADED","applied":"no"}', "no"],
   ['HTTP/1.1 504: {"code":"WRITE_TIMEOUT","applied":"maybe"}', "maybe"],

@@ -224,10 +224,14 @@ test("consistent keys and Redis values work in a cluster with a 0.3.0 node, and 
     ["MSET", "a", 1, "b", 2],
     ["WATCH", "a", "b"],
   ])
-    expect((await redis.call(...argv)).text).toMatch(/^ERR PROTOCOL_UNSUPPORTED applied=no/);
+    expect((await redis.call(...argv)).text).toMatch(
+      /^(?:ERR|REFUSED) PROTOCOL_UNSUPPORTED applied=no/,
+    );
   const script = ["EVAL", "redis.call('publish', 'c', 'm')", 0];
   for (const argv of [["SUBSCRIBE", "c"], ["PUBLISH", "c", "m"], ["PUBSUB", "NUMPAT"], script])
-    expect((await redis.call(...argv)).text).toMatch(/^ERR PROTOCOL_UNSUPPORTED applied=no/);
+    expect((await redis.call(...argv)).text).toMatch(
+      /^(?:ERR|REFUSED) PROTOCOL_UNSUPPORTED applied=no/,
+    );
 
   // The 0.3.0 node must accept the context that the current node gives a 0.2.0 client.
   const oldest = await owned(libraries["0.2.0"].connect(current.address, options));
@@ -318,7 +322,10 @@ test("transactions, watches and scripts work beside a 0.4.0 node, and after its 
       expect(await redis[other].call("EVALSHA", sha1, 0)).toBe(number);
     }
     const large = "x".repeat((1 << 20) + 1);
-    const refusal = { type: "-", text: expect.stringMatching(/^ERR VALUE_TOO_LARGE applied=no/) };
+    const refusal = {
+      type: "-",
+      text: expect.stringMatching(/^(?:ERR|REFUSED) VALUE_TOO_LARGE applied=no/),
+    };
     const script = ["EVAL", "return redis.call('publish', 'c', ARGV[1])", 1, "k", large];
     for (const argv of [["PUBLISH", "c", large], script])
       expect(await redis[1].call(...argv)).toEqual(clusterProtocol === 4 ? refusal : 0);

@@ -65,7 +65,7 @@ export async function connectNative({
 
 /** Adds the `code` and `applied` that the text of an HTTP or Redis error states. */
 export function parseFailure(message: string): Error {
-  const code = /(?:"code": ?"|^ERR )([A-Z_]{2,})/.exec(message)?.[1];
+  const code = /(?:"code": ?"|^(?:ERR|CLUSTERDOWN|IOERR|REFUSED) )([A-Z_]{2,})/.exec(message)?.[1];
   const applied = /(?:"applied": ?"| applied=)(\w+)/.exec(message)?.[1];
   return Object.assign(new Error(message), { code, applied });
 }

@@ -121,9 +121,9 @@ export interface NodeConfig {
    */
   readonly redisSplitMulti?: boolean | undefined;
   /**
-   * The first word of a Redis error for a cluster failure or a refusal. `err` uses `ERR`, which
-   * phpredis reports like a missing key. `standard` uses `CLUSTERDOWN`, `IOERR`, `CROSSSLOT` or
-   * `REFUSED`. Default: `err`.
+   * The first word of a Redis error for a cluster failure or a refusal. `standard` uses `CLUSTERDOWN`,
+   * `IOERR`, `CROSSSLOT` or `REFUSED`. `err` uses `ERR`, which phpredis reports like a missing key.
+   * Default: `standard`.
    */
   readonly redisErrors?: "err" | "standard" | undefined;
   /**

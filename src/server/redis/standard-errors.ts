@@ -1,5 +1,5 @@
 /**
- * Implements `--redis-errors standard`, which replaces the `ERR` of a cluster failure or a refusal.
+ * Replaces the `ERR` of a cluster failure or a refusal, unless the node has `--redis-errors err`.
  * For an error that starts with `ERR`, phpredis returns false, as it does for a missing key. It
  * throws for each of the words here.
  */

@@ -1,6 +1,6 @@
 /**
  * Runs redis-cli, redis-benchmark and Redis libraries against three node processes. The arguments
- * select languages; the default is all. Only node 1 has `--redis-errors standard`. Only node 2 has
+ * select languages; the default is all. Only node 2 has `--redis-errors err` and
  * `--redis-split-multi`, so batch writes through the other nodes are transactions.
  *
  * A language's program gets a phase in `PHASE`, and the URLs of the running nodes as arguments. It
@@ -79,8 +79,7 @@ process.on("exit", () => rmSync(directory, { recursive: true, force: true, maxRe
 const cluster = new ProcessCluster(new Build(), directory);
 const nodes = await cluster.create(3);
 for (const { flags } of nodes) flags.push("--redis", await reserveAddress());
-nodes[0].flags.push("--redis-errors", "standard");
-nodes[1].flags.push("--redis-split-multi");
+nodes[1].flags.push("--redis-errors", "err", "--redis-split-multi");
 await cluster.start(...nodes);
 const urls = nodes.map((node) => node.process.announcement.redisUrl);
 if (commands.has("socket.io")) await runPhase("restart", ["socket.io"], urls, restartNodes);

@@ -28,7 +28,7 @@ test("every setting except data has a default", async () => {
     insecure: false,
     joinMsMax: 60_000,
     logLevel: "silent",
-    redisErrors: "err",
+    redisErrors: "standard",
     redisSplitMulti: false,
     scrubIntervalMs: 30_000,
     stage: false,

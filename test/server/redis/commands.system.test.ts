@@ -118,7 +118,7 @@ describe("several keys", () => {
       split,
       `WATCH w1 ${"w".repeat(1_025)}; MULTI; SET w1 1; EXEC; EXISTS w1`,
     );
-    expect(replies).toEqual([error(/^ERR KEY_TOO_LARGE/), ok, queued, error(/^EXECABORT/), 0]);
+    expect(replies).toEqual([error(/^REFUSED KEY_TOO_LARGE/), ok, queued, error(/^EXECABORT/), 0]);
   });
 
   test.each([
@@ -130,7 +130,7 @@ describe("several keys", () => {
     "SSUBSCRIBE a",
     "CONFIG SET a b",
   ])("%s is unsupported even with the flag", async (line) =>
-    expect(await calls(split, line)).toEqual([error(/^ERR unsupported .*: \w/)]),
+    expect(await calls(split, line)).toEqual([error(/^(REFUSED|CROSSSLOT) unsupported .*: \w/)]),
   );
 
   test("SORT, SUNION and ZUNION work on one key", async () => {
@@ -176,12 +176,12 @@ test("a SCAN cursor continues on any node while the returned keys are deleted", 
 });
 
 describe("limits", () => {
-  const tooLarge = error(/^ERR VALUE_TOO_LARGE applied=no/);
+  const tooLarge = error(/^REFUSED VALUE_TOO_LARGE applied=no/);
   const half = "x".repeat(600_000);
 
   test("an oversized key or value is refused, and the connection stays open", async () => {
-    expect(await a.call("SET", "k".repeat(1_025), "v")).toEqual(error(/^ERR KEY_TOO_LARGE/));
-    expect(await a.call("GET", "")).toEqual(error(/^ERR KEY_EMPTY/));
+    expect(await a.call("SET", "k".repeat(1_025), "v")).toEqual(error(/^REFUSED KEY_TOO_LARGE/));
+    expect(await a.call("GET", "")).toEqual(error(/^REFUSED KEY_EMPTY/));
     expect(await a.call("SET", "big", "x".repeat(2 ** 20 + 1))).toEqual(tooLarge);
     expect(await a.call("SETRANGE", "big", 2 ** 29 - 2, "x")).toEqual(tooLarge);
     expect(await split.call("MSET", "big", "v", "big2", half + half)).toEqual(tooLarge);

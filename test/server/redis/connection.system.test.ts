@@ -96,7 +96,9 @@ describe("one node", () => {
       await other.call("PING");
       spy.mockRestore();
       await client.closed;
-      expect(await client.read()).toEqual(error(/^ERR QUORUM_UNAVAILABLE applied=no/));
+      expect(await client.read()).toEqual(
+        error(/^(CLUSTERDOWN|IOERR) QUORUM_UNAVAILABLE applied=no/),
+      );
       expect(await other.call("GET", "gone")).toBeNull();
     },
   );
@@ -118,7 +120,10 @@ describe("one node", () => {
     await new Promise<void>((resolve) => leaving.socket.end(resolve));
     await other.call("PING");
     for (const release of held) release();
-    expect(await replies).toEqual([1, error(/^ERR NOT_READY applied=no the write was delayed/)]);
+    expect(await replies).toEqual([
+      1,
+      error(/^(CLUSTERDOWN|IOERR) NOT_READY applied=no the write was delayed/),
+    ]);
     expect(await other.call("GET", "late")).toBe("1");
   });
 
@@ -128,7 +133,9 @@ describe("one node", () => {
     const spy = vi.spyOn(RequestService.prototype, "backlogAgeMs").mockReturnValue(3_000);
     onTestFinished(() => spy.mockRestore());
     leaving.socket.end("SET paused old\r\n");
-    expect(await leaving.read()).toEqual(error(/^ERR NOT_READY applied=no the write was delayed/));
+    expect(await leaving.read()).toEqual(
+      error(/^(CLUSTERDOWN|IOERR) NOT_READY applied=no the write was delayed/),
+    );
     expect(await staying.call("APPEND", "paused", "er")).toBe(5);
     expect(await other.call("GET", "paused")).toBe("newer");
   });
@@ -240,8 +247,8 @@ describe("three nodes", () => {
       client.call("SET", "other", "v"),
     ]);
     expect(replies).toEqual([
-      error(/^ERR [A-Z_]+ applied=no /),
-      error(/^ERR [A-Z_]+ applied=(no|maybe) /),
+      error(/^(CLUSTERDOWN|IOERR) [A-Z_]+ applied=no /),
+      error(/^(CLUSTERDOWN|IOERR) [A-Z_]+ applied=(no|maybe) /),
     ]);
   });
 });

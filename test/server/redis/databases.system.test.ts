@@ -91,7 +91,9 @@ test.each([
   const [redis, before] = [await redisIn(database), await epoch()];
   for (const argv of [["GET", "k"], ["SET", "k", "other"], ["FLUSHDB"]])
     expect(await redis.call(...argv)).toEqual(
-      error(/^ERR INVALID_ARGUMENT applied=no .* is an ordinary bucket.*"kvctl bucket drop redis1/),
+      error(
+        /^REFUSED INVALID_ARGUMENT applied=no .* is an ordinary bucket.*"kvctl bucket drop redis1/,
+      ),
     );
   expect((await client.bucket(name).set("k", "v")).version).toBeUndefined();
   expect(await epoch()).toBe(before);

@@ -92,7 +92,7 @@ test("a script or transaction that writes nothing because it failed publishes no
   const publish = ["PUBLISH", "failed", "wrong"];
   const failing = ["EVAL", `${announce} error('no')`, 1, "k", "failed", "wrong"];
   expect(await client.call(...failing)).toEqual(error(/^ERR /));
-  const tooLarge = error(/^ERR VALUE_TOO_LARGE /);
+  const tooLarge = error(/^REFUSED VALUE_TOO_LARGE /);
   const grow = ["SETRANGE", "k", 1 << 20, "x"];
   const limited = await pipeline(client, [["MULTI"], publish, grow, ["EXEC"]]);
   expect(limited.at(-1)).toEqual([tooLarge, tooLarge]);
@@ -106,9 +106,9 @@ test("a message may have 8 MiB, and a channel 64 KiB", async () => {
   const [channel, message] = ["c".repeat(64 << 10), "\xff".repeat(8 << 20)];
   const [subscriber, client] = [await subscribe(1, channel), await fixture.redis(0)];
   expect(await client.call("PUBLISH", channel, `${message}x`)).toEqual(
-    error(/^ERR VALUE_TOO_LARGE /),
+    error(/^REFUSED VALUE_TOO_LARGE /),
   );
-  expect(await client.call("SUBSCRIBE", `${channel}x`)).toEqual(error(/^ERR KEY_TOO_LARGE /));
+  expect(await client.call("SUBSCRIBE", `${channel}x`)).toEqual(error(/^REFUSED KEY_TOO_LARGE /));
   expect(await client.call("PUBLISH", channel, message)).toBe(1);
   expect((await readMessages(subscriber, 1))[0] === message).toBe(true);
 });

@@ -46,7 +46,7 @@ test("a script loaded through one node runs for keys that other nodes lead", asy
 test.each([
   ["raises an error", "error('boom')", /^ERR user_script:1: boom/],
   ["calls a command that fails", "redis.call('lpush', KEYS[1], 'x')", /^WRONGTYPE/],
-  ["uses another key", "redis.call('get', 'other')", /^ERR unsupported key 'other'/],
+  ["uses another key", "redis.call('get', 'other')", /^CROSSSLOT unsupported key 'other'/],
   [
     "catches its timeout",
     "while true do pcall(function() while true do end end) end",
@@ -64,12 +64,16 @@ test.each([
     /memory limit/,
   ],
   ["recurses", "local function f() return 1 + f() end f()", /stack overflow/],
-  ["overflows the native stack", "string.find(('a'):rep(1e6), ('a?'):rep(1e6))", /^ERR the script/],
+  [
+    "overflows the native stack",
+    "string.find(('a'):rep(1e6), ('a?'):rep(1e6))",
+    /^REFUSED the script/,
+  ],
   ["returns a cycle", "local t = {} t[1] = t return t", /nested/],
   [
     "returns a repeated table",
     "local t = {1} for i = 1, 60 do t = {t, t} end return t",
-    /^ERR (VALUE_TOO|.*time limit)/,
+    /^REFUSED (VALUE_TOO|.*time limit)/,
   ],
   ["loads bytecode", "assert(loadstring('\\27Lua'))", /bytecode/],
   ["looks for the host", "return getfenv(0).os", /nonexistent global/],

@@ -1,4 +1,4 @@
-/** Tests the first word of errors with `--redis-errors standard`. */
+/** Tests the first word of errors. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { toBinary } from "../../../src/core/base/binary.ts";
 import { failed } from "../../../src/core/base/failure.ts";
@@ -9,7 +9,7 @@ import { error, ok, queued, RedisFixture } from "./redis-fixture.ts";
 async function connect(redisSplitMulti = false) {
   const fixture = new RedisFixture();
   onTestFinished(() => fixture.close());
-  await fixture.startCluster([{ redisErrors: "standard", redisSplitMulti }]);
+  await fixture.startCluster([{ redisSplitMulti }]);
   return fixture.redis();
 }
 
@@ -27,6 +27,13 @@ test.each([
 ])("ERR %s starts with %s", (text, word) =>
   expect(withStandardError(`-ERR ${text}\r\n`, { mayResend: true })).toBe(`-${word} ${text}\r\n`),
 );
+
+test("with --redis-errors err, a refusal starts with ERR", async () => {
+  const fixture = new RedisFixture();
+  onTestFinished(() => fixture.close());
+  await fixture.startCluster([{ redisErrors: "err" }]);
+  expect(await (await fixture.redis()).call("GET", "")).toEqual(error(/^ERR KEY_EMPTY applied=no/));
+});
 
 test("a refusal starts with a word that clients raise, and an error of Redis keeps its own", async () => {
   const client = await connect();

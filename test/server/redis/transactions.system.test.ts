@@ -80,7 +80,7 @@ test("a pipeline applies in order before and after each transaction", async () =
 
 test("a transaction takes 100 keys, and the error for more names the flag", async () => {
   const keys = names("limit", 101);
-  const tooMany = error(/^ERR INVALID_ARGUMENT applied=no .*limit of 100.*--redis-split-multi/);
+  const tooMany = error(/^REFUSED INVALID_ARGUMENT applied=no .*limit of 100.*--redis-split-multi/);
   expect(await a.call("MSET", ...pairs(keys))).toEqual(tooMany);
   expect(await a.call("WATCH", ...keys)).toEqual(tooMany);
   const lines = `UNWATCH; MULTI; MSET ${pairs(keys.slice(1)).join(" ")}; DEL limit0; EXEC`;
@@ -97,7 +97,8 @@ test("a transaction with over 4 MiB of new or old values writes nothing, but MGE
   onTestFinished(() => single.close());
   const client = await (await single.startCluster([{}])).redis();
   const keys = names("large", 5);
-  const tooLarge = (which: string) => error(RegExp(`^ERR VALUE_TOO_LARGE applied=no the ${which}`));
+  const tooLarge = (which: string) =>
+    error(RegExp(`^REFUSED VALUE_TOO_LARGE applied=no the ${which}`));
   const large = keys.flatMap((key) => [key, "x".repeat(2 ** 20)]);
   expect(await client.call("MSET", ...large)).toEqual(tooLarge("new"));
   expect(await client.call("EXISTS", ...keys)).toBe(0);
@@ -113,12 +114,12 @@ test("a transaction with over 4 MiB of new or old values writes nothing, but MGE
 
 test("a transaction covers one database, and no command on all of it", async () => {
   const client = await fixture.redis();
-  const refused = error(/^ERR unsupported \S+ over several databases/);
+  const refused = error(/^CROSSSLOT unsupported \S+ over several databases/);
   const lines = "MULTI; SET d 1; SELECT 1; SET d 1; EXEC; WATCH d; SELECT 1; WATCH d; UNWATCH";
   const replies = [ok, queued, queued, refused, aborted, ok, ok, refused, ok];
   expect(await calls(client, lines)).toEqual(replies);
   expect(await calls(client, "SET d 1; COPY d e DB 0; COPY d e DB 1")).toEqual([ok, refused, 1]);
-  const needsFlag = error(/^ERR unsupported MULTI .*--redis-split-multi/);
+  const needsFlag = error(/^CROSSSLOT unsupported MULTI .*--redis-split-multi/);
   expect(await calls(client, "MULTI; DBSIZE; EXEC")).toEqual([ok, needsFlag, aborted]);
   const unsplit = await calls(split, "MULTI; DBSIZE; RENAME d e; EXEC");
   expect(unsplit).toEqual([ok, queued, needsFlag, aborted]);
@@ -145,7 +146,7 @@ test("a script that fails, or uses a key that it has not declared, writes and pu
   const write = "redis.call('mset', KEYS[1], 1, KEYS[2], 1) redis.call('publish', 'news', ARGV[1])";
   const run = (rest: string, text: string) => a.call("EVAL", write + rest, 2, "u1", "u2", text);
   expect(await run(" error('no')", "failed")).toEqual(error(/no/));
-  const undeclared = error(/^ERR unsupported key 'u3'/);
+  const undeclared = error(/^CROSSSLOT unsupported key 'u3'/);
   void calls(a, "MULTI; SET u3 1");
   void run(" redis.call('get', 'u3')", "undeclared");
   expect(await a.call("EXEC")).toEqual([undeclared, undeclared]);
@@ -161,7 +162,7 @@ test("a transaction is repeated after applied=no, but not after applied=maybe", 
       answer(failed("QUORUM_UNAVAILABLE", "no majority", { applied })),
     );
   const replies = await calls(a, "MULTI; INCR once1; INCR once2; EXEC; GET once2");
-  expect(replies.slice(-2)).toEqual([error(/^ERR QUORUM_UNAVAILABLE applied=maybe/), null]);
+  expect(replies.slice(-2)).toEqual([error(/^IOERR QUORUM_UNAVAILABLE applied=maybe/), null]);
   expect(spy.mock.calls.filter(([, update]) => /incr/.test(JSON.stringify(update)))).toHaveLength(
     2,
   );
@@ -187,7 +188,7 @@ test("a late transaction and the commands behind it apply only if their client i
   await new Promise<void>((resolve) => leaving.socket.end(resolve));
   await a.call("PING");
   for (const release of held) release();
-  const late = error(/^ERR NOT_READY applied=no the write was delayed/);
+  const late = error(/^(CLUSTERDOWN|IOERR) NOT_READY applied=no the write was delayed/);
   expect((await replies).flat()).toEqual([ok, 2, late, late]);
   expect(await c.call("MGET", "late1", "late2", "late3", "late4")).toEqual(["1", "2", null, null]);
 });
