@@ -14,6 +14,9 @@ export class LimitError extends ReplyError {}
 /** A command's reply may be this large. It must fit in one message between nodes. */
 export const replyBytesMax = 32 << 20;
 
+/** The most arguments of a command, and the most members of a sample with repetitions. */
+export const argumentsMax = 250_000;
+
 export function commandError(problem: string): ReplyError {
   return new ReplyError(`ERR ${problem}`);
 }
@@ -43,6 +46,12 @@ export function arityError(name: string): ReplyError {
 export function valueTooLarge(what: string, bytes: number, bytesMax: number): ReplyError {
   const problem = `${what} is ${bytes} bytes, over the limit of ${bytesMax}`;
   return limitError(`VALUE_TOO_LARGE applied=no ${problem}; split it across several keys`);
+}
+
+/** `what` is a plural, such as "arguments in one command". */
+export function tooMany(count: number, what: string, countMax: number, remedy: string): ReplyError {
+  const problem = `${count} ${what} are over the limit of ${countMax}`;
+  return limitError(`INVALID_ARGUMENT applied=no ${problem}; ${remedy}`);
 }
 
 export function replyTooLarge(): ReplyError {

@@ -17,6 +17,8 @@ export type Reply =
   | { readonly type: "map" | "set" | "pairs"; readonly items: readonly Reply[] }
   /** Several replies, as to `SUBSCRIBE`. Each is a push in RESP3, and an array in RESP2. */
   | { readonly type: "pushes"; readonly items: readonly (readonly Reply[])[] }
+  /** An array whose items are already encoded, which takes less memory than a string for each. */
+  | { readonly type: "encoded-array"; readonly length: number; readonly text: string }
   | { readonly type: "null-array" };
 
 export const ok: Reply = status("OK");
@@ -57,11 +59,23 @@ export function encodeReply(reply: Reply, resp: Resp): string {
     }
     case "pushes":
       return reply.items.map((items) => encodePush(items, resp)).join("");
+    case "encoded-array":
+      return `*${reply.length}\r\n${reply.text}`;
     case "null-array":
       return resp === 2 ? "*-1\r\n" : "_\r\n";
     default:
       return resp === 2 ? encodeReply(reply.items, resp) : encodeAggregate(reply.type, reply.items);
   }
+}
+
+/** Returns the total length of the reply's strings. A string that it repeats is stored once, but encoded each time. */
+export function stringBytesOf(reply: Reply): number {
+  if (typeof reply === "string") return reply.length;
+  if (typeof reply !== "object" || reply === null) return 0;
+  let bytes = 0;
+  for (const item of isArray(reply) ? reply : "items" in reply ? reply.items : [])
+    bytes += stringBytesOf(item);
+  return bytes;
 }
 
 export function encodePush(items: readonly Reply[], resp: Resp): string {
@@ -83,7 +97,7 @@ function encodeAggregate(type: "map" | "set" | "pairs", items: readonly Reply[])
   return `*${items.length / 2}\r\n${encoded.join("")}`;
 }
 
-function encodeAll(replies: readonly Reply[], resp: Resp): string {
+export function encodeAll(replies: readonly Reply[], resp: Resp): string {
   return replies.map((reply) => encodeReply(reply, resp)).join("");
 }
 

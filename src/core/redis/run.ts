@@ -30,7 +30,7 @@ import {
 import { Items } from "./items.ts";
 import { checkPublicationSize, encodePublication, type ScriptPublication } from "./publish.ts";
 import { type KeyEnvironment, RedisKey, type RedisState } from "./redis-key.ts";
-import { encodeError, encodeReply, type Reply } from "./reply.ts";
+import { encodeError, encodeReply, type Reply, stringBytesOf } from "./reply.ts";
 import { parseScript, type ScriptEngine } from "./script.ts";
 
 export interface StoredState {
@@ -172,7 +172,9 @@ export class RedisRun {
     let { workBytes } = this;
     try {
       for (const argv of transaction.commands) {
-        const reply = encodeReply(this.#reply(update, argv, "client"), update.resp);
+        const value = this.#reply(update, argv, "client");
+        if (output.bytes + stringBytesOf(value) > replyBytesMax) throw replyTooLarge();
+        const reply = encodeReply(value, update.resp);
         output.replies.push(reply);
         output.bytes += reply.length;
         workBytes += bytesIn(keys);

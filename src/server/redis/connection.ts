@@ -20,7 +20,7 @@ import { Dispatcher, type Task } from "./dispatcher.ts";
 import { errorReply, metricCodeOf } from "./failures.ts";
 import { InputQueue } from "./input-queue.ts";
 import { OutputQueue } from "./output-queue.ts";
-import { ProtocolError, RespParser } from "./parser.ts";
+import { memoryOf, ProtocolError, RespParser, TooManyArguments } from "./parser.ts";
 import type { Session } from "./session.ts";
 import type { SharedPayload, SharedPayloads } from "./shared-payloads.ts";
 import { withStandardError } from "./standard-errors.ts";
@@ -32,8 +32,8 @@ export interface RedisConnectionDeps {
   /** Logs a warning, at a limited rate, that says why the node closed the connection. */
   logClosed(fields: object): void;
   readonly payloads: SharedPayloads;
-  /** Reports a change of the buffered bytes, apart from shared payloads. */
-  onBuffered(change: number): void;
+  /** Reports a change of the buffered bytes apart from shared payloads, and of their part on the heap. */
+  onBuffered(change: number, heapChange: number): void;
   /** Whether most of the listener's buffer budget is free. */
   mayReadAhead(): boolean;
 }
@@ -101,6 +101,7 @@ export class RedisConnection {
   /** The size of the running commands, and of the replies that wait for an earlier one. */
   #heldBytes = 0;
   #reportedBytes = 0;
+  #reportedHeapBytes = 0;
   /** A decaying maximum of the replies' sizes, which sets the number of commands in flight. */
   #recentReplyBytes = pauseBytes / unansweredMin;
   #state: "open" | "input-ended" | "finishing" | "closed" = "open";
@@ -147,6 +148,11 @@ export class RedisConnection {
   /** Includes the payloads that it shares with other connections. */
   get bufferedBytes(): number {
     return this.#reportedBytes + this.#heldPayloadBytes + this.#unsent.sharedBytes;
+  }
+
+  /** The part of `bufferedBytes` that is on the JavaScript heap. */
+  get heapBytes(): number {
+    return this.#reportedHeapBytes;
   }
 
   /** Starts no further command, and closes the connection after the last reply. */
@@ -256,14 +262,14 @@ export class RedisConnection {
         this.#start(task, this.#commandBytes);
         continue;
       }
-      const before = this.#inputBytes;
       const argv = this.#parse();
       if (argv === undefined) return this.#state === "open" || this.#state === "input-ended";
       const queuedBytes = this.#dispatcher.queuedBytes;
-      const task = this.#dispatcher.prepare(argv);
+      const isRefused = argv instanceof TooManyArguments;
+      const task = isRefused ? this.#dispatcher.refuse(argv) : this.#dispatcher.prepare(argv);
       // `EXEC` holds the queued commands until its reply.
       const dequeuedBytes = Math.max(0, queuedBytes - this.#dispatcher.queuedBytes);
-      this.#commandBytes = before - this.#inputBytes + dequeuedBytes;
+      this.#commandBytes = dequeuedBytes + (isRefused ? 0 : memoryOf(argv));
       if (task.isExclusive || !this.#mayStart(task)) this.#exclusive = task;
       else this.#start(task, this.#commandBytes);
     }
@@ -297,7 +303,7 @@ export class RedisConnection {
     return this.#runningCount >= Math.min(unansweredMax, window);
   }
 
-  #parse(): string[] | undefined {
+  #parse(): string[] | TooManyArguments | undefined {
     const { session, log } = this.#deps;
     try {
       const bytesMax = session.grant ? commandBytesMax : unauthenticatedCommandBytesMax;
@@ -311,6 +317,7 @@ export class RedisConnection {
       log.debug("client.closed", { why: "an HTTP request reached the Redis port" });
       this.destroy();
     } catch (error) {
+      if (error instanceof TooManyArguments) return error;
       if (!(error instanceof ProtocolError)) throw error;
       log.debug("client.closed", { why: error.message });
       this.finish(`ERR Protocol error: ${error.message}`);
@@ -465,8 +472,10 @@ export class RedisConnection {
     const output = this.#heldBytes + messages + this.#unsent.ownBytes;
     const waiting = typeof this.#exclusive === "object" ? this.#commandBytes : 0;
     const bytes = isOpen ? input + waiting + output : 0;
-    const change = bytes - this.#reportedBytes;
+    const heapBytes = isOpen ? bytes - this.#input.bytes : 0;
+    const [change, heapChange] = [bytes - this.#reportedBytes, heapBytes - this.#reportedHeapBytes];
     this.#reportedBytes = bytes;
-    if (change !== 0) onBuffered(change);
+    this.#reportedHeapBytes = heapBytes;
+    if (change !== 0 || heapChange !== 0) onBuffered(change, heapChange);
   }
 }

@@ -1,7 +1,15 @@
 /** Turns each command of a connection into a task, and implements `MULTI` and `WATCH`. */
 import { optionName } from "../../core/redis/commands/command.ts";
 import { keyCommands } from "../../core/redis/commands/table.ts";
-import { commandError, ReplyError, valueTooLarge } from "../../core/redis/errors.ts";
+import {
+  argumentsMax,
+  commandError,
+  ReplyError,
+  replyBytesMax,
+  replyTooLarge,
+  tooMany,
+  valueTooLarge,
+} from "../../core/redis/errors.ts";
 import { encodeError, encodeReply, nullArray, ok, status } from "../../core/redis/reply.ts";
 import type { Argv } from "../../core/updates/redis-update.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
@@ -22,6 +30,7 @@ import {
   runKeyCalls,
   type Watch,
 } from "./key-calls.ts";
+import { memoryOf, type TooManyArguments } from "./parser.ts";
 import {
   admitPubSub,
   admitScriptMessages,
@@ -59,7 +68,11 @@ type Call = KeyCall | SessionCall;
 /** The state between `MULTI` and `EXEC`. */
 interface Multi {
   readonly calls: Call[];
+  /** The size that counts towards `queuedBytesMax`. */
   bytes: number;
+  memoryBytes: number;
+  /** The keys that the commands name, with repetitions. */
+  keyCount: number;
   /** The database after the queued `SELECT`s. */
   bucket: string;
   /** The keys that were watched or queued. */
@@ -69,6 +82,10 @@ interface Multi {
 
 const queuedCommandsMax = 50_000;
 const queuedBytesMax = 16 << 20;
+/** With `--redis-split-multi`, each named key can be a request of its own. */
+const splitKeysMax = 50_000;
+/** The memory of a queued command apart from its arguments. */
+const queuedCallBytes = 128;
 const subscriberModeCommands = /^(p?(un)?subscribe|ping|quit|reset)$/;
 const clusterPubSubCommands = /^(publish|p?subscribe|pubsub\|.*)$/;
 
@@ -83,8 +100,17 @@ export class Dispatcher {
     this.#session = session;
   }
 
+  /** The memory of the commands that `MULTI` has queued. */
   get queuedBytes(): number {
-    return this.#multi?.bytes ?? 0;
+    return this.#multi?.memoryBytes ?? 0;
+  }
+
+  /** Call instead of `prepare` for a command that the parser has discarded. */
+  refuse({ commandName, count }: TooManyArguments): Task {
+    if (this.#multi !== undefined) this.#multi.isAborted = true;
+    else if (optionName(commandName) === "watch") this.#hasWatchFailed = true;
+    const remedy = "split it into several commands";
+    return immediate(errorReply(tooMany(count, "arguments in one command", argumentsMax, remedy)));
   }
 
   /** Call in the order of the commands, and not while an exclusive task is unfinished. */
@@ -213,7 +239,8 @@ export class Dispatcher {
     if (name === "multi") {
       if (multi !== undefined) return refuse("MULTI calls can not be nested");
       const { bucket } = this.#session;
-      this.#multi = { calls: [], bytes: 0, bucket, keys: this.#watchedKeys(), isAborted: false };
+      const sizes = { bytes: 0, memoryBytes: 0, keyCount: 0 };
+      this.#multi = { calls: [], ...sizes, bucket, keys: this.#watchedKeys(), isAborted: false };
     } else if (name === "unwatch") {
       if (multi !== undefined) return this.#queue(multi, { ...noOperation, bucket: multi.bucket });
       this.#discard();
@@ -267,11 +294,16 @@ export class Dispatcher {
     const bytes = multi.bytes + bytesOf([argv]);
     if (bytes > queuedBytesMax) throw valueTooLarge("the transaction", bytes, queuedBytesMax);
     if (multi.calls.length === queuedCommandsMax)
-      throw commandError(`a transaction can have at most ${queuedCommandsMax} commands`);
+      throw tooMany(queuedCommandsMax + 1, "commands in one MULTI", queuedCommandsMax, "split it");
+    const keyCount = multi.keyCount + ("keys" in call ? call.keys.length : 0);
+    if (keyCount > splitKeysMax && this.#session.server.splitsMulti)
+      throw tooMany(keyCount, "keys in one MULTI", splitKeysMax, "split it");
     // An invalid SELECT fails when it runs.
     if (argv[0] === "select" && /^(0|[1-9]\d?)$/.test(argv[1]!))
       multi.bucket = databaseBuckets[Number(argv[1])] ?? multi.bucket;
     multi.bytes = bytes;
+    multi.memoryBytes += memoryOf(argv) + queuedCallBytes;
+    multi.keyCount = keyCount;
     multi.calls.push(call);
     return immediate(encodeReply(status("QUEUED"), 2));
   }
@@ -329,6 +361,8 @@ export class Dispatcher {
     const replies: (string | Promise<string>)[] = [];
     let settledCount = 0;
     let failure: string | undefined;
+    /** Of the replies so far, apart from those of `PUBLISH`. */
+    let replyBytes = 0;
     do {
       const from = replies.length;
       const last = calls.findIndex((call, i) => i >= from && isDatabaseCall(call));
@@ -336,6 +370,7 @@ export class Dispatcher {
       const keyCalls = segment.filter(hasKey);
       const keyReplies = await runKeyCalls(this.#session, keyCalls, {
         locked,
+        earlierReplyBytes: replyBytes,
         watch: from === 0 ? watch : undefined,
       }).catch((error: unknown) => {
         if (from === 0) throw error;
@@ -343,6 +378,7 @@ export class Dispatcher {
       });
       if (keyReplies === undefined) return encodeReply(nullArray, this.#session.resp);
       failure ??= keyReplies.find(isFailure);
+      for (const { length } of keyReplies) replyBytes += length;
       if (keyCalls.some(({ publications }) => publications !== undefined))
         await this.#waitToPublish(waitForEarlier);
       let next = 0;
@@ -354,7 +390,11 @@ export class Dispatcher {
         else {
           await Promise.all(replies.slice(settledCount));
           settledCount = replies.length;
-          replies.push(await this.#run(call).catch(errorReply));
+          const reply = await (replyBytes > replyBytesMax
+            ? tooLargeReply
+            : this.#run(call).catch(errorReply));
+          replyBytes += reply.length;
+          replies.push(reply);
         }
       }
     } while (replies.length < calls.length);
@@ -373,6 +413,8 @@ const noOperation: Omit<SessionCall, "bucket"> = {
   argv: ["unwatch"],
   args: [],
 };
+
+const tooLargeReply = errorReply(replyTooLarge());
 
 function immediate(reply: string): Task {
   return { op: "admin", isExclusive: false, run: () => reply };

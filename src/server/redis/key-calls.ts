@@ -57,10 +57,15 @@ interface RunOptions {
   readonly locked?: LockedKeys | undefined;
   readonly watch?: Watch | undefined;
   readonly run?: RunRequest;
+  /** Counts towards the limit of the replies. */
+  readonly earlierReplyBytes?: number;
 }
 
 /** Keys whose updates one command has in flight. */
 const concurrentKeysMax = 64;
+/** A long `MGET` starts with this many, and keeps them while its values are large. */
+const concurrentKeysMin = 8;
+const sliceReplyBytesTarget = 8 << 20;
 
 function hasSeveralKeys({ keys }: KeyCall): boolean {
   return keys.some((key) => key !== keys[0]);
@@ -123,7 +128,9 @@ export function checkKeyCall(
 export async function runKeyCall(session: Session, call: KeyCall): Promise<string> {
   const { bucket, keys, locked } = call;
   if (locked === undefined && hasSeveralKeys(call))
-    return (await runKeyCalls(session, [call]))![0]!;
+    return hasManyKeys(call)
+      ? runInSlices(session, call)
+      : (await runKeyCalls(session, [call]))![0]!;
   const onReply = cacheScript(session, call.argv);
   const argv = withScriptSource(session, call.argv);
   const request = {
@@ -134,7 +141,9 @@ export async function runKeyCall(session: Session, call: KeyCall): Promise<strin
     isOrdered: locked !== undefined || call.command.access === "script",
   };
   const fallback: Fallback | undefined =
-    locked && hasFallback(call) ? (run) => runKeyCalls(session, [call], { run }) : undefined;
+    locked && hasFallback(call)
+      ? async (run) => [await runInSlices(session, call, run)]
+      : undefined;
   const replies = await (keys.length === 0
     ? session.evaluate({ commands: request.commands, revision: undefined })
     : session.pipeline.run(request, fallback));
@@ -142,6 +151,44 @@ export async function runKeyCall(session: Session, call: KeyCall): Promise<strin
   if (replies!.length > 1) call.publications = decodePublications(replies!, 1);
   onReply?.(reply);
   return reply;
+}
+
+/** Runs a command key by key, a few keys at a time, and stops at the first error. */
+async function runInSlices(
+  session: Session,
+  call: KeyCall,
+  run = session.pipeline.run,
+): Promise<string> {
+  const { command, argv, keys } = call;
+  const step = (argv.length - 1) / keys.length;
+  const isArray = command.combine === "array";
+  let [total, items, size] = [0, "", isArray ? concurrentKeysMin : concurrentKeysMax];
+  let reply = "";
+  for (let from = 0; from < keys.length; ) {
+    const to = Math.min(keys.length, from + size);
+    const sliceArgv = [argv[0]!, ...argv.slice(1 + from * step, 1 + to * step)];
+    const slice = { ...call, argv: sliceArgv, keys: keys.slice(from, to), locked: undefined };
+    reply = await runKeyCalls(session, [slice], { run, earlierReplyBytes: items.length }).then(
+      (replies) => replies![0]!,
+      errorReply,
+    );
+    if (isEncodedError(reply)) return from === 0 ? reply : asPartial(call, reply);
+    if (command.combine === "sum") total += Number(reply.slice(1));
+    if (isArray) {
+      items += reply.slice(reply.indexOf("\n") + 1);
+      if (items.length > replyBytesMax) throw replyTooLarge();
+      const fitting = Math.floor((sliceReplyBytesTarget * (to - from)) / reply.length);
+      size = Math.max(concurrentKeysMin, Math.min(concurrentKeysMax, fitting));
+    }
+    from = to;
+  }
+  if (isArray) return `*${keys.length}\r\n${items}`;
+  return command.combine === "sum" ? `:${total}\r\n` : reply;
+}
+
+/** Returns the error of a command whose other keys may have been written. */
+function asPartial({ command }: KeyCall, error: string): string {
+  return command.access === "write" ? error.replace(" applied=no ", " applied=maybe ") : error;
 }
 
 /**
@@ -152,7 +199,7 @@ export async function runKeyCall(session: Session, call: KeyCall): Promise<strin
 export async function runKeyCalls(
   session: Session,
   calls: readonly KeyCall[],
-  { locked, watch, run = session.pipeline.run }: RunOptions = {},
+  { locked, watch, run = session.pipeline.run, earlierReplyBytes = 0 }: RunOptions = {},
 ): Promise<string[] | undefined> {
   const groups: Group[] = [];
   const latestGroups = new Map<string, Group>();
@@ -200,24 +247,26 @@ export async function runKeyCalls(
     }
   });
   const [first = undefined, ...rest] = groups;
+  if (earlierReplyBytes > replyBytesMax && groups.every(({ isReadOnly }) => isReadOnly))
+    throw replyTooLarge();
   const runsAlone = first !== undefined && (watched !== undefined || rest.length === 0);
   if (runsAlone) {
     first.replies = await runGroup(run, first, { locked, watch });
     if (first.replies === undefined) return undefined;
   }
   const others = runsAlone ? rest : groups;
-  let replyBytes = 0;
+  let [replyBytes, writeReplyBytes] = [earlierReplyBytes, 0];
   for (let at = 0; at < others.length; at += concurrentKeysMax) {
     const runs = others.slice(at, at + concurrentKeysMax).map(async (group) => {
-      // Limit the memory of the replies. A write runs and keeps its reply in any case.
-      const checkSize = (): void => {
-        if (replyBytes > replyBytesMax && group.isReadOnly) throw replyTooLarge();
-      };
+      // A write that has run keeps its reply. Once those replies pass the limit too, no more writes run.
       try {
-        checkSize();
+        if (group.isReadOnly ? replyBytes > replyBytesMax : writeReplyBytes > replyBytesMax)
+          throw replyTooLarge();
         group.replies = await runGroup(run, group);
-        replyBytes += bytesOf([group.replies!]);
-        checkSize();
+        const bytes = bytesOf([group.replies!]);
+        replyBytes += bytes;
+        if (!group.isReadOnly) writeReplyBytes += bytes;
+        else if (replyBytes > replyBytesMax) throw replyTooLarge();
       } catch (error) {
         group.replies = group.commands.map(() => errorReply(error));
       }
@@ -239,7 +288,6 @@ async function runGroup(run: RunRequest, group: Group, transaction?: RunOptions)
   // The queue of `MULTI` has a lower limit, but EVALSHA has since been replaced by its script.
   const bytes = bytesOf(commands);
   if (bytes > replyBytesMax) throw valueTooLarge("the transaction", bytes, replyBytesMax);
-  if (commands.length > 0xffff) throw commandError("the command names one key too often");
   return run({
     bucket,
     keys: transaction?.locked?.keys ?? [key],
@@ -266,12 +314,11 @@ function partsOf(session: Session, call: KeyCall, isAtomic: boolean): [key: stri
   return keys.map((key, i) => [key, [argv[0]!, ...argv.slice(1 + i * step, 1 + (i + 1) * step)]]);
 }
 
-function combine({ command }: KeyCall, replies: readonly string[]): string {
+function combine(call: KeyCall, replies: readonly string[]): string {
+  const { command } = call;
   const error = replies.find(isEncodedError);
   if (replies.length === 1 || (error === undefined && command.combine === "ok")) return replies[0]!;
-  // The other keys may have been written.
-  if (error !== undefined)
-    return command.access === "write" ? error.replace(" applied=no ", " applied=maybe ") : error;
+  if (error !== undefined) return asPartial(call, error);
   if (command.combine === "sum")
     return `:${replies.reduce((sum, reply) => sum + Number(reply.slice(1)), 0)}\r\n`;
   return `*${replies.length}\r\n${replies.map((reply) => reply.slice("*1\r\n".length)).join("")}`;

@@ -1,6 +1,7 @@
 /** Accepts Redis connections, with the TLS, authentication and connection limits of the main port. */
 import { createServer, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
+import { getHeapStatistics } from "node:v8";
 import { encodeError } from "../../core/redis/reply.ts";
 import { formatAddress } from "../../transport/address.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
@@ -32,6 +33,10 @@ export interface RedisListener extends Listener {
 
 /** Above this total of buffered commands and replies, the connection with the most is closed. */
 const bufferedBytesMax = scaleToMemory(512 << 20);
+/** Their part on the heap may take a third of its old generation, but at least this much. */
+const heapBudgetMin = 48 << 20;
+/** V8 reports one limit for both generations. Node 24 has the largest young generation. */
+const youngGenerationBytesMax = 192 << 20;
 /** TCP keep-alive closes the connections of clients that have vanished. Idle ones stay open. */
 const socketOptions = {
   noDelay: true,
@@ -60,15 +65,23 @@ export async function listenForRedis(
   const payloads = new SharedPayloads();
   /** Without the shared payloads. */
   let bufferedBytes = 0;
+  let heapBytes = 0;
+  const oldGenerationBytes = getHeapStatistics().heap_size_limit - youngGenerationBytesMax;
+  const heapBytesMax = Math.max(heapBudgetMin, oldGenerationBytes / 3);
 
-  const onBuffered = (change: number): void => {
-    bufferedBytes += change;
-    if (change < 0 || bufferedBytes + payloads.bytes <= bufferedBytesMax) return;
-    const largest = [...connections].reduce((a, b) => (b.bufferedBytes > a.bufferedBytes ? b : a));
-    const problem = `Redis connections buffer over ${bufferedBytesMax} bytes, and this one has the most`;
+  const closeLargest = (measure: "bufferedBytes" | "heapBytes", bytesMax: number): void => {
+    const largest = [...connections].reduce((a, b) => (b[measure] > a[measure] ? b : a));
+    const problem = `Redis connections buffer over ${Math.floor(bytesMax)} bytes, and this one has the most`;
     const why = `${problem}; read replies while sending, or send shorter pipelines`;
-    logClosed({ by: largest.session.caller.by, bytes: largest.bufferedBytes, why });
+    logClosed({ by: largest.session.caller.by, bytes: largest[measure], why });
     largest.destroy();
+  };
+  const onBuffered = (change: number, heapChange: number): void => {
+    bufferedBytes += change;
+    heapBytes += heapChange;
+    if (heapChange > 0 && heapBytes > heapBytesMax) closeLargest("heapBytes", heapBytesMax);
+    else if (change > 0 && bufferedBytes + payloads.bytes > bufferedBytesMax)
+      closeLargest("bufferedBytes", bufferedBytesMax);
   };
   const mayReadAhead = (): boolean => bufferedBytes + payloads.bytes < bufferedBytesMax / 4;
   const accept = (socket: Socket): void => {

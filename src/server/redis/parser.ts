@@ -1,13 +1,28 @@
 /** Parses the commands of a Redis client: arrays of bulk strings, and inline commands. */
 import { toBinary, toBytes } from "../../core/base/binary.ts";
-import { quote } from "../../core/redis/errors.ts";
+import { argumentsMax, quote } from "../../core/redis/errors.ts";
 
 /** The input cannot be resynchronized, so the connection must close. */
 export class ProtocolError extends Error {
   override readonly name = "ProtocolError";
 }
 
-const argumentsMax = 1 << 20;
+/** The parser discards the command's other arguments as they arrive, so the connection can go on. */
+export class TooManyArguments extends ProtocolError {
+  readonly commandName: string;
+  readonly count: number;
+
+  constructor(commandName: string, count: number) {
+    super(`the command has ${count} arguments`);
+    this.commandName = commandName;
+    this.count = count;
+  }
+}
+
+/** The memory of a parsed argument apart from its text. */
+const argumentOverheadBytes = 32;
+/** As in Redis. */
+const multibulkLengthMax = 2 ** 31 - 1;
 const inlineBytesMax = 64 << 10;
 /** A type byte, a number and CRLF. */
 const headerBytesMax = 32;
@@ -28,10 +43,14 @@ export class RespParser {
   #commandBytes = 0;
   /** The length of the argument after the last header, or -1. */
   #bulkBytes = -1;
+  /** The remaining arguments of a command that has too many. */
+  #discardCount = 0;
 
-  /** The size of the input that `next` has not returned yet. */
+  /** The memory of the input that `next` has not returned yet. */
   get bufferedBytes(): number {
-    return this.#input.length - this.#at + this.#commandBytes;
+    return (
+      this.#input.length - this.#at + this.#commandBytes + argumentOverheadBytes * this.#argv.length
+    );
   }
 
   push(chunk: string): void {
@@ -41,13 +60,19 @@ export class RespParser {
 
   /** Returns the next command, or undefined if it is incomplete. Throws `ProtocolError`. */
   next(bytesMax: number): string[] | undefined {
+    for (; this.#discardCount > 0; this.#discardCount--) {
+      if (!this.#readArgument(bytesMax)) return undefined;
+      this.#argv.pop();
+      this.#commandBytes = 0;
+    }
     while (this.#count === 0) {
       if (this.#at === this.#input.length) return this.#release();
       if (this.#input[this.#at] === "*") {
         const count = this.#readHeader("multibulk");
         if (count === undefined) return undefined;
-        if (count > argumentsMax) throw new ProtocolError("invalid multibulk length");
-        if (count * argumentBytesMin > bytesMax) throw tooLargeError(bytesMax);
+        if (count > multibulkLengthMax) throw new ProtocolError("invalid multibulk length");
+        if (Math.min(count, argumentsMax) * argumentBytesMin > bytesMax)
+          throw tooLargeError(bytesMax);
         this.#count = Math.max(0, count);
         if (this.#count === 0) this.#commandBytes = 0;
       } else {
@@ -55,11 +80,15 @@ export class RespParser {
         if (argv === undefined || argv.length > 0) return argv;
       }
     }
-    while (this.#argv.length < this.#count) if (!this.#readArgument(bytesMax)) return undefined;
+    const count = this.#count;
+    const keptCount = count - 1 > argumentsMax ? 1 : count;
+    while (this.#argv.length < keptCount) if (!this.#readArgument(bytesMax)) return undefined;
     const argv = this.#argv;
     this.#argv = [];
     this.#count = 0;
     this.#commandBytes = 0;
+    this.#discardCount = count - keptCount;
+    if (keptCount < count) throw new TooManyArguments(argv[0]!, count - 1);
     return argv;
   }
 
@@ -132,8 +161,17 @@ export class RespParser {
   }
 }
 
+/** Estimates the memory of a parsed command. */
+export function memoryOf(argv: readonly string[]): number {
+  let bytes = 0;
+  for (const { length } of argv) bytes += length + argumentOverheadBytes;
+  return bytes;
+}
+
 function tooLargeError(bytesMax: number): ProtocolError {
-  return new ProtocolError(`the command is over the limit of ${bytesMax} bytes`);
+  return new ProtocolError(
+    `the command is over the limit of ${bytesMax} bytes, and was not applied; split it`,
+  );
 }
 
 /** Splits at spaces. A word may end in quoted text, with backslash escapes in double quotes. */

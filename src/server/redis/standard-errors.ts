@@ -10,7 +10,7 @@ const codedError = /^([A-Z_]+) applied=(\w+) /;
 const severalKeys =
   /^unsupported (key |\S+ over several (keys|databases)|command \S+ it must be atomic over)/;
 const limit =
-  /^(the script( or transaction)? exceeded |the script failed: |the script's reply is nested |the pattern is too slow |a transaction can have |the command names )/;
+  /^(the script( or transaction)? exceeded |the script failed: |the script's reply is nested |the pattern is too slow )/;
 
 /**
  * Returns any other reply unchanged. go-redis resends a command after `CLUSTERDOWN`, together with

@@ -32,8 +32,7 @@ export class SessionSubscriber implements Subscriber {
   /** Undefined once the connection takes no more messages. */
   sink: MessageSink | undefined;
   subscribedAt: Millis = 0;
-  /** Counts towards the listener's buffer budget. */
-  bytes = 0;
+  nameBytes = 0;
   readonly #session: SubscriberSession;
   #isPublisher = false;
 
@@ -43,6 +42,11 @@ export class SessionSubscriber implements Subscriber {
 
   get count(): number {
     return this.names.channel.size + this.names.pattern.size;
+  }
+
+  /** Counts towards the listener's buffer budget. */
+  get bytes(): number {
+    return this.nameBytes + subscriptionBytes * this.count;
   }
 
   /** In RESP2, replies and messages look alike, so a subscriber may send only a few commands. */
@@ -57,13 +61,13 @@ export class SessionSubscriber implements Subscriber {
     const name = toBinary(toBytes(given));
     if (this.count === 0) this.subscribedAt = pubsub.now();
     this.names[kind].add(name);
-    this.bytes += name.length + subscriptionBytes;
+    this.nameBytes += name.length;
     pubsub.subscriptions().add(kind, name, this);
   }
 
   remove(kind: SubscriptionKind, name: string): void {
     if (!this.names[kind].delete(name)) return;
-    this.bytes -= name.length + subscriptionBytes;
+    this.nameBytes -= name.length;
     this.#session.server.requests.node.pubsub.subscriptions().remove(kind, name, this);
   }
 

@@ -1,7 +1,14 @@
 /** What the commands of the collection types share: lookups, removal, sampling, ranges and scans. */
 import type { CollectionType } from "../../base/collections.ts";
 import type { Argv } from "../../updates/redis-update.ts";
-import { commandError, replyBytesMax, replyTooLarge, syntaxError } from "../errors.ts";
+import {
+  argumentsMax,
+  commandError,
+  replyBytesMax,
+  replyTooLarge,
+  syntaxError,
+  tooMany,
+} from "../errors.ts";
 import { globMatcher } from "../glob.ts";
 import { Items } from "../items.ts";
 import { int64Max, parseAtLeast, parseInt64, parseInteger } from "../numbers.ts";
@@ -11,8 +18,6 @@ import { optionName } from "./command.ts";
 
 /** Removing one member costs about as much as copying this many items. */
 const itemsPerRemoval = 64;
-/** Bounds the time that a sample with repetitions takes. */
-const sampleSizeMax = 1 << 20;
 
 /** Returns each member's last item: a field's value, a score, or the member of a set itself. */
 export function lookUp(key: RedisKey, type: CollectionType, members: Argv): (string | undefined)[] {
@@ -55,7 +60,8 @@ export function samplePositions(key: RedisKey, type: CollectionType, count: numb
   const { random } = key.environment;
   const { length, width } = key.items(type);
   const size = length / width;
-  if (size > 0 && count < -sampleSizeMax) throw replyTooLarge();
+  if (size > 0 && count < -argumentsMax)
+    throw tooMany(-count, "random members", argumentsMax, "ask for fewer at a time");
   if (size > 0 && count < 0)
     return Array.from({ length: -count }, () => width * random.below(size));
   // The first steps of a Fisher-Yates shuffle. The Map holds the indexes that were swapped.

@@ -7,11 +7,15 @@ import {
   replyBytesMax,
   replyTooLarge,
   syntaxError,
+  tooMany,
 } from "../errors.ts";
 import { parseInteger, toDouble } from "../numbers.ts";
 import type { RedisKey } from "../redis-key.ts";
 import type { Reply } from "../reply.ts";
 import { type KeyCommands, mayBeSlow, optionName, read, write } from "./command.ts";
+
+/** Each `GET` option repeats the list. No list of 1 MiB has this many elements. */
+const itemsMax = 1 << 20;
 
 export const sortCommands: KeyCommands = {
   sort: write(-2, sort, mayBeSlow),
@@ -28,6 +32,13 @@ function sort(key: RedisKey, args: Argv): Reply {
   if (gets.length === 0) return page;
   if (gets.length * page.reduce((sum, { length }) => sum + length + 4, 0) > replyBytesMax)
     throw replyTooLarge();
+  if (gets.length * page.length > itemsMax)
+    throw tooMany(
+      gets.length * page.length,
+      "items in one reply",
+      itemsMax,
+      "use LIMIT, or fewer GET options",
+    );
   return page.flatMap((member) => gets.map((pattern) => (pattern === "#" ? member : null)));
 }
 

@@ -5,7 +5,7 @@ import { keyBytesMax, pageKeysMax } from "../../../core/base/limits.ts";
 import { parseCursor, parseScanOptions } from "../../../core/redis/commands/members.ts";
 import { replyBytesMax, replyTooLarge } from "../../../core/redis/errors.ts";
 import { globMatcher, literalPrefixOf } from "../../../core/redis/glob.ts";
-import { ok, type Reply } from "../../../core/redis/reply.ts";
+import { encodeAll, ok, type Reply } from "../../../core/redis/reply.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
 import type { Entry } from "../../../core/versions/versions.ts";
 import { Operations } from "../../requests/operations.ts";
@@ -63,16 +63,14 @@ function matchingKeys(entries: readonly Entry[], pattern: string): string[] {
 }
 
 async function listKeys(session: Session, [pattern = ""]: Argv): Promise<Reply> {
-  const keys: string[] = [];
-  let bytes = 0;
+  let [length, text] = [0, ""];
   for await (const entries of pagesOf(session, session.bucket, pattern)) {
-    for (const key of matchingKeys(entries, pattern)) {
-      bytes += key.length + 16;
-      keys.push(key);
-    }
-    if (bytes > replyBytesMax) throw replyTooLarge();
+    const keys = matchingKeys(entries, pattern);
+    length += keys.length;
+    text += encodeAll(keys, session.resp);
+    if (text.length > replyBytesMax) throw replyTooLarge();
   }
-  return keys;
+  return { type: "encoded-array", length, text };
 }
 
 async function countKeys(session: Session): Promise<Reply> {

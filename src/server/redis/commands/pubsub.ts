@@ -7,7 +7,7 @@ import type {
 } from "../../../core/base/pubsub-messages.ts";
 import { sumCounts } from "../../../core/pubsub/pubsub.ts";
 import type { SubscriptionKind } from "../../../core/pubsub/subscriptions.ts";
-import { commandError, limitError } from "../../../core/redis/errors.ts";
+import { commandError, limitError, tooMany } from "../../../core/redis/errors.ts";
 import { checkChannelSize, checkPublicationSize } from "../../../core/redis/publish.ts";
 import type { Reply } from "../../../core/redis/reply.ts";
 import { checkSupport } from "../../../core/ring/features.ts";
@@ -15,6 +15,11 @@ import type { Argv } from "../../../core/updates/redis-update.ts";
 import { failureError } from "../failures.ts";
 import type { Session } from "../session.ts";
 import { connectionCommand, type SessionCommand, type SessionCommands } from "./session-command.ts";
+
+/** Of one connection, and of one command. Each message is compared with every pattern. */
+const namesMax: Readonly<Record<SubscriptionKind, number>> = { channel: 100_000, pattern: 10_000 };
+/** The total size of the names to which one connection subscribes. */
+const nameBytesMax = 16 << 20;
 
 export const pubsubCommands: SessionCommands = {
   subscribe: subscribeCommand("subscribe", "channel"),
@@ -72,6 +77,7 @@ function subscribeCommand(command: string, kind: SubscriptionKind): SessionComma
   return {
     ...connectionCommand(-2, (session, names) => {
       checkProtocol(session);
+      checkRoomFor(session, kind, names);
       return confirmEach(names, (name) => {
         session.subscriber.add(kind, name);
         return [command, name, session.subscriber.count];
@@ -83,6 +89,7 @@ function subscribeCommand(command: string, kind: SubscriptionKind): SessionComma
 
 function unsubscribeCommand(command: string, kind: SubscriptionKind): SessionCommand {
   return connectionCommand(-1, ({ subscriber }, given) => {
+    checkCount(kind, given);
     const names = given.length > 0 ? given : [...subscriber.names[kind]];
     if (names.length === 0) return { type: "pushes", items: [[command, null, subscriber.count]] };
     return confirmEach(names, (name) => {
@@ -96,7 +103,27 @@ function confirmEach(names: Argv, change: (name: string) => Reply[]): Reply {
   return { type: "pushes", items: names.map(change) };
 }
 
+function checkCount(kind: SubscriptionKind, { length }: Argv): void {
+  if (length > namesMax[kind])
+    throw tooMany(length, `${kind}s in one command`, namesMax[kind], "name fewer at a time");
+}
+
+/** Throws unless the connection can subscribe to all of the names. */
+function checkRoomFor({ subscriber }: Session, kind: SubscriptionKind, names: Argv): void {
+  const added = [...new Set(names)].filter((name) => !subscriber.names[kind].has(name));
+  const count = subscriber.names[kind].size + added.length;
+  const remedy = "unsubscribe from some, or use another connection";
+  if (count > namesMax[kind])
+    throw tooMany(count, `${kind}s of one connection`, namesMax[kind], remedy);
+  const bytes = added.reduce((sum, { length }) => sum + length, subscriber.nameBytes);
+  if (bytes > nameBytesMax) {
+    const problem = `the connection's channels and patterns would take ${bytes} bytes, over the limit of ${nameBytesMax}`;
+    throw limitError(`VALUE_TOO_LARGE applied=no ${problem}; ${remedy}`);
+  }
+}
+
 function checkNames(session: Session, command: string, kind: SubscriptionKind, names: Argv): void {
+  checkCount(kind, names);
   for (const name of names) session.checkChannelAccess(command, kind, name);
   names.forEach(checkChannelSize);
   checkProtocol(session);

@@ -6,7 +6,7 @@ import {
   type RedisKeyCommand,
 } from "../../../core/redis/commands/command.ts";
 import { keyCommandGroups } from "../../../core/redis/commands/table.ts";
-import { arityError, commandError, quote } from "../../../core/redis/errors.ts";
+import { arityError, commandError, quote, tooMany } from "../../../core/redis/errors.ts";
 import { globMatcher } from "../../../core/redis/glob.ts";
 import { ok, type Reply, status } from "../../../core/redis/reply.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
@@ -18,6 +18,9 @@ import { connectionCommand, type SessionCommand } from "./session-command.ts";
 import { unsupportedCommands } from "./unsupported.ts";
 
 export type RedisCommand = RedisKeyCommand | SessionCommand;
+
+/** Redis has about 400 commands and subcommands. */
+const describedNamesMax = 1_000;
 
 const transaction = (arity: number): SessionCommand => ({
   arity,
@@ -93,6 +96,8 @@ function listCommands(filter: Argv): Reply {
 }
 
 function describeAll(names: Argv): Reply {
+  if (names.length > describedNamesMax)
+    throw tooMany(names.length, "command names", describedNamesMax, "ask for fewer at a time");
   return (names.length === 0 ? topLevelNames : names.map(optionName)).map(describe);
 }
 
