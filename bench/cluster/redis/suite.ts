@@ -13,18 +13,22 @@ import {
 } from "../../report/environment.ts";
 import { isInstalled, stopAll } from "../servers.ts";
 import { spawnBenchCluster } from "../stores/everwrite.ts";
+import { useBaselineBuild } from "../stores/everwrite-build.ts";
 import { startRedis } from "../stores/redis.ts";
 import { collectionTable } from "./collections.ts";
+import { pipelineTable } from "./pipelines.ts";
 import { clientTable, durabilityTable, type Timing } from "./throughput.ts";
 
-const partNames = ["clients", "durability", "collections"];
+const partNames = ["clients", "durability", "collections", "pipelines"];
 
 const redisUsage = `\
 bench redis [PART…]    measure the Redis port of three nodes (default: every part)
   clients              SET, GET and INCR with redis-benchmark, beside the Node client
   durability           SET beside three Redis servers that sync every write, and beside default Redis
   collections          the cost of an update, by the size of the collection
+  pipelines            the commands per second of one pipelined connection, on three and on five nodes
 
+--baseline D           package directory of another build, which pipelines also measures
 --rounds 3             number of rounds; the rows of a part are interleaved
 --seconds 3            duration of each measurement
 --warm-up S            seconds of load before a row's first round (default: twice --seconds)
@@ -35,6 +39,7 @@ export async function runRedisSuite(argv: readonly string[], output: BenchOutput
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "3" },
     "warm-up": { type: "string" },
+    baseline: { type: "string" },
     dir: { type: "string", default: tmpdir() },
     help: { type: "boolean", short: "h" },
   });
@@ -68,7 +73,15 @@ export async function runRedisSuite(argv: readonly string[], output: BenchOutput
   output.print(describeEnvironment(environment));
   for (const warning of environmentWarnings(environment)) output.print(`warning: ${warning}`);
   mkdirSync(values.dir, { recursive: true });
-  await withTempDirectory(values.dir, (directory) => measure(directory, parts, timing, output));
+  if (values.baseline !== undefined) useBaselineBuild(values.baseline);
+  await withTempDirectory(values.dir, async (directory) => {
+    if (parts.some((part) => part !== "pipelines")) await measure(directory, parts, timing, output);
+    if (!parts.includes("pipelines")) return;
+    for (const nodes of [3, 5])
+      output.print(
+        `\n${await pipelineTable(directory, nodes, values.baseline !== undefined, timing)}`,
+      );
+  });
   return 0;
 }
 

@@ -25,7 +25,7 @@ export interface Throughput {
   readonly seconds: number;
 }
 
-interface Row {
+export interface Row {
   readonly name: string;
   readonly pids: readonly number[];
   /** The row that this one is compared with, within each round. */
@@ -35,11 +35,11 @@ interface Row {
 
 const callers = 64;
 const keyCount = 20_000;
-const value = "v".repeat(100);
+export const value = "v".repeat(100);
 const random = new Xorshift32(3);
 
 /** Returns a key as redis-benchmark names it. */
-function randomKey(prefix: "key" | "counter"): string {
+export function randomKey(prefix: "key" | "counter"): string {
   return `${prefix}:${`${random.below(keyCount)}`.padStart(12, "0")}`;
 }
 
@@ -137,7 +137,7 @@ function redisBenchmark(port: number, flags: readonly string[]): Row["run"] {
   };
 }
 
-async function measureRows(rows: readonly Row[], timing: Timing, baselineName: string) {
+export async function measureRows(rows: readonly Row[], timing: Timing, baselineName: string) {
   const results = new Map(rows.map((row) => [row, [] as { rate: number; cpuUs: number }[]]));
   for (let round = 0; round <= timing.rounds; round++) {
     timing.note(round === 0 ? "warm-up" : `round ${round}`);
