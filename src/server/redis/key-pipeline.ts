@@ -251,11 +251,12 @@ export class KeyPipeline {
   }
 
   #sendAll(): void {
-    const [queues, now] = [this.#unsent, performance.now()];
+    const queues = this.#unsent;
     this.#unsent = new Set();
     this.#isScheduled = false;
     if (queues.delete(this.#ordered)) this.#sendOrdered();
-    if (this.#writing.size === 0 && this.#writes.length > 0) this.#sendWrites(now);
+    if (this.#writing.size === 0 && this.#writes.length > 0) this.#sendWrites();
+    const now = performance.now();
     for (const queue of queues) {
       if (queue.isBusy || queue.entries[0]?.request.isReadOnly !== true) continue;
       if (this.#failExpired(queue, now)) this.#continue(queue);
@@ -271,7 +272,7 @@ export class KeyPipeline {
   }
 
   /** Call only while no write is in flight. */
-  #sendWrites(now: number): void {
+  #sendWrites(): void {
     this.#writes = this.#writes.filter(({ isDone }) => !isDone);
     if (this.#writes.length === 0) return;
     const pending = this.#pendingWrites();
@@ -291,6 +292,7 @@ export class KeyPipeline {
     );
     for (const [, sent] of updates)
       for (const one of sent) if (!one.hasStarted) this.#restartTimeout(one);
+    const now = performance.now();
     const expired = [...lastPositions.keys()].filter((queue) => this.#failExpired(queue, now));
     for (const queue of expired) this.#continue(queue);
     if (expired.length > 0) return;

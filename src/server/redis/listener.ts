@@ -1,7 +1,7 @@
 /** Accepts Redis connections, with the TLS, authentication and connection limits of the main port. */
 import { createServer, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
-import { getHeapStatistics } from "node:v8";
+import { oldGenerationBytes } from "../../calls/old-generation.ts";
 import { encodeError } from "../../core/redis/reply.ts";
 import { formatAddress } from "../../transport/address.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
@@ -35,8 +35,6 @@ export interface RedisListener extends Listener {
 const bufferedBytesMax = scaleToMemory(512 << 20);
 /** Their part on the heap may take a third of its old generation, but at least this much. */
 const heapBudgetMin = 48 << 20;
-/** V8 reports one limit for both generations. Node 24 has the largest young generation. */
-const youngGenerationBytesMax = 192 << 20;
 /** TCP keep-alive closes the connections of clients that have vanished. Idle ones stay open. */
 const socketOptions = {
   noDelay: true,
@@ -66,8 +64,7 @@ export async function listenForRedis(
   /** Without the shared payloads. */
   let bufferedBytes = 0;
   let heapBytes = 0;
-  const oldGenerationBytes = getHeapStatistics().heap_size_limit - youngGenerationBytesMax;
-  const heapBytesMax = Math.max(heapBudgetMin, oldGenerationBytes / 3);
+  const heapBytesMax = Math.max(heapBudgetMin, oldGenerationBytes() / 3);
 
   const closeLargest = (measure: "bufferedBytes" | "heapBytes", bytesMax: number): void => {
     const largest = [...connections].reduce((a, b) => (b[measure] > a[measure] ? b : a));

@@ -221,7 +221,9 @@ describe("limits", () => {
   test("a reply that repeats a large value is refused", async () => {
     await calls(a, `SADD repeated ${half}; HSET fields f ${half}`);
     expect(await a.call("SRANDMEMBER", "repeated", -1_000)).toEqual(tooLarge);
-    expect(await a.call("SRANDMEMBER", "repeated", -(2 ** 40))).toEqual(tooLarge);
+    expect(await a.call("SRANDMEMBER", "repeated", -(2 ** 40))).toEqual(
+      error(/^REFUSED .*limit of 250000/),
+    );
     expect(await a.call("HMGET", "fields", ...Array(1_000).fill("f"))).toEqual(tooLarge);
   });
 

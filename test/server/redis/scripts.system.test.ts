@@ -111,7 +111,7 @@ test("a script that outlasts its first attempt applies once, in order", async ()
     ["EVAL", slow, 1, "once", 2],
     ["RPUSH", "once", 3],
   ];
-  await Promise.all(commands.map((argv) => client.call(...argv)));
+  expect(await Promise.all(commands.map((argv) => client.call(...argv)))).toEqual([1, null, 3]);
   expect(await client.call("LRANGE", "once", 0, -1)).toEqual(["1", "2", "3"]);
 });
 

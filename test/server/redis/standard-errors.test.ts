@@ -91,7 +91,7 @@ test("a failure is not CLUSTERDOWN if resending its pipeline or transaction woul
   client.write("MULTI\r\nINCR failing\r\nINCR n\r\n");
   for (const reply of [ok, queued, queued]) expect(await client.read()).toEqual(reply);
   expect(await client.call("EXEC")).toEqual([notResent, 1]);
-  client.write("INCR slow\r\nINCR n\r\n");
+  client.write("GET slow\r\nINCR n\r\n");
   expect([await client.read(), await client.read()]).toEqual([notResent, 2]);
   // The failure comes first, while the write is running or waits for `PING`.
   client.write("INCR failing\r\nINCR n\r\n");
