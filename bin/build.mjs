@@ -146,12 +146,14 @@ function licenseComment(name, licensedAs = name) {
  * - devalue has no CommonJS build for Jest, its version determines a stored format, and a synchronous
  *   call may be the first to need it. As a package, it would add 9 modules to each start.
  * - Of bloom-filters, only the formulas are bundled, so that a flush needs no file of a package.
+ * - Of @exodus/bytes, only getBOMEncoding is bundled, because the package has no CommonJS build.
  * - The bundler adds Oxc's helpers for syntax that Node 20 lacks. It does not install their package,
  *   which has the licence of Oxc's other packages.
  */
 const licenses = {
   devalue: licenseComment("devalue"),
   "bloom-filters": licenseComment("bloom-filters"),
+  "@exodus": licenseComment("@exodus/bytes"),
   "@oxc-project": licenseComment("@oxc-project/runtime", "@oxc-project/types"),
 };
 
@@ -169,7 +171,10 @@ const sharedOptions = {
   // All packages are external, except the code in `licenses`. The
   // bundler also asks about resolved paths, which can start with a lower-case drive letter.
   external: (id) =>
-    !isAbsolute(id) && /^(?!@oxc-project\/|devalue$|bloom-filters\/dist\/formulas)[@a-z]/.test(id),
+    !isAbsolute(id) &&
+    /^(?!@oxc-project\/|devalue$|bloom-filters\/dist\/formulas|@exodus\/bytes\/(?!encoding\.js))[@a-z]/.test(
+      id,
+    ),
   transform: { target: "es2023" },
   // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },

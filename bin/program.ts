@@ -224,9 +224,7 @@ async function run(spec: CommandSpec, request: CommandRequest): Promise<number> 
   process.on("SIGINT", interrupt);
   try {
     const located = withParsedLocations(spec, invocation);
-    let targeted = await withLocalNode(spec, located);
-    if (targeted.isLocalNode)
-      targeted = { ...targeted, options: (await withImpliedBucket(spec, located)).options };
+    const targeted = await withImpliedBucket(spec, await withLocalNode(spec, located), located);
     if (targeted.isLocalNode) process.on("SIGTERM", interrupt).on("SIGHUP", interrupt);
     const running = spec.run(targeted);
     return (

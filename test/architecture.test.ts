@@ -72,6 +72,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "src/open/blocked-parent.ts",
     "src/files/volumes.ts",
   ],
+  "@exodus/bytes": ["bin/import/decoding.ts", "src/settings/settings-text.ts"],
   "csv-parse": ["bin/import/table-rows.ts"],
   "node:zlib": ["bin/backup/", "bin/import/decoding.ts", "native-free-engine/base/lazy-package.ts"],
 };

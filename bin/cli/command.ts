@@ -1,5 +1,6 @@
 /** Types for defining and invoking kvctl commands, and the options that commands share. */
 
+import type { Client } from "../../src/client/api.ts";
 import { advice } from "./advice.ts";
 import { type CommandFailure, exitCodes, usageError } from "./exit.ts";
 import type { Output } from "./output.ts";
@@ -59,6 +60,11 @@ export const flags = {
   ],
   sync: ["--sync", "--db only: fsync the write before returning"],
   bucket: ["--bucket <name>", "cluster only: bucket to use"],
+  defaultBucket: ["--default-bucket", "cluster only: use the default bucket, even if main exists"],
+  storeAs: [
+    "--store-as <form>",
+    "string (as a JSON string), json or raw (default: JSON in the bucket main, else raw)",
+  ],
   timeout: ["--timeout <time>", "cluster only: request timeout, such as 500ms or 5s"],
   strict: ["--strict", "cluster only: use a strict quorum, which excludes fallback nodes"],
   readQuorum: ["--r <n>", "cluster only: number of replicas that must answer a read"],
@@ -87,6 +93,7 @@ export const flags = {
 /** Options of the commands that write keys to a cluster. */
 export const writeFlags = [
   flags.bucket,
+  flags.defaultBucket,
   flags.readQuorum,
   flags.writeQuorum,
   flags.strict,
@@ -116,6 +123,8 @@ export interface Invocation {
   readonly isLocalNode?: boolean;
   /** True if that directory is opened read-only. */
   readonly isReadOnly?: boolean;
+  /** Rejects if the command has no --bucket and may act on the wrong bucket. */
+  readonly checkBucket?: ((client: Client) => Promise<void>) | undefined;
   readonly args: readonly (string | undefined)[];
   /** Used by `put` to tell a literal value argument from a request to read stdin. */
   readonly valueSyntax?: PutValueSyntax | undefined;
@@ -127,6 +136,7 @@ export interface Invocation {
 
 const clusterOnlyOptions = [
   "bucket",
+  "defaultBucket",
   "r",
   "w",
   "strict",

@@ -43,6 +43,7 @@ export async function withClient<T>(
   try {
     if (isLocalNode && options["sync"] === true)
       await requireSyncedWrites(client, endpoints, options["bucket"]);
+    await invocation.checkBucket?.(client);
     return await use(client);
   } finally {
     await client.close().finally(() => localClients.delete(client));

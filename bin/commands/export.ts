@@ -22,6 +22,7 @@ import {
 } from "../cluster/connection.ts";
 import { readDirectory } from "../data/database.ts";
 import { ExportFormatter } from "../data/export-formatter.ts";
+import { mainBucket } from "../data/main-bucket.ts";
 import { scanNodeEntries, toExportEntry } from "../data/node-directory.ts";
 
 export const exportCommand: CommandSpec = {
@@ -40,6 +41,7 @@ export const exportCommand: CommandSpec = {
     ...flags.range,
     ...flags.order,
     flags.bucket,
+    flags.defaultBucket,
     flags.readQuorum,
     flags.timeout,
     ...flags.encodings,
@@ -133,7 +135,9 @@ async function exportCluster(invocation: Invocation): Promise<void> {
         if (allBuckets || options["withSettings"]) return formatter.formatLine(entry, isConsistent);
         const siblings = resolveForExport(entry.siblings, settings, resolvers, formatter.isTable);
         const hasBucketTtl = (settings?.ttlMs ?? 0) > 0;
-        return formatter.formatLine({ key: entry.key, siblings, hasBucketTtl }, isConsistent);
+        const isFromMain = isConsistent && bucket === mainBucket;
+        const line = { key: entry.key, siblings, hasBucketTtl, isFromMain };
+        return formatter.formatLine(line, isConsistent);
       },
     )
       .catch(async (error: unknown) => {

@@ -24,7 +24,7 @@ import { isRedisBucket } from "../data/bucket-kinds.ts";
 import { collectionMember, collectionText } from "../data/collection-fields.ts";
 import { readDirectory } from "../data/database.ts";
 import { entryObject, withMembers } from "../data/entry-lines.ts";
-import { impliedBucketOf, mainBucket } from "../data/main-bucket.ts";
+import { impliedBucketOf, mainBucket, onlyInMainError } from "../data/main-bucket.ts";
 import { nodeEntryLine } from "../data/node-directory.ts";
 import { structuredText } from "../data/structured-values.ts";
 
@@ -40,6 +40,7 @@ export const getCommand: CommandSpec = {
     ["--number", "print the total of a counter; exit 4 if the value is not a counter"],
     ["--raw", "print the stored bytes of a Redis collection or a structured value"],
     flags.bucket,
+    flags.defaultBucket,
     flags.readQuorum,
     flags.strict,
     flags.timeout,
@@ -84,16 +85,16 @@ async function getFromEngine(invocation: Invocation, engine: Engine, key: Uint8A
 async function getFromNodeDirectory(invocation: Invocation, node: NodeDirectory, key: Uint8Array) {
   const { options, output } = invocation;
   const bucket = await impliedBucketOf(node);
-  const entry = await node.get(bucket ?? "", key);
+  const entry = await node.get(bucket, key);
   const { collapseIfEqual } = await import("../../src/client/results.ts");
   const values = collapseIfEqual(entry?.values ?? []);
   const [only] = values;
   if (entry === undefined || only === undefined) {
     const isInMain = bucket !== mainBucket && (await node.get(mainBucket, key))?.values.length;
-    throw notFoundError(
-      key,
-      isInMain ? `it is in another bucket; pass --bucket ${mainBucket}` : undefined,
-    );
+    if (isInMain) throw onlyInMainError(key);
+    const hint =
+      "the directory holds only the keys of one node; to read the cluster, use -e HOST:PORT";
+    throw notFoundError(key, node.memberCount > 1 ? hint : undefined);
   }
   if (options["number"]) return printNumber(output, values, entry.number);
   if (output.json) {

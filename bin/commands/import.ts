@@ -1,28 +1,22 @@
 /**
  * import: loads entries into a database or cluster. Writes are pipelined, but writes to the same
- * key stay in input order, so the last record for a key wins. If the import stops early, the
- * entries already written are not rolled back.
+ * key stay in input order. If the import stops early, the entries already written are not rolled back.
  */
 
 import { ttlMsMax } from "../../src/core/base/limits.ts";
 import { parseKeyOption } from "../cli/arguments.ts";
-import { describeKey, escapeControls, quote } from "../cli/bytes.ts";
+import { escapeControls } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, writeFlags } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { type Input, isDirectory, openInput } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { createProgress, progressBar } from "../cli/progress.ts";
 import { count, duration, parseDuration, plural, rate, size } from "../cli/units.ts";
-import type {
-  BucketSettingsLine,
-  EntryLimits,
-  EntryLine,
-  InvalidLine,
-} from "../data/entry-lines.ts";
+import { parseStoreAs } from "../data/json-values.ts";
 import { inputFlags, parseInputOptions } from "../import/options.ts";
+import { ImportPlanner } from "../import/planner.ts";
 import type { InputRecord, ReadContext } from "../import/records.ts";
-import { RepeatedKeys } from "../import/repeated-keys.ts";
-import { type ImportWriter, loadEntryLimits, withWriter } from "../import/target.ts";
+import { type ImportTarget, loadEntryLimits, withWriter } from "../import/target.ts";
 
 export const importCommand: CommandSpec = {
   name: "import",
@@ -32,6 +26,7 @@ export const importCommand: CommandSpec = {
   options: [
     ...inputFlags,
     ["--key-prefix <p>", "put this text before every key"],
+    flags.storeAs,
     ["--ttl <time>", 'TTL of records without "expiresAt", such as 30s, 7d or never'],
     [
       "--on-error <what>",
@@ -54,6 +49,8 @@ export const importCommand: CommandSpec = {
 };
 
 const reportedBadLinesMax = 10;
+/** The start of a file is planned as one batch, so that a refusal there writes nothing. */
+const firstBatchBytesMax = 2 << 20;
 
 class ImportProgress {
   lineCount = 0;
@@ -61,11 +58,6 @@ class ImportProgress {
   skippedLineCount = 0;
   /** Number of imported entries whose values had all expired. Such keys read as absent. */
   expired = 0;
-  /** Number of entries imported into a different bucket than the one named in their input line. */
-  redirectedEntryCount = 0;
-  readonly repeatedKeys = new RepeatedKeys();
-  /** The line and key of the first record that repeats a key. */
-  firstRepeat: string | undefined;
   bytesRead = 0;
   interrupted = false;
 }
@@ -82,6 +74,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
   }
   const inputOptions = parseInputOptions(options);
   const keyPrefix = parseKeyOption(options, "keyPrefix");
+  const storeAs = parseStoreAs(options);
   const ttlMs = parseTtl(options["ttl"]);
   const { readRecords, verifyFile } = await import("../import/reader.ts");
   const limits = await loadEntryLimits(invocation);
@@ -102,23 +95,26 @@ async function importEntries(invocation: Invocation): Promise<number> {
     progress,
     warnOnce: warningPrinter(output),
   });
+  const { allowed } = inputOptions;
+  const isBlind = options["blind"] === true;
+  const planner = new ImportPlanner({ keyPrefix, storeAs, allowed, isBlind, limits });
   const job = {
     input,
-    records,
-    keyPrefix,
-    limits,
+    // A pipe may be slow, so its records are written as they arrive.
+    records: input.totalBytes === undefined ? records : joinFirstBatches(records, progress),
+    planner,
     skipsBadLines: onError === "skip",
     progress,
     output,
   };
   try {
     await verifyFile(path, input, () => progress.interrupted);
-    await withWriter(invocation, progress, ttlMs, (writer) => importLines(writer, job));
+    await withWriter(invocation, progress, ttlMs, (target) => importLines(target, job));
   } finally {
     input.stop();
   }
-  warnOfRepeatedKeys(invocation, progress);
-  await printSummary(progress, performance.now() - started, output);
+  warnOfRepeatedKeys(invocation, planner);
+  await printSummary(job, performance.now() - started);
   if (progress.interrupted) return exitCodes.interrupted;
   return progress.skippedLineCount > 0 ? exitCodes.partial : exitCodes.ok;
 }
@@ -133,86 +129,52 @@ function parseTtl(text: unknown): number | undefined {
   });
 }
 
-/**
- * Reports a problem if the line belongs to a bucket other than the target bucket. If two buckets
- * were imported into one, entries with the same key would overwrite each other.
- */
-function checkTargetBucket(
-  line: EntryLine | BucketSettingsLine,
-  writer: ImportWriter,
+async function* joinFirstBatches(
+  batches: AsyncIterable<InputRecord[]>,
   progress: ImportProgress,
-): InvalidLine | undefined {
-  const { bucket } = line;
-  const { onlyBucket } = writer;
-  if (bucket === undefined || bucket === onlyBucket) return undefined;
-  if (onlyBucket === undefined) return writer.checkBucketName?.(bucket);
-  if ("key" in line && line.isFromNode) {
-    // For compatibility with release 0.1.0, accept entries of other buckets if they were exported
-    // from a node's data directory. They go into the target bucket, and the summary prints a
-    // warning.
-    progress.redirectedEntryCount += 1;
-    return undefined;
+): AsyncGenerator<InputRecord[]> {
+  let held: InputRecord[] = [];
+  for await (const batch of batches) {
+    held = held.concat(batch);
+    if (progress.bytesRead > firstBatchBytesMax) yield held.splice(0);
   }
-  const what = "key" in line ? describeKey(line.key, bucket) : `bucket ${quote(bucket)}`;
-  const reason =
-    onlyBucket === ""
-      ? "an embedded database has no buckets; export one bucket at a time with --bucket and without --with-settings"
-      : `--bucket is ${quote(onlyBucket)}; omit --bucket to keep the bucket names, or export one bucket without --with-settings to rename it`;
-  return { problem: `cannot import ${what}: ${reason}` };
+  yield held;
 }
 
 interface ImportJob {
   readonly input: Input;
   readonly records: AsyncIterable<InputRecord[]>;
-  readonly keyPrefix: Uint8Array | undefined;
-  readonly limits: EntryLimits;
+  readonly planner: ImportPlanner;
   readonly skipsBadLines: boolean;
   readonly progress: ImportProgress;
   readonly output: Output;
 }
 
-function withKeyPrefix(
-  entry: InputRecord["entry"],
-  { keyPrefix, limits }: ImportJob,
-): InputRecord["entry"] {
-  if (keyPrefix === undefined || !("key" in entry)) return entry;
-  const key = Buffer.concat([keyPrefix, Buffer.from(entry.key)]);
-  if (key.length <= limits.keyBytesMax) return { ...entry, key };
-  return { problem: `key is ${key.length} bytes with --key-prefix, limit ${limits.keyBytesMax}` };
-}
-
-function warnOfRepeatedKeys({ options, output }: Invocation, progress: ImportProgress): void {
-  const { count: repeats, isExact } = progress.repeatedKeys;
+function warnOfRepeatedKeys({ options, output }: Invocation, planner: ImportPlanner): void {
+  const { count: repeats, isExact } = planner.repeatedKeys;
   if (repeats === 0) return;
   const subject = `${isExact ? "" : "at least "}${plural(repeats, "record")}`;
   const effect = options["blind"] === true ? "added a sibling to" : "replaced";
-  const message =
-    `${subject} ${effect} an earlier record with the same key (first: ${progress.firstRepeat}); ` +
-    "if keys should be unique, choose another --key";
+  const message = `${subject} ${effect} an earlier record with the same key (first: ${planner.firstRepeat})`;
   warn(output, { code: "KEYS_REPEATED", message });
 }
 
-async function importLines(writer: ImportWriter, job: ImportJob): Promise<void> {
+async function importLines(target: ImportTarget, job: ImportJob): Promise<void> {
+  const { writer } = target;
   const { progress, output } = job;
   const indicator = createProgress(output);
   const started = performance.now();
   try {
     for await (const records of job.records) {
-      for (const record of records) {
-        const { line } = record;
-        const entry = withKeyPrefix(record.entry, job);
-        let bad = "problem" in entry ? entry : checkTargetBucket(entry, writer, progress);
-        if (bad === undefined && "settings" in entry) bad = await writer.createBucket?.(entry);
+      for (const { line, entry } of await job.planner.plan(records, target)) {
+        let bad = "problem" in entry ? entry : undefined;
+        if ("settings" in entry) bad = await writer.createBucket?.(entry);
         if (bad !== undefined) {
           const problem = escapeControls(bad.problem);
           const advice = bad.hint === undefined ? {} : { hint: bad.hint };
           if (job.skipsBadLines) reportSkippedLine(job, line, problem);
           else throw new CommandError("BAD_LINE", `line ${line}: ${problem}`, advice);
-        } else if ("key" in entry) {
-          if (progress.repeatedKeys.add(writer.onlyBucket ?? entry.bucket ?? "", entry.key))
-            progress.firstRepeat ??= `line ${line}, ${describeKey(entry.key.slice(0, 64))}`;
-          if (writer.add(entry)) await writer.waitForCapacity();
-        }
+        } else if ("key" in entry && writer.add(entry)) await writer.waitForCapacity();
       }
       indicator.update(() =>
         progressLine(progress, job.input.totalBytes, performance.now() - started),
@@ -222,7 +184,8 @@ async function importLines(writer: ImportWriter, job: ImportJob): Promise<void> 
   } catch (error) {
     // Ignore the error after Ctrl-C, because destroying the input stream makes the read throw.
     if (progress.interrupted) return;
-    if (error instanceof CommandError && error.code === "FILE" && progress.lineCount > 0) {
+    const lacksLine = error instanceof CommandError && !error.message.startsWith("line ");
+    if (lacksLine && error.code === "FILE" && progress.lineCount > 0) {
       error.message += ` (after line ${progress.lineCount})`;
     }
     throw error;
@@ -270,13 +233,12 @@ function progressLine(progress: ImportProgress, bytes: number | undefined, ms: n
   return `${progressBar(fraction, 24)} ${Math.floor(fraction * 100)} %  ${done}`;
 }
 
-async function printSummary(progress: ImportProgress, ms: number, output: Output): Promise<void> {
-  const { interrupted, imported, skippedLineCount, expired, redirectedEntryCount } = progress;
-  if (redirectedEntryCount > 0) {
+async function printSummary({ progress, planner, output }: ImportJob, ms: number): Promise<void> {
+  const { interrupted, imported, skippedLineCount, expired } = progress;
+  if (planner.redirectedCount > 0) {
     const message =
-      `ignored the bucket name of ${plural(redirectedEntryCount, "entry", "entries")}, ` +
-      "so equal keys overwrote each other; " +
-      "import with -e and without --bucket to keep buckets apart";
+      `ignored the bucket name of ${plural(planner.redirectedCount, "entry", "entries")}; ` +
+      "to keep it, import into a cluster without --bucket";
     warn(output, { code: "BUCKET_NAMES_OMITTED", message });
   }
   if (output.json) {
@@ -288,7 +250,7 @@ async function printSummary(progress: ImportProgress, ms: number, output: Output
       ms: Math.round(ms),
       interrupted,
       expired: expired || undefined,
-      replaced: progress.repeatedKeys.count || undefined,
+      replaced: planner.repeatedKeys.count || undefined,
     };
     return output.result(result, "");
   }

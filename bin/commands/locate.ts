@@ -7,7 +7,7 @@ export const locateCommand: CommandSpec = {
   name: "locate",
   summary: "show the owners and fallback nodes of a key",
   arguments: [["<key>", "the key"]],
-  options: [flags.bucket, flags.timeout, ...flags.encodings],
+  options: [flags.bucket, flags.defaultBucket, flags.timeout, ...flags.encodings],
   examples: ["kvctl -e localhost:7400 locate user:42"],
   run: async (invocation) =>
     printAdminReply(invocation, "locate", locateText, await adminKeyArguments(invocation)),

@@ -19,6 +19,7 @@ import {
   withClient,
 } from "../cluster/connection.ts";
 import { writeDirectory } from "../data/database.ts";
+import { encodePutValue } from "../data/json-values.ts";
 
 export const putCommand: CommandSpec = {
   name: "put",
@@ -32,6 +33,7 @@ export const putCommand: CommandSpec = {
   options: [
     ["--file <f>", "read the value from this file"],
     ["--ttl <time>", 'expire the value after this time, such as 30s or 7d, or "never"'],
+    flags.storeAs,
     flags.sync,
     flags.context,
     flags.blind,
@@ -45,6 +47,7 @@ export const putCommand: CommandSpec = {
     "kvctl --db data put photo --file photo.jpg",
     "kvctl --db data put session:9 open --ttl 1h",
     "kvctl --db data put --if-absent name:ada 42",
+    "kvctl --db data put zip 10115 --store-as string",
     "kvctl --db data put --hex 00ff c0ffee",
     "kvctl --db data put -- flag --verbose",
   ],
@@ -58,7 +61,8 @@ async function put(invocation: Invocation): Promise<void> {
   const ttlMs = parseTtl(options["ttl"]);
   const { ifAbsent } = parseCondition(options);
   const limits = await import("../../native-free-engine/index.ts");
-  const value = await readValue(invocation, limits.valueBytesMax);
+  const input = await readValue(invocation, limits.valueBytesMax);
+  const value = await encodePutValue(invocation, key, input);
   const sync = options["sync"] === true ? true : undefined;
   const write = (engine: Engine) => engine.set(key, value, { ttlMs, sync, ifAbsent });
   await writeDirectory(invocation, "create", write, { workers: false });
@@ -70,14 +74,15 @@ async function putOnCluster(invocation: Invocation): Promise<void> {
   const key = parseKeyArgument(invocation);
   const ttlMs = parseTtl(options["ttl"]);
   const condition = parseCondition(options);
-  const value = await readValue(invocation, valueBytesMax);
+  let value = await readValue(invocation, valueBytesMax);
   const { r, w, strict } = parseQuorumOptions(invocation);
   const explicitContext = await parseContextOption(invocation);
   const isBlind = options["blind"] === true;
   if (explicitContext !== undefined && isBlind) {
     throw usageError("--context and --blind are mutually exclusive");
   }
-  const stored = await withClient(invocation, (client) => {
+  const stored = await withClient(invocation, async (client) => {
+    value = await encodePutValue(invocation, key, value, client);
     const bucket = selectBucket(client, invocation);
     if (explicitContext === undefined && !isBlind)
       return bucket.set(key, value, { r, w, strict, ttlMs, ...condition });

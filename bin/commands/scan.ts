@@ -27,6 +27,7 @@ export const scanCommand: CommandSpec = {
     ["--count", "print only the number of entries"],
     ["--number", "print each value as a counter's total; exit 4 at a value that is not a counter"],
     flags.bucket,
+    flags.defaultBucket,
     flags.readQuorum,
     flags.timeout,
     ...flags.encodings,

@@ -76,7 +76,7 @@ async function createToken(invocation: Invocation): Promise<void> {
     const hint = 'use a different --name, or remove the token with "kvctl token revoke"';
     throw usageError(`${path} already has a token named ${String(name)}`, hint);
   }
-  const expires = parseExpiry(options["expires"]);
+  const expires = await parseExpiry(options["expires"]);
   const sha256 = createHash("sha256").update(secretText).digest("hex");
   const record: TokenRecord = { name: String(name), sha256, role, prefixes, expires };
   // Save the token to the --out file before registering its hash. Otherwise a failed save would
@@ -149,14 +149,21 @@ function tokenFilePath({ options }: Invocation): string {
   throw usageError("missing --token-file", 'use the same file as "kvctl serve --token-file"');
 }
 
-function parseExpiry(given: unknown): string | undefined {
+async function parseExpiry(given: unknown): Promise<string | undefined> {
   if (given === undefined) return undefined;
   const text = String(given);
   if (!/^\d{4}-\d\d-\d\d/.test(text)) {
     return new Date(Date.now() + parseDuration(text)).toISOString();
   }
-  if (Date.parse(text) <= Date.now()) throw usageError(`--expires ${text} is in the past`);
-  return text;
+  const time = (await import("../../src/server/auth/tokens.ts")).parseDate(text);
+  if (Number.isNaN(time))
+    throw usageError(
+      `--expires must be a date, or a time with its offset, got ${text}`,
+      "use a form such as 2030-01-31 or 2030-01-31T12:00:00Z",
+    );
+  if (time <= Date.now()) throw usageError(`--expires ${text} is in the past`);
+  // Nodes of every release read these two forms.
+  return text.includes(":") ? new Date(time).toISOString() : text;
 }
 
 async function readTokenFile(path: string): Promise<readonly TokenRecord[]> {

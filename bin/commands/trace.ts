@@ -2,7 +2,7 @@
 
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { parseKeyArgument, readValue } from "../cli/arguments.ts";
-import { type CommandSpec, type Invocation, writeFlags } from "../cli/command.ts";
+import { type CommandSpec, flags, type Invocation, writeFlags } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import {
   parseQuorumOptions,
@@ -11,6 +11,7 @@ import {
   warnOfDegradedWrite,
   withClient,
 } from "../cluster/connection.ts";
+import { encodePutValue } from "../data/json-values.ts";
 
 export const traceCommand: CommandSpec = {
   name: "trace",
@@ -20,7 +21,7 @@ export const traceCommand: CommandSpec = {
     ["<key>", "the key"],
     ["[value]", "the value, for put"],
   ],
-  options: writeFlags,
+  options: [flags.storeAs, ...writeFlags],
   examples: [
     "kvctl -e localhost:7400 trace get user:42",
     "kvctl -e localhost:7400 trace put user:42 Ada",
@@ -49,7 +50,7 @@ async function trace(invocation: Invocation): Promise<void> {
     const warn = verb === "get" ? warnOfDegradedRead : warnOfDegradedWrite;
     const options = { r, strict, trace: true, onDegraded: () => warn(invocation.output) };
     if (verb === "get") return (await bucket.get(key, options)).trace;
-    const value = await readValue(inner, valueBytesMax);
+    const value = await encodePutValue(inner, key, await readValue(inner, valueBytesMax), client);
     return (await bucket.set(key, value, { ...options, w })).trace;
   });
   const steps = JSON.parse(text ?? "[]") as readonly TraceStep[];

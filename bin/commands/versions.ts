@@ -9,7 +9,7 @@ export const versionsCommand: CommandSpec = {
   name: "versions",
   summary: "show the version vector, dots and siblings of a key on each replica",
   arguments: [["<key>", "the key"]],
-  options: [flags.bucket, flags.timeout, ...flags.encodings],
+  options: [flags.bucket, flags.defaultBucket, flags.timeout, ...flags.encodings],
   examples: ["kvctl -e localhost:7400 versions cart:7"],
   run: async (invocation) =>
     printAdminReply(invocation, "versions", versionsText, await adminKeyArguments(invocation)),

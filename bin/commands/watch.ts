@@ -21,6 +21,7 @@ export const watchCommand: CommandSpec = {
     ["--cursor <c>", "resume from a cursor that --json printed"],
     ["--number", "print each value as a counter's total; exit 4 at a value that is not a counter"],
     flags.bucket,
+    flags.defaultBucket,
     ...flags.encodings,
     ["--out <file>", "append to this file instead of writing to stdout"],
   ],

@@ -4,7 +4,7 @@
  */
 
 import type { Engine, EngineStats } from "../../native-free-engine/index.ts";
-import { findDatabaseDirectory } from "../../src/files/volumes.ts";
+import { devDirectoryProblem, findDatabaseDirectory } from "../../src/files/volumes.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import type { Invocation } from "../cli/command.ts";
 import { CommandError, usageError } from "../cli/exit.ts";
@@ -60,6 +60,8 @@ export async function withDatabase<T>(
   { workers = true }: { readonly workers?: boolean } = {},
 ): Promise<T> {
   const location = requireDatabasePath(invocation);
+  const problem = devDirectoryProblem(location);
+  if (problem !== undefined) throw usageError(problem);
   // Imported lazily so that help, usage errors and cluster commands do not load the engine.
   const { openLocalEngine } = await import("../../native-free-engine/open-local.ts");
   const access = { readOnly: mode === "read", createIfMissing: mode === "create" };

@@ -20,6 +20,7 @@ import {
   tryDecodeUtf8,
 } from "../cli/bytes.ts";
 import { CommandError } from "../cli/exit.ts";
+import { bulkFieldNames, parseBulkFields } from "./bulk-fields.ts";
 import { isCollectionField, parseCollection } from "./collection-fields.ts";
 import { pnCounterTotal } from "./counters.ts";
 import {
@@ -36,7 +37,14 @@ export type LineFormat = "ndjson" | "tsv";
 export interface LineOptions {
   readonly format: LineFormat;
   readonly encoding: Encoding;
+  /** Fields that an import treats as absent. */
+  readonly ignoredFields?: readonly string[];
+  /** If true, values are base64, and keys are text. */
+  readonly base64Values?: boolean;
 }
+
+/** Receives the fields of each JSON record that takes the slow path, and the unknown ones' names. */
+type RecordListener = (record: Readonly<Record<string, unknown>>, unknown: string[]) => void;
 
 export interface EntryLimits {
   /** Minimum key length. Defaults to 0; a cluster sets 1 because it rejects empty keys. */
@@ -65,7 +73,7 @@ export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
    */
   readonly expiries?: readonly (number | null)[];
   readonly bucket?: string;
-  /** True if the line came from exporting a node's data directory. Set only along with `bucket`. */
+  /** True if the line came from exporting a node's data directory. */
   readonly isFromNode?: boolean;
   /** True if the values are a PN-Counter, which some targets store as its total. */
   readonly isCounter?: true;
@@ -80,10 +88,18 @@ export interface BucketSettingsLine {
 type LineParser = (line: string) => EntryLine | BucketSettingsLine | InvalidLine | undefined;
 
 /** Creates a function that decodes the fields of a record and checks them against the limits. */
-export function entryBuilder(encoding: Encoding, limits: EntryLimits) {
+export function entryBuilder(
+  { encoding, base64Values }: Omit<LineOptions, "format">,
+  limits: EntryLimits,
+) {
   const keyMin = limits.keyBytesMin ?? 0;
   const read = (name: "key" | "value", text?: string, base64?: string) => {
-    const bytes = decodeField(name, text, base64, encoding);
+    const bytes = decodeField(
+      name,
+      text,
+      base64,
+      base64Values && name === "value" ? "base64" : encoding,
+    );
     const isObject =
       typeof bytes === "string" ? bytes.startsWith("{") : Reflect.get(bytes, 0) === 0x7b;
     const max = name === "key" ? limits.keyBytesMax : valueBytesMaxOf(limits, isObject);
@@ -125,13 +141,13 @@ function valueBytesMaxOf(limits: EntryLimits, mayBeLarge: boolean): number {
 export function lineParser(
   form: LineOptions,
   limits: EntryLimits,
-  onUnknownFields?: (names: string[]) => void,
+  onRecord?: RecordListener,
 ): LineParser {
   const { encoding } = form;
-  const build = entryBuilder(encoding, limits);
+  const build = entryBuilder(form, limits);
   const parse: LineParser = (line) => {
     const found =
-      form.format === "tsv" ? parseTsvFields(line) : parseJsonFields(line, limits, onUnknownFields);
+      form.format === "tsv" ? parseTsvFields(line) : parseJsonFields(line, form, limits, onRecord);
     return found === undefined || "problem" in found || "settings" in found ? found : build(found);
   };
   // Strings up to these lengths always fit the byte limits, because a UTF-16 code unit takes at
@@ -139,7 +155,7 @@ export function lineParser(
   const safeKeyLength = Math.floor(limits.keyBytesMax / 3);
   const safeValueLength = Math.floor(limits.valueBytesMax / 3);
   const keyMin = limits.keyBytesMin ?? 0;
-  if (form.format === "tsv" || encoding !== "text") return parse;
+  if (form.format === "tsv" || encoding !== "text" || form.base64Values) return parse;
   return (line) => {
     const plain = plainLinePattern.exec(line);
     if (plain === null) return parse(line);
@@ -193,6 +209,7 @@ function withMetadata(plain: EntryLine, fields: LineFields): EntryLine | Invalid
   // Adding fields in place avoids a spread, which V8 runs on a slow path when fields follow it.
   const isFromNode = versions !== undefined;
   const entry: EntryLine = bucket === "" ? plain : Object.assign(plain, { bucket, isFromNode });
+  if (bucket === "" && isFromNode) Object.assign(entry, { isFromNode });
   if (expiresAt === undefined) return entry;
   const count = 1 + (entry.siblings?.length ?? 0);
   const expiries: unknown[] = Array.isArray(expiresAt) ? expiresAt : Array(count).fill(expiresAt);
@@ -229,7 +246,9 @@ function parseTsvFields(line: string): LineFields | InvalidLine | undefined {
 
 const formatHint = "if the input has another format, omit --format or name the right one";
 const mapHint = "to store each member of one object under its name, use --format json-map";
-const knownField = /^((key|values?)(Base64)?|expiresAt|bucket|versions)$/;
+const knownField = new RegExp(
+  `^((key|values?)(Base64)?|expiresAt|bucket|versions|raw|${bulkFieldNames.join("|")})$`,
+);
 /** More values than any field but "value" can hold, and more unknown fields than are reported. */
 const parsedValuesMax = 10_000;
 const fieldLimits = { ...requestJsonLimits, elements: parsedValuesMax };
@@ -253,7 +272,8 @@ function parseRecord(line: string, limits: EntryLimits): { parsed: unknown } | I
   if (!/^\s*\{/.test(line)) return { parsed: undefined };
   const members = new Map<string, string>();
   for (const [name, json] of rawJsonMembers(line)) {
-    if (knownField.test(name) || name === "settings") members.set(name, json);
+    if (knownField.test(name) || name === "settings" || (name === "flags" && json === "0"))
+      members.set(name, json);
     else if (members.size < parsedValuesMax) members.set(name.slice(0, 100), "[[]]");
   }
   for (const [name, json] of members) {
@@ -275,8 +295,9 @@ function parseRecord(line: string, limits: EntryLimits): { parsed: unknown } | I
 
 function parseJsonFields(
   line: string,
+  { ignoredFields = [], base64Values }: LineOptions,
   limits: EntryLimits,
-  onUnknownFields?: (names: string[]) => void,
+  onRecord?: RecordListener,
 ): LineFields | BucketSettingsLine | InvalidLine | undefined {
   let parsed: unknown;
   try {
@@ -301,8 +322,11 @@ function parseJsonFields(
       hint: line.startsWith("[") ? `use --format json, and ${columnsHint}` : formatHint,
     };
   }
-  const { key, value, keyBase64, valueBase64, expiresAt, bucket, settings, versions } =
-    parsed as Record<string, unknown>;
+  const record = parsed as Record<string, unknown>;
+  for (const name of ignoredFields) delete record[name];
+  // Consul's export has "flags" in every record, and 0 means none.
+  if (base64Values && record["flags"] === 0) delete record["flags"];
+  const { key, value, keyBase64, valueBase64, bucket, settings, versions } = record;
   if (settings !== undefined && key === undefined && keyBase64 === undefined) {
     return parseSettingsLine(bucket, settings);
   }
@@ -322,8 +346,11 @@ function parseJsonFields(
         hint: `${columnsHint}; ${mapHint}`,
       };
     }
-    if (unknown.length > 0) onUnknownFields?.(unknown);
   }
+  onRecord?.(record, unknown);
+  const bulk = parseBulkFields(record);
+  if ("problem" in bulk) return bulk;
+  const { expiresAt, isBase64 } = bulk;
   for (const [name, field] of [
     ["key", key],
     ["keyBase64", keyBase64],
@@ -357,6 +384,11 @@ function parseJsonFields(
     );
     if (typeof bytes === "string") return { problem: bytes };
     return { ...fields, valueBase64: encode(bytes, "base64") };
+  }
+  if (isBase64) {
+    if (typeof value === "string" && valueBase64 === undefined)
+      return { ...fields, valueBase64: value, mayBeCounter: false };
+    return { problem: '"base64": true needs a string in "value"' };
   }
   if (value === undefined && valueBase64 === undefined)
     return { ...fields, ...parseValueList(parsed) };

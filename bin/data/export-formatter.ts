@@ -1,5 +1,6 @@
 /** Formats exported entries as NDJSON, CSV or TSV, and warns about what the output omits. */
 
+import { isUtf8 } from "node:buffer";
 import { isPnCounter } from "../../src/core/updates/counter.ts";
 import type { BucketRecord, ExportedSibling } from "../../src/index.ts";
 import { parseDelimiter } from "../cli/arguments.ts";
@@ -13,6 +14,7 @@ import { collectionMember } from "./collection-fields.ts";
 import { pnCounterTotal } from "./counters.ts";
 import { csvHeader, csvRow, exportDelimiters, isFormula, isUnprotected } from "./csv-export.ts";
 import { entryLine, formatEntry, type LineFormat, withMembers } from "./entry-lines.ts";
+import { jsonKindOf } from "./json-values.ts";
 
 type ExportFormat = LineFormat | "csv";
 
@@ -23,6 +25,8 @@ interface Entry {
   readonly bucket?: string;
   /** True if the entry's bucket has a default TTL. */
   readonly hasBucketTtl?: boolean;
+  /** True for an entry of `main` whose line does not name the bucket. */
+  readonly isFromMain?: boolean;
   /** Causal history, for entries read from a node's directory. */
   readonly versions?: string;
 }
@@ -179,6 +183,9 @@ export function jsonLine(
   }
   if (versions !== undefined) extra += `,"versions":${JSON.stringify(versions)}`;
   const values = siblings.map(({ value }) => value);
+  // Otherwise an import into `main` could not tell the number 5 from the text "5".
+  if (entry.isFromMain && (!isUtf8(key) || values.some((one) => jsonKindOf(one) !== "document")))
+    extra += ',"raw":true';
   const member = values.length === 1 ? memberOf?.(values[0]!) : undefined;
   if (member !== undefined) extra = `,${member}${extra}`;
   const line = entryLine(key, member === undefined ? values : undefined, encoding);

@@ -1,19 +1,13 @@
 /**
- * Splits a byte stream into batches of lines. Each chunk (up to 1 MiB) is validated and decoded at
- * once, which is several times faster than line by line. Only chunks with invalid UTF-8 are decoded
- * per line. A line is reported as soon as it exceeds `lineBytesMax`, and its rest is discarded.
+ * Splits a stream of valid UTF-8 into batches of lines. Each chunk (about 1 MiB) is decoded at once,
+ * which is several times faster than line by line. A line is reported as soon as it exceeds
+ * `lineBytesMax`, and its rest is discarded.
  */
 
-import { isUtf8 } from "node:buffer";
 import type { InvalidLine } from "./entry-lines.ts";
 
 /** A line without its line feed, or the reason it could not be read. */
 export type InputLine = string | InvalidLine;
-
-export const invalidUtf8: InvalidLine = {
-  problem: "line is not valid UTF-8",
-  hint: "name the character set of the file, for example --encoding windows-1252",
-};
 
 export async function* readLineBatches(
   chunks: AsyncIterable<Uint8Array>,
@@ -66,7 +60,8 @@ class PendingLine {
 
   /** Appends the line to `lines`, unless it was already reported as too long. */
   finish(lines: InputLine[]): void {
-    if (this.#byteCount <= this.#bytesMax) lines.push(decodeLine(Buffer.concat(this.#parts)));
+    if (this.#byteCount <= this.#bytesMax)
+      lines.push(stripBom(Buffer.concat(this.#parts).toString()));
     this.#parts = [];
     this.#byteCount = 0;
   }
@@ -78,20 +73,7 @@ class PendingLine {
  */
 function appendLines(lines: InputLine[], bytes: Uint8Array): void {
   const block = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  if (isUtf8(block)) {
-    for (const line of block.toString("utf8").split("\n")) lines.push(stripBom(line));
-    return;
-  }
-  for (let at = 0; at <= block.length; ) {
-    const found = block.indexOf(lineFeed, at);
-    const end = found === -1 ? block.length : found;
-    lines.push(decodeLine(block.subarray(at, end)));
-    at = end + 1;
-  }
-}
-
-function decodeLine(line: Buffer): InputLine {
-  return isUtf8(line) ? stripBom(line.toString("utf8")) : invalidUtf8;
+  for (const line of block.toString().split("\n")) lines.push(stripBom(line));
 }
 
 /** Any line can start with a byte order mark, because files may have been concatenated. */

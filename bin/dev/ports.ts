@@ -7,6 +7,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { messageOf } from "../../src/errors.ts";
+import { devPortsFileName } from "../../src/files/volumes.ts";
 import { CommandError, usageError } from "../cli/exit.ts";
 import { exists, readText, writeNewFile } from "../cli/files.ts";
 
@@ -17,7 +18,6 @@ export const nodeCountMax = 9;
 export const portMax = 0xffff;
 const firstPortDefault = 7400;
 const firstRedisPortDefault = 6380;
-const portsFileName = "ports";
 
 /** Returns one free port per node. `nodeCount` and `firstPort` are the values of --nodes and --port. */
 export async function choosePorts(
@@ -60,7 +60,7 @@ export async function chooseRedisPorts(
 
 /** Saves the ports, unless an earlier run saved them. */
 export async function savePorts(directory: string, ports: readonly number[]): Promise<void> {
-  const path = join(directory, portsFileName);
+  const path = join(directory, devPortsFileName);
   if (!exists(path)) await writeNewFile(path, `${ports.join(" ")}\n`, 0o600);
 }
 
@@ -73,7 +73,7 @@ function portsFrom(first: number, count: number, flag: string): number[] {
 }
 
 async function readSavedPorts(directory: string): Promise<number[] | undefined> {
-  const path = join(directory, portsFileName);
+  const path = join(directory, devPortsFileName);
   if (!exists(path)) return undefined;
   const ports = (await readText(path)).trim().split(/\s+/).map(Number);
   const isPort = (port: number) => Number.isInteger(port) && port > 0 && port <= portMax;

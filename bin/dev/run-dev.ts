@@ -1,12 +1,13 @@
 /** Runs `kvctl dev`: starts the cluster, prints its addresses, and cleans up after a signal. */
 
 import { once } from "node:events";
-import { resolve } from "node:path";
+import { join, resolve } from "node:path";
+import { holdsDatabase } from "../../src/files/volumes.ts";
 import { executableName, terminalStopSignals } from "../../src/process/child-processes.ts";
 import { parseIntegerOption } from "../cli/arguments.ts";
 import type { Invocation } from "../cli/command.ts";
 import { abortOnSignals } from "../cli/command.ts";
-import { exitCodes, usageError } from "../cli/exit.ts";
+import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { makeTempDirectory } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { DevCluster } from "./dev-cluster.ts";
@@ -26,6 +27,7 @@ export async function runDev(invocation: Invocation): Promise<number> {
   const { signal } = shutdown;
   const temporary = typeof data !== "string";
   const directory = temporary ? makeDirectoryRemovedOnExit() : resolve(data);
+  refuseDatabaseDirectory(directory);
   const ports = await choosePorts(directory, nodeCount, firstPort);
   await using cluster = new DevCluster({
     directory,
@@ -60,6 +62,15 @@ function rejectUnsupportedOptions({ db, options }: Invocation): void {
   if (["tokenFile", "tls", "tlsCa", "tlsCert", "tlsKey"].some((name) => name in options)) {
     throw usageError("dev does not support TLS or tokens", 'start each node with "kvctl serve"');
   }
+}
+
+/** A new cluster in the subdirectories of a database would start without that database's keys. */
+function refuseDatabaseDirectory(directory: string): void {
+  if (!holdsDatabase(directory) || holdsDatabase(join(directory, "n1"))) return;
+  const problem = `${directory} holds one database, not a cluster of "kvctl dev"`;
+  const hint =
+    'run a node on it with "kvctl serve --data", or give dev a new directory and copy the keys with "kvctl export" and "kvctl import"';
+  throw new CommandError("DATA_DIR_INVALID", problem, { hint });
 }
 
 async function waitForAbort(signal: AbortSignal): Promise<void> {

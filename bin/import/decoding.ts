@@ -1,8 +1,8 @@
 /** Converts import input to a UTF-8 stream: decompresses gzip and decodes other character sets. */
 
-import { isUtf8 } from "node:buffer";
 import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
+import { getBOMEncoding, TextDecoder } from "@exodus/bytes/encoding.js";
 import { messageOf } from "../../src/errors.ts";
 import { magic as backupMagic } from "../backup/format.ts";
 import { CommandError } from "../cli/exit.ts";
@@ -34,25 +34,54 @@ export async function peek(
   return { head: buffered.subarray(0, sampleBytes), chunks: replay() };
 }
 
-/** Decodes the input. Without `charset`, it must be UTF-8 or UTF-16. */
+/**
+ * Decodes the input with the encoding of its byte order mark, or else `charset`, or else UTF-8. Invalid
+ * bytes end the import. Node 20's own TextDecoder can decode Windows-1252's "€" as U+0080.
+ */
 export async function* decodeInput(source: Chunks, charset?: string): Chunks {
   let { head, chunks } = await peek(source);
   if (isGzip(head)) ({ head, chunks } = await peek(gunzip(chunks)));
   rejectUnsupportedFile(head);
-  const name = charsetOfBom(head) ?? charset ?? detectUtf16(head) ?? "utf-8";
-  // UTF-8 is validated later, per record, so that one invalid line can be skipped.
-  if (name === "utf-8") return yield* chunks;
-  const decoder = new TextDecoder(name, { fatal: true });
-  const convert = (chunk?: Uint8Array): Buffer => {
+  const declared = getBOMEncoding(head) ?? charset;
+  if (declared === undefined && utf16Start.test(head.toString("latin1"))) {
+    const hint = "name its character set with --encoding utf-16le, utf-16be or utf-8";
+    throw new CommandError("FILE", "input may be UTF-16 without a byte order mark", { hint });
+  }
+  const name = declared ?? "utf-8";
+  // The UTF-8 byte order mark is part of the header that identifies a CSV export.
+  const decoder = new TextDecoder(name, { fatal: true, ignoreBOM: name === "utf-8" });
+  let lineCount = 0;
+  const convert = (chunk?: Uint8Array): Uint8Array => {
     try {
-      return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }));
+      const text = decoder.decode(chunk, { stream: chunk !== undefined });
+      lineCount += countLineFeeds(text);
+      // Valid UTF-8 passes unchanged, which saves encoding it again.
+      return name === "utf-8" && chunk !== undefined ? chunk : Buffer.from(text);
     } catch (cause) {
-      const hint = "check that the file is complete, or name its character set with --encoding";
-      throw new CommandError("FILE", `input is not valid ${name.toUpperCase()}`, { cause, hint });
+      // A later chunk can start within a character, which also decodes as U+FFFD.
+      const text = new TextDecoder(name).decode(chunk);
+      const at = text.search(lineCount > 0 ? /[^\ufffd]\ufffd/ : /.?\ufffd/s);
+      const line = lineCount + countLineFeeds(text.slice(0, at + 1)) + 1;
+      const hint =
+        "name the character set with --encoding, such as windows-1252, or check that the file is complete";
+      const message = `line ${line} is not valid ${name.toUpperCase()}`;
+      throw new CommandError("FILE", message, { cause, hint });
     }
   };
   for await (const chunk of chunks) yield convert(chunk);
   yield convert();
+}
+
+/**
+ * UTF-16 is often valid UTF-8, and a TSV export may contain NUL. This pattern matches a NUL beside
+ * each of the first two characters, or beside both the tab and the line feed of the first line.
+ */
+const utf16Start = /^(.\0.\0|\0.\0.|[^\t\n]*\t\0[^\n]*(\0\n|\n\0))/s;
+
+function countLineFeeds(text: string): number {
+  let count = 0;
+  for (let at = text.indexOf("\n"); at !== -1; at = text.indexOf("\n", at + 1)) count += 1;
+  return count;
 }
 
 /** Converts CRLF and CR to LF. */
@@ -142,32 +171,4 @@ function rejectUnsupportedFile(head: Buffer): void {
   for (const [signature, description, hint] of unsupportedFiles) {
     if (signature.test(hex)) throw new CommandError("FILE", `input is ${description}`, { hint });
   }
-}
-
-function charsetOfBom(head: Buffer): string | undefined {
-  const hex = head.toString("hex", 0, 3);
-  if (hex.startsWith("fffe")) return "utf-16le";
-  if (hex.startsWith("feff")) return "utf-16be";
-  return hex === "efbbbf" ? "utf-8" : undefined;
-}
-
-/**
- * Detects UTF-16 without a byte order mark. NUL bytes alone are not proof, because exported values
- * may contain them. The separators and line ends must also be 16 bits wide.
- */
-function detectUtf16(head: Buffer): string | undefined {
-  if (!head.includes(0)) return undefined;
-  // Text with a few NULs, such as exported C strings, would decode as CJK characters.
-  const hasOtherControls = /[^\P{Cc}\0\t\r\n]/u.test(head.toString());
-  if (head.indexOf(0) > 1 && isUtf8(head) && !hasOtherControls) return undefined;
-  const count = (text: string, pattern: RegExp) => text.match(pattern)?.length ?? 0;
-  const narrowLineEnds = count(head.toString("latin1"), /[\r\n]/g);
-  const candidates = ["utf-16le", "utf-16be"].flatMap((name) => {
-    const text = new TextDecoder(name).decode(head);
-    const hasWideLineEnds = count(text, /[\r\n]/g) * 2 >= narrowLineEnds;
-    const asciiCount = count(text, /[\t\r\n -~]/g);
-    const isText = hasWideLineEnds && /[\t,;|{[]/.test(text) && !text.includes("\0");
-    return isText ? [{ name, asciiCount }] : [];
-  });
-  return candidates.sort((a, b) => b.asciiCount - a.asciiCount)[0]?.name;
 }

@@ -3,8 +3,7 @@
  * record is buffered at a time. The scanner finds record boundaries, and the parser validates each.
  */
 
-import { quote, tryDecodeUtf8 } from "../cli/bytes.ts";
-import { invalidUtf8 } from "../data/line-reader.ts";
+import { quote } from "../cli/bytes.ts";
 import type { Chunks } from "./decoding.ts";
 import { jsonRecordParser, mapMemberParser } from "./json-record.ts";
 import { type InputRecord, type ReadContext, structureError } from "./records.ts";
@@ -15,11 +14,10 @@ export async function* readJsonDocument(
   context: ReadContext,
 ): AsyncGenerator<InputRecord[]> {
   const isMap = layout === "map";
-  const parse = isMap ? mapMemberParser(context) : jsonRecordParser(context);
+  const parse = isMap ? mapMemberParser(context) : jsonRecordParser(context, "cell");
   const records: InputRecord[] = [];
   const scanner = new RecordScanner(context.recordBytesMax, isMap, (bytes, line) => {
-    const text = tryDecodeUtf8(bytes);
-    const entry = text === undefined ? invalidUtf8 : parse(text, line);
+    const entry = parse(bytes.toString(), line);
     if (entry !== undefined) records.push({ line, entry });
   });
   for await (const chunk of chunks) {
@@ -51,7 +49,7 @@ class RecordScanner {
   readonly #bytesMax: number;
   /** If true, each member of a top-level object is emitted as an object of its own. */
   readonly #isMap: boolean;
-  readonly #emit: (record: Uint8Array, line: number) => void;
+  readonly #emit: (record: Buffer, line: number) => void;
   #position: keyof typeof expected = "topLevel";
   /** The current record without whitespace, so that indentation does not affect stored values. */
   #record = Buffer.alloc(4096);
@@ -63,7 +61,7 @@ class RecordScanner {
   #followsSpace = false;
   #followsMember = false;
 
-  constructor(bytesMax: number, isMap: boolean, emit: (record: Uint8Array, line: number) => void) {
+  constructor(bytesMax: number, isMap: boolean, emit: (record: Buffer, line: number) => void) {
     this.#bytesMax = bytesMax;
     this.#isMap = isMap;
     this.#emit = emit;

@@ -2,6 +2,7 @@
 
 import { unixSecondsMax, unixSecondsMin } from "../../native-free-engine/base/expiry-unit.ts";
 import { quote } from "../cli/bytes.ts";
+import { bulkFieldNames } from "../data/bulk-fields.ts";
 import {
   checkJsonLength,
   columnsHint,
@@ -11,14 +12,18 @@ import {
   lineParser,
 } from "../data/entry-lines.ts";
 import { findSyntaxError, rawJsonMember, rawJsonMembers } from "../data/json-text.ts";
+import { findList } from "./nested-list.ts";
 import { selectsColumns } from "./options.ts";
 import {
   findName,
+  type ImportedEntry,
   type InputRecord,
   listNames,
   looksLikeHeader,
   type ReadContext,
   selectColumn,
+  structureError,
+  withSource,
 } from "./records.ts";
 
 /** Returns undefined for blank text. */
@@ -29,43 +34,61 @@ const listedFieldsMax = 10_000;
 
 const isScalarKey = (json: string): boolean => /^["\d-]/.test(json);
 
-export function jsonRecordParser(context: ReadContext): RecordParser {
-  const { options, limits, warnOnce } = context;
-  if (selectsColumns(options)) return selectedFieldsParser(context);
-  let currentLine = 0;
-  const parse = lineParser({ format: "ndjson", encoding: options.encoding }, limits, (names) => {
-    const message = `ignored unknown fields: ${listNames(names)}; --row-json stores all fields`;
-    warnOnce("FIELDS_IGNORED", currentLine, message);
+/** `stringSource` is the source of a string in "value", unless the record shows that it is exported. */
+export function jsonRecordParser(context: ReadContext, stringSource?: "cell"): RecordParser {
+  const parse = selectsColumns(context.options)
+    ? selectedFieldsParser(context)
+    : keyValueParser(context, stringSource);
+  return (text, line) => {
+    const entry = parse(text, line);
+    if (entry === undefined || !("problem" in entry) || !entry.problem.startsWith("missing"))
+      return entry;
+    const path = context.options.records === undefined ? findList(text) : undefined;
+    if (path === undefined) return entry;
+    const hint = `to import the list in ${quote(path)}, pass --records ${quote(path)}`;
+    return { ...entry, hint: `${hint}; otherwise ${entry.hint ?? columnsHint}` };
+  };
+}
+
+/** Reads a record with the fields of an export, or a pair. */
+function keyValueParser(context: ReadContext, stringSource: "cell" | undefined): RecordParser {
+  const { options, limits } = context;
+  let source: ImportedEntry["source"];
+  let unknownFields: string[] | undefined;
+  const parse = lineParser({ ...options, format: "ndjson" }, limits, (record, unknown) => {
+    const { value = "", raw, versions } = record;
+    if (typeof value !== "string") source = "json";
+    else if (raw === true) source = "stored";
+    else if (versions !== undefined) source = "export";
+    if (unknown.length > 0) unknownFields = unknown;
   });
   const parsePair = pairParser(context);
   return (text, line) => {
-    currentLine = line;
     if (text[0] !== "{" && /^\s*\[\s*["\d-]/.test(text)) return parsePair(text, line);
+    source = stringSource;
+    unknownFields = undefined;
     const entry = parse(text);
-    if (entry === undefined || !("expiries" in entry)) return entry;
-    return checkExpiryUnit(entry, line, context) ?? entry;
+    if (entry === undefined || !("key" in entry)) return entry;
+    if (unknownFields !== undefined) Object.assign(entry, { unknownFields });
+    return checkExpiryUnit(entry) ?? withSource(entry, source);
   };
 }
 
 /** An expired entry deletes its key, so a time in the wrong unit must not count as expired. */
-function checkExpiryUnit(
-  { expiries = [] }: EntryLine,
-  line: number,
-  { warnOnce }: ReadContext,
-): InvalidLine | undefined {
-  for (const time of expiries) {
-    if (time === null || time >= unixSecondsMax) continue;
-    if (time >= unixSecondsMin) {
-      const date = new Date(time * 1000).toISOString().slice(0, 10);
-      return {
-        problem: `"expiresAt" ${time} looks like seconds (${date}), but must be Unix milliseconds`,
-        hint: `multiply it by 1000: ${time * 1000}`,
-      };
-    }
-    const message = `"expiresAt" ${time} is in 1970, so the value has expired; for a duration, use --ttl`;
-    warnOnce("EXPIRY_IN_1970", line, message);
+function checkExpiryUnit({ expiries }: EntryLine): InvalidLine | undefined {
+  const time = expiries?.find((each) => each !== null && each < unixSecondsMax);
+  if (time === undefined || time === null) return undefined;
+  if (time < unixSecondsMin) {
+    return {
+      problem: `"expiresAt" ${time} is in 1970, so the line would delete its key`,
+      hint: "give Unix milliseconds; for a duration, pass --ttl with --ignore-fields expiresAt",
+    };
   }
-  return undefined;
+  const date = new Date(time * 1000).toISOString().slice(0, 10);
+  return {
+    problem: `"expiresAt" ${time} looks like seconds (${date}), but must be Unix milliseconds`,
+    hint: `multiply it by 1000: ${time * 1000}`,
+  };
 }
 
 /** Reads `[key, value]`. */
@@ -121,9 +144,20 @@ function selectedFieldsParser(context: ReadContext): RecordParser {
       return { problem, hint: columnsHint };
     }
     resolved = paths;
+    if (paths[1]?.join(".") === "value") refuseValueFields(record, line, context);
     const [key = "", value = record] = fields;
     return build(key, value);
   };
+}
+
+/** --key and --value ignore other fields, but these describe the field "value". */
+function refuseValueFields(record: string, line: number, { options }: ReadContext): void {
+  for (const name of ["expiresAt", ...bulkFieldNames]) {
+    if (!record.includes(`"${name}"`) || options.ignoredFields.includes(name)) continue;
+    if (/^(null|false)$/.test(rawJsonMember(record, name) ?? "null")) continue;
+    const hint = `omit both options to apply the field, or pass --ignore-fields ${name}`;
+    throw structureError(line, `--key and --value would ignore the field "${name}"`, hint);
+  }
 }
 
 /** Resolves a selector to field names. A field called "user.id" wins over "id" within "user". */
@@ -154,7 +188,7 @@ function namesOf(json: string): string[] {
 
 /** Creates a function that builds an entry from the source text of a JSON key and value. */
 function jsonEntryBuilder({ options, limits }: ReadContext) {
-  const build = entryBuilder(options.encoding, limits);
+  const build = entryBuilder(options, limits);
   return (key: string, value: string): EntryLine | InvalidLine => {
     if (!isScalarKey(key)) {
       return { problem: `the key must be a string or a number, got ${quote(key)}` };
@@ -162,7 +196,10 @@ function jsonEntryBuilder({ options, limits }: ReadContext) {
     return (
       checkJsonLength("key", key, limits.keyBytesMax) ??
       checkJsonLength("value", value, limits.valueBytesMax) ??
-      build({ key: unquote(key), value: unquote(value) })
+      withSource(
+        build({ key: unquote(key), value: unquote(value) }),
+        value.startsWith('"') ? "string" : "json",
+      )
     );
   };
 }

@@ -8,6 +8,10 @@ import { usageError } from "../cli/exit.ts";
 const formats = ["ndjson", "json", "json-map", "csv", "tsv", "raw-tsv"] as const;
 export type InputFormat = (typeof formats)[number];
 
+const allowances = ["repeated-keys", "merged-buckets", "rounded-keys"] as const;
+/** A loss of data that the user accepts. */
+export type Allowance = (typeof allowances)[number];
+
 export const inputFlags = [
   ["--format <form>", "ndjson, json, json-map, csv, tsv or raw-tsv (default: detected)"],
   [
@@ -16,6 +20,10 @@ export const inputFlags = [
   ],
   ["--value <column>", "column or JSON field that holds the value"],
   ["--row-json", "store the whole row or record as a JSON value"],
+  ["--records <field>", "JSON field that holds the list of records: a name or a path (data.items)"],
+  ["--ignore-fields <list>", "comma-separated JSON fields to omit, which are otherwise refused"],
+  ["--base64-values", "values are base64 and keys are text, as in Consul's export"],
+  ["--allow <list>", `comma-separated losses to accept: ${allowances.join(", ")}`],
   ["--header", "the table has a row of column names (default: detected)"],
   ["--no-header", "every row of the table is data"],
   ["--skip-lines <n>", "ignore this many lines above the table"],
@@ -25,7 +33,10 @@ export const inputFlags = [
     "--unescape",
     "remove the apostrophe that export --format csv puts before a formula (default: detected)",
   ],
-  ["--encoding <name>", "character set, such as windows-1252 (default: UTF-8 or UTF-16)"],
+  [
+    "--encoding <name>",
+    "character set, such as windows-1252 (default: the byte order mark's, or UTF-8)",
+  ],
 ] as const;
 
 /** Undefined properties are detected from the input. */
@@ -34,6 +45,11 @@ export interface InputOptions {
   readonly key: string | undefined;
   readonly value: string | undefined;
   readonly rowJson: boolean;
+  /** Path of the field that holds the list of records. */
+  readonly records: string | undefined;
+  readonly ignoredFields: readonly string[];
+  readonly base64Values: boolean;
+  readonly allowed: readonly Allowance[];
   readonly header: boolean | undefined;
   readonly skipLines: number;
   readonly delimiter: string | undefined;
@@ -61,6 +77,10 @@ export function parseInputOptions(options: Options): InputOptions {
     key: text("key"),
     value: text("value"),
     rowJson: options["rowJson"] === true,
+    records: text("records"),
+    ignoredFields: text("ignoreFields")?.split(",") ?? [],
+    base64Values: options["base64Values"] === true,
+    allowed: text("allow")?.split(",").map(parseAllowance) ?? [],
     header: options["header"] === undefined ? undefined : options["header"] === true,
     skipLines: Number(skipLines),
     delimiter,
@@ -72,6 +92,12 @@ export function parseInputOptions(options: Options): InputOptions {
   if (parsed.rowJson && (parsed.value !== undefined || parsed.encoding !== "text")) {
     throw usageError("--row-json cannot be combined with --value, --hex or --base64");
   }
+  if (parsed.base64Values && (parsed.rowJson || parsed.encoding !== "text"))
+    throw usageError("--base64-values cannot be combined with --row-json, --hex or --base64");
+  if (parsed.rowJson && parsed.ignoredFields.length > 0)
+    throw usageError("--row-json cannot be combined with --ignore-fields");
+  if (parsed.records !== undefined && ((format ?? "json") !== "json" || describesTable(parsed)))
+    throw usageError("--records applies only to --format json");
   if (parsed.rowJson && parsed.unescapesFormulas)
     throw usageError("--row-json cannot be combined with --unescape");
   if (format === "raw-tsv" && (selectsColumns(parsed) || describesTable(parsed))) {
@@ -86,6 +112,12 @@ export function parseInputOptions(options: Options): InputOptions {
     );
   }
   return parsed;
+}
+
+function parseAllowance(name: string): Allowance {
+  const allowance = allowances.find((each) => each === name);
+  if (allowance !== undefined) return allowance;
+  throw usageError(`--allow takes ${allowances.join(", ")}, got ${quote(name)}`);
 }
 
 export function selectsColumns({ key, value, rowJson }: InputOptions): boolean {

@@ -12,10 +12,11 @@ import {
   sampleBytes,
   verifyGzip,
 } from "./decoding.ts";
-import { detectFormat, isJsonMap } from "./detection.ts";
+import { detectFormat, isJsonMap, mayBeTsvExport } from "./detection.ts";
 import { readJsonDocument } from "./json-document.ts";
 import { jsonRecordParser, type RecordParser } from "./json-record.ts";
-import { type InputRecord, looksLikeHeader, type ReadContext } from "./records.ts";
+import { selectList } from "./nested-list.ts";
+import { type InputRecord, looksLikeHeader, type ReadContext, structureError } from "./records.ts";
 
 /**
  * Checks a gzip file in a separate pass. Its checksum comes last, so a single pass would store
@@ -38,6 +39,10 @@ export async function* readRecords(
 ): AsyncGenerator<InputRecord[]> {
   const { options, limits } = context;
   let { head, chunks } = await peek(decodeInput(source, options.charset));
+  if (options.records !== undefined) {
+    const list = selectList(normalizeLineEnds(chunks), options.records);
+    return yield* readJsonDocument(list, "records", context);
+  }
   const isMap = () => isJsonMap(head.toString(), head.length < sampleBytes, path, options);
   // The first line of a pipe is a map only if no record follows it.
   if (isMap()) ({ head, chunks } = await peek(chunks, () => false));
@@ -54,7 +59,7 @@ export async function* readRecords(
     const exported = { delimiter: options.delimiter ?? delimiter, unescapesFormulas: true };
     return yield* readTable(chunks, sample, { ...context, options: { ...options, ...exported } });
   }
-  const parseTsv = lineParser({ format: "tsv", encoding: options.encoding }, limits);
+  const parseTsv = lineParser({ ...options, format: "tsv" }, limits);
   switch (detectFormat(sample, path, options)) {
     case "ndjson":
       return yield* readLines(normalizeLineEnds(chunks), jsonRecordParser(context), context);
@@ -68,7 +73,11 @@ export async function* readRecords(
       // An export may have CR inside a value, but ends every line with a bare LF.
       const hasCrLineEnds = /\r\n|\r[^\r\n\t]*\t[^\n]*$/.test(sample);
       const text = hasCrLineEnds ? normalizeLineEnds(chunks) : chunks;
-      return yield* readLines(text, withSpreadsheetChecks(parseTsv, context), context);
+      return yield* readLines(
+        text,
+        withSpreadsheetChecks(parseTsv, mayBeTsvExport(sample), context),
+        context,
+      );
     }
     case "csv": {
       const { readTable } = await import("./table.ts");
@@ -121,6 +130,7 @@ function withCrWarning(parse: RecordParser, { warnOnce }: ReadContext): RecordPa
 /** Skips empty TSV rows, and warns about text that a spreadsheet would interpret differently. */
 function withSpreadsheetChecks(
   parse: RecordParser,
+  mayBeExport: boolean,
   { warnOnce, options }: ReadContext,
 ): RecordParser {
   return (text, line) => {
@@ -128,6 +138,11 @@ function withSpreadsheetChecks(
     // With --hex or --base64 the file is an export, where a lone tab is the empty key.
     if (options.encoding !== "text") return parse(text, line);
     if (/^\t+\r?$/.test(text)) {
+      // An export is in key order, so its empty key comes first.
+      if (line === 1 && mayBeExport) {
+        const hint = "use --format csv to skip the row, or --format raw-tsv to store the key";
+        throw structureError(line, "the line may be an empty row or an empty key", hint);
+      }
       warnOnce("EMPTY_ROW", line, "skipped an empty row; --format raw-tsv stores an empty key");
       return undefined;
     }
@@ -144,7 +159,10 @@ function withSpreadsheetChecks(
     if (text.indexOf("\t") !== text.lastIndexOf("\t")) kept("TABS_KEPT", "extra tabs or columns");
     if (/(^|\t)"/.test(text)) kept("QUOTES_KEPT", "quotes");
     if (/^ *\t/.test(text)) kept("EMPTY_KEY_KEPT", "a blank key");
-    if (text.includes("\0\t\0")) kept("NUL_KEPT", "text that may be UTF-16");
+    if (options.charset === undefined && text.includes("\0\t\0")) {
+      const hint = "convert the file to UTF-8; if the NULs are data, pass --encoding utf-8";
+      throw structureError(line, "the line may be UTF-16", hint);
+    }
     const mayBeHeader = line === 1 ? looksLikeHeader(text.split("\t")) : /^key\tvalue$/i.test(text);
     if (options.header === undefined && mayBeHeader) {
       kept("HEADER_KEPT", "a possible header");

@@ -10,10 +10,33 @@ import type {
 } from "../data/entry-lines.ts";
 import type { InputOptions } from "./options.ts";
 
+export type ImportedEntry = EntryLine & {
+  /**
+   * What the input says about the value. Absent for a line that a person or `export` may have written.
+   * - "json": it is JSON text, such as a number or a whole record.
+   * - "string": it is the content of a JSON string.
+   * - "cell": it is text from a table, or from a JSON array of `key` and `value` records.
+   * - "export": it is the stored bytes of a value in some bucket.
+   * - "stored": it must be stored byte for byte.
+   */
+  source?: "json" | "string" | "cell" | "export" | "stored";
+  /** Fields of the record that would not be stored. */
+  unknownFields?: readonly string[];
+};
+
+/** Sets the `source` of a valid entry. */
+export function withSource(
+  entry: ImportedEntry | InvalidLine,
+  source: ImportedEntry["source"],
+): ImportedEntry | InvalidLine {
+  if (source !== undefined && "key" in entry) entry.source = source;
+  return entry;
+}
+
 export interface InputRecord {
   /** The line on which the record starts, counted from 1. */
   readonly line: number;
-  readonly entry: EntryLine | BucketSettingsLine | InvalidLine;
+  readonly entry: ImportedEntry | BucketSettingsLine | InvalidLine;
 }
 
 export interface ReadContext {

@@ -22,7 +22,7 @@ const quotingHint =
 
 const binaryRow: InvalidLine = {
   problem: "found a NUL or Ctrl-Z character; the file may be damaged or mix encodings",
-  hint: "save the file as UTF-8; for a kvctl export, use --format tsv",
+  hint: "save the file as UTF-8, or name its --encoding; for a kvctl export, use --format tsv",
 };
 
 /** Limit on the cells of a row, so that they cannot exhaust the heap. */

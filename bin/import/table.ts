@@ -4,6 +4,7 @@ import { quote } from "../cli/bytes.ts";
 import { isEscapedFormula, unescapeRow } from "../data/csv-export.ts";
 import { columnsHint, entryBuilder } from "../data/entry-lines.ts";
 import type { Chunks } from "./decoding.ts";
+import { mayBeTsvExport } from "./detection.ts";
 import {
   findName,
   type InputRecord,
@@ -13,6 +14,7 @@ import {
   type ReadContext,
   selectColumn,
   structureError,
+  withSource,
 } from "./records.ts";
 import { findHeader, headerSearchRows } from "./table-header.ts";
 import { isFilled, type Row, readRows } from "./table-rows.ts";
@@ -32,7 +34,7 @@ export async function* readTable(
     if (convert === undefined && first !== undefined) {
       const index = findHeader(top, context);
       const start = top[index] ?? top.find(({ cells }) => cells.length > 1) ?? first;
-      convert = rowConverter(start, index !== -1, context);
+      convert = rowConverter(start, index !== -1, sample, context);
       rows = rows.slice(index + 1);
     }
     return rows.map((row) => ({ line: row.line, entry: row.invalid ?? convert!(row) }));
@@ -52,9 +54,13 @@ export async function* readTable(
 }
 
 /** Creates the converter for a table that starts with the row `first`. */
-function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
+function rowConverter(first: Row, hasHeader: boolean, sample: string, context: ReadContext) {
   const { options, limits, warnOnce } = context;
-  const build = entryBuilder(options.encoding, limits);
+  const buildEntry = entryBuilder(options, limits);
+  const mayBeExport = !hasHeader && options.format === undefined && mayBeTsvExport(sample);
+  const textSource = options.unescapesFormulas ? "export" : mayBeExport ? undefined : "cell";
+  const build = (fields: { key: string; value: string }) =>
+    withSource(buildEntry(fields), options.rowJson ? "json" : textSource);
   const { names, keyColumn, valueColumn } = chooseColumns(first, hasHeader, context);
   const cellsMin = options.rowJson ? names.length : Math.max(keyColumn, valueColumn) + 1;
   const resemblesData =
@@ -75,6 +81,8 @@ function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
         ? Object.fromEntries(names.map((name, column) => [name, cells[column]]))
         : cells.slice(0, names.length),
     );
+  const refusesRoundedKeys =
+    !options.unescapesFormulas && !options.allowed.includes("rounded-keys");
   let previous = first;
   return (row: Row): InputRecord["entry"] => {
     const { line, cells } = row;
@@ -110,12 +118,9 @@ function rowConverter(first: Row, hasHeader: boolean, context: ReadContext) {
     if (/^(grand )?totals?:?$/i.test(key)) {
       warnOnce("TOTAL_KEPT", line, `stored ${quote(key)} as a key, but it may be a totals row`);
     }
-    if (/^\d[.,]\d+E\+\d+$/.test(key)) {
-      warnOnce(
-        "ROUNDED_KEY",
-        line,
-        `the spreadsheet may have rounded the key ${quote(key)}; format its column as text`,
-      );
+    if (refusesRoundedKeys && /^\d[.,]\d+E\+\d+$/.test(key)) {
+      const hint = "format the column as text and save it again, or pass --allow rounded-keys";
+      throw structureError(line, `the spreadsheet may have rounded the key ${quote(key)}`, hint);
     }
     if (key.startsWith('="') || value.startsWith('="')) {
       warnOnce(
@@ -143,7 +148,7 @@ const identifierName = /(^|[ _-])(id|uuid|sku|isbn|key)$/i;
 
 /** Returns the column names and the selected indexes. `valueColumn` is -1 with --row-json. */
 function chooseColumns({ line, cells }: Row, hasHeader: boolean, context: ReadContext) {
-  const { options, warnOnce } = context;
+  const { options } = context;
   const isExplicit = options.value !== undefined || options.rowJson;
   // Ignore empty columns on the right, unless an option may refer to them.
   const width =
@@ -177,8 +182,8 @@ function chooseColumns({ line, cells }: Row, hasHeader: boolean, context: ReadCo
     keyColumn = valueColumn === 0 ? 1 : 0;
     const likelyKey = names.find((name, at) => at !== valueColumn && identifierName.test(name));
     if (likelyKey !== undefined && !identifierName.test(names[keyColumn] ?? "")) {
-      const message = `read column ${keyColumn + 1} as the key; to use ${quote(likelyKey)}, pass --key`;
-      warnOnce("KEY_COLUMN_ASSUMED", line, message);
+      const hint = `pass --key ${quote(likelyKey)}, or --key ${quote(names[keyColumn] ?? "")}`;
+      throw fail(`the key may be column ${keyColumn + 1} or ${quote(likelyKey)}`, hint);
     }
   }
   if (options.rowJson) {
@@ -189,10 +194,12 @@ function chooseColumns({ line, cells }: Row, hasHeader: boolean, context: ReadCo
     if (names.length > 2) throw fail(`cannot choose the value among ${names.length} columns`);
     valueColumn = 1 - keyColumn;
   }
-  const ignored = names.filter((_, column) => column !== keyColumn && column !== valueColumn);
+  const ignored = names.filter(
+    (name, at) => at !== keyColumn && at !== valueColumn && !options.ignoredFields.includes(name),
+  );
   if (!isExplicit && ignored.length > 0) {
-    const message = `ignored columns: ${listNames(ignored)}; --row-json stores all columns`;
-    warnOnce("FIELDS_IGNORED", line, message);
+    const hint = `pass --value ${quote(names[valueColumn] ?? "")} to omit them, or --row-json to store whole rows`;
+    throw structureError(line, `these columns would not be stored: ${listNames(ignored)}`, hint);
   }
   return { names, keyColumn, valueColumn };
 }

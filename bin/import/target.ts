@@ -16,6 +16,7 @@ import type {
   EntryLine,
   InvalidLine,
 } from "../data/entry-lines.ts";
+import { type BucketEncoding, findBucketEncoding } from "../data/json-values.ts";
 
 /** Batched writes to a database, or individual puts to a cluster. */
 export interface ImportWriter {
@@ -34,17 +35,29 @@ export interface ImportWriter {
   finish(): Promise<void>;
 }
 
+export interface ImportTarget {
+  readonly writer: ImportWriter;
+  /** Rejects if entries that name no bucket may be meant for `main`. */
+  checkDefaultBucket(): Promise<void>;
+  encodingOf(bucket: string): Promise<BucketEncoding>;
+}
+
 /** Opens the destination and runs `use`. After a failure, reports how many entries were kept. */
 export async function withWriter(
   invocation: Invocation,
   counts: ImportCounts,
   ttlMs: number | undefined,
-  use: (writer: ImportWriter) => Promise<void>,
+  use: (target: ImportTarget) => Promise<void>,
 ): Promise<void> {
   let degradedCount = 0;
   try {
     if (!targetsCluster(invocation)) {
-      const write = (engine: Engine) => use(engineWriter(engine, counts, ttlMs));
+      const write = (engine: Engine) =>
+        use({
+          writer: engineWriter(engine, counts, ttlMs),
+          checkDefaultBucket: async () => {},
+          encodingOf: async () => "raw",
+        });
       return await writeDirectory(invocation, "create", write);
     }
     const { ClusterWriter } = await import("../data/cluster-writer.ts");
@@ -58,8 +71,14 @@ export async function withWriter(
       ...parseQuorumOptions(invocation),
       onDegraded: () => void degradedCount++,
     };
-    const write = (client: Client) => use(new ClusterWriter(client, counts, options));
-    await withBulkClient(invocation, write, "aware");
+    const write = (client: Client) =>
+      use({
+        writer: new ClusterWriter(client, counts, options),
+        checkDefaultBucket: async () => invocation.checkBucket?.(client),
+        encodingOf: (name) => findBucketEncoding(client, invocation, name),
+      });
+    // Input that names all of its buckets needs no check.
+    await withBulkClient({ ...invocation, checkBucket: undefined }, write, "aware");
   } catch (error) {
     const { output } = invocation;
     // Skip this plain-text note with --json, where stderr must contain only JSON.

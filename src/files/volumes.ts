@@ -21,6 +21,22 @@ export function findDatabaseDirectory(data: string): string {
   return existsSync(nested) ? nested : data;
 }
 
+/** `kvctl dev` saves its ports in this file, beside the directories `n1`, `n2` and so on. */
+export const devPortsFileName = "ports";
+
+/** True if the data directory holds the database of an engine, of `open` or of a node. */
+export function holdsDatabase(data: string): boolean {
+  return existsSync(join(findDatabaseDirectory(data), "CURRENT"));
+}
+
+/** Returns the reason not to create a database in `data`, if it holds the cluster of `kvctl dev`. */
+export function devDirectoryProblem(data: string): string | undefined {
+  if (!existsSync(join(data, devPortsFileName))) return undefined;
+  if (holdsDatabase(data) || !holdsDatabase(join(data, "n1"))) return undefined;
+  const remedy = `run "kvctl dev --data ${data}" and connect to its endpoints, or use another directory`;
+  return `${data} holds a cluster of "kvctl dev", not one database; ${remedy}`;
+}
+
 /** False if the directory is missing or open to every user, which a node does not accept. */
 export function mayBeNodeDirectory(data: string): boolean {
   const stats = statSync(findDatabaseDirectory(data), { throwIfNoEntry: false });

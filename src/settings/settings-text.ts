@@ -1,19 +1,27 @@
-/** Decoding of configuration, secret, token and PEM files, shared by nodes and kvctl. */
+/** Decodes the small text files that nodes and kvctl read: configuration, secrets, tokens, PEM and patches. */
 import { isUtf8 } from "node:buffer";
+import { TextDecoder } from "node:util";
+import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 
 /**
- * Decodes UTF-8 and removes a leading byte order mark (BOM). Throws on any other encoding, because
- * replacing invalid bytes would make different secrets or paths equal. Errors never quote the file.
+ * Decodes UTF-8, or UTF-16 with a byte order mark (BOM), and removes the BOM. Throws on invalid bytes,
+ * because replacing them would make different secrets or paths equal. Errors never quote the text.
  */
 export function decodeSettings(bytes: Buffer): string {
-  if (bytes.includes(0) || ["fffe", "feff"].includes(bytes.toString("hex", 0, 2))) {
-    throw new Error("the file is UTF-16, UTF-32 or binary; save it as UTF-8 text");
+  const encoding = getBOMEncoding(bytes) ?? "utf-8";
+  let text: string;
+  try {
+    text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch (cause) {
+    const [before = ""] = new TextDecoder(encoding).decode(bytes).split("\ufffd", 1);
+    const problem = `line ${before.split("\n").length} is not valid ${encoding.toUpperCase()}`;
+    throw new Error(`${problem} (perhaps Windows-1252 or binary); save it as UTF-8 text`, {
+      cause,
+    });
   }
-  if (isUtf8(bytes)) return bytes.toString("utf8").replace(/^\ufeff+/, "");
-  const lines = bytes.toString("latin1").split("\n");
-  const line = lines.findIndex((text) => !isUtf8(Buffer.from(text, "latin1"))) + 1;
+  if (!text.includes("\0")) return text.replace(/^\ufeff+/, "");
   throw new Error(
-    `line ${line} is not valid UTF-8 (perhaps Windows-1252 or binary); save the file as UTF-8 text`,
+    "the text has NUL characters (perhaps UTF-16 without a byte order mark, UTF-32 or binary); save it as UTF-8 text",
   );
 }
 
@@ -21,13 +29,12 @@ export function decodeSettings(bytes: Buffer): string {
  * Decodes a PEM file. Text outside the PEM blocks need not be UTF-8, because OpenSSL ignores it.
  */
 export function decodePem(bytes: Buffer): string {
-  if (bytes.includes("-----BEGIN ")) {
-    // Remove all byte order marks, because OpenSSL skips a certificate that follows such a mark.
-    return bytes.toString("utf8").replaceAll("\ufeff", "").replace(/\r\n?/g, "\n");
-  }
-  const isDer = bytes[0] === 0x30 && !isUtf8(bytes);
+  const hasUtf8Block = bytes.includes("-----BEGIN ");
+  const isDer = !hasUtf8Block && bytes[0] === 0x30 && !isUtf8(bytes);
   if (isDer) throw new Error("the file looks like DER or PKCS #12; convert it to PEM");
-  return decodeSettings(bytes);
+  const text = hasUtf8Block ? bytes.toString("utf8") : decodeSettings(bytes);
+  // Remove all byte order marks, because OpenSSL skips a certificate that follows such a mark.
+  return text.replaceAll("\ufeff", "").replace(/\r\n?/g, "\n");
 }
 
 /**

@@ -130,10 +130,10 @@ describe("import, scan and export on a cluster", () => {
     );
   });
 
-  test("the last line for a key wins", async () => {
+  test("with --allow repeated-keys, the last line for a key wins", async () => {
     const { run, feed } = cluster;
     const lines = Array.from({ length: 50 }, (_, i) => `{"key":"same","value":"${i}"}`);
-    expect((await feed(lines.join("\n"), "import", "-")).code).toBe(0);
+    expect((await feed(lines.join("\n"), "import", "-", "--allow", "repeated-keys")).code).toBe(0);
     expect(await run("get", "same")).toMatchObject({ code: 0, stdout: "49" });
   });
 

@@ -99,7 +99,7 @@ test("an import stores equal siblings as one value with their last expiry time",
   const imported = await importLines(
     { key: "later", values: ["a", "a"], expiresAt: [expiresAt + 1, expiresAt] },
     { key: "never", valuesBase64: ["Yg==", "Yg=="], expiresAt: [null, expiresAt] },
-    { key: "expired", values: ["c", "old", "c"], expiresAt: [expiresAt, 1, expiresAt] },
+    { key: "expired", values: ["c", "old", "c"], expiresAt: [expiresAt, 1e12, expiresAt] },
   );
   expect(imported).toMatchObject({ code: 0 });
   expect(await target.locks.getMany(["later", "never", "expired"])).toMatchObject([

@@ -139,11 +139,7 @@ describe("line reader", () => {
         yield bytes.subarray(at, at + chunkBytes);
     }
     const lines: InputLine[] = [];
-    for await (const batch of readLineBatches(
-      bytes[0]! >= 0xfe ? decodeInput(chunks()) : chunks(),
-      max,
-    ))
-      lines.push(...batch);
+    for await (const batch of readLineBatches(decodeInput(chunks()), max)) lines.push(...batch);
     return lines;
   }
 
@@ -166,15 +162,11 @@ describe("line reader", () => {
     await expect(read(little.subarray(0, -1), 5)).rejects.toThrow("is not valid UTF-16");
   });
 
-  test("invalid UTF-8 affects only its own line", async () => {
-    const bytes = Buffer.concat([Buffer.from("a\n"), Buffer.from([0xff, 10]), Buffer.from("é\n")]);
-    for (const chunk of [1, 2, 3, 100]) {
-      expect(await read(bytes, chunk)).toMatchObject([
-        "a",
-        { problem: "line is not valid UTF-8" },
-        "é",
-      ]);
-    }
+  test("invalid UTF-8 ends the input, and the error names its line", async () => {
+    const valid = Buffer.from("é\n".repeat(30_000));
+    const bytes = Buffer.concat([valid, Buffer.from("a\n\xff\nb\n", "latin1")]);
+    for (const chunk of [997, 1000, 100_000])
+      await expect(read(bytes, chunk)).rejects.toThrow("line 30002 is not valid UTF-8");
   });
 
   test("reports an oversized line once and continues", async () => {

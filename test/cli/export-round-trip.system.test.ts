@@ -283,7 +283,9 @@ test("expired lines leave the key absent, and TSV warns that it omits expiry tim
       { key: "gone", value: "new", expiresAt: past },
       { key: "live", value: "v", expiresAt: future },
     ];
-    expect(JSON.parse((await load(target, lines, "--json")).stdout)).toMatchObject({ expired: 1 });
+    expect(
+      JSON.parse((await load(target, lines, "--json", "--allow", "repeated-keys")).stdout),
+    ).toMatchObject({ expired: 1 });
     expect(await target.run("export", "--format", "tsv")).toMatchObject({
       code: 0,
       stdout: "live\tv\n",
@@ -349,7 +351,12 @@ test("an export of a node's directory restores buckets and expiry times", async 
   const directory: Target = { run: (...args) => kvctlInProcess(["--db", source.path, ...args]) };
   await copy(directory, target, ["--all-buckets"], []);
   expect([await contents(target.client), await target.client.buckets()]).toEqual(expected);
-  const merged = await load(newDatabase(), (await directory.run("export")).stdout);
+  const merged = await load(
+    newDatabase(),
+    (await directory.run("export")).stdout,
+    "--allow",
+    "merged-buckets",
+  );
   expect(merged).toMatchObject({ code: 0, stderr: expect.stringContaining("ignored the bucket") });
 });
 

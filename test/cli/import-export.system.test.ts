@@ -20,10 +20,10 @@ describe("import", () => {
     expect((await run("scan")).stdout).toBe('a\t1\nb\t{"x":[1, 2]}\nc\t7\n');
   });
 
-  test("the last line for a key wins across batches", async () => {
+  test("with --allow repeated-keys, the last line for a key wins across batches", async () => {
     const { run, feed } = newDatabase();
     const lines = Array.from({ length: 5000 }, (_, i) => `{"key":"k${i % 7}","value":"${i}"}`);
-    expect((await feed(lines.join("\n"), "import", "-")).code).toBe(0);
+    expect((await feed(lines.join("\n"), "import", "-", "--allow", "repeated-keys")).code).toBe(0);
     expect((await run("scan", "--keys-only")).stdout.trim().split("\n")).toHaveLength(7);
     expect((await run("get", "k1")).stdout).toBe("4999");
   });
@@ -45,7 +45,7 @@ describe("import", () => {
     const { run, feed } = newDatabase();
     const good = (i: number): string => `{"key":"k${i}","value":"v"}`;
     const lines = [good(1), "{", good(2), '{"key":3,"value":"v"}', good(4), '{"key":"x"}'];
-    const bytes = Buffer.concat([Buffer.from(`${lines.join("\n")}\n`), Buffer.from([0xff, 10])]);
+    const bytes = Buffer.concat([Buffer.from(`${lines.join("\n")}\n`), Buffer.from("[]x\n")]);
     const result = await feed(bytes, "import", "-", "--on-error", "skip");
     expect(result.code).toBe(9);
     for (const number of [2, 4, 6, 7]) expect(result.stderr).toContain(`line ${number} skipped`);
@@ -122,7 +122,10 @@ describe("export", () => {
       const value = Buffer.from(randomBytes(random, i % 50)).toString("base64");
       return JSON.stringify({ key, value });
     });
-    expect((await source.feed(lines.join("\n"), "import", "-", "--base64")).code).toBe(0);
+    expect(
+      (await source.feed(lines.join("\n"), "import", "-", "--base64", "--allow", "repeated-keys"))
+        .code,
+    ).toBe(0);
     const all = (await source.run("export", "--hex")).stdout;
     expect(all.length, `seed ${seed}`).toBeGreaterThan(2000);
     for (const form of [[], ["--hex"], ["--base64"], ["--format", "tsv", "--base64"]]) {

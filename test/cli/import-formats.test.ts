@@ -45,8 +45,9 @@ const lines = records.map((record) => JSON.stringify(record));
 
 test.each<[string, Data, Options?]>([
   ["TSV", plain],
-  ["UTF-16LE without a BOM", Buffer.from(plain, "utf16le"), tsv],
-  ["UTF-16BE without a BOM", Buffer.from(plain, "utf16le").swap16()],
+  ["UTF-16LE with a BOM", Buffer.from(`\ufeff${plain}`, "utf16le"), tsv],
+  ["UTF-16BE with --encoding", Buffer.from(plain, "utf16le").swap16(), { encoding: "utf-16be" }],
+  ["a BOM that overrides --encoding", `\ufeff${plain}`, { encoding: "windows-1252" }],
   ["Windows-1252", Buffer.from("a,Käse\nb,5 \x80", "latin1"), { encoding: "windows-1252" }],
   ["gzip", gzipSync(plain)],
   ["mixed line ends", "a\tKäse\rb\t5 €\r\n", tsv],
@@ -73,6 +74,13 @@ test.each<[string, Data, Options?]>([
     '{"u":{"id":"a"},"v":["Käse"]}\n{"v":["5 €"],"u":{"id":"b"}}',
     { key: "u.id", value: "v.1" },
   ],
+  [
+    "a nested list",
+    `{"x":{"items":[[1,2]]},"s":"\\"[","d":{"n":[],\n"items":${JSON.stringify(records)}},"items":[3]}`,
+    { records: "d.items" },
+  ],
+  ["a nested list per line", lines.map((line) => `{"é":[${line}]}`).join("\n"), { records: "é" }],
+  ["base64 values", "a,S8Okc2U=\nb,NSDigqw=", { base64Values: true }],
   ["a column whose name is a number", "id,3,2\na,x,Käse\nb,y,5 €", { key: "id", value: "2" }],
   ...["country,capital", "name,phone", "id,name", "userId,E-Mail"].map((header): [string, Data] => [
     `the header ${header}`,
@@ -92,7 +100,7 @@ test.each<[string, Options, string[], string[]]>([
   ["name,Ada\ncity,London", {}, ["name=Ada", "city=London"], ["1 HEADER_KEPT"]],
   ['{"a:\\"":{"b":[1,2]},"":null}', {}, ['a:"={"b":[1,2]}', "=null"], ["1 MAP_DETECTED"]],
   ['{"u.id":"a","u":{"id":"b"},"value":1}', { key: "u.id" }, ["a=1"], []],
-  ["price,sku\n5,a", {}, ["5=a"], ["1 HEADER_DETECTED", "1 KEY_COLUMN_ASSUMED"]],
+  ["price,sku\n5,a", { key: "price" }, ["5=a"], []],
   ["sku;price\na;1,5", {}, ["a=1,5"], ["1 HEADER_DETECTED"]],
   ["key,value\na,1", { header: false }, ["key=value", "a=1"], []],
   ["a,1\nkey,value", {}, ["a=1", "key=value"], []],
@@ -104,7 +112,7 @@ test.each<[string, Options, string[], string[]]>([
     ['9007199254740993={"id":9007199254740993}'],
     [],
   ],
-  ['{"key":"a","value":"1","ttl":60}', {}, ["a=1"], ["1 FIELDS_IGNORED"]],
+  ['{"key":"a","value":"1","ttl":60}', { ignoreFields: "ttl" }, ["a=1"], []],
   [
     'key\tvalue\nl\t"x"\nm\t\\,\t\nn\ta\rb\0\n',
     tsv,
@@ -117,7 +125,7 @@ test.each<[string, Options, string[], string[]]>([
   ["sku\tprice\r\na\t1\r\n", tsv, ["a=1"], ["1 HEADER_DETECTED"]],
   ['a1\t"x, y"\r\n', tsv, ["a1=x, y"], []],
   ["a,1\n,\nPage 1,\n", {}, ["a=1", "Page 1="], ["3 FOOTER_KEPT"]],
-  ['1.2E+15,="07"', {}, ['1.2E+15=="07"'], ["1 ROUNDED_KEY", "1 FORMULA_KEPT"]],
+  ['1.2E+15,="07"', { allow: "rounded-keys" }, ['1.2E+15=="07"'], ["1 FORMULA_KEPT"]],
 ])("stores the exact text of %j", async (data, options, entries, warnings) => {
   expect(await read(inChunks(data), options)).toEqual({ entries, warnings });
 });
@@ -129,7 +137,12 @@ test.each<[string, Data, Options?]>([
   ["line 1: cannot choose the value", "a,1,2\n"],
   ["may be data or a header", "fruit,kg\napple,1\n"],
   ["line 1: every row is quoted", '"a"\t"b"\n', tsv],
-  ["line 2: line is not valid UTF-8", Buffer.from("a,1\nb,ä\n", "latin1")],
+  ["UTF-16 without a byte order mark", Buffer.from(plain, "utf16le"), tsv],
+  ["UTF-16 without a byte order mark", Buffer.from(lines[0]!, "utf16le").swap16()],
+  ["UTF-16 without a byte order mark", Buffer.from("中\ta\n", "utf16le"), tsv],
+  ['found no list in "b"', '{"a":[],"b":1}', { records: "b" }],
+  ["line 3: not JSON", '{"n":1,\n"a":[\n{"key":1 2}]}', { records: "a" }],
+  ["line 2 is not valid UTF-8", Buffer.from("a,1\nb,ä\n", "latin1")],
   ["line 2: the JSON record is not closed", '[\n{"key":'],
   ["line 1: not JSON", '[{"key":"a","value":1 2}]'],
   ["gzip input is truncated", gzipSync(plain).subarray(0, -9)],

@@ -9,7 +9,14 @@ import { feedKvctl, kvctl, newDatabase, scratch } from "./run-kvctl.ts";
 test("records that replace an earlier record are reported", async () => {
   const { feed, run } = newDatabase();
   const input = "key,value\né,Ada\n2,Bob\né,Grace\n";
-  const { code, stdout, stderr } = await feed(input, "import", "-", "--json");
+  const { code, stdout, stderr } = await feed(
+    input,
+    "import",
+    "-",
+    "--json",
+    "--allow",
+    "repeated-keys",
+  );
   expect([code, JSON.parse(stdout).replaced]).toEqual([0, 1]);
   expect(JSON.parse(stderr).warning).toEqual({
     code: "KEYS_REPEATED",

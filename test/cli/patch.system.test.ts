@@ -49,7 +49,12 @@ test("the fields may come from stdin, or from a file with a byte order mark", as
   await kvctl(["--db", db.path, "patch", "k"], { input: '{"b": 2}\n' });
   expect((await db.run("get", "k")).stdout).toBe('{"a":"é","b":2}');
   writeFileSync(file, Buffer.from('\ufeff{"a": 1}', "utf16le"));
-  expect((await db.run("patch", "k", "--file", file)).stderr).toContain("save it as UTF-8");
+  await db.run("patch", "k", "--file", file);
+  expect((await db.run("get", "k")).stdout).toBe('{"a":1,"b":2}');
+  writeFileSync(file, Buffer.from('{\n"a": "é"}', "latin1"));
+  expect((await db.run("patch", "k", "--file", file)).stderr).toContain(
+    "line 2 is not valid UTF-8",
+  );
 });
 
 test.each([

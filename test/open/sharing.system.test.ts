@@ -150,7 +150,7 @@ test("an import outlasts repeated losses of its connection to the holder", async
   await once(proxy.listen(socket), "listening");
   writeFileSync(join(path, "LOCK-holder"), JSON.stringify({ ...record, socket }));
   const input = `${JSON.stringify({ key: "k", value: JSON.stringify(value) })}\n`;
-  const { code, stderr } = await kvctl(["--db", path, "import", "-"], { input });
+  const { code, stderr } = await kvctl(["--db", path, "import", "-", "--bucket", ""], { input });
   expect([code, cutsLeft], stderr).toEqual([0, 0]);
   expect((await db.client.get("k")).value).toBe(value);
 });

@@ -47,7 +47,7 @@ test.each([
 test.each([
   ["line 1 is not valid UTF-8", Buffer.alloc(32, 0xe4)],
   ["line 2 is not valid UTF-8", Buffer.from('{\n"data":"Bücher"}', "latin1")],
-  ["UTF-16", Buffer.from(`\ufeff${secret}`, "utf16le")],
+  ["line 1 is not valid UTF-16LE", Buffer.from(`\ufeff${secret}\ud800a`, "utf16le")],
   ["UTF-16", Buffer.from(secret, "utf16le").swap16()],
 ])("a file in another encoding is refused: %s", async (cause, bytes) => {
   const path = fileWith(bytes);
@@ -55,6 +55,13 @@ test.each([
   expect(() => readConfigFile(path)).toThrow(cause);
   await expect(credentials({ tokenFile: path })).rejects.toThrow(cause);
   await expect(credentials({ tlsCa: path })).rejects.toThrow(cause);
+});
+
+test("a file may be UTF-16 with a BOM, as Windows PowerShell writes it", async () => {
+  const utf16 = (text: string) => Buffer.from(`\ufeff${text}\r\n`, "utf16le");
+  expect(readConfigFile(fileWith(utf16('{"data":"Bücher"}')))).toEqual({ data: "Bücher" });
+  expect(readSecretFile(fileWith(utf16(secret).swap16()))).toBe(`${secret}\r\n`);
+  expect((await credentials({ tokenFile: fileWith(utf16(secret)) })).token).toBe(secret);
 });
 
 test("a configuration file may have a BOM but no comments", () => {

@@ -12,7 +12,9 @@ import { createProgress } from "../../cli/progress.ts";
 import { count, duration, plural, rate, size } from "../../cli/units.ts";
 import { requireDatabasePath } from "../../data/database.ts";
 import type { EntryLimits } from "../../data/entry-lines.ts";
-import { type ImportWriter, loadEntryLimits, withWriter } from "../target.ts";
+import { parseStoreAs } from "../../data/json-values.ts";
+import { encoderOf } from "../planner.ts";
+import { type ImportTarget, loadEntryLimits, withWriter } from "../target.ts";
 import type { LevelEntry } from "./classic-level.ts";
 import { LevelDbSource } from "./source.ts";
 
@@ -21,6 +23,9 @@ const fileOnlyOptions = [
   "key",
   "value",
   "rowJson",
+  "records",
+  "ignoreFields",
+  "base64Values",
   "keyPrefix",
   "ttl",
   "header",
@@ -68,8 +73,8 @@ class LevelDbImport {
     const source = this.#createSource(path);
     try {
       const batches = await source.open().finally(this.#indicator.finish);
-      await withWriter(this.#invocation, this.#counts, undefined, (writer) =>
-        this.#copy(batches, writer),
+      await withWriter(this.#invocation, this.#counts, undefined, (target) =>
+        this.#copy(batches, target),
       );
     } finally {
       await source.close();
@@ -96,7 +101,17 @@ class LevelDbImport {
     });
   }
 
-  async #copy(batches: AsyncIterable<LevelEntry[]>, writer: ImportWriter): Promise<void> {
+  async #copy(batches: AsyncIterable<LevelEntry[]>, target: ImportTarget): Promise<void> {
+    const { writer } = target;
+    await target.checkDefaultBucket();
+    const bucket = writer.onlyBucket ?? "";
+    const encoder = await encoderOf(target, bucket, parseStoreAs(this.#invocation.options));
+    const encode = ([key, bytes]: LevelEntry): LevelEntry => {
+      const value = encoder?.encode({ type: "put", key, value: bytes }) ?? bytes;
+      if (typeof value === "string" || !("problem" in value)) return [key, Buffer.from(value)];
+      const subject = describeKey(key.subarray(0, reportedKeyBytesMax));
+      throw usageError(`${subject}: ${value.problem}`, value.hint);
+    };
     const limits = await loadEntryLimits(this.#invocation);
     const counts = this.#counts;
     this.#invocation.onInterrupt(() => {
@@ -104,7 +119,7 @@ class LevelDbImport {
     });
     try {
       for await (const batch of batches) {
-        for (const [key, value] of batch) {
+        for (const [key, value] of encoder ? batch.map(encode) : batch) {
           if (this.#interrupted) return;
           counts.bytes += key.length + value.length;
           const error = checkSizes(key, value, limits);

@@ -134,7 +134,8 @@ function parseEntry(item: unknown): TokenEntry | string[] {
     report("the admin role cannot be limited to prefixes");
   const scopes = parseScopes(prefixes, report);
   const expiresAt = expires === undefined ? Number.POSITIVE_INFINITY : parseDate(expires);
-  if (Number.isNaN(expiresAt)) report("expires must be a time such as 2030-01-31T00:00:00Z");
+  if (Number.isNaN(expiresAt))
+    report("expires must be a date, or a time with its offset, such as 2030-01-31T00:00:00Z");
   if (problems.length > 0 || role === undefined) return problems;
   return {
     name: String(name),
@@ -176,9 +177,15 @@ function findDuplicates(entries: readonly TokenEntry[]): readonly string[] {
   return found;
 }
 
-function parseDate(value: unknown): number {
-  const form = /^\d{4}-\d\d-\d\d(T[\d:.]+(Z|[+-]\d\d:\d\d))?$/;
-  return typeof value === "string" && form.test(value) ? Date.parse(value) : Number.NaN;
+/** A date, and optionally a time. A time needs its offset, or nodes could read it in different zones. */
+const timeForm = /^(\d{4}-\d\d-\d\d)(?:[T ]([\d:.]+) ?(?:Z|UTC|([+-]\d\d)(?::?(\d\d))?))?$/i;
+
+/** Returns Unix milliseconds, or NaN. */
+export function parseDate(value: unknown): number {
+  const match = typeof value === "string" ? timeForm.exec(value) : null;
+  if (match === null) return Number.NaN;
+  const [, date, time = "00:00", offsetHours = "+00", offsetMinutes = "00"] = match;
+  return Date.parse(`${date}T${time}${offsetHours}:${offsetMinutes}`);
 }
 
 /** Decodes %hh escapes. Returns undefined if a % is not followed by two hex digits. */

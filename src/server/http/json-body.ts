@@ -3,9 +3,10 @@ import { isUtf8 } from "node:buffer";
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import { exceededJsonLimit } from "../../core/base/json-limits.ts";
+import { describeInvalidJson } from "../../core/base/json-syntax.ts";
 import type { NumberVerdict } from "../../core/updates/counter.ts";
 import { readNumber } from "../../core/updates/counter.ts";
-import { ClusterError, invalidArgument, messageOf } from "../../errors.ts";
+import { ClusterError, invalidArgument } from "../../errors.ts";
 import type { Query } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
 import { problemResponse } from "./responses.ts";
@@ -77,8 +78,11 @@ function parseJson(bytes: Uint8Array): unknown {
     throw invalidArgument(`the body ${excess}; send a smaller request, as in /v1/openapi.json`);
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
-  } catch (error) {
-    throw invalidArgument(`the body is not JSON in UTF-8: ${messageOf(error).slice(0, 200)}`);
+  } catch {
+    const start = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? 3 : 0;
+    throw invalidArgument(
+      `the body is not JSON in UTF-8: ${describeInvalidJson(bytes.subarray(start))}`,
+    );
   }
 }
 

@@ -14,6 +14,7 @@ import {
   type PrivateView,
 } from "../../../native-free-engine/online-repair.ts";
 import { type ClusterCode, ClusterError, isClusterError } from "../../errors.ts";
+import { devDirectoryProblem } from "../../files/volumes.ts";
 import type { Healer } from "../../store/healing/healer.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import {
@@ -122,6 +123,8 @@ async function prepareData(
   view: PrivateView | undefined,
   local: "directory" | undefined,
 ): Promise<string> {
+  const problem = devDirectoryProblem(data);
+  if (problem !== undefined) throw new ClusterError("DATA_DIR_INVALID", problem);
   const wasOpenToGroup = local !== undefined && isOpenToGroup(data);
   let directory: string;
   try {

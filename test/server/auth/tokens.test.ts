@@ -19,6 +19,23 @@ test("lookups match only the exact token or certificate name", () => {
   expect(registry.findByCertificate("ada")).toBeUndefined();
 });
 
+test.each([
+  "2030-01-31",
+  "2030-01-31T00:00:00.000Z",
+  "2030-01-31 00:00:00Z",
+  "2030-01-31t00:00z",
+  "2030-01-31T00:00:00+0000",
+  "2030-01-31 05:30:00 +05:30",
+  "2030-01-30 22:00:00-02",
+  "2030-01-31 00:00:00 UTC",
+])("%s is an expiry time", (expires) => {
+  expect(parse({ ...good, expires }).find("t0ken")?.expires).toBe(Date.UTC(2030, 0, 31));
+});
+
+test("an expiry time needs its offset", () => {
+  expect(() => parse({ ...good, expires: "2030-01-31 00:00:00" })).toThrow("with its offset");
+});
+
 test("an entry survives a reload only with the same name and credential", () => {
   const before = parse(good).find("t0ken");
   if (before === undefined) return expect.unreachable("the token was not found");

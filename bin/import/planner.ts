@@ -1,0 +1,173 @@
+/**
+ * Decides the key, bucket and value of each imported record, and refuses an import that would lose or
+ * misplace data. It plans a whole batch before any of it is written. --on-error skip cannot skip a
+ * refusal, because the remedy is an option that applies to every record.
+ */
+
+import { describeKey, quote } from "../cli/bytes.ts";
+import type { EntryLimits, InvalidLine } from "../data/entry-lines.ts";
+import type { StoreAs } from "../data/json-values.ts";
+import type { Allowance } from "./options.ts";
+import { type ImportedEntry, type InputRecord, structureError } from "./records.ts";
+import { RepeatedKeys } from "./repeated-keys.ts";
+import type { ImportTarget } from "./target.ts";
+import { ValueEncoder } from "./value-encoder.ts";
+
+interface PlannerOptions {
+  readonly keyPrefix: Uint8Array | undefined;
+  readonly storeAs: StoreAs | undefined;
+  readonly allowed: readonly Allowance[];
+  /** With --blind, a repeated key gets a sibling and loses no value. */
+  readonly isBlind: boolean;
+  readonly limits: EntryLimits;
+}
+
+const listedFieldsMax = 100;
+
+export class ImportPlanner {
+  readonly repeatedKeys = new RepeatedKeys();
+  /** The line and key of the first record that repeats a key. */
+  firstRepeat: string | undefined;
+  /** Number of entries that go into another bucket than the one that their line names. */
+  redirectedCount = 0;
+  readonly #options: PlannerOptions;
+  /** Holds undefined for a bucket whose values are stored as they are. */
+  readonly #encoders = new Map<string, ValueEncoder | undefined>();
+  /** The first two bucket names of the input. */
+  readonly #sourceBuckets = new Set<string>();
+  /** Only an export has settings. Its lines without a bucket name belong to the default bucket. */
+  #hasSettings = false;
+  #hasCheckedDefaultBucket = false;
+
+  constructor(options: PlannerOptions) {
+    this.#options = options;
+  }
+
+  /** Returns the records to write, and the invalid ones. Modifies the entries of `records`. */
+  async plan(records: readonly InputRecord[], target: ImportTarget): Promise<InputRecord[]> {
+    refuseIgnoredFields(records);
+    const planned = records.map((record) => this.#checkRecord(record, target));
+    const { onlyBucket } = target.writer;
+    const encoded: [index: number, ImportedEntry, ValueEncoder][] = [];
+    for (let index = 0; index < planned.length; index++) {
+      const { line, entry } = planned[index]!;
+      if ("settings" in entry) this.#hasSettings = true;
+      if (!("key" in entry)) continue;
+      if (this.#hasSettings) entry.source ??= "stored";
+      const hasBucket = entry.bucket !== undefined || entry.isFromNode || this.#hasSettings;
+      if (onlyBucket !== undefined) this.#checkMerge(entry, onlyBucket, line);
+      else if (!hasBucket && !this.#hasCheckedDefaultBucket) {
+        this.#hasCheckedDefaultBucket = true;
+        await target.checkDefaultBucket();
+      }
+      const bucket = onlyBucket ?? entry.bucket ?? "";
+      if (this.repeatedKeys.add(bucket, entry.key)) this.#checkRepeat(entry, line);
+      if (!this.#encoders.has(bucket))
+        this.#encoders.set(bucket, await encoderOf(target, bucket, this.#options.storeAs));
+      const encoder = this.#encoders.get(bucket);
+      encoder?.observe(entry);
+      if (encoder !== undefined) encoded.push([index, entry, encoder]);
+    }
+    for (const [index, entry, encoder] of encoded) {
+      const { line } = planned[index]!;
+      planned[index] = { line, entry: this.#encode(entry, encoder, line) };
+    }
+    return planned;
+  }
+
+  /** Adds the key prefix. Returns an invalid record if the target cannot store the line. */
+  #checkRecord(record: InputRecord, target: ImportTarget): InputRecord {
+    const { line, entry } = record;
+    if ("problem" in entry) return record;
+    const invalid = checkBucket(entry, target);
+    if (invalid !== undefined) return { line, entry: invalid };
+    const { keyPrefix, limits } = this.#options;
+    if (keyPrefix === undefined || !("key" in entry)) return record;
+    const key = Buffer.concat([keyPrefix, Buffer.from(entry.key)]);
+    if (key.length <= limits.keyBytesMax) return { line, entry: { ...entry, key } };
+    const problem = `key is ${key.length} bytes with --key-prefix, limit ${limits.keyBytesMax}`;
+    return { line, entry: { problem } };
+  }
+
+  #checkMerge({ bucket = "", isFromNode }: ImportedEntry, onlyBucket: string, line: number): void {
+    if (bucket !== "" && bucket !== onlyBucket) this.redirectedCount += 1;
+    const buckets = this.#sourceBuckets;
+    if (buckets.size < 2) buckets.add(bucket);
+    // In a file that is no export, a line without a bucket name is meant for --bucket.
+    if (buckets.size < 2 || !(isFromNode || this.#hasSettings)) return;
+    if (this.#options.allowed.includes("merged-buckets")) return;
+    throw structureError(
+      line,
+      `the keys of the buckets ${[...buckets].map(quote).join(" and ")} would be merged`,
+      "import into a cluster without --bucket, export one bucket with --bucket, or pass --allow merged-buckets",
+    );
+  }
+
+  #checkRepeat({ key }: ImportedEntry, line: number): void {
+    const name = describeKey(key.slice(0, 64));
+    this.firstRepeat ??= `line ${line}, ${name}`;
+    const { allowed, isBlind } = this.#options;
+    if (isBlind || allowed.includes("repeated-keys") || allowed.includes("merged-buckets")) return;
+    throw structureError(
+      line,
+      `${name} would replace an earlier record of the input`,
+      "choose a unique field with --key, or pass --allow repeated-keys to keep the last record",
+    );
+  }
+
+  #encode(entry: ImportedEntry, encoder: ValueEncoder, line: number): ImportedEntry | InvalidLine {
+    const value = encoder.encode(entry);
+    if (value === entry.value) return entry;
+    if (typeof value === "object" && "problem" in value) {
+      const problem = `${value.problem} (${describeKey(entry.key.slice(0, 64))})`;
+      throw structureError(line, problem, value.hint ?? "");
+    }
+    const [bytes, { valueBytesMax }] = [Buffer.byteLength(value), this.#options.limits];
+    if (bytes <= valueBytesMax) return Object.assign(entry, { value });
+    return { problem: `value is ${bytes} bytes as a JSON string, limit ${valueBytesMax}` };
+  }
+}
+
+/** Returns undefined if the bucket takes values as they are. */
+export async function encoderOf(
+  target: ImportTarget,
+  bucket: string,
+  storeAs: StoreAs | undefined,
+): Promise<ValueEncoder | undefined> {
+  const encoding = storeAs ?? (await target.encodingOf(bucket));
+  if (encoding === "raw") return undefined;
+  return new ValueEncoder(bucket, !storeAs && encoding === "json" ? "detect" : encoding);
+}
+
+function refuseIgnoredFields(records: readonly InputRecord[]): void {
+  const fieldsOf = ({ entry }: InputRecord) => ("key" in entry ? entry.unknownFields : undefined);
+  const first = records.find(fieldsOf);
+  if (first === undefined) return;
+  const all = new Set(records.flatMap((record) => fieldsOf(record) ?? []));
+  const names = [...all].slice(0, listedFieldsMax);
+  const list = names.every((name) => /^[\w.-]+$/.test(name)) ? names.join() : "NAME,…";
+  const consul = all.has("flags") ? "for Consul's export, pass --base64-values; otherwise " : "";
+  throw structureError(
+    first.line,
+    `these fields would not be stored: ${names.map(quote).join(", ")}`,
+    `${consul}pass --ignore-fields ${list} to omit them, or --row-json to store whole records`,
+  );
+}
+
+/** Only the export of a node's directory can go into another bucket than the one that it names. */
+function checkBucket(
+  line: Exclude<InputRecord["entry"], InvalidLine>,
+  { writer }: ImportTarget,
+): InvalidLine | undefined {
+  const { bucket } = line;
+  const { onlyBucket } = writer;
+  if (bucket === undefined || bucket === onlyBucket) return undefined;
+  if (onlyBucket === undefined) return writer.checkBucketName?.(bucket);
+  if ("key" in line && line.isFromNode) return undefined;
+  const what = "key" in line ? describeKey(line.key, bucket) : `bucket ${quote(bucket)}`;
+  const reason =
+    onlyBucket === ""
+      ? "an embedded database has no buckets; export one bucket at a time with --bucket and without --with-settings"
+      : `--bucket is ${quote(onlyBucket)}; omit --bucket to keep the bucket names, or export one bucket without --with-settings to rename it`;
+  return { problem: `cannot import ${what}: ${reason}` };
+}
