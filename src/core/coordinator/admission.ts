@@ -90,6 +90,7 @@ export function commandWaiter<C extends Command>(
 export function taskWaiter(context: NodeContext, task: KeyTask, start: () => void): Waiter {
   return {
     start,
+    sharesBatch: true,
     refuse: (now, failure) => task.finish(now, failure),
     checkLate: (now) => checkLate(context, now, task.command),
     handOver: (now) => context.peers.rankOf(context.self) > 0 && task.handOver(now, false),

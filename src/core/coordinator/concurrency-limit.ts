@@ -104,7 +104,8 @@ export class ConcurrencyLimit {
   onSuccess(now: Millis, running: Running, timeoutMs: Millis): void {
     const { cost, position, startedAt } = running;
     this.#runningCost -= cost;
-    if (position < this.#succeededPosition - running.limit) return;
+    // A write without a cost has waited for its own key, which says nothing about the node.
+    if (cost === 0 || position < this.#succeededPosition - running.limit) return;
     this.#succeededPosition = Math.max(this.#succeededPosition, position);
     // A pause of the process does not predict later requests. As a latency, it would refuse them.
     const ms = now - startedAt - this.#deps.loop.outageMsSince(startedAt);

@@ -69,6 +69,8 @@ export interface Waiter {
   refuse(now: Millis, failure: Failed): void;
   /** Returns the refusal of a write that its sender no longer allows to start. */
   checkLate(now: Millis): Failed | undefined;
+  /** Set if the write joins the batch of its key at the owner. */
+  readonly sharesBatch?: true;
   /** Returns true if the request has moved to a healthier node. */
   handOver?(now: Millis): boolean;
 }
@@ -164,7 +166,13 @@ export class LoadShedder {
   /** Call before a write of the key that does not wait here. */
   startWritesOf(now: Millis, key: Key): void {
     if (this.waitingCount === 0) return;
-    for (const write of [...(this.#writes.get(key) ?? [])]) this.#startOrRefuse(now, write);
+    let hasStarted = false;
+    for (const write of [...(this.#writes.get(key) ?? [])]) {
+      // Only the first write of a batch counts. A burst on one key would otherwise fill the limit many
+      // times over, and no other key could start before the burst's end.
+      this.#startOrRefuse(now, write, hasStarted && write.waiter?.sharesBatch ? 0 : write.cost);
+      hasStarted ||= write.running !== undefined;
+    }
   }
 
   /** Returns the refusal of a running write that has lost the time for its syncs, as in an election. */
@@ -196,11 +204,11 @@ export class LoadShedder {
     this.startWaiting(now);
   }
 
-  #startOrRefuse(now: Millis, request: Admission): void {
+  #startOrRefuse(now: Millis, request: Admission, cost = request.cost): void {
     const { waiter } = request;
     if (waiter === undefined || this.#refuseIfOutOfTime(now, request)) return;
     this.#dequeue(request);
-    request.running = this.#limit.start(now, request.cost);
+    request.running = this.#limit.start(now, cost);
     this.#startGroupOf(now, request);
     waiter.start(now);
   }

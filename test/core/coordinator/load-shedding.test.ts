@@ -34,7 +34,10 @@ class ModelNode {
     });
   }
 
-  send(count: number, { caller = 1, timeoutMs = 5_000, key = "" } = {}): Write[] {
+  send(
+    count: number,
+    { caller = 1, timeoutMs = 5_000, key = "", sharesBatch = undefined } = {},
+  ): Write[] {
     const { shedder, now } = this;
     return Array.from({ length: count }, () => {
       const name = keyOf("", Buffer.from(key || `${this.writes.length}`));
@@ -51,7 +54,8 @@ class ModelNode {
       this.writes.push(write);
       if (write.refusal !== undefined) return write;
       if (shedder.tryStart(now, admission)) start(now);
-      else shedder.enqueue(now, admission, { start, refuse, checkLate: () => undefined });
+      else
+        shedder.enqueue(now, admission, { start, refuse, checkLate: () => undefined, sharesBatch });
       return write;
     });
   }
@@ -230,4 +234,14 @@ describe("overload", () => {
     const codes = [500, 900].map((now) => node.shedder.checkBeforeWrite(now, admission)?.code);
     expect(codes).toEqual([undefined, "OVERLOADED"]);
   });
+});
+
+test("a burst that waits in the queue of one key leaves room for other keys", () => {
+  const node = new ModelNode();
+  const burst = node.send(1_500, { key: "hot", sharesBatch: true });
+  const [queued] = node.send(1);
+  node.step(16);
+  expect(burst.every(({ startedAt }) => startedAt !== undefined)).toBe(true);
+  const later = [...node.send(1), ...node.send(1, { caller: 2 })];
+  expect([queued, ...later].map(({ startedAt }) => startedAt)).toEqual([10, 10, 10]);
 });
