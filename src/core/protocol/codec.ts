@@ -145,9 +145,15 @@ export class FrameWriter {
 /**
  * Decodes a frame into messages. `versionMax` is the protocol version of the connection. The caller
  * must not change `bytes` afterwards, because the keys and values of a large message are views of it.
+ * `elementsMax` limits the elements of all the frame's lists together.
  */
-export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
+export function decodeFrame(
+  bytes: Uint8Array,
+  versionMax = 1,
+  elementsMax = Number.POSITIVE_INFINITY,
+): Frame {
   const reader = new WireReader(bytes, true);
+  reader.elementsMax = elementsMax;
   const messages: Message[] = [];
   const rejections: Message[] = [];
   try {

@@ -58,6 +58,9 @@ export class WireReader {
   at: number;
   /** End offset of the current message, exclusive. */
   end: number;
+  /** Limit on the elements of all lists together. A byte of input can decode to an object. */
+  elementsMax = Number.POSITIVE_INFINITY;
+  #elementCount = 0;
   /** Add to an offset in `bytes` to get the offset in the original input. */
   #inputOffsetDelta = 0;
   /** The buffer behind `bytes`, from the first block of the current message on. */
@@ -158,8 +161,11 @@ export class WireReader {
     const start = this.offset;
     const count = this.varint();
     const rest = this.end - this.at;
-    if (count <= max && count * bytesMin <= rest) return count;
-    return this.fail(`list is too long: ${count} elements (limit ${max}) in ${rest} bytes`, start);
+    if (count > max || count * bytesMin > rest)
+      this.fail(`list is too long: ${count} elements (limit ${max}) in ${rest} bytes`, start);
+    this.#elementCount += count;
+    if (this.#elementCount <= this.elementsMax) return count;
+    return this.fail(`the lists have over ${this.elementsMax} elements in total`, start);
   }
 
   /** Reads a list of at most `max` items, each at least `bytesMin` bytes long. */

@@ -41,6 +41,8 @@ export interface ClientConnectionDeps {
   onAbort(reason: string): void;
 }
 
+/** Bounds the heap of a decoded frame. A client ends a frame after 64 KiB, and stays far below this. */
+const frameElementsMax = 100_000;
 const drainCheckIntervalMs = 10;
 const passedResultKinds: ReadonlySet<Result["kind"]> = new Set([
   "found",
@@ -125,7 +127,7 @@ export class ClientConnection {
 
   onMessage(bytes: Uint8Array): void {
     if (this.#isClosed) return;
-    const frame = decodeFrame(bytes, this.#deps.socket.version);
+    const frame = decodeFrame(bytes, this.#deps.socket.version, frameElementsMax);
     if (frame.kind === "invalid") {
       this.#abort(1002, `FRAME_INVALID at byte ${frame.at}: ${frame.why}`);
       return;
