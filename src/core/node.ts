@@ -261,6 +261,7 @@ export class Node implements EffectSink {
       this.#evaluations.add(++this.#lastTicket, done);
       this.#effects.push({ kind: "evaluate", ticket: this.#lastTicket, job });
     };
+    const values = valueEvaluator(options.quorumTuning?.batchWorkBytesMax);
     const redis = redisEvaluator(random, runInThread);
     this.#consistentKeys = new ConsistentKeys({
       probes,
@@ -276,7 +277,7 @@ export class Node implements EffectSink {
       onGcRoundMismatch: (now, peer, partition, round) =>
         watermarks.reconcile(now, peer, { partition, round }),
       scheduleFlush,
-      evaluatorOf: (update) => (update?.kind === "redis" ? redis : valueEvaluator),
+      evaluatorOf: (update) => (update?.kind === "redis" ? redis : values),
       onStaleLock: (now, key, lock) => this.#transactions.recover(now, key, lock),
       ...context,
     });

@@ -306,6 +306,8 @@ export function chooseSituation(options: RunOptions): Situation {
           lasting === "sync-delay" ? [{}, slowSyncTuning] : [{}, {}, {}, smallBacklog],
         ),
         ...(receipts === "few" && { receiptsMax: 2 }),
+        // A batch then ends after two or three updates of small values.
+        ...pick("batch-work", [{}, {}, {}, { batchWorkBytesMax: 66 << 10 }]),
       },
     },
     seconds,

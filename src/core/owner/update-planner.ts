@@ -187,7 +187,7 @@ export class UpdatePlanner {
       endedKeptMax: this.#mayMissWrites(key, found) ? siblingsMax : healthyExpiredKeptMax,
       add: this.#adderFor(key),
     };
-    const work = new BatchWork();
+    const work = new BatchWork(this.#deps.tuning?.batchWorkBytesMax);
     const editor = new KeyEditor(found.stored!.versions, context, work);
     const digest = (): string | undefined => (editor.hasChanged ? undefined : readDigestOf(found));
     const { outcomes, operations, mustWrite } = this.#applyEach(
@@ -236,7 +236,7 @@ export class UpdatePlanner {
     let digest: string | undefined;
     let last: Update | undefined;
     let keepsExpired = !isLww;
-    const work = new BatchWork();
+    const work = new BatchWork(this.#deps.tuning?.batchWorkBytesMax);
     const { outcomes, operations, mustWrite } = this.#applyEach(tasks, found, work, (update) => {
       if (update.kind === "patch") return failed("NOT_READY", "the bucket has changed; retry");
       // An expire compares the siblings, and an increment parses them.

@@ -14,6 +14,7 @@ import type { PeerClocks } from "../peers/peer-clocks.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { BucketResolver, RingState } from "../ring/ring-state.ts";
+import { batchWorkBytesMax } from "../updates/batch-work.ts";
 import type { Versions } from "../versions/versions.ts";
 import type { Forwarder } from "./forwarder.ts";
 import type { KeyTask } from "./key-queues.ts";
@@ -36,6 +37,8 @@ export const quorumDefaults = {
   requestsMax,
   /** Limit on the receipts of one consistent key. */
   receiptsMax,
+  /** Limit on the work of one batch of updates (updates/batch-work.ts). */
+  batchWorkBytesMax,
   /** Maximum requests that may keep waiting for replicas after the client has its result. */
   backgroundRequestsMax: 8_192,
   /** See `BacklogTuning`. */

@@ -306,7 +306,7 @@ function addWorkOf(
     if (value !== undefined) work.addCopy(value.length, objectOf(value)?.size);
   }
   if (result.kind === "atomic")
-    for (const { value } of result.results) work.addCopy(value?.length ?? 0);
+    for (const { value } of result.results) work.addReply(value?.length ?? 0);
 }
 
 function isWriting({ written, responseName }: Evaluation): boolean {

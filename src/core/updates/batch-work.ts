@@ -6,17 +6,25 @@
  * copied in the same time.
  */
 
-const workBytesMax = 32 << 20;
+export const batchWorkBytesMax = 32 << 20;
 /** Limits a batch to 1,024 updates, whose replies are sent in one turn. */
 const updateWeight = 32 << 10;
 const fieldWeight = 1 << 10;
 const parsedByteWeight = 8;
+/** An HTTP response encodes a value in base64, and then in JSON. */
+const replyByteWeight = 4;
 
 export class BatchWork {
+  readonly #bytesMax: number;
   #bytes = 0;
 
+  /** `bytesMax` must be positive. */
+  constructor(bytesMax = batchWorkBytesMax) {
+    this.#bytesMax = bytesMax;
+  }
+
   get isFull(): boolean {
-    return this.#bytes >= workBytesMax;
+    return this.#bytes >= this.#bytesMax;
   }
 
   addUpdate(): void {
@@ -26,6 +34,10 @@ export class BatchWork {
   /** Counts a copy or a serialization of a value that has this many fields or siblings. */
   addCopy(bytes: number, fieldCount = 0): void {
     this.#bytes += bytes + fieldWeight * fieldCount;
+  }
+
+  addReply(bytes: number): void {
+    this.addCopy(replyByteWeight * bytes);
   }
 
   addParse(bytes: number, fieldCount = 0): void {

@@ -51,47 +51,48 @@ export interface Evaluator {
 const readStep: Step = { kind: "step", written: undefined, reports: "nothing" };
 
 /** Evaluates reads, and the updates of the client and of HTTP. */
-export const valueEvaluator: Evaluator = {
-  evaluate(input) {
-    let { state } = input;
-    let lastWriteAt = -1;
-    const steps: (Step | Failed)[] = [];
-    const work = new BatchWork();
-    const patcher = new ValuePatcher(work);
-    const context: UpdateContext = {
-      now: input.now,
-      bucketTtlMs: input.bucketTtlMs,
-      version: () => (lastWriteAt >= 0 ? undefined : input.version),
-      add: addToDecimal,
-      patcher,
-    };
-    for (const update of input.updates) {
-      if (work.isFull) break;
-      work.addUpdate();
-      // Only patches and expires do not look at the value's bytes.
-      if (state.values[0] === unserialized && update?.kind !== "patch" && update?.kind !== "expire")
-        state = serializeWrite(steps, lastWriteAt, patcher);
-      if (update === undefined) {
-        steps.push(readStep);
-        continue;
-      }
-      assert(update.kind !== "redis", "a batch has one evaluator");
-      if (update.kind === "increment") work.addParse(state.values[0]?.length ?? 0);
-      const outcome =
-        input.refusalOf(steps.length, lastWriteAt >= 0) ?? applyUpdate(state, update, context);
-      if (outcome.kind === "failed") {
-        steps.push(outcome);
-        continue;
-      }
-      const written = outcome.state === state ? undefined : outcome.state;
-      if (written !== undefined) lastWriteAt = steps.length;
-      state = outcome.state;
-      steps.push({ kind: "step", written, reports: "version", count: outcome.count });
+export function valueEvaluator(workBytesMax?: number): Evaluator {
+  return { evaluate: (input) => evaluateValues(input, new BatchWork(workBytesMax)) };
+}
+
+function evaluateValues(input: EvaluatorInput, work: BatchWork): Steps {
+  let { state } = input;
+  let lastWriteAt = -1;
+  const steps: (Step | Failed)[] = [];
+  const patcher = new ValuePatcher(work);
+  const context: UpdateContext = {
+    now: input.now,
+    bucketTtlMs: input.bucketTtlMs,
+    version: () => (lastWriteAt >= 0 ? undefined : input.version),
+    add: addToDecimal,
+    patcher,
+  };
+  for (const update of input.updates) {
+    if (work.isFull) break;
+    work.addUpdate();
+    // Only patches and expires do not look at the value's bytes.
+    if (state.values[0] === unserialized && update?.kind !== "patch" && update?.kind !== "expire")
+      state = serializeWrite(steps, lastWriteAt, patcher);
+    if (update === undefined) {
+      steps.push(readStep);
+      continue;
     }
-    if (state.values[0] === unserialized) serializeWrite(steps, lastWriteAt, patcher);
-    return steps;
-  },
-};
+    assert(update.kind !== "redis", "a batch has one evaluator");
+    if (update.kind === "increment") work.addParse(state.values[0]?.length ?? 0);
+    const outcome =
+      input.refusalOf(steps.length, lastWriteAt >= 0) ?? applyUpdate(state, update, context);
+    if (outcome.kind === "failed") {
+      steps.push(outcome);
+      continue;
+    }
+    const written = outcome.state === state ? undefined : outcome.state;
+    if (written !== undefined) lastWriteAt = steps.length;
+    state = outcome.state;
+    steps.push({ kind: "step", written, reports: "version", count: outcome.count });
+  }
+  if (state.values[0] === unserialized) serializeWrite(steps, lastWriteAt, patcher);
+  return steps;
+}
 
 /** Gives the step at `index` the bytes of the patched object, and returns its new state. */
 function serializeWrite(steps: (Step | Failed)[], index: number, patcher: ValuePatcher): KeyState {

@@ -57,7 +57,7 @@ afterEach(() => void vi.restoreAllMocks());
 
 describe("in a consistent bucket", () => {
   const evaluate = (state, updates) =>
-    valueEvaluator.evaluate({ key, state, now: epoch, bucketTtlMs: 0, updates, refusalOf() {} });
+    valueEvaluator().evaluate({ key, state, now: epoch, bucketTtlMs: 0, updates, refusalOf() {} });
   const stateOf = (value?: Uint8Array) => (value ? { values: [value], expiresAt: 0 } : absentKey);
 
   test("each read and the final state are those of one update at a time", () => {
