@@ -4,7 +4,7 @@ import { invalidArgument } from "../../errors.ts";
 import { quote } from "./responses.ts";
 
 /** Only the routes of one key read these. */
-const keyHeaders = ["everwrite-key", "everwrite-context"];
+const keyHeaders = ["everwrite-key", "everwrite-context", "everwrite-if-digest"];
 
 export function rejectIgnoredHeaders(headers: IncomingHttpHeaders, isKeyRoute: boolean): void {
   for (const name in headers) {

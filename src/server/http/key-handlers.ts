@@ -5,6 +5,7 @@ import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import type { Key } from "../../core/base/key.ts";
 import type { ResultOf } from "../../core/commands.ts";
 import { type Fields, invalidPatch, splitObject } from "../../core/updates/patch.ts";
+import { readDigestOf } from "../../core/updates/read-digest.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";
 import { hasIdempotencyKey } from "./idempotency-key.ts";
@@ -23,6 +24,7 @@ import {
   parsePreconditions,
   writeConditionOf,
 } from "./preconditions.ts";
+import { checkMayKeepTtl, digestConditionOf, readKeptExpiry } from "./read-then-write.ts";
 import { contentHeaders, jsonResponse, problemResponse, quote } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
@@ -47,6 +49,8 @@ export async function readKey(request: AuthenticatedRequest, query: Query): Prom
   headers["Cross-Origin-Resource-Policy"] = "same-origin";
   headers["Everwrite-Context"] = formatContext(context);
   if (result.degraded) headers["Everwrite-Degraded"] = "true";
+  if (query.digest && !request.operations.isConsistent(bucket))
+    headers["Everwrite-Digest"] = readDigestOf(result);
   if (values.length === 0) return notFoundResponse(request, headers);
   if (ttlMs !== undefined) headers["Everwrite-Ttl-Ms"] = `${ttlMs}`;
   Object.assign(headers, entityTagHeader(result.version));
@@ -72,20 +76,26 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
     throw invalidArgument("pass either Everwrite-Context or blind=true, not both");
   if (hasPreconditions(message.headers))
     checkConditionAllowed(operations, query, context, "If-Match or If-None-Match");
-  const condition = writeConditionOf(message.headers, isDelete);
+  const condition =
+    digestConditionOf(request, query) ?? writeConditionOf(message.headers, isDelete);
+  if (query.keepTtl) checkMayKeepTtl(query, condition, context);
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
   const write = {
     key,
     value: isDelete ? undefined : body,
     ttlMs: ttlOf(query.ttlMs),
+    expiresAt: query.keepTtl ? await readKeptExpiry(operations, key, condition, query) : undefined,
     context,
     isBlind: query.blind,
     condition,
     hasCallerClosed: await watchCallerClose(message),
   };
   const readsFirst =
-    context === undefined && !query.blind && !operations.mayBeConsistent(key.bucket);
+    context === undefined &&
+    condition === undefined &&
+    !query.blind &&
+    !operations.mayBeConsistent(key.bucket);
   const stored = await operations
     .write(write, query)
     .catch(readsFirst ? rethrowWithQuorumRemedy : rethrowWithHttpRemedy);
@@ -173,8 +183,10 @@ export async function expireKey(
 function authorizeUpdate(request: AuthenticatedRequest, query: Query, subject: string): Key {
   const keyBytes = percentDecode(encodedKey(request));
   const key = request.operations.authorizeWrite(query.bucket ?? "", keyBytes, false);
-  if (request.message.headers["everwrite-context"] === undefined) return key;
-  throw invalidArgument(`${subject} does not take Everwrite-Context; omit the header`);
+  for (const name of ["Everwrite-Context", "Everwrite-If-Digest"])
+    if (request.message.headers[name.toLowerCase()] !== undefined)
+      throw invalidArgument(`${subject} does not take ${name}; omit the header`);
+  return key;
 }
 
 function ttlsOf(ttlMs: Query["ttlMs"], initialTtlMs: Query["ttlMs"]) {

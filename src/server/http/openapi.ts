@@ -55,6 +55,10 @@ const entityTag = {
 };
 const readHeaders = {
   "Everwrite-Context": contextHeader,
+  "Everwrite-Digest": {
+    description: "With digest=true, in an ordinary bucket: identifies the values and their expiry.",
+    schema: string,
+  },
   "Everwrite-Ttl-Ms": {
     description: "Milliseconds until the key expires, or Infinity.",
     schema: string,
@@ -193,7 +197,9 @@ export const responses = {
     409: problem(
       "A write with a context or blind=true would exceed the sibling limit. An lww bucket drops the losing siblings instead.",
     ),
-    412: problem("In a consistent bucket, the condition is false or the context is outdated."),
+    412: problem(
+      "The condition is false, a consistent key's context is outdated, or keepTtl found no value.",
+    ),
     413: problem(`The body exceeds ${valueBytesMax} bytes.`),
     415: problem("The body has a Content-Encoding."),
   },
@@ -393,6 +399,13 @@ const ifNoneMatchParameter = {
     "On a read, entity tags or *. On a PUT in a consistent bucket, * requires that the key has no value.",
   schema: string,
 };
+const ifDigestParameter = {
+  name: "Everwrite-If-Digest",
+  in: "header",
+  description:
+    "The Everwrite-Digest of a read. The write fails if the key has changed since. Needs an ordinary bucket.",
+  schema: { type: "string", pattern: "^[0-9a-f]{32}$" },
+};
 const idempotencyKeyParameter = {
   name: "Idempotency-Key",
   in: "header",
@@ -407,8 +420,8 @@ const replayedHeader = {
 };
 const keyHeadersByMethod = {
   GET: [ifMatchParameter, ifNoneMatchParameter],
-  PUT: [contextParameter, ifMatchParameter, ifNoneMatchParameter],
-  DELETE: [contextParameter, ifMatchParameter],
+  PUT: [contextParameter, ifMatchParameter, ifNoneMatchParameter, ifDigestParameter],
+  DELETE: [contextParameter, ifMatchParameter, ifDigestParameter],
   POST: [],
   PATCH: [],
 };

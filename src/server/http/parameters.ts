@@ -71,6 +71,12 @@ const parameters = {
     rule: "above 0 and below 2^48, or Infinity for no expiry",
     code: "TTL_INVALID",
   },
+  keepTtl: {
+    ...flag,
+    purpose:
+      "Keep the key's expiry time. Needs If-Match with one tag, Everwrite-If-Digest or Everwrite-Context",
+  },
+  digest: { ...flag, purpose: "Return Everwrite-Digest, in an ordinary bucket" },
   initialTtlMs: {
     purpose: "The time to live in milliseconds if the request creates the key. Excludes ttlMs",
     decode: decodeScalar,

@@ -75,11 +75,13 @@ export interface Write {
   readonly value: Uint8Array | undefined;
   /** Infinity for no expiry. May exceed ten years. Default: the bucket's TTL. */
   readonly ttlMs?: number | undefined;
+  /** Unix milliseconds, or Infinity for never. Excludes `ttlMs`. */
+  readonly expiresAt?: number | undefined;
   /** The signed context of a read, or empty for that of an unwritten key. */
   readonly context?: Uint8Array | undefined;
   /** Write without reading first. Excludes `context`. */
   readonly isBlind?: boolean | undefined;
-  /** Needs a consistent bucket. Excludes `context` and `isBlind`. */
+  /** Needs a consistent bucket, except that `unchanged` needs an ordinary one. Excludes `context` and `isBlind`. */
   readonly condition?: Condition | undefined;
   /** A caller that has closed its connection may have given up, and written on another node. */
   readonly hasCallerClosed?: () => boolean;
@@ -294,7 +296,7 @@ export class Operations {
       const absent = context && ({ kind: "absent" } as const);
       return this.#update(
         write,
-        replacementOf(value, expiryAfter(ttlMs), condition ?? absent),
+        replacementOf(value, expiryOfWrite(write), condition ?? absent),
         options,
       );
     }
@@ -448,7 +450,7 @@ export class Operations {
     options: CallOptions,
     isQueued: boolean,
   ): Promise<SignedResult<"stored">> {
-    const { key, value, ttlMs } = write;
+    const { key, value } = write;
     const { r, w, strict = false } = options;
     const timeoutMs = timeoutMsOf(options);
     const sent = this.#sendTimeOf(write, options);
@@ -462,7 +464,7 @@ export class Operations {
           isQueued
             ? updateCommand(
                 key,
-                replacementOf(value, expiryAfter(ttlMs), undefined),
+                replacementOf(value, expiryOfWrite(write), undefined),
                 options,
                 deadlineMs,
                 sent,
@@ -596,6 +598,10 @@ function expiryAfter(ttlMs: number | undefined): Expiry {
   return isLongTtl(ttlMs) ? { expiresAt: Math.min(expiresAtMax, dateNow() + ttlMs!) } : { ttlMs };
 }
 
+function expiryOfWrite({ ttlMs, expiresAt }: Write): Expiry {
+  return expiresAt === undefined ? expiryAfter(ttlMs) : { expiresAt };
+}
+
 function expiryOfChange({ ttlMs, initialTtlMs }: Change) {
   return {
     initialTtlMs: toWireTtl(initialTtlMs, "initialTtlMs"),
@@ -608,13 +614,14 @@ function timeoutMsOf({ timeoutMs = deadlineMsDefault }: CallOptions): number {
 }
 
 function putCommand(
-  { key, value, ttlMs }: Write,
+  write: Write,
   { w, strict = false }: CallOptions,
   deadlineMs: number,
   sent?: SendTime,
   readFirst?: PutCommand["readFirst"],
 ): PutCommand {
-  const expiry = wireExpiryOf(expiryAfter(ttlMs));
+  const { key, value } = write;
+  const expiry = wireExpiryOf(expiryOfWrite(write));
   return {
     kind: "put",
     key,
