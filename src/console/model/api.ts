@@ -3,6 +3,7 @@
 import type { ActivityReply } from "../../core/admin/activity.ts";
 import type { BucketListing } from "../../core/admin/bucket-listing.ts";
 import type { Status as FullStatus, NodeStatus } from "../../core/admin/status.ts";
+import { ttlMsMax } from "../../core/base/limits.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { ValueType } from "../../core/updates/value-type.ts";
 import { type Bytes, formatKey, parseKey, percentEncode } from "./bytes.ts";
@@ -51,6 +52,8 @@ export interface Entry {
   readonly context: string;
   /** The version of a value in a consistent bucket. */
   readonly version: string | undefined;
+  /** Identifies the values and their expiry in an ordinary bucket. A watch's event has none. */
+  readonly digest?: string | undefined;
   /** The expiry time by the browser's clock, or Infinity. Undefined if the node reported none. */
   readonly expiresAt: number | undefined;
   readonly isDegraded: boolean;
@@ -191,13 +194,14 @@ function prefixPath(bucket: string, prefix: string, others: Record<string, strin
 }
 
 export async function readKey(name: KeyName): Promise<Entry> {
-  const response = await requestKey(name);
+  const response = await requestKey(name, {}, { digest: "true" });
   const { headers } = response;
   const ttlMs = headers.get("Everwrite-Ttl-Ms");
   return {
     context: headers.get("Everwrite-Context") ?? "0",
     // A compressing proxy may mark the tag as weak.
     version: headers.get("ETag")?.replace(/^(W\/)?"|"$/g, ""),
+    digest: headers.get("Everwrite-Digest") ?? undefined,
     expiresAt: ttlMs === null ? undefined : Date.now() + Number(ttlMs),
     isDegraded: headers.has("Everwrite-Degraded"),
     ...(await readValues(response)),
@@ -263,42 +267,67 @@ export function toChange(event: KeyEvent): Change {
   return { key: formatKey(parseKey(event.key)), entry };
 }
 
-/** Returns the TTL with which a write keeps the entry's expiry time. */
-export function remainingTtlMs({ expiresAt }: Entry): number {
-  if (expiresAt === undefined) {
-    throw new Error("The node did not report this key's expiry. Choose one in the editor.");
-  }
-  const ttlMs = expiresAt - Date.now();
-  if (ttlMs <= 0) throw new Error("The key has expired. Choose a new expiry to write it again.");
-  return ttlMs;
-}
+/** The key's current expiry time, the bucket's default, or milliseconds, which may be Infinity. */
+export type Ttl = "keep" | "bucket" | number;
 
-/** What a write replaces: the values of a read, or nothing. `absent` needs a consistent bucket. */
-type Replaced = Entry | "absent";
+/** What a write replaces. */
+type Replaced =
+  /** The values of this read. In an ordinary bucket, later writes stay. */
+  | { readonly covered: Entry }
+  /** The result of `readKey`. The write fails if the values or the expiry time have changed since. */
+  | { readonly unchanged: Entry }
+  /** Nothing. Needs a consistent bucket. */
+  | "absent";
 
-/** An undefined TTL uses the bucket's default. */
 export async function writeKey(
   name: KeyName,
   value: Bytes,
   replaced: Replaced,
-  ttlMs: number | undefined,
+  ttl: Ttl,
 ): Promise<void> {
-  await requestKey(name, { method: "PUT", headers: writeHeaders(replaced), body: value }, ttlMs);
+  const parameters: Record<string, string> =
+    ttl === "keep" ? { keepTtl: "true" } : { ttlMs: ttl === "bucket" ? "" : `${ttl}` };
+  await requestKey(
+    name,
+    { method: "PUT", headers: writeHeaders(replaced), body: value },
+    parameters,
+  );
 }
 
-export async function deleteKey(name: KeyName, replaced: Entry): Promise<void> {
-  await requestKey(name, { method: "DELETE", headers: writeHeaders(replaced) });
+/** With `initialTtlMs`, a key that exists keeps its expiry time. */
+export async function patchKey(
+  name: KeyName,
+  fields: Bytes,
+  ttl: { readonly ttlMs: number } | { readonly initialTtlMs: number },
+): Promise<void> {
+  const limited = (ms: number) => (ms === Infinity ? ms : Math.min(ms, ttlMsMax));
+  const parameters: Record<string, string> =
+    "ttlMs" in ttl ? { ttlMs: `${ttl.ttlMs}` } : { initialTtlMs: `${limited(ttl.initialTtlMs)}` };
+  const headers = { "Content-Type": "application/json" };
+  await requestKey(name, { method: "PATCH", headers, body: fields }, parameters);
+}
+
+export async function deleteKey(name: KeyName, covered: Entry): Promise<void> {
+  await requestKey(name, { method: "DELETE", headers: writeHeaders({ covered }) });
 }
 
 function writeHeaders(replaced: Replaced): Record<string, string> {
   if (replaced === "absent") return { "If-None-Match": "*" };
-  const { version, context } = replaced;
-  return version === undefined ? { "Everwrite-Context": context } : { "If-Match": `"${version}"` };
+  const isCovered = "covered" in replaced;
+  const { version, context, digest } = isCovered ? replaced.covered : replaced.unchanged;
+  if (version !== undefined) return { "If-Match": `"${version}"` };
+  // The context of an absent key in a consistent bucket requires that it is still absent.
+  if (isCovered || digest === undefined) return { "Everwrite-Context": context };
+  return { "Everwrite-If-Digest": digest };
 }
 
-function requestKey(name: KeyName, init: RequestInit = {}, ttlMs?: number): Promise<Response> {
+function requestKey(
+  name: KeyName,
+  init: RequestInit,
+  parameters: Readonly<Record<string, string>> = {},
+): Promise<Response> {
   const key = percentEncode(parseKey(name.key));
-  const query = queryString({ bucket: encodeURIComponent(name.bucket), ttlMs: `${ttlMs ?? ""}` });
+  const query = queryString({ bucket: encodeURIComponent(name.bucket), ...parameters });
   // In the path, browsers and proxies would change keys such as ".." and "a//b", even if encoded.
   return request(`v1/kv/${query}`, { ...init, headers: { ...init.headers, "Everwrite-Key": key } });
 }

@@ -12,6 +12,15 @@ export function encodeText(text: string): Bytes {
   return encoder.encode(text);
 }
 
+export function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {
+  return a.length === b.length && a.every((byte, at) => byte === b[at]);
+}
+
+/** Whether two reads of a key returned the same siblings. */
+export function isSameValues(a: readonly Bytes[], b: readonly Bytes[]): boolean {
+  return a.length === b.length && a.every((value, i) => isSameBytes(value, b[i]!));
+}
+
 function hexByte(byte: number): string {
   return byte.toString(16).padStart(2, "0");
 }

@@ -8,7 +8,14 @@ import { escapeText, invisibleCharacter, unescapeText } from "./invisible.ts";
 
 export type Draft =
   | { readonly format: "Text" | "Escaped" | "Hex"; readonly text: string }
-  | { readonly format: "File"; readonly bytes: Bytes };
+  | {
+      readonly format: "File";
+      readonly bytes: Bytes;
+      /** The name of the chosen file. */
+      readonly name?: string;
+      /** Why that file was refused. `bytes` is then the earlier value, which must not be saved. */
+      readonly refusal?: unknown;
+    };
 
 /** Larger values open without a textarea, because typing in one would be slow. */
 const inlineBytesMax = 128 << 10;
@@ -34,6 +41,23 @@ export function draftBytes(draft: Draft): Bytes {
   if (draft.format === "File") return draft.bytes;
   if (draft.format === "Hex") return parseHex(draft.text);
   return encodeText(draft.format === "Escaped" ? unescapeText(draft.text) : draft.text);
+}
+
+/** Returns the bytes to save. Throws if the draft is invalid or too large, or its file was refused. */
+export function valueToSave(draft: Draft): Bytes {
+  if (draft.format === "File" && draft.refusal !== undefined) throw draft.refusal;
+  const bytes = draftBytes(draft);
+  checkValueSize(bytes.length);
+  return bytes;
+}
+
+/** Returns undefined if `valueToSave` would throw. */
+export function validValueOf(draft: Draft): Bytes | undefined {
+  try {
+    return valueToSave(draft);
+  } catch {
+    return undefined;
+  }
 }
 
 export function checkValueSize(size: number): void {

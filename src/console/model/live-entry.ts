@@ -1,6 +1,7 @@
 /** Reads one key, and keeps it current. */
 import { useRef, useState } from "preact/hooks";
 import { type Entry, type KeyName, readKey } from "./api.ts";
+import { isSameValues } from "./bytes.ts";
 import { useWatch } from "./watch.ts";
 
 /** `onChange` is called when other values replace the displayed ones, except by `reload`. */
@@ -52,8 +53,6 @@ export function useLiveEntry(name: KeyName, onChange: () => void) {
   return { entry, error, status, reload };
 }
 
-export function hasSameValues(a: Entry, b: Entry): boolean {
-  const isInB = (value: Uint8Array, i: number) =>
-    value.length === b.values[i]!.length && value.every((byte, at) => byte === b.values[i]![at]);
-  return a.version === b.version && a.values.length === b.values.length && a.values.every(isInB);
+function hasSameValues(a: Entry, b: Entry): boolean {
+  return a.version === b.version && isSameValues(a.values, b.values);
 }

@@ -11,7 +11,7 @@ export interface Route {
   readonly view: "" | "flat";
 }
 
-let hasUnsavedEdits = false;
+let hasUnsavedEdits: (() => boolean) | undefined;
 
 export function routeHref({ page, ...selection }: Route): string {
   const query = new URLSearchParams(Object.entries(selection).filter(([, value]) => value !== ""));
@@ -35,9 +35,14 @@ function parseRoute(hash: string): Route {
   };
 }
 
-/** While set, leaving the editor or closing the tab asks for confirmation. */
-export function setUnsavedEdits(value: boolean): void {
-  hasUnsavedEdits = value;
+/** While `check` returns true, leaving the editor or closing the tab asks for confirmation. */
+export function setUnsavedEditsCheck(check: (() => boolean) | undefined): void {
+  hasUnsavedEdits = check;
+}
+
+/** Returns false if the editor has unsaved changes, and the user chooses to keep them. */
+export function confirmClosingEditor(): boolean {
+  return !hasUnsavedEdits?.() || confirm("Discard your unsaved changes?");
 }
 
 export function useRoute(): Route {
@@ -47,12 +52,12 @@ export function useRoute(): Route {
       const next = parseRoute(location.hash);
       const { prefix, view } = route;
       const closesEditor = routeHref({ ...next, prefix, view }) !== routeHref(route);
-      if (hasUnsavedEdits && closesEditor && !confirm("Discard your unsaved changes?")) {
+      if (closesEditor && !confirmClosingEditor()) {
         history.replaceState(null, "", oldURL);
       } else setRoute(next);
     };
     window.onbeforeunload = (event) => {
-      if (hasUnsavedEdits) event.preventDefault();
+      if (hasUnsavedEdits?.()) event.preventDefault();
     };
   }, [route]);
   return route;

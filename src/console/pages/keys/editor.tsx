@@ -1,131 +1,204 @@
 /** The form that edits a value and its expiry. A failed save keeps the draft. */
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Button, Field, Form, FormatPicker, useInitialFocus } from "../../components/controls.tsx";
 import { ErrorNotice } from "../../components/feedback.tsx";
+import { StoredText } from "../../components/stored-text.tsx";
 import { useAction } from "../../model/action.ts";
-import { type Entry, remainingTtlMs } from "../../model/api.ts";
-import type { Bytes } from "../../model/bytes.ts";
-import { checkValueSize, createDraft, type Draft, draftBytes } from "../../model/draft.ts";
+import type { Ttl } from "../../model/api.ts";
+import { type Bytes, isSameBytes } from "../../model/bytes.ts";
+import {
+  checkValueSize,
+  createDraft,
+  type Draft,
+  draftBytes,
+  validValueOf,
+  valueToSave,
+} from "../../model/draft.ts";
 import { formatSize } from "../../model/format.ts";
-import { setUnsavedEdits } from "../../model/route.ts";
+import { findJsonProblem } from "../../model/json-check.ts";
+import { confirmClosingEditor, setUnsavedEditsCheck } from "../../model/route.ts";
+
+type Save = (value: Bytes, ttl: Ttl) => Promise<void>;
 
 interface EditorProps {
-  readonly value: Bytes;
-  /** The read that returned `value`. Absent for a new key. */
-  readonly entry?: Entry;
+  readonly bucket: string;
+  /** The value that is being edited. Absent for a new key. */
+  readonly original?: Bytes;
+  readonly draft: Draft;
   /** Fields to show above the value. */
   readonly children?: ComponentChildren;
-  save(value: Bytes, ttlMs: number | undefined): Promise<void>;
+  readonly haveChildrenChanged?: boolean;
+  readonly save: Save;
+  /** A second button, which saves over a concurrent write. */
+  readonly replace?: { readonly label: string; readonly save: Save } | undefined;
+  onDraft(draft: Draft): void;
   onClose(isSaved: boolean): void;
 }
 
-const hints = { FORBIDDEN: "Nothing was written. Use a token that may write this key." };
-const editHints = {
-  ...hints,
+const hints = {
+  FORBIDDEN: "Nothing was written. Use a token that may write this key.",
   PRECONDITION_FAILED:
-    "Nothing was written, because the key changed after you opened it. Copy your draft, then cancel and edit again.",
-};
-const createHints = {
-  ...hints,
-  PRECONDITION_FAILED: "Nothing was written. Open the existing key to edit its value.",
+    "Nothing was written, because the key changed after you opened it. Your draft is kept; compare it with the current value.",
 };
 
-export function Editor({ value, entry, children, save, onClose }: EditorProps) {
-  const [draft, setDraft] = useState(() => createDraft(value));
-  const [expiry, setExpiry] = useState(entry ? "keep" : "bucket");
+export function Editor(props: EditorProps) {
+  const { original, draft, children, replace, onDraft } = props;
+  const firstExpiry = original ? "keep" : "bucket";
+  const [expiry, setExpiry] = useState(firstExpiry);
   const [seconds, setSeconds] = useState("3600");
+  /** Undefined until a save has been refused because of its JSON. */
+  const [skipsJsonCheck, setSkipsJsonCheck] = useState<boolean>();
   const { run, isBusy, error } = useAction();
-  const textarea = useInitialFocus<HTMLTextAreaElement>(entry !== undefined);
-  useLayoutEffect(() => () => setUnsavedEdits(false), []);
+  const textarea = useInitialFocus<HTMLTextAreaElement>(original !== undefined);
+  const isClosed = useRef(false);
+  useLayoutEffect(() => {
+    setUnsavedEditsCheck(() => {
+      if (isClosed.current) return false;
+      if (props.haveChildrenChanged || expiry !== firstExpiry) return true;
+      const value = validValueOf(draft);
+      return value === undefined || !isSameBytes(value, original ?? new Uint8Array());
+    });
+    return () => setUnsavedEditsCheck(undefined);
+  });
 
-  const edit = (next: Draft) => {
-    setUnsavedEdits(true);
-    setDraft(next);
-  };
+  /** Set during a save: the element that had the focus, which it loses when it is disabled. */
+  const [saving, setSaving] = useState<{ readonly focused: Element | null }>();
+  useLayoutEffect(() => {
+    if (saving === undefined) return undefined;
+    const { focused } = saving;
+    return () => queueMicrotask(() => focused instanceof HTMLElement && focused.focus());
+  }, [saving]);
+
   const close = (isSaved: boolean) => {
-    setUnsavedEdits(false);
-    onClose(isSaved);
+    isClosed.current = true;
+    props.onClose(isSaved);
   };
-  const loadFile = async (file: File | undefined) => {
-    if (file === undefined) return;
-    checkValueSize(file.size);
-    edit({ format: "File", bytes: new Uint8Array(await file.arrayBuffer()) });
+  const loadFile = async (file: File) => {
+    const { name } = file;
+    try {
+      checkValueSize(file.size);
+      onDraft({ format: "File", name, bytes: new Uint8Array(await file.arrayBuffer()) });
+    } catch (refusal) {
+      onDraft({ format: "File", name, bytes: draftBytes(draft), refusal });
+      throw refusal;
+    }
   };
-  const ttlMs = () => {
-    if (expiry === "keep" && entry) return remainingTtlMs(entry);
-    if (expiry === "bucket") return undefined;
+  const ttl = (): Ttl => {
+    if (expiry === "keep" || expiry === "bucket") return expiry;
     if (expiry === "never") return Infinity;
     if (Number(seconds) > 0) return Math.ceil(Number(seconds) * 1000);
     throw new Error("The TTL must be a number of seconds above 0.");
   };
-  const submit = async () => {
-    const bytes = draftBytes(draft);
-    checkValueSize(bytes.length);
-    await save(bytes, ttlMs());
-    close(true);
-  };
+  const submit = (save: Save) =>
+    run(async () => {
+      const value = valueToSave(draft);
+      const problem = skipsJsonCheck ? undefined : findJsonProblem(props.bucket, original, value);
+      if (problem !== undefined) {
+        setSkipsJsonCheck(false);
+        throw new Error(`${problem} Nothing was written.`);
+      }
+      const chosenTtl = ttl();
+      setSaving({ focused: document.activeElement });
+      await save(value, chosenTtl).finally(() => setSaving(undefined));
+      close(true);
+    });
 
+  // The form is disabled during a save, because a successful one would discard later input.
   return (
-    <Form class="stack" onSubmit={() => run(submit)}>
-      {children}
-      <div class="value">
-        <header class="row spread wrap">
-          <h3>New value</h3>
-          <FormatPicker
-            formats={["Text", "Escaped", "Hex", "File"]}
-            selected={draft.format}
-            onSelect={(format) => run(async () => setDraft(createDraft(draftBytes(draft), format)))}
-          />
-        </header>
-        {draft.format === "Escaped" && (
-          <p class="muted note">
-            <code>\uXXXX</code> is saved as the character with that code.
-          </p>
-        )}
-        {draft.format === "File" ? (
-          <label class="empty">
-            The value is {formatSize(draft.bytes.length)}. Choose a file to replace it.
-            <input
-              type="file"
-              onChange={(event) => run(() => loadFile(event.currentTarget.files?.[0]))}
+    <Form class="stack" onSubmit={() => submit(props.save)}>
+      <fieldset class="stack" disabled={saving !== undefined}>
+        {children}
+        <div class="value">
+          <header class="row spread wrap">
+            <h3>New value</h3>
+            <FormatPicker
+              formats={["Text", "Escaped", "Hex", "File"]}
+              selected={draft.format}
+              onSelect={(format) =>
+                run(async () => {
+                  if (format !== draft.format) onDraft(createDraft(draftBytes(draft), format));
+                })
+              }
             />
+          </header>
+          {draft.format === "Escaped" && (
+            <p class="muted note">
+              <code>\uXXXX</code> is saved as the character with that code.
+            </p>
+          )}
+          {draft.format === "File" ? (
+            <label class="empty">
+              <StoredText text={describeFile(draft)} />
+              <input
+                type="file"
+                onChange={(event) => {
+                  const file = event.currentTarget.files?.[0];
+                  if (file !== undefined) run(() => loadFile(file));
+                }}
+              />
+            </label>
+          ) : (
+            <textarea
+              ref={textarea}
+              aria-label="New value"
+              rows={9}
+              spellcheck={false}
+              autocapitalize="off"
+              value={draft.text}
+              onInput={(event) => onDraft({ ...draft, text: event.currentTarget.value })}
+            />
+          )}
+        </div>
+        <div class="row expiry">
+          <label class="field">
+            Expiry
+            <select value={expiry} onChange={(event) => setExpiry(event.currentTarget.value)}>
+              {original && <option value="keep">Keep current expiry</option>}
+              <option value="bucket">Bucket default</option>
+              <option value="never">Never</option>
+              <option value="custom">Set a TTL</option>
+            </select>
           </label>
-        ) : (
-          <textarea
-            ref={textarea}
-            aria-label="New value"
-            rows={9}
-            spellcheck={false}
-            autocapitalize="off"
-            value={draft.text}
-            onInput={(event) => edit({ ...draft, text: event.currentTarget.value })}
+          {expiry === "custom" && (
+            <Field label="TTL in seconds" required value={seconds} onChange={setSeconds} />
+          )}
+        </div>
+      </fieldset>
+      <ErrorNotice
+        error={error}
+        hints={hints}
+        ifApplied={`The write may have been applied. ${original ? "Reload the key to check, or save" : "Save"} again.`}
+      />
+      {skipsJsonCheck !== undefined && (
+        <label class="row">
+          <input
+            type="checkbox"
+            checked={skipsJsonCheck}
+            onChange={(event) => setSkipsJsonCheck(event.currentTarget.checked)}
           />
-        )}
-      </div>
-      <div class="row expiry">
-        <label class="field">
-          Expiry
-          <select value={expiry} onChange={(event) => setExpiry(event.currentTarget.value)}>
-            {entry && <option value="keep">Keep current expiry</option>}
-            <option value="bucket">Bucket default</option>
-            <option value="never">Never</option>
-            <option value="custom">Set a TTL</option>
-          </select>
+          The application uses another encoding; write these bytes as they are
         </label>
-        {expiry === "custom" && (
-          <Field label="TTL in seconds" required value={seconds} onChange={setSeconds} />
-        )}
-      </div>
-      <ErrorNotice error={error} hints={entry ? editHints : createHints} />
-      <div class="row">
+      )}
+      <div class="row wrap">
         <button type="submit" class="primary" disabled={isBusy}>
           Save
         </button>
-        <Button disabled={isBusy} onClick={() => close(false)}>
+        {replace && (
+          <Button class="danger" disabled={isBusy} onClick={() => submit(replace.save)}>
+            {replace.label}
+          </Button>
+        )}
+        <Button disabled={isBusy} onClick={() => confirmClosingEditor() && close(false)}>
           Cancel
         </Button>
       </div>
     </Form>
   );
+}
+
+function describeFile({ name, bytes, refusal }: Extract<Draft, { format: "File" }>): string {
+  if (refusal !== undefined) return `${name} was refused. Choose another file.`;
+  if (name !== undefined) return `The new value is ${name}, ${formatSize(bytes.length)}.`;
+  return `The value is ${formatSize(bytes.length)}. Choose a file to replace it.`;
 }

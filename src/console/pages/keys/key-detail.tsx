@@ -1,46 +1,61 @@
-/**
- * Shows a key's current value or siblings. A write sends the context or version of the values that
- * were displayed when the user began it.
- */
+/** Shows a key's current value or siblings, and its editor. */
 
-import { useEffect, useMemo, useState } from "preact/hooks";
-import type { BucketResolver } from "../../../core/ring/ring-state.ts";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { isPnCounter } from "../../../core/updates/counter.ts";
 import { decodeCollection, valueTypeOf } from "../../../core/updates/value-type.ts";
 import { Button, useInitialFocus } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
-import { deleteKey, type Entry, type KeyName, remainingTtlMs, writeKey } from "../../model/api.ts";
-import type { Bytes } from "../../model/bytes.ts";
+import { deleteKey, type Entry, type KeyName, type Ttl } from "../../model/api.ts";
+import { type Bytes, isSameValues } from "../../model/bytes.ts";
+import { createDraft, type Draft, validValueOf } from "../../model/draft.ts";
 import { formatNumber, formatTime } from "../../model/format.ts";
 import { escapeText } from "../../model/invisible.ts";
-import { hasSameValues, useLiveEntry } from "../../model/live-entry.ts";
+import { useLiveEntry } from "../../model/live-entry.ts";
+import { Saver } from "../../model/save.ts";
+import { type BucketKind, isOneOf, planSave } from "../../model/save-plan.ts";
+import { ChangeNotice, replaceLabel } from "./change-notice.tsx";
 import { Editor } from "./editor.tsx";
 import { ValueView } from "./value-view.tsx";
 import { WatchNotice } from "./watch-notice.tsx";
 
-interface KeyDetailProps {
+interface KeyDetailProps extends BucketKind {
   readonly name: KeyName;
-  readonly resolver: BucketResolver;
-  readonly isConsistent: boolean;
+}
+
+interface Edited {
+  /** The read that was displayed when the edit began, and the value of it that is being edited. */
+  readonly entry: Entry;
+  readonly value: Bytes;
+  readonly draft: Draft;
+  readonly saver: Saver;
 }
 
 const hints = {
   PRECONDITION_FAILED:
-    "Nothing was deleted, because the key changed after you opened it. Reload it.",
+    "Nothing was deleted or written, because the key changed after you opened it. Reload it.",
 };
 
 export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
-  const [edited, setEdited] = useState<{ value: Bytes; entry: Entry }>();
+  const [edited, setEdited] = useState<Edited>();
   const [isSaving, setIsSaving] = useState(false);
   const [confirmation, setConfirmation] = useState("");
   const live = useLiveEntry(name, () => setConfirmation(""));
   const { entry, status } = live;
-  const hasChanged = useMemo(
+  const lastExpiresAt = useRef<number | undefined>(undefined);
+  if (entry?.values.length) lastExpiresAt.current = entry.expiresAt;
+  const change = useMemo(() => {
     // During a save, the change may be the user's own.
-    () => !isSaving && !!edited && !!entry && !hasSameValues(edited.entry, entry),
-    [isSaving, edited, entry],
-  );
+    if (isSaving || !edited || !entry || isSameValues(edited.entry.values, entry.values)) return;
+    const [original, displayed] = [edited.entry.values, entry.values];
+    const [draft, uncertain] = [validValueOf(edited.draft), edited.saver.uncertainDrafts(name)];
+    const edit = draft && { original, displayed, uncertain, draft };
+    return {
+      plan: edit && planSave(edit, displayed, { resolver, isConsistent }),
+      isAbsent: displayed.length === 0,
+      isOwnSave: isOneOf(displayed, uncertain),
+    };
+  }, [isSaving, edited, entry, resolver, isConsistent]);
   const { run, isBusy, error = live.error } = useAction();
   const heading = useInitialFocus<HTMLHeadingElement>(edited === undefined);
   const count = entry?.values.length ?? 0;
@@ -53,15 +68,23 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
     setConfirmation(message);
     return live.reload();
   };
-  const save = async (read: Entry, value: Bytes, ttlMs: number | undefined) => {
+  const save = async (saver: Saver, original: Entry, draft: Bytes, ttl: Ttl) => {
+    const displayed = entry ?? original;
     setIsSaving(true);
-    await writeKey(name, value, read, ttlMs).finally(() => setIsSaving(false));
+    await saver
+      .save(name, { original, displayed, draft, ttl, lastExpiresAt: lastExpiresAt.current })
+      .finally(() => setIsSaving(false));
   };
   const keepSibling = async (read: Entry, value: Bytes) => {
     setConfirmation("");
-    await writeKey(name, value, read, remainingTtlMs(read));
+    await save(new Saver(), read, value, "keep");
     await reload("Saved.");
   };
+  const edit = (read: Entry, value: Bytes) =>
+    // This also clears the error of an earlier action.
+    run(async () =>
+      setEdited({ entry: read, value, draft: createDraft(value), saver: new Saver() }),
+    );
   const remove = async (read: Entry) => {
     if (!confirm(`Delete "${name.key}"? This cannot be undone.`)) return;
     setConfirmation("");
@@ -98,11 +121,9 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
             </p>
           )}
         </div>
-        {!edited && (
-          <Button disabled={isBusy} onClick={() => run(reload)}>
-            Reload
-          </Button>
-        )}
+        <Button disabled={isBusy || isSaving} onClick={() => run(reload)}>
+          Reload
+        </Button>
         {!edited && entry && count > 0 && (
           <Button class="danger" disabled={isBusy} onClick={() => run(() => remove(entry))}>
             Delete
@@ -110,21 +131,14 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
         )}
       </header>
       {!edited && confirmation && <Notice tone="good">{confirmation}</Notice>}
-      {!edited && <ErrorNotice error={error} hints={hints} />}
+      <ErrorNotice error={error} hints={hints} />
       {!entry && !error && <Loading>Reading the key…</Loading>}
       {entry && <WatchNotice status={status} />}
-      {hasChanged && (
-        <Notice tone="warning">
-          <strong>
-            This key {count === 0 ? "was deleted or expired" : "changed"} during your edit.
-          </strong>{" "}
-          {describeSave(isConsistent, resolver, count)}
-        </Notice>
-      )}
+      {change && <ChangeNotice {...change} />}
       {entry?.isDegraded && (
         <Notice tone="warning">This read was degraded and may miss recent writes.</Notice>
       )}
-      {hasConflict && !hasChanged && (
+      {hasConflict && !change && (
         <Notice tone="warning">
           <strong>{count} siblings.</strong> These values were written concurrently. Saving one
           replaces them all.
@@ -133,7 +147,7 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
       {entry && count === 0 && !edited && (
         <Empty title="Key not found">It was deleted, has expired or was never written.</Empty>
       )}
-      {entry && count > 0 && (!edited || hasChanged || count > 1) && (
+      {entry && count > 0 && (!edited || change || count > 1) && (
         <div class="values">
           {entry.values.map((value, i) => (
             <ValueView
@@ -152,11 +166,7 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
                 </Button>
               )}
               {!edited && total === undefined && (
-                <EditButton
-                  value={value}
-                  disabled={isBusy}
-                  onEdit={() => setEdited({ value, entry })}
-                />
+                <EditButton value={value} disabled={isBusy} onEdit={() => edit(entry, value)} />
               )}
             </ValueView>
           ))}
@@ -164,9 +174,19 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
       )}
       {edited && (
         <Editor
-          entry={edited.entry}
-          value={edited.value}
-          save={(value, ttlMs) => save(edited.entry, value, ttlMs)}
+          bucket={name.bucket}
+          original={edited.value}
+          draft={edited.draft}
+          onDraft={(draft) => setEdited((old) => old && { ...old, draft })}
+          save={(value, ttl) => save(edited.saver, edited.entry, value, ttl)}
+          replace={
+            entry && change?.plan && change.plan.kind !== "replace" && !change.isOwnSave
+              ? {
+                  label: replaceLabel(change.isAbsent),
+                  save: (value, ttl) => save(edited.saver, entry, value, ttl),
+                }
+              : undefined
+          }
           onClose={closeEditor}
         />
       )}
@@ -184,16 +204,6 @@ function EditButton(props: { value: Bytes; disabled: boolean; onEdit(): void }) 
       Edit
     </Button>
   );
-}
-
-/** Says what saving an edit of an outdated value does. */
-function describeSave(isConsistent: boolean, resolver: BucketResolver, count: number): string {
-  if (isConsistent) return "Saving will fail. Copy your draft, then cancel and edit again.";
-  if (count === 0) return "Saving creates it again.";
-  if (resolver === "siblings") return "Saving keeps the other write as a sibling of yours.";
-  return resolver === "lww"
-    ? "Saving replaces the other write, because the last write wins."
-    : `Saving merges your value with the other write, by the ${resolver} resolver.`;
 }
 
 function describeWrite({ writtenAt }: Entry, sibling: number): string | undefined {

@@ -1,13 +1,14 @@
 /** The folders and keys of a bucket that start with a prefix, in order. It is live. */
 import { useEffect, useReducer, useRef, useState } from "preact/hooks";
 import { Button } from "../../components/controls.tsx";
-import { Empty, ErrorNotice, Loading } from "../../components/feedback.tsx";
+import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
 import { ApiError, countKeys } from "../../model/api.ts";
+import { openBucket } from "../../model/json-check.ts";
 import { describeList, describeTotal, type Total } from "../../model/key-count.ts";
 import { KeyListing } from "../../model/key-listing.ts";
 import { pollIntervalMs } from "../../model/polling.ts";
-import type { Route } from "../../model/route.ts";
+import { type Route, routeHref } from "../../model/route.ts";
 import { useWatch } from "../../model/watch.ts";
 import { DeletePrefix, type DeleteResult } from "./delete-prefix.tsx";
 import { KeyTable } from "./key-table.tsx";
@@ -17,6 +18,8 @@ interface KeyListProps {
   readonly route: Route;
   /** The approximate number of keys in the whole bucket, if it is known. */
   readonly bucketKeys: number | undefined;
+  /** The cluster has the bucket that `open` uses by default. */
+  readonly hasOpenBucket: boolean;
   /** Called after a deletion by prefix, also after one that failed part of the way. */
   onDeleted(result: DeleteResult): void;
 }
@@ -30,7 +33,7 @@ const hints = {
   PROTOCOL_UNSUPPORTED: needsIndex,
 };
 
-export function KeyList({ route, bucketKeys, onDeleted }: KeyListProps) {
+export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyListProps) {
   const { bucket, prefix } = route;
   const [, render] = useReducer<number, void>((count) => count + 1, 0);
   const isGrouped = route.view !== "flat";
@@ -78,6 +81,12 @@ export function KeyList({ route, bucketKeys, onDeleted }: KeyListProps) {
         <Empty title="No keys">
           {prefix ? "No key starts with this prefix." : "This bucket is empty."}
         </Empty>
+        {bucket === "" && hasOpenBucket && (
+          <Notice tone="warning">
+            This is the default bucket. Programs that use <code>open</code> keep their keys in the
+            bucket <a href={routeHref({ ...route, bucket: openBucket })}>{openBucket}</a>.
+          </Notice>
+        )}
         <WatchNotice status={status} />
       </>
     );

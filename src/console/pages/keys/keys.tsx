@@ -8,6 +8,7 @@ import type { BucketList } from "../../model/api.ts";
 import { plural } from "../../model/format.ts";
 import type { Cluster } from "../../model/health.ts";
 import { escapeText, unescapeText } from "../../model/invisible.ts";
+import { openBucket } from "../../model/json-check.ts";
 import { navigate, type Route, routeHref } from "../../model/route.ts";
 import type { DeleteResult } from "./delete-prefix.tsx";
 import { FolderPath } from "./folder-path.tsx";
@@ -37,12 +38,21 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
   const buckets = cluster?.ring.buckets ?? [];
   const settings = buckets.find(({ name }) => name === bucket);
   const isConsistent = settings?.consistency !== undefined;
+  const [bucketText, setBucketText] = useState(escapeText(bucket));
+  const [typedPrefix, setTypedPrefix] = useState(prefix);
+  useLayoutEffect(() => {
+    setBucketText(escapeText(bucket));
+    setTypedPrefix(prefix);
+  }, [route]);
+  // A new key goes to the bucket that the filter shows, whether or not it has been listed.
+  const typed = { ...route, bucket: unescapeText(bucketText), prefix: typedPrefix };
+  const hasOpenBucket = buckets.some(({ name }) => name === openBucket);
   // Each `key` attribute remounts a component when its input changes, which discards late responses.
   return (
     <>
       <header class="row spread">
         <h1>Keys</h1>
-        <Button class="primary" onClick={() => navigate({ ...route, page: "new", key: "" })}>
+        <Button class="primary" onClick={() => navigate({ ...typed, page: "new", key: "" })}>
           New key
         </Button>
       </header>
@@ -50,16 +60,28 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
         <section class="card" aria-label="Key list">
           <Filter
             route={route}
+            typed={typed}
+            bucketText={bucketText}
+            onBucketText={setBucketText}
+            onPrefix={setTypedPrefix}
             bucketNames={listed.flatMap(({ name }) => name || [])}
             onReload={reloadList}
           />
           <FolderPath route={route} />
           {deletion?.listId === listId && <DeleteNotice result={deletion.result} />}
-          <KeyList key={listId} route={route} bucketKeys={bucketKeys} onDeleted={onDeleted} />
+          <KeyList
+            key={listId}
+            route={route}
+            bucketKeys={bucketKeys}
+            hasOpenBucket={hasOpenBucket}
+            onDeleted={onDeleted}
+          />
         </section>
         {(page === "new" || key !== "") && (
           <div class="stack selection" key={JSON.stringify([bucket, key])}>
-            {page === "new" && <NewKey route={route} onCreated={reloadList} />}
+            {page === "new" && (
+              <NewKey route={{ ...route, bucket: typed.bucket }} onCreated={reloadList} />
+            )}
             {key !== "" && (
               <KeyDetail
                 name={route}
@@ -95,15 +117,20 @@ function DeleteNotice({ result }: { result: DeleteResult }) {
   return <ErrorNotice error={result.error} ifApplied="Some keys may have been deleted." />;
 }
 
-function Filter(props: { route: Route; bucketNames: readonly string[]; onReload(): void }) {
-  const { route, bucketNames, onReload } = props;
-  const [bucketText, setBucketText] = useState(escapeText(route.bucket));
-  const bucket = unescapeText(bucketText);
-  const [prefix, setPrefix] = useState(route.prefix);
-  useLayoutEffect(() => {
-    setBucketText(escapeText(route.bucket));
-    setPrefix(route.prefix);
-  }, [route]);
+interface FilterProps {
+  readonly route: Route;
+  /** The route with the bucket and the prefix that the fields show. */
+  readonly typed: Route;
+  readonly bucketText: string;
+  readonly bucketNames: readonly string[];
+  onBucketText(text: string): void;
+  onPrefix(prefix: string): void;
+  onReload(): void;
+}
+
+function Filter(props: FilterProps) {
+  const { route, bucketText, bucketNames, onBucketText, onPrefix, onReload } = props;
+  const { bucket, prefix } = props.typed;
   const submit = () => {
     if (bucket !== route.bucket) navigate({ ...route, bucket, prefix, key: "" });
     else if (prefix !== route.prefix) navigate({ ...route, prefix });
@@ -116,14 +143,14 @@ function Filter(props: { route: Route; bucketNames: readonly string[]; onReload(
         placeholder="(default)"
         list="buckets"
         value={bucketText}
-        onChange={setBucketText}
+        onChange={onBucketText}
       />
       <datalist id="buckets">
         {bucketNames.map((name) => (
           <option key={name} value={escapeText(name)} />
         ))}
       </datalist>
-      <Field label="Prefix" placeholder="(all keys)" value={prefix} onChange={setPrefix} />
+      <Field label="Prefix" placeholder="(all keys)" value={prefix} onChange={onPrefix} />
       <div class="row">
         <button type="submit" class="grow">
           List keys

@@ -2,10 +2,12 @@
 
 import { useState } from "preact/hooks";
 import { Field } from "../../components/controls.tsx";
-import { fetchRing, readKey, writeKey } from "../../model/api.ts";
+import type { Ttl } from "../../model/api.ts";
 import { type Bytes, formatKey, parseKey } from "../../model/bytes.ts";
+import { createDraft } from "../../model/draft.ts";
 import { escapeText } from "../../model/invisible.ts";
 import { navigate, type Route } from "../../model/route.ts";
+import { Saver } from "../../model/save.ts";
 import { Editor } from "./editor.tsx";
 
 interface NewKeyProps {
@@ -15,23 +17,21 @@ interface NewKeyProps {
 
 export function NewKey({ route, onCreated }: NewKeyProps) {
   const [key, setKey] = useState(route.prefix);
+  const [draft, setDraft] = useState(() => createDraft(new Uint8Array()));
+  const [saver] = useState(() => new Saver());
   const target = { ...route, page: "keys", key: formatKey(parseKey(key)) };
-  const create = async (value: Bytes, ttlMs: number | undefined) => {
-    // The polled ring may be older than the bucket.
-    const { buckets } = await fetchRing();
-    const isConsistent =
-      buckets.find(({ name }) => name === route.bucket)?.consistency !== undefined;
-    const replaced = isConsistent ? "absent" : await readKey(target);
-    if (replaced !== "absent" && replaced.values.length > 0)
-      throw new Error("This key already exists. Open it to edit its value.");
-    await writeKey(target, value, replaced, ttlMs);
+  const create = async (value: Bytes, ttl: Ttl) => {
+    await saver.create(target, value, ttl);
     onCreated();
   };
   return (
     <section class="card">
       <h2>New key in {escapeText(route.bucket) || "the default bucket"}</h2>
       <Editor
-        value={new Uint8Array()}
+        bucket={route.bucket}
+        draft={draft}
+        onDraft={setDraft}
+        haveChildrenChanged={key !== route.prefix}
         save={create}
         onClose={(isSaved) => navigate(isSaved ? target : { ...target, key: "" })}
       >

@@ -1,0 +1,385 @@
+/** Checks in Chromium that a save loses no change, and that the editor's notices are true. */
+import type { Browser, Page } from "playwright-core";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { type Client, connect, type RunningNode } from "../../src/index.ts";
+import { startCluster } from "../server/cluster-fixture.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
+import { timeouts } from "../support/timeouts.mjs";
+import { launchBrowser, shouldSkipBrowserTests } from "./browser.ts";
+
+const hourMs = 3_600_000;
+
+describe.skipIf(shouldSkipBrowserTests())("the console's editor", () => {
+  const fixture = new NodeFixture();
+  const pageErrors: string[] = [];
+  let node: RunningNode;
+  let client: Client<string>;
+  let browser: Browser;
+  let page: Page;
+  let keyCount = 0;
+  let key: string;
+
+  const see = (text: string) => page.getByText(text).first().waitFor();
+  const click = (name: string) => page.getByRole("button", { name, exact: true }).click();
+  const field = (label: string) => page.getByLabel(label, { exact: true });
+  const draft = () => field("New value");
+  const open = (route: string) => page.goto(`http://${node.address}/console/#/${route}`);
+  const stored = async (bucket: string) =>
+    [...(await client.bucket(bucket).get(key)).values].sort();
+  const expiryOf = async (bucket: string) => (await client.bucket(bucket).get(key)).expiries;
+
+  async function edit(bucket: string, text?: string): Promise<void> {
+    await open(`keys?${new URLSearchParams({ bucket, key, prefix: key })}`);
+    await page.getByRole("heading", { name: key, exact: true }).waitFor();
+    await click("Edit");
+    if (text !== undefined) await draft().fill(text);
+  }
+
+  async function save(button = "Save"): Promise<void> {
+    await click(button);
+    await see("Saved.");
+  }
+
+  async function failToSave(message: string): Promise<void> {
+    await click("Save");
+    await page.getByRole("alert").filter({ hasText: message }).waitFor();
+    expect(await page.getByText("Saved.").count()).toBe(0);
+  }
+
+  /** Runs `before` between the next save's read and its write. A lost reply follows a real write. */
+  async function onNextWrite(before: () => Promise<unknown>, losesReply = false): Promise<void> {
+    let isDone = false;
+    await page.route("**/v1/kv/?*", async (route) => {
+      if (isDone || route.request().method() === "GET") return route.fallback();
+      isDone = true;
+      await before();
+      if (!losesReply) return route.fallback();
+      await route.fetch();
+      return route.abort();
+    });
+  }
+
+  const loseNextReply = () => onNextWrite(async () => {}, true);
+
+  async function answerDialog(action: () => Promise<void>, accepts: boolean): Promise<void> {
+    const dialog = page.waitForEvent("dialog");
+    await Promise.all([dialog.then((one) => (accepts ? one.accept() : one.dismiss())), action()]);
+  }
+
+  beforeAll(async () => {
+    browser = await launchBrowser();
+    [node] = (await startCluster(fixture)) as [RunningNode];
+    client = await connect(node.address, { valueEncoding: "utf8", timeoutMs: 60_000 });
+    // A save that forgets the key's expiry would give it this TTL.
+    const ttlMs = 100 * hourMs;
+    await client.createBucket("ordinary", { ttlMs });
+    await client.createBucket("consistent", { consistent: true, ttlMs });
+    await client.createBucket("lww", { resolver: "lww" });
+    await client.createBucket("main", { consistent: true });
+    page = await browser.newPage();
+    page.setDefaultTimeout(timeouts.waitMs);
+    page.on("pageerror", (error) => pageErrors.push(error.message));
+  });
+
+  beforeEach(() => {
+    key = `key-${++keyCount}.`;
+  });
+
+  afterEach(async () => {
+    await page.unrouteAll();
+    page.on("dialog", (dialog) => void dialog.accept());
+    await open("buckets");
+    await page.getByRole("heading", { name: "Buckets" }).waitFor();
+    await page.removeAllListeners("dialog");
+    expect(pageErrors.splice(0)).toEqual([]);
+  });
+
+  afterAll(async () => {
+    await Promise.all([browser?.close(), client?.close()]);
+    await fixture.close();
+  });
+
+  describe.each(["ordinary", "consistent"])("in a bucket that is %s", (name) => {
+    const bucket = () => client.bucket(name);
+
+    test.each([
+      ["removed", hourMs, Infinity],
+      ["extended", hourMs, 24 * hourMs],
+      ["added", Infinity, hourMs],
+    ])("keeps a TTL that was %s during the edit", async (_, before, after) => {
+      await bucket().set(key, "old", { ttlMs: before });
+      await edit(name, "new");
+      await bucket().expire(key, after);
+      const expiry = await expiryOf(name);
+      await save();
+      expect([await stored(name), await expiryOf(name)]).toEqual([["new"], expiry]);
+    });
+
+    test.each([
+      ["old", "new"],
+      ['{"a":1}', '{"a":2}'],
+    ])("keeps a TTL that changes while the save of %s is in flight", async (before, after) => {
+      await bucket().set(key, before, { ttlMs: hourMs });
+      await edit(name, after);
+      let expiry: unknown;
+      await onNextWrite(async () => {
+        await bucket().expire(key, 24 * hourMs);
+        expiry = await expiryOf(name);
+      });
+      await save();
+      expect([await stored(name), await expiryOf(name)]).toEqual([[after], expiry]);
+    });
+
+    test("saves only the changed fields of an object that was patched meanwhile", async () => {
+      await bucket().patch(key, { book: 1, pen: 2, lamp: 1 });
+      await edit(name, '{"book":8,"lamp":1,"pen":2}');
+      await bucket().patch(key, { book: 3, pen: null });
+      await see(
+        `only the fields that you changed. It overwrites the other write's change of "book".`,
+      );
+      await save();
+      expect(await stored(name)).toEqual(['{"book":8,"lamp":1}']);
+    });
+
+    test("keeps a patch that arrives while the save is in flight", async () => {
+      await bucket().set(key, '{ "pen": 2, "book": 1 }');
+      await edit(name, '{ "pen": 2, "book": 8 }');
+      await onNextWrite(() => bucket().patch(key, { pen: null, lamp: 1 }));
+      await save();
+      expect(await stored(name)).toEqual(['{"book":8,"lamp":1}']);
+    });
+
+    test("merges a null, a nested object and a large integer exactly", async () => {
+      await bucket().set(key, '{"a":1,"gone":1,"id":9007199254740993,"n":{"x":1,"y":2},"z":[1]}');
+      await edit(name, '{"a":null,"id":9007199254740995,"n":{"x":null},"z":[ 1 ]}');
+      await bucket().patch(key, { z: [2] });
+      await see("only the fields that you changed.");
+      await save();
+      expect(await stored(name)).toEqual([
+        '{"a":null,"id":9007199254740995,"n":{"x":null},"z":[2]}',
+      ]);
+    });
+
+    test.each(['{ "b": 2,\n  "a": 1 }', '{"a":null}', "{}", "plain text"])(
+      "writes %j over an unchanged object as it was typed",
+      async (text) => {
+        await bucket().patch(key, { a: 1 });
+        await edit(name, text);
+        await save();
+        expect(await stored(name)).toEqual([text]);
+      },
+    );
+
+    test("gives a changed object the bucket's TTL if the user chooses it", async () => {
+      await bucket().patch(key, { a: 1 }, { ttlMs: hourMs });
+      await edit(name, '{"a":2}');
+      await page.getByRole("combobox", { name: "Expiry" }).selectOption("Bucket default");
+      await save();
+      expect(await bucket().ttl(key)).toBeGreaterThan(99 * hourMs);
+      expect(await bucket().ttl(key)).toBeLessThan(101 * hourMs);
+    });
+
+    test("asks before Cancel discards a changed draft, and only then", async () => {
+      await bucket().set(key, "old");
+      await edit(name, "new");
+      await answerDialog(() => click("Cancel"), false);
+      expect(await draft().inputValue()).toBe("new");
+      await answerDialog(() => click("Cancel"), true);
+      await click("Edit");
+      // Without a listener, Playwright would dismiss a dialog, and the editor would stay.
+      await click("Cancel");
+      await draft().waitFor({ state: "detached" });
+    });
+
+    test("keeps a refused draft, and can write it over the current value", async () => {
+      await bucket().set(key, "old");
+      await edit(name, "mine");
+      await bucket().set(key, '{"theirs":1}');
+      await see("Saving will fail.");
+      await failToSave("Nothing was written");
+      expect(await stored(name)).toEqual(['{"theirs":1}']);
+      await save("Replace current value");
+      expect(await stored(name)).toEqual(["mine"]);
+    });
+
+    test("offers Reload after a lost reply, and a second save adds no sibling", async () => {
+      await bucket().set(key, "old");
+      await edit(name, "new");
+      await loseNextReply();
+      await failToSave("may have been applied");
+      await click("Reload");
+      await see("The key has the value of your last save.");
+      expect(await draft().inputValue()).toBe("new");
+      await draft().fill("newer");
+      await save();
+      expect(await stored(name)).toEqual(["newer"]);
+    });
+
+    test("saves a field that was changed back after a lost reply", async () => {
+      await bucket().patch(key, { a: 1, b: 1 });
+      await edit(name, '{"a":2,"b":1}');
+      await loseNextReply();
+      await failToSave("may have been applied");
+      await bucket().patch(key, { c: 1 });
+      await draft().fill('{"a":1,"b":2}');
+      await save();
+      expect(await stored(name)).toEqual(['{"a":1,"b":2,"c":1}']);
+    });
+
+    test("creates a key in the bucket that was typed but not listed", async () => {
+      await open("keys");
+      await field("Bucket").fill(name);
+      await click("New key");
+      await see(`New key in ${name}`);
+      await field("Key").fill(key);
+      await draft().fill("created");
+      await loseNextReply();
+      await failToSave("may have been applied");
+      await click("Save");
+      await page.getByRole("heading", { name: key, exact: true }).waitFor();
+      expect([await stored(name), (await client.get(key)).values]).toEqual([["created"], []]);
+    });
+
+    test("does not create a key that another client creates first", async () => {
+      await open(`new?prefix=${key}`);
+      await draft().fill("mine");
+      await field("Bucket").fill(name);
+      await onNextWrite(() => bucket().set(key, "theirs"));
+      await failToSave("already exists");
+      expect(await stored(name)).toEqual(["theirs"]);
+    });
+
+    test("saves nothing after a file was refused, until another is chosen", async () => {
+      const choose = (buffer: Buffer) =>
+        page.locator("input[type=file]").setInputFiles({ name: "f.txt", mimeType: "", buffer });
+      await bucket().set(key, "old");
+      await edit(name);
+      await click("File");
+      await choose(Buffer.alloc((1 << 20) + 1));
+      await see("f.txt was refused.");
+      await failToSave("over the limit");
+      await choose(Buffer.from("a\r\nb"));
+      await see("The new value is f.txt");
+      await save();
+      expect(await stored(name)).toEqual(["a\r\nb"]);
+    });
+
+    test("does not give a key that expired during the edit an expiry of its own choice", async () => {
+      await bucket().set(key, "old", { ttlMs: Infinity });
+      await edit(name, "new");
+      await bucket().expire(key, hourMs);
+      await page.getByLabel("Selected key").getByText("· expires").waitFor();
+      await bucket().delete(key);
+      await see("was deleted or expired");
+      await save(name === "ordinary" ? "Save" : "Create it again");
+      expect(await stored(name)).toEqual(["new"]);
+      expect(await bucket().ttl(key)).toBeLessThan(2 * hourMs);
+    });
+  });
+
+  test("sends the changed fields of a patched object as a patch", async () => {
+    await client.bucket("ordinary").patch(key, { a: 1, b: 1, c: 1 });
+    await edit("ordinary", '{"a":2,"c":1}');
+    const [request] = await Promise.all([
+      page.waitForRequest((one) => one.method() === "PATCH"),
+      save(),
+    ]);
+    expect(request.postData()).toBe('{"a":2,"b":null}');
+  });
+
+  test("does not overwrite a consistent field whose change it has not shown", async () => {
+    const bucket = client.bucket("consistent");
+    await bucket.patch(key, { a: 1 });
+    await edit("consistent", '{"a":2}');
+    await onNextWrite(() => bucket.patch(key, { a: 3 }));
+    await failToSave("Nothing was written");
+    expect(await stored("consistent")).toEqual(['{"a":3}']);
+  });
+
+  test("adds the user's change to an integer that was incremented meanwhile", async () => {
+    const bucket = client.bucket("ordinary");
+    await bucket.set(key, "5");
+    await edit("ordinary", "8");
+    await bucket.set(key, "20");
+    await bucket.increment(key, 2);
+    await see("Saving adds 3 to it");
+    await onNextWrite(() => bucket.increment(key, 100));
+    await save();
+    expect(await bucket.getNumber(key)).toBe(125);
+  });
+
+  test("does not replace a consistent counter that was incremented meanwhile", async () => {
+    await client.bucket("consistent").set(key, "5");
+    await edit("consistent", "8");
+    await client.bucket("consistent").increment(key, 2);
+    await see("Saving will fail.");
+    await failToSave("Nothing was written");
+    expect(await stored("consistent")).toEqual(["7"]);
+  });
+
+  test("gives its sibling the expiry of a concurrent write", async () => {
+    await client.bucket("ordinary").set(key, "old", { ttlMs: hourMs });
+    await edit("ordinary", "mine");
+    await client.bucket("ordinary").set(key, "theirs", { ttlMs: 24 * hourMs });
+    const [expiresAt] = (await expiryOf("ordinary"))!;
+    await see("as a sibling of yours");
+    await save();
+    expect(await stored("ordinary")).toEqual(["mine", "theirs"]);
+    expect(await expiryOf("ordinary")).toEqual([expiresAt, expiresAt]);
+  });
+
+  test("merges the fields of an object in an lww bucket, which refuses patches", async () => {
+    await client.bucket("lww").set(key, '{"a":1,"b":1}');
+    await edit("lww", '{"a":2,"b":1}');
+    await client.bucket("lww").set(key, '{"a":1,"b":2}');
+    await save();
+    expect(await stored("lww")).toEqual(['{"a":2,"b":2}']);
+  });
+
+  test("accepts no input during a save, which the save would discard", async () => {
+    await client.bucket("ordinary").set(key, "old");
+    await edit("ordinary", "new");
+    let wasEditable: boolean | undefined;
+    await onNextWrite(async () => {
+      wasEditable = await draft().isEditable();
+    });
+    await save();
+    expect(wasEditable).toBe(false);
+  });
+
+  test.each([
+    ["main", '"Ada"', "Grace", "not valid JSON"],
+    ["ordinary", '{"a":1}', '{"a":2,}', "not valid JSON"],
+    ["main", '{"a":["$devalue",[["Set",1],2]]}', '{"a":["$devalue",[["Set",7],2]]}', "malformed"],
+  ])(
+    "in %s, refuses to replace %s with %s unless the user insists",
+    async (name, old, text, error) => {
+      await client.bucket(name).set(key, old);
+      await edit(name, text);
+      await failToSave(error);
+      expect(await stored(name)).toEqual([old]);
+      await page.getByRole("checkbox").check();
+      await save();
+      expect(await stored(name)).toEqual([text]);
+    },
+  );
+
+  test("links from the empty default bucket to main, where a new key must be JSON", async () => {
+    await open("keys");
+    await page.getByRole("link", { name: "main", exact: true }).click();
+    await expect.poll(() => field("Bucket").inputValue()).toBe("main");
+    await click("New key");
+    await field("Key").fill(key);
+    await draft().fill("Ada");
+    await failToSave("put plain text in double quotes");
+    expect(await stored("main")).toEqual([]);
+  });
+
+  test("creates the first key of a Redis database", async () => {
+    await open(`new?bucket=redis1&prefix=${key}`);
+    await draft().fill("created");
+    await click("Save");
+    await page.getByRole("heading", { name: key, exact: true }).waitFor();
+    expect(await stored("redis1")).toEqual(["created"]);
+  });
+});
