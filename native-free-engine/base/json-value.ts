@@ -7,6 +7,7 @@
  */
 
 import { types } from "node:util";
+import { isPlainJson } from "./plain-json.ts";
 import { isStorableAsStructured } from "./structured.ts";
 import { describeType } from "./text.ts";
 import { atPath, pathStep } from "./value-path.ts";
@@ -28,6 +29,7 @@ class Refusal {
   }
 }
 
+const noAncestor = {};
 const circular = "a circular reference";
 const bytesRemedy = 'convert the bytes to base64, or store them alone with valueEncoding "view"';
 /** Saves each later Date the construction of its warning. */
@@ -40,8 +42,9 @@ export function encodeJsonValue(value: unknown, offersStructured = true): string
 
 /** Returns the argument for `JSON.stringify`: the value, or a copy with the results of `toJSON`. */
 export function checkedJsonValue(value: unknown, offersStructured = true): unknown {
+  if (isPlainJson(value)) return value;
   try {
-    const checked = checkedPart(value, "", 0, undefined);
+    const checked = checkedPart(value, "", 0, noAncestor);
     if (checked !== undefined) return checked;
     throw new Refusal(`this ${describeType(value)}`, "its toJSON method must return a value");
   } catch (error) {
@@ -74,8 +77,11 @@ function isKeptPrimitive(value: unknown): boolean {
  * Returns undefined for a part that JSON omits. `ancestor` is the enclosing object whose depth is the
  * greatest power of two. Comparing with it finds every cycle without a set (Brent's algorithm).
  */
-function checkedPart(value: unknown, name: Name, depth: number, ancestor: unknown): unknown {
-  if (value === undefined || value === null) return value;
+function checkedPart(value: unknown, name: Name, depth: number, ancestor: object): unknown {
+  if (typeof value !== "object" || value === null)
+    return value === undefined || value === null
+      ? value
+      : checkedOther(value, name, depth, ancestor);
   if (value === ancestor) throw new Refusal(circular, "remove it");
   const nextAncestor = (depth & (depth - 1)) === 0 ? value : ancestor;
   // Arrays have their own property access, which V8 keeps fast because it sees few hidden classes.
@@ -88,17 +94,19 @@ function checkedPart(value: unknown, name: Name, depth: number, ancestor: unknow
   return checkedOther(value, name, depth + 1, nextAncestor);
 }
 
-function checkedOther(value: unknown, name: Name, depth: number, ancestor: unknown): unknown {
+function checkedOther(value: unknown, name: Name, depth: number, ancestor: object): unknown {
   const { toJSON } = value as Fields;
   if (typeof toJSON !== "function") return checkedContent(value, depth, ancestor);
   checkBuiltInToJson(value);
+  // This result needs no check, which saves a copy of the enclosing object.
+  if (toJSON === Date.prototype.toJSON) return value;
   const result = checkedContent(toJSON.call(value, `${name}`), depth, ancestor);
   // `JSON.stringify` must not call the `toJSON` method of such a result.
   const isConvertible = typeof result === "object" && result !== null && "toJSON" in result;
   return isConvertible ? { toJSON: () => result } : result;
 }
 
-function checkedContent(value: unknown, depth: number, ancestor: unknown): unknown {
+function checkedContent(value: unknown, depth: number, ancestor: object): unknown {
   if (typeof value !== "object" || value === null) return checkedPrimitive(value);
   if (Array.isArray(value)) return checkedElements(value, depth, ancestor);
   const isTagged = Object.prototype.toString.call(value) !== "[object Object]";
@@ -115,12 +123,13 @@ function checkedPrimitive(value: unknown): unknown {
   throw new Refusal(`a ${typeof value}`, "remove it");
 }
 
-function checkedElements(array: readonly unknown[], depth: number, ancestor: unknown): unknown {
+function checkedElements(array: readonly unknown[], depth: number, ancestor: object): unknown {
   let copy: unknown[] | undefined;
   let index = 0;
   try {
     for (; index < array.length; index++) {
-      const element = array[index];
+      // See `isPlainArray` in plain-json.ts for why this is not `array[index]`.
+      const element = Array.prototype.at.call(array, index);
       if (isKeptPrimitive(element)) continue;
       const checked = checkedPart(element, index, depth, ancestor);
       if (checked === undefined) throw new Refusal("undefined in an array", "replace it with null");
@@ -138,7 +147,7 @@ function checkedElements(array: readonly unknown[], depth: number, ancestor: unk
   return copy ?? array;
 }
 
-function checkedFields(object: Fields, depth: number, ancestor: unknown): unknown {
+function checkedFields(object: Fields, depth: number, ancestor: object): unknown {
   let copy: Fields | undefined;
   for (const name in object) {
     const field = object[name];

@@ -9,7 +9,7 @@
 
 import { Buffer } from "node:buffer";
 import { types } from "node:util";
-import { defaultStringifyOperations, type StringifyOptions, stringify, unflatten } from "devalue";
+import { defaultStringifyOperations, stringify, unflatten } from "devalue";
 import { asBuffer } from "./bytes.ts";
 import { atPath, pathStep } from "./value-path.ts";
 
@@ -26,14 +26,12 @@ const revivers = {
   },
 };
 
-const operations: NonNullable<StringifyOptions["operations"]> = {
-  // devalue would store the whole buffer of a view, which may hold unrelated data.
-  viewInfo(view: ArrayBufferView) {
-    const { buffer } = new Uint8Array(view.buffer, view.byteOffset, view.byteLength).slice();
-    const info = defaultStringifyOperations.viewInfo(view);
-    return { ...info, buffer, byteOffset: 0, bufferByteLength: buffer.byteLength };
-  },
-};
+/** devalue would store the whole buffer of a view, which may hold unrelated data. */
+function viewInfo(view: ArrayBufferView) {
+  const { buffer } = new Uint8Array(view.buffer, view.byteOffset, view.byteLength).slice();
+  const info = defaultStringifyOperations.viewInfo(view);
+  return { ...info, buffer, byteOffset: 0, bufferByteLength: buffer.byteLength };
+}
 
 /**
  * Returns devalue's text for `root`, and the objects that it holds. Throws for a part that cannot be
@@ -44,12 +42,15 @@ export function flattenGraph(
   rootPath: readonly (string | number)[],
 ): { readonly text: string; readonly objects: readonly object[] } {
   const { values, objects, copies } = listGraph(root, rootPath);
-  if (copies.size === 0) return { text: stringify(root, reducers, { operations }), objects };
-  const list = [...values, ...copies.values()];
-  const withEmpty = { ...reducers, Empty: (value: unknown) => copies.has(value) && value };
-  // The root must have index 0, which devalue gives to the list.
-  const identify = (value: unknown) => (value === list ? root : value);
-  const text = stringify(list, withEmpty, { operations: { ...operations, identify } });
+  // With at most one collection, there is no recursion to avoid. That saves rewriting the entries.
+  const isFlat = copies.size <= 1;
+  const start = isFlat ? (copies.get(root) ?? root) : [...values, ...copies.values()];
+  // The root must have index 0, which devalue gives to the value that it starts with.
+  const identify = (value: unknown) => (value === start ? root : value);
+  const options = { operations: { viewInfo, identify } };
+  if (isFlat) return { text: stringify(start, reducers, options), objects };
+  const Empty = (value: unknown) => copies.has(value) && value;
+  const text = stringify(start, { ...reducers, Empty }, options);
   const entries: unknown[] = JSON.parse(text);
   const indexes = entries[0] as number[];
   // The copies refer only to earlier values, so they are the last entries.
@@ -107,8 +108,15 @@ function copyOf(value: object): Collection | undefined {
 }
 
 function membersOf(collection: Collection): Iterable<unknown> {
-  if (collection instanceof Map) return [...collection].flat();
+  if (collection instanceof Map) return keysAndValues(collection);
   return collection instanceof Set ? collection : Object.values(collection);
+}
+
+function* keysAndValues(map: Map<unknown, unknown>): Iterable<unknown> {
+  for (const [key, value] of map) {
+    yield key;
+    yield value;
+  }
 }
 
 function stepTo(member: unknown, collection: Collection): string {

@@ -68,7 +68,10 @@ describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
     const db = client.bucket<Record<string, unknown>>(name);
     const address = { city: "Berlin" };
     await db.set("g", { billing: address, shipping: address });
-    await expect(db.patch("g", { n: 1 })).rejects.toMatchObject({ code: "WRONG_TYPE" });
+    await expect(db.patch("g", { n: 1 })).rejects.toMatchObject({
+      code: "WRONG_TYPE",
+      message: expect.stringContaining("share an object; change it with modify()"),
+    });
     const { value } = await db.get("g");
     expect(value).toEqual({ billing: address, shipping: address });
     expect(value?.["billing"]).toBe(value?.["shipping"]);

@@ -1,4 +1,4 @@
-/** Recognizes the built-in CRDTs by their first bytes, without parsing them. */
+/** Recognizes the built-in CRDTs and tagged structured values by their first bytes, without parsing them. */
 
 const encoder = new TextEncoder();
 const [pnCounterPrefix, ...setPrefixes] = [
@@ -6,6 +6,13 @@ const [pnCounterPrefix, ...setPrefixes] = [
   '{"type":"or-set","items":{',
   '{"type":"g-set","items":[',
 ].map((prefix) => encoder.encode(prefix));
+
+const taggedArrayPrefix = encoder.encode('["$devalue",');
+
+/** True for a structured value that is one tagged array (docs/formats/values.md). */
+export function hasTaggedArrayPrefix(value: Uint8Array): boolean {
+  return startsWith(value, taggedArrayPrefix);
+}
 
 export function hasPnCounterPrefix(value: Uint8Array): boolean {
   return startsWith(value, pnCounterPrefix!);

@@ -90,7 +90,7 @@ export class FieldEditor {
 
   /** Changes nothing if it returns a failure. */
   patch(patch: Fields, operation: Operation, newField: NewField): Failed | undefined {
-    if (this.#hasWrongType) return notAnObject();
+    if (this.#hasWrongType) return notAnObject(this.#plain[0]?.value);
     for (const object of this.#objects) {
       const refusal = object.check(patch);
       if (refusal !== undefined) return refusal;

@@ -3,7 +3,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import { closingQuoteAt, exceededJsonLimit, valueJsonLimits } from "../base/json-limits.ts";
 import { fieldsMax, siblingSetBytesMax, valueBytesMax } from "../base/limits.ts";
 import { pnCounter } from "../crdt/pn-counter.ts";
-import { hasCrdtPrefix, hasPnCounterPrefix } from "../crdt/prefixes.ts";
+import { hasCrdtPrefix, hasPnCounterPrefix, hasTaggedArrayPrefix } from "../crdt/prefixes.ts";
 import { BatchWork } from "./batch-work.ts";
 
 /** The JSON text of each field, by name. A name is canonical JSON text without its quotes. */
@@ -51,7 +51,7 @@ export class ValuePatcher {
     if (this.#object === undefined || value !== this.#source) {
       if (value !== undefined && !parsed.has(value)) this.#work.addParse(value.length);
       const fields = value === undefined ? noFields : objectOf(value);
-      if (fields === undefined) return notAnObject();
+      if (fields === undefined) return notAnObject(value);
       this.#work.addCopy(0, fields.size);
       this.#object = new MutableObject(fields);
       this.#source = value;
@@ -139,7 +139,13 @@ export function invalidPatch(): Failed {
   return failed("INVALID_ARGUMENT", `${problem}; send an object such as {"pen": 2, "book": null}`);
 }
 
-export function notAnObject(): Failed {
+export function notAnObject(value: Uint8Array | undefined): Failed {
+  if (value !== undefined && hasTaggedArrayPrefix(value)) {
+    const problem =
+      "the key's structured value is not stored as a JSON object, because it is of another type, " +
+      "such as a Map, or its fields share an object";
+    return failed("WRONG_TYPE", `${problem}; change it with modify()`);
+  }
   const problem = "the key's value is not a JSON object";
   return failed("WRONG_TYPE", `${problem}; delete it first, or use another key`);
 }
