@@ -73,6 +73,7 @@ async function run(secretFile) {
   for (const [name, build] of Object.entries(builds)) {
     clients[name] = await (await build.import()).connect(addresses, { timeoutMs: 20_000 });
   }
+  await createLoadBuckets();
   const load = new UpgradeLoad(clients);
   await load.start();
   const consistentLoad = releaseHasProtocol3()
@@ -149,6 +150,15 @@ async function run(secretFile) {
   await checkOldKvctl();
   for (const client of Object.values(clients)) await client.close();
   for (const node of cluster.nodes) await cluster.stop(node, "SIGTERM");
+}
+
+/**
+ * Creates the consistent buckets before the load starts. Each takes two ring changes, and on a busy
+ * machine these can time out beside the load and the creation of `redis0`.
+ */
+async function createLoadBuckets() {
+  if (releaseHasProtocol3()) await clients.old.createBucket("consistent", { consistent: true });
+  if (releaseHasProtocol4()) await clients.old.createBucket("bank", { consistent: true });
 }
 
 /** Protocol 3 added blob files, consistent buckets and Redis commands. */
