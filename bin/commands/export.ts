@@ -10,6 +10,7 @@ import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { parseRange } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
+import { exitCodes } from "../cli/exit.ts";
 import { printLines, warn } from "../cli/output.ts";
 import { withOutputFile } from "../cli/output-file.ts";
 import { createProgress } from "../cli/progress.ts";
@@ -58,7 +59,7 @@ export const exportCommand: CommandSpec = {
 
 const progressIntervalEntries = 1000;
 
-async function exportEntries(invocation: Invocation): Promise<void> {
+async function exportEntries(invocation: Invocation): Promise<number> {
   if (targetsCluster(invocation)) return exportCluster(invocation);
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
@@ -91,6 +92,7 @@ async function exportEntries(invocation: Invocation): Promise<void> {
   formatter.warnOfOmittedFields();
   formatter.warnOfFormulas();
   formatter.warnOfConvertedCells();
+  return exitCodes.ok;
 }
 
 function progressLine(done: number, started: number): string {
@@ -101,13 +103,14 @@ function consistentNames(buckets: readonly BucketRecord[]): ReadonlySet<string> 
   return new Set(buckets.filter(({ consistent }) => consistent).map(({ name }) => name));
 }
 
-async function exportCluster(invocation: Invocation): Promise<void> {
+async function exportCluster(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
   const range = parseClusterScanOptions(invocation);
   const allBuckets = options["allBuckets"] === true;
   const bucket = typeof options["bucket"] === "string" ? options["bucket"] : undefined;
   const { resolvers } = await import("../../src/calls/resolvers.ts");
+  let lacksSnapshot = false;
   const run = async (client: Client): Promise<void> => {
     const created = await client.buckets({ timeoutMs: timeoutOption(invocation) });
     const settings = created.find(({ name }) => name === bucket);
@@ -123,6 +126,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
       const message = `this export may hold parts of transactions: ${error.message}`;
       progress.finish();
       warn(output, { code: "NO_SNAPSHOT", message });
+      lacksSnapshot = true;
     };
     const snapshot = (allBuckets || consistent.size > 0) && { onUnavailable };
     await printLines(
@@ -159,6 +163,7 @@ async function exportCluster(invocation: Invocation): Promise<void> {
   // Nodes on release 0.1.0 cannot coordinate --all-buckets. Routing mode "any" contacts only the
   // nodes listed in -e, which lets the user choose an upgraded coordinator.
   await withBulkClient(invocation, run, allBuckets ? "any" : "aware");
+  return lacksSnapshot ? exitCodes.partial : exitCodes.ok;
 }
 
 /**

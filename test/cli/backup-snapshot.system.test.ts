@@ -145,7 +145,7 @@ test("a token with prefixes exports without a snapshot, and is warned", async ()
   const { run } = await start();
   const args = ["export", "--bucket", "jobs", "--with-settings"];
   const [whole, limited] = [await run("reader", ...args), await run("limited", ...args)];
-  expect([whole, limited].map(outcome)).toEqual([[0], [0, "NO_SNAPSHOT"]]);
+  expect([whole, limited].map(outcome)).toEqual([[0], [9, "NO_SNAPSHOT"]]);
   expect(limited.stdout).toBe(whole.stdout);
   expect(outcome(await run("limited", "export", "--all-buckets"))).toEqual([8, "FORBIDDEN"]);
 });
