@@ -81,7 +81,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 const kvctlImports = new RegExp(
   [
     "^bin/|^src/(client|calls|files|process|settings)/|^src/(index|open/open|server/(serve|clock)|errors|core/base/(binary|collections|json-(limits|syntax)|limits|structured-text)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
-    "^src/store/(node-directory|store-format|mark-incomplete|lost-actors)\\.ts",
+    "^src/store/(node-directory|store-format|mark-incomplete|lost-actors|healing/quarantine-offline)\\.ts",
     "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|file-names|lazy-package|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
 );

@@ -247,7 +247,7 @@ test.each<[string, RegExp, Damage]>([
 ])("%s stops the open until a salvage", async (_, pattern, damage) => {
   const { path, expected, kvctl } = await createDirectory();
   damageNewest(path, pattern, damage);
-  const refusal = { code: "CORRUPTION" };
+  const refusal = { code: "CORRUPTION", message: expect.stringContaining("salvage") };
   await expect(open(path, options)).rejects.toMatchObject(refusal);
   await kvctl("salvage");
   await using db = await open<string>(path, options);

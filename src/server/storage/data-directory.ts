@@ -113,7 +113,11 @@ export async function openNodeEngine(
     if (!isEngineError(error)) throw error;
     const code = clusterCodeByEngineCode[error.code] ?? "INTERNAL";
     // That remedy is for callers of `openEngine`.
-    throw new ClusterError(code, error.message.replace(selfLockRemedy, ""), { cause: error });
+    const problem = error.message.replace(selfLockRemedy, "");
+    const remedy = '; restore a backup, or copy the directory and run "kvctl salvage"';
+    throw new ClusterError(code, code === "CORRUPTION" ? problem + remedy : problem, {
+      cause: error,
+    });
   }
 }
 
