@@ -37,6 +37,7 @@ import {
   type HasFormatVersion,
   setFormatVersion,
 } from "./base/format-version.ts";
+import { ListMemory } from "./base/list-memory.ts";
 import type { ModifyFunction } from "./base/modify.ts";
 import { describeType } from "./base/text.ts";
 import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encoding.ts";
@@ -79,6 +80,7 @@ import {
   copyRange,
   deleteScannedKeys,
   encodeOperations,
+  readKeyHeapBytes,
   toDeleteOperations,
   toPutOperations,
 } from "./write/bulk.ts";
@@ -178,9 +180,16 @@ export class LsmEngine
     if (!Array.isArray(keys))
       throw argumentError(`keys must be an array, got ${describeType(keys)}`);
     const codec = this.#codecFor(options);
+    const memory = new ListMemory();
+    memory.addItems(keys.length * readKeyHeapBytes);
     const values = await this.#components.reader.getMany(keys, mark);
     if (codec === viewCodec) return values as (T | undefined)[];
-    return values.map((bytes, i) => bytes && (codec.decode(bytes, keys[i]) as T));
+    return values.map((bytes, i) => {
+      if (bytes === undefined) return undefined;
+      const value = codec.decode(bytes, keys[i]) as T;
+      memory.addDecoded(bytes, value);
+      return value;
+    });
   }
 
   has(key: BytesInput, options: ReadOptions = noOptions): Promise<boolean> {

@@ -63,6 +63,7 @@ import {
 } from "./abstract-level/resources.ts";
 import type { Engine } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
+import { ListMemory } from "./base/list-memory.ts";
 import { argumentError, isEngineError } from "./errors.ts";
 import { destroyEngine, openEngine, type SalvageReport, salvageEngine } from "./index.ts";
 
@@ -247,7 +248,13 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   ): Promise<(LevelData | undefined)[]> {
     const result = this.#requireEngine().getMany(keys.map(toBytesInput), toReadOptions(options));
     const convert = lookupConverters[options.valueEncoding];
-    return result.then((values) => values.map(convert), throwLevelError);
+    const memory = new ListMemory();
+    const convertCounted = (bytes: Uint8Array | undefined): LevelData | undefined => {
+      const value = convert(bytes);
+      if (bytes !== undefined) memory.addDecoded(bytes, value);
+      return value;
+    };
+    return result.then((values) => values.map(convertCounted)).catch(throwLevelError);
   }
 
   _has(key: LevelData, options: LevelReadRequest): Promise<boolean> {

@@ -8,6 +8,7 @@ import { allocateResultBytes, copyRangeForCaller } from "../base/copy-out.ts";
 import { isBlobReference, isExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
+import { ListMemory } from "../base/list-memory.ts";
 import {
   absent,
   type LookupResult,
@@ -243,6 +244,7 @@ export class PointReader {
     readsBlobs = true,
   ): Promise<Value[]> {
     const copies = keys.map(copyKey);
+    const memory = new ListMemory();
     const view = this.#tree.acquireView();
     const end = snapshot === undefined ? view.sequence : snapshot.sequence + 1;
     const mark = { sequence: end - 1, time: snapshot?.time ?? this.#clock.now() };
@@ -264,6 +266,7 @@ export class PointReader {
           );
         }
         values.push(value);
+        if (value !== undefined) memory.addValue(value);
         const units = 1 + ((value?.length ?? 0) >>> log2BytesPerWorkUnit);
         if (this.#eventLoopBudget.shouldYield(units))
           await this.#eventLoopBudget.resolveNextTurn(undefined);

@@ -100,7 +100,7 @@ export function checkBatchSize(bytes: number): void {
   if (bytes <= batchBytesMax) return;
   throw new EngineError(
     "BATCH_TOO_LARGE",
-    `batch is ${bytes} bytes encoded, over the limit of ${batchBytesMax}; use smaller batches`,
+    `batch is at least ${bytes} bytes encoded, over the limit of ${batchBytesMax}; use smaller batches`,
   );
 }
 

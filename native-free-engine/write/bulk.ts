@@ -10,6 +10,7 @@ import type {
   Scan,
 } from "../api.ts";
 import { copyKey } from "../base/key-buffer.ts";
+import { ListMemory } from "../base/list-memory.ts";
 import { describeType } from "../base/text.ts";
 import { type ValueCodec, viewCodec } from "../base/value-encoding.ts";
 import { argumentError, EngineError, isEngineError } from "../errors.ts";
@@ -20,11 +21,41 @@ import {
   rangeOptionNames,
   resolveValueCodec,
 } from "../options.ts";
-import { copyIfBytes, hasExpiryOption } from "./batch.ts";
+import { checkBatchSize, copyIfBytes, hasExpiryOption } from "./batch.ts";
 import { rejectIgnoredFields } from "./ignored-fields.ts";
 
 /** Keys per batch of `clear`. Even keys of the maximum size fit within `batchBytesMax`. */
 const clearBatchKeys = 1000;
+
+/** The heap that an operation takes, besides the text of its key and value. */
+const operationHeapBytes = 128;
+/** The heap that a `Uint8Array` takes, besides its bytes. */
+const byteArrayHeapBytes = 200;
+
+/** A read of many keys holds a copy of each key, and its value. */
+export const readKeyHeapBytes = 2 * byteArrayHeapBytes;
+
+/** Returns a function that counts an operation. It throws as soon as the batch is too large. */
+function operationCounter(): (key: unknown, value?: unknown) => void {
+  const memory = new ListMemory();
+  let bytes = 0;
+  // Group commit rejects any other type.
+  const add = (input: unknown): void => {
+    if (typeof input === "string") {
+      bytes += input.length;
+      memory.addValue(input);
+    } else if (ArrayBuffer.isView(input)) {
+      bytes += input.byteLength;
+      memory.addItems(byteArrayHeapBytes);
+    }
+  };
+  return (key, value) => {
+    memory.addItems(operationHeapBytes);
+    add(key);
+    add(value);
+    checkBatchSize(bytes);
+  };
+}
 
 /** Encodes the values of a batch. Returns the same array if no value needs encoding. */
 export function encodeOperations(
@@ -42,6 +73,7 @@ export function encodeOperations(
   // Group commit rejects malformed operations, and values that are not text or bytes.
   if (batchCodec === viewCodec && !operations.some(hasOwnEncoding))
     return operations as readonly BatchOperation[];
+  const count = operationCounter();
   return operations.map((operation) => {
     if (operation?.type !== "put") return operation;
     const { key, ttlMs, expiresAt, expiresAtMs } = operation;
@@ -49,6 +81,7 @@ export function encodeOperations(
       operation.value,
       key,
     );
+    count(key, encoded);
     // Copy the bytes, because a custom encoder may reuse its buffer for the next value.
     return { type: "put", key, value: copyIfBytes(encoded), ttlMs, expiresAt, expiresAtMs };
   });
@@ -66,11 +99,13 @@ export function toPutOperations(
 ): BatchOperation[] {
   checkIterable("entries", entries);
   const defaultExpiry = hasExpiryOption(defaults) ? defaults : {};
+  const count = operationCounter();
   return Array.from(entries, (entry, index) => {
     const [key, value, options = {}] = toTuple(entry, index);
     checkOptions(options, entryOptionNames);
     const { ttlMs, expiresAt, expiresAtMs } = hasExpiryOption(options) ? options : defaultExpiry;
     const encoded = resolveValueCodec(options.valueEncoding, codec).encode(value, key);
+    count(key, encoded);
     // Copy the bytes, because a generator may reuse its buffers for the next entry.
     return {
       type: "put",
@@ -98,7 +133,11 @@ function toTuple(entry: PutEntry<unknown>, index: number) {
 
 export function toDeleteOperations(keys: Iterable<BytesInput>): BatchOperation[] {
   checkIterable("keys", keys);
-  return Array.from(keys, (key) => ({ type: "del", key: copyIfBytes(key) }));
+  const count = operationCounter();
+  return Array.from(keys, (key) => {
+    count(key);
+    return { type: "del", key: copyIfBytes(key) };
+  });
 }
 
 /** Requires a collection. A single key is also iterable, so strings and bytes are rejected. */

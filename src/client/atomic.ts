@@ -8,9 +8,9 @@ import { toMapKey } from "../core/base/key.ts";
 import {
   checkOperationCount,
   checkTransactionSize,
+  checkValueBytes,
   type KeyOperation,
   type OperationResult,
-  valueBytesIn,
 } from "../core/updates/atomic.ts";
 import { ClusterError, invalidArgument, invalidType, isClusterError } from "../errors.ts";
 import type { AtomicOperation, AtomicOptions, Conditions, EncodingOption } from "./api.ts";
@@ -48,9 +48,14 @@ export async function runAtomic(
   if (!Array.isArray(inputs))
     throw invalidType(`atomic takes an array of operations, got ${describeType(inputs)}`);
   throwIfFailed(checkOperationCount(inputs.length));
-  const operations = Array.from(inputs, (input, index) =>
-    atIndex(index, () => encodeOperation(bucket, input, codec)),
-  );
+  let valueBytes = 0;
+  const operations = Array.from(inputs, (input, index) => {
+    const operation = atIndex(index, () => encodeOperation(bucket, input, codec));
+    // Without this check, a transaction could copy 1 GiB before it is refused.
+    if (operation.update?.kind === "set") valueBytes += operation.update.value.length;
+    throwIfFailed(checkValueBytes("new", valueBytes));
+    return operation;
+  });
   const sent = inputs.map(({ type, key, valueEncoding }, index) => ({
     type,
     key,
@@ -59,7 +64,7 @@ export async function runAtomic(
   throwIfFailed(checkTransactionSize(operations));
   requireFeature(deps.ring(), "transactions", "a transaction");
   const keys = new Map<string, boolean>();
-  let bytes = valueBytesIn(operations);
+  let bytes = valueBytes;
   for (const { key, update } of operations) {
     const name = toMapKey(key);
     keys.set(name, update !== undefined || keys.get(name) === true);

@@ -11,6 +11,7 @@ import type {
   WriteResult,
 } from "./api.ts";
 import { isOptionsObject } from "./input.ts";
+import { batchKeyOverheadBytes, newBatchMemory } from "./queue-memory.ts";
 
 type WriteError = Extract<WriteResult, { ok: false }>["error"];
 
@@ -25,6 +26,9 @@ interface BatchEntry {
 
 /** A write whose key and value have been validated and copied. */
 export interface PreparedWrite extends Pick<ReadOptions, "onDegraded"> {
+  /** The result of `toMapKey`. */
+  readonly name: string;
+  readonly value?: Uint8Array;
   /** Queues the write. */
   send(): Promise<Stored>;
 }
@@ -76,21 +80,28 @@ function checkedIterable<T>(input: Iterable<T>, label: string): Iterable<T> {
 /**
  * Prepares all writes, then queues them in input order. A malformed list therefore writes nothing,
  * and the caller can reuse its buffers as soon as the call returns. Writes that start together
- * share one request per node. With a `refusal`, every write fails with it.
+ * share one request per node. With a `refusal`, every write fails with it. Rejects, and writes
+ * nothing, if the batch does not fit in memory.
  */
 export async function runBatch(
   entries: Iterable<BatchEntry>,
   refusal: Error | undefined,
   prepare: (entry: BatchEntry) => PreparedWrite,
 ): Promise<WriteResult[]> {
+  const memory = newBatchMemory();
   const writes = Array.from(entries, (entry) => {
+    const { key } = entry;
+    memory.addItems(batchKeyOverheadBytes);
+    let write: PreparedWrite;
     try {
       if (refusal !== undefined) throw refusal;
-      const { send, onDegraded } = prepare(entry);
-      return { key: entry.key, send, onDegraded };
+      write = prepare(entry);
     } catch (error) {
-      return { key: entry.key, send: () => Promise.reject(error) };
+      return { key, send: () => Promise.reject(error) };
     }
+    memory.addItems(write.name.length);
+    if (write.value !== undefined) memory.addValue(write.value);
+    return { key, send: write.send, onDegraded: write.onDegraded };
   });
   const results: WriteResult[] = new Array(writes.length);
   let pendingCount = writes.length;

@@ -4,6 +4,7 @@
  * api.ts give callers the type that their encoding produces.
  */
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
+import type { ListMemory } from "../../native-free-engine/base/list-memory.ts";
 import {
   DELETE,
   isThenable,
@@ -86,8 +87,9 @@ import { laneOf } from "./lane.ts";
 import { valueToModify } from "./modify.ts";
 import { overwriteCombiner } from "./overwrite.ts";
 import { checkedPatch, patchCombiner } from "./patch.ts";
+import { batchKeyOverheadBytes, newBatchMemory } from "./queue-memory.ts";
 import type { Access, QueuedCall, Task } from "./queued-call.ts";
-import { type ConvertRead, ReadTask } from "./read-task.ts";
+import { type ConvertRead, countingValues, ReadTask } from "./read-task.ts";
 import { isFromConsistentKey } from "./read-then-write.ts";
 import {
   applyResolver,
@@ -330,9 +332,7 @@ export class ClusterBucket
     checkOptions("putSiblings", options);
     checkSiblingList(siblings);
     const codec = this.#codecOf(options);
-    const encoded = checkedSiblings(
-      siblings.map(({ value, expiresAt }) => ({ value: codec.encode(value, key), expiresAt })),
-    );
+    const encoded = checkedSiblings(siblings, (value) => codec.encode(value, key));
     const bytes = encoded.reduce((sum, { value }) => sum + value.length, 0);
     const copy = copyOf(options);
     return this.#queue(this.#nameOf(key), "write", bytes, options, {
@@ -346,10 +346,22 @@ export class ClusterBucket
   ): Promise<Found<unknown>[]> {
     const options = { ...lenientOptions("getMany", rawOptions) };
     const inputs = checkedKeyList(keys);
-    const names = inputs.map((key) => this.#nameOf(key));
+    const memory = newBatchMemory();
+    const names = inputs.map((key) => {
+      const name = this.#nameOf(key);
+      memory.addItems(batchKeyOverheadBytes + name.length);
+      return name;
+    });
     const refusal = this.#checkRoom("read");
     if (refusal !== undefined && names.length > 0) throw refusal;
-    return Promise.all(inputs.map((key, i) => this.#get(key, options, "batch", names[i])));
+    const reads = inputs.map((key, i) => this.#get(key, options, memory, names[i]));
+    try {
+      return await Promise.all(reads);
+    } catch (error) {
+      // The values stay in memory until the last read has ended, and the caller's next call needs the room.
+      if (memory.isExceeded) await Promise.allSettled(reads);
+      throw error;
+    }
   }
 
   putMany(
@@ -374,7 +386,11 @@ export class ClusterBucket
     const copy = copyOf(options);
     return runBatch(parseKeys(keys), this.#checkRoom("update"), ({ key }) => {
       const name = this.#nameOf(key);
-      return { send: () => this.#deleteAll(name, copy, "batch"), onDegraded: copy.onDegraded };
+      return {
+        name,
+        send: () => this.#deleteAll(name, copy, "batch"),
+        onDegraded: copy.onDegraded,
+      };
     });
   }
 
@@ -460,33 +476,35 @@ export class ClusterBucket
     return new SessionBucket(this.#name, this.#deps, this.#encodings, session);
   }
 
+  /** `batch` is set for a key of `getMany`. */
   #get(
     key: BytesInput,
     options: ReadValueOptions,
-    origin?: Origin,
+    batch?: ListMemory,
     name?: string,
   ): Promise<Found<unknown>> {
     if (readsNumbers(options))
-      return this.#read(key, options as ReadOptions, numberFound, origin, name);
+      return this.#read(key, options as ReadOptions, numberFound, batch, name);
     const codec = this.#codecOf(options);
-    return this.#read(key, withByteResolver(options, codec, key), decoded, origin, name);
+    const convert = batch ? countingValues(decoded, batch) : decoded;
+    return this.#read(key, withByteResolver(options, codec, key), convert, batch, name);
   }
 
   #read<T>(
     key: BytesInput,
     options: WithEncoding<GetOptions>,
     convert: ConvertRead<T>,
-    origin?: Origin,
+    batch?: ListMemory,
     name = this.#nameOf(key),
   ): Promise<T> {
     const codec = this.#codecOf(options);
     const reader = this.#target.session ? undefined : directReaderFor(this.#deps, name, options);
     // Unlike a caller's own loop, one batch must not block the event loop.
-    const mayRead = reader !== undefined && (origin === undefined || reader.hasTimeLeft);
+    const mayRead = reader !== undefined && (batch === undefined || reader.hasTimeLeft);
     const found = mayRead ? readDirectly(reader, this.#name, name, codec) : undefined;
     if (found !== undefined) return rejecting(() => reader!.resolve(convert(found, key, codec)));
-    const task = new ReadTask(this.#target, key, options, codec, convert);
-    return this.#queue(name, "read", 0, options, task, origin);
+    const task = new ReadTask(this.#target, key, options, codec, convert, batch);
+    return this.#queue(name, "read", 0, options, task, batch && "batch");
   }
 
   async #writeMany(
@@ -518,7 +536,7 @@ export class ClusterBucket
       method === "set"
         ? this.#overwrite(name, bytes, options, origin)
         : this.#put(name, bytes, options, origin);
-    return { send, onDegraded: options.onDegraded };
+    return { name, value: bytes, send, onDegraded: options.onDegraded };
   }
 
   #put(

@@ -30,7 +30,7 @@ import { Deadline } from "./deadline.ts";
 import { checkedOptionalTimeout, checkedSignal } from "./input.ts";
 import { batchOf, functionAhead, KeyOrder, namesWrittenBy } from "./key-order.ts";
 import { keylessLane, type LaneProgress, laneCount, showsProgress } from "./lane.ts";
-import { callOverheadBytes, QueueMemory } from "./queue-memory.ts";
+import { batchKeyOverheadBytes, callOverheadBytes, QueueMemory } from "./queue-memory.ts";
 import { type Access, QueuedCall, type Task } from "./queued-call.ts";
 import { ReadyCalls } from "./ready-calls.ts";
 
@@ -289,8 +289,7 @@ export class CallQueue {
     if (refusal !== undefined) this.fail(call, refusal);
     else if (!isBlocked && !isDeferred && ready.size === 0 && hasRoom) this.#start(call);
     else {
-      // A batch also keeps the input and the result of each key.
-      call.bytes = (isInBatch ? 2 : 1) * callOverheadBytes + bytes;
+      call.bytes = (isInBatch ? batchKeyOverheadBytes : callOverheadBytes) + bytes;
       if (!call.task.isInternal) call.context = new AsyncResource("EverwriteCall");
       deadline.hasWaited = true;
       this.#startWaiting(call, now);

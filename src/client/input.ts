@@ -440,14 +440,25 @@ export function checkSiblingList(input: readonly SiblingInput<unknown>[]): void 
     throw invalidArgument("a sibling has no TTL; pass expiresAt in milliseconds since 1970");
 }
 
-export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[] {
-  const siblings = input.map(({ value, expiresAt }) => ({
-    value: checkedValue(value, true),
-    expiresAt: toWireExpiry(expiresAt),
-  }));
-  const bytes = siblings.reduce((sum, { value }) => sum + value.length, 0);
-  if (siblings.length <= siblingSetMax && bytes < siblingSetBytesMax) return siblings;
+/** Stops encoding at the limits. */
+export function checkedSiblings<V>(
+  input: readonly SiblingInput<V>[],
+  encode: (value: SiblingInput<V>["value"]) => BytesInput,
+): ExpiringValue[] {
+  const siblings: ExpiringValue[] = [];
+  let bytes = 0;
+  for (const { value, expiresAt } of input.length <= siblingSetMax ? input : []) {
+    const sibling = {
+      value: checkedValue(encode(value), true),
+      expiresAt: toWireExpiry(expiresAt),
+    };
+    bytes += sibling.value.length;
+    if (bytes >= siblingSetBytesMax) break;
+    siblings.push(sibling);
+  }
+  if (siblings.length === input.length) return siblings;
   const limit = `the limit of ${siblingSetMax} siblings and ${siblingSetBytesMax} bytes`;
-  const problem = `${siblings.length} siblings of ${bytes} bytes exceed ${limit}`;
+  const size = bytes === 0 ? "" : ` of at least ${bytes} bytes`;
+  const problem = `${input.length} siblings${size} exceed ${limit}`;
   throw new ClusterError("TOO_MANY_SIBLINGS", `${problem}; merge some of them first`);
 }

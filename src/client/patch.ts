@@ -55,6 +55,7 @@ export function checkedPatch(key: BytesInput, input: unknown, codec: ValueCodec)
     const problem = `patch takes a plain object of fields, got ${describeType(input)}`;
     throw invalidType(`${problem}; ${remedyFor(input)}`);
   }
+  checkLength(key, input);
   let fields: Patch["fields"];
   try {
     fields = encodeFields(input, codec);
@@ -66,6 +67,22 @@ export function checkedPatch(key: BytesInput, input: unknown, codec: ValueCodec)
   const excess = exceededJsonLimit(bytes, valueJsonLimits);
   if (excess === undefined) return { fields, bytes };
   throw invalidArgument(withKey(key, `the patch ${excess}; store that field as a string`));
+}
+
+/** Refuses a patch whose names and strings alone are too long. Its encoding could exhaust the heap. */
+function checkLength(key: BytesInput, input: object): void {
+  let length = 0;
+  for (const name of Object.keys(input)) {
+    // A getter runs only when its field is encoded.
+    const value: unknown = Object.getOwnPropertyDescriptor(input, name)?.value;
+    length += name.length + (typeof value === "string" ? value.length : 0);
+    if (length <= valueBytesMax) continue;
+    const problem = `the patch has at least ${length} bytes, over the limit of ${valueBytesMax}`;
+    throw new ClusterError(
+      "VALUE_TOO_LARGE",
+      withKey(key, `${problem}; split the object across several keys`),
+    );
+  }
 }
 
 function remedyFor(input: unknown): string {

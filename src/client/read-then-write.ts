@@ -132,7 +132,7 @@ export class ReadThenWrite {
           ? await this.#bucketOrSession.put(this.#key, value, { ...options, ttlMs }, this.#call)
           : await this.#bucketOrSession.putSiblings(
               this.#key,
-              checkedSiblings(siblings),
+              checkedSiblings(siblings, (value) => value),
               options,
               this.#call,
             );

@@ -8,9 +8,9 @@
  * - The read must wait for a slow disk, and so needs a timeout.
  */
 
+import { oldGenerationBytes } from "../../native-free-engine/base/old-generation.ts";
 import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { EventLoopBudget, log2BytesPerWorkUnit } from "../../native-free-engine/online-repair.ts";
-import { oldGenerationBytes } from "../calls/old-generation.ts";
 import type { Key } from "../core/base/key.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import type { ResultOf } from "../core/commands.ts";

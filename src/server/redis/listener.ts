@@ -1,7 +1,7 @@
 /** Accepts Redis connections, with the TLS, authentication and connection limits of the main port. */
 import { createServer, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
-import { oldGenerationBytes } from "../../calls/old-generation.ts";
+import { oldGenerationBytes } from "../../../native-free-engine/base/old-generation.ts";
 import { encodeError } from "../../core/redis/reply.ts";
 import { formatAddress } from "../../transport/address.ts";
 import type { Authenticator } from "../auth/authenticator.ts";

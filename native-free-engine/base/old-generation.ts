@@ -1,5 +1,5 @@
 /** The limit of V8's old generation, which bounds the memory of waiting calls and results. */
-import { availableMemoryBytes } from "../../native-free-engine/base/memory.ts";
+import { availableMemoryBytes } from "./memory.ts";
 
 const mebibyte = 1 << 20;
 const semiSpacesPerYoungGeneration = 3;
