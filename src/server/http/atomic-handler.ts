@@ -15,8 +15,8 @@ import {
 } from "./batch-handlers.ts";
 import { boundedList, decodeKey, encodeValue, withJsonBody } from "./json-body.ts";
 import { ttlOf, watchCallerClose } from "./key-handlers.ts";
+import { resultsResponse } from "./large-responses.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
-import { jsonResponse } from "./responses.ts";
 
 /** Has room for the largest values in base64, and for the longest keys. */
 export const atomicBodyBytesMax = 10 << 20;
@@ -59,13 +59,16 @@ export const atomicBody = z.strictObject({
 
 export const runAtomic = withJsonBody(
   atomicBody,
-  async ({ operations, message }, query, { operations: items }) => {
+  async ({ operations, message, responseShare }, query, { operations: items }) => {
     const decoded = checkedOperations(query.bucket ?? "", items, (item) =>
       decodeOperation(item, query),
     );
     const hasCallerClosed = await watchCallerClose(message);
     const results = await operations.atomic(decoded, hasCallerClosed, query);
     const applied = decoded.some(({ update }) => update !== undefined) ? "yes" : "no";
+    const bytes = results.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+    if (applied === "yes") responseShare().add(bytes);
+    else responseShare().reserve(bytes);
     const describe = (result: OperationResult, index: number): object => {
       try {
         return describeResult(result, query);
@@ -79,10 +82,9 @@ export const runAtomic = withJsonBody(
     };
     const isAmbiguous =
       query.valueEncoding === undefined && items.some((item) => "value" in item && item.value);
-    return jsonResponse({
+    return resultsResponse(results, describe, () => ({
       warning: isAmbiguous ? implicitBase64Warning : undefined,
-      results: results.map(describe),
-    });
+    }));
   },
   atomicBodyBytesMax,
 );

@@ -19,8 +19,9 @@ import {
   ttlOf,
   watchCallerClose,
 } from "./key-handlers.ts";
+import { resultsResponse } from "./large-responses.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
-import { jsonResponse, statusOf } from "./responses.ts";
+import { statusOf } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
 const batchKeysMax = 1_000;
@@ -78,22 +79,40 @@ interface KeyResult {
   readonly status: number;
 }
 
-export const getBatch = withJsonBody(keysBody, async ({ operations }, query, body) => {
+export const getBatch = withJsonBody(keysBody, async (request, query, body) => {
   const keys = decodeEach(body.keys, decodeKey);
-  const results: KeyResult[] = [];
-  let bytes = 0;
-  const toResult = (read: Read): KeyResult => {
-    if (bytes >= responseBytesTarget) throw responseFullError();
-    for (const value of read.result.values) bytes += value.length;
-    return describeRead(read, query);
+  const share = request.responseShare();
+  const reads: PromiseSettledResult<Read>[] = [];
+  const valueBytes = keys.map(() => 0);
+  let totalBytes = 0;
+  let refusal: ClusterError | undefined;
+  const isFullBefore = (index: number): boolean =>
+    totalBytes >= responseBytesTarget &&
+    valueBytes.slice(0, index).reduce((sum, bytes) => sum + bytes, 0) >= responseBytesTarget;
+  // Drops a value as soon as it arrives, because one group can have 400 MiB.
+  const checkRead = ({ result }: Read, inGroup: number): void => {
+    const index = reads.length + inGroup;
+    if (isFullBefore(index)) throw responseFullError();
+    const bytes = result.values.reduce((sum, { length }) => sum + length, 0);
+    try {
+      share.reserve(bytes);
+    } catch (error) {
+      if (isClusterError(error)) refusal = error;
+      throw error;
+    }
+    valueBytes[index] = bytes;
+    totalBytes += bytes;
   };
-  while (results.length < keys.length && bytes < responseBytesTarget) {
-    const group = keys.slice(results.length, results.length + keysPerGroup);
-    for (const read of await operations.getMany(query.bucket ?? "", group, query))
-      results.push(settle(read, toResult));
+  while (reads.length < keys.length && totalBytes < responseBytesTarget && refusal === undefined) {
+    const group = keys.slice(reads.length, reads.length + keysPerGroup);
+    reads.push(...(await request.operations.getMany(query.bucket ?? "", group, query, checkRead)));
   }
-  while (results.length < keys.length) results.push(describeError(responseFullError()));
-  return batchResponse(body.keys, results);
+  // Reads end in any order, so a value can have arrived before those that fill the response.
+  return batchResponse(body.keys, (index) => {
+    if (isFullBefore(index)) return describeError(responseFullError());
+    const read = reads[index];
+    return read ? settle(read, (one) => describeRead(one, query)) : describeError(refusal);
+  });
 });
 
 export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) => {
@@ -179,7 +198,7 @@ async function writeBatch(
       existed: existedOf(result),
     })),
   );
-  return batchResponse(keys, results, warning);
+  return batchResponse(keys, (index) => results[index]!, warning);
 }
 
 /** Names the list position in the error of a malformed item. */
@@ -232,10 +251,14 @@ function responseFullError(): ClusterError {
 
 function batchResponse(
   keys: readonly string[],
-  results: readonly KeyResult[],
+  resultAt: (index: number) => KeyResult,
   warning?: string,
 ): HttpResponse {
-  const failed = results.filter((result) => "code" in result).length;
-  const named = results.map((one, at) => ({ key: keys[at], ...one }));
-  return jsonResponse({ warning, results: named, failed });
+  let failed = 0;
+  const describe = (key: string, index: number): object => {
+    const result = resultAt(index);
+    failed += Number("code" in result);
+    return { key, ...result };
+  };
+  return resultsResponse(keys, describe, () => ({ failed, warning }));
 }

@@ -1,13 +1,15 @@
 /** Reads request bodies, and limits the size of each body and the memory that all of them use. */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
+import { oldGenerationBytes } from "../../../native-free-engine/base/old-generation.ts";
 import type { RequestId } from "../../core/base/ids.ts";
 import { valueBytesMax } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 
-const bufferedBytesMax = scaleToMemory(64 << 20);
+/** The parsed JSON of a body stays in the heap during its request, and can take twice its size. */
+const heapFraction = 1 / 8;
 const noBytes = new Uint8Array(0);
 
 interface Body {
@@ -18,9 +20,13 @@ interface Body {
 }
 
 export class BodyReader {
-  /** The bodies that count towards `bufferedBytesMax`, by request ID. */
+  /** The bodies that count towards `#bufferedBytesMax`, by request ID. */
   readonly #bodies = new NumberTable<Body>();
   #bufferedBytes = 0;
+  readonly #bufferedBytesMax = Math.min(
+    scaleToMemory(64 << 20),
+    Math.max(16 << 20, heapFraction * oldGenerationBytes()),
+  );
 
   /** Reads a whole body. Its memory counts towards the limit until `release` is called. */
   read(
@@ -75,14 +81,14 @@ export class BodyReader {
     }
     body.buffer.set(chunk, body.length);
     body.length = length;
-    if (this.#bufferedBytes > bufferedBytesMax) this.#shed();
+    if (this.#bufferedBytes > this.#bufferedBytesMax) this.#shed();
   }
 
   /** Aborts the oldest unfinished uploads, so that stalled clients cannot block other writes. */
   #shed(): void {
-    const problem = `request bodies fill the node's ${bufferedBytesMax >> 20} MiB buffer`;
+    const problem = `request bodies fill the node's ${this.#bufferedBytesMax >> 20} MiB buffer`;
     for (const id of this.#bodies.keys()) {
-      if (this.#bufferedBytes <= bufferedBytesMax) return;
+      if (this.#bufferedBytes <= this.#bufferedBytesMax) return;
       const body = this.#bodies.get(id)!;
       if (body.message.readableEnded || body.length === 0) continue;
       body.abort(new ClusterError("OVERLOADED", `${problem}; retry with fewer concurrent uploads`));

@@ -22,6 +22,16 @@ export interface AuthenticatedRequest extends HttpRequest {
   readonly streams: EventStreamOpener;
   /** Reads the whole body. Rejects if it is truncated, or over `bytesMax` (default: a value's limit). */
   readBody(bytesMax?: number): Promise<Uint8Array>;
+  /** Call at most once, for a response with several values. */
+  responseShare(): ResponseShare;
+}
+
+/** Counts the values of one response towards the node's limit (large-responses.ts). */
+export interface ResponseShare {
+  /** Throws OVERLOADED instead if the node is at its limit. */
+  reserve(bytes: number): void;
+  /** For the results of a write, which cannot be refused any more. */
+  add(bytes: number): void;
 }
 
 export interface HttpResponse {

@@ -21,6 +21,7 @@ import type { RequestService } from "../requests/request-service.ts";
 import { BodyReader } from "./body-reader.ts";
 import { checkHost, checkOrigin } from "./browser-guards.ts";
 import { EventStreams } from "./event-streams.ts";
+import { ResponseMemory } from "./large-responses.ts";
 import { applyPreconditions } from "./preconditions.ts";
 import { problemResponse, quote } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
@@ -56,6 +57,7 @@ export class Router {
   readonly #byPath = new Map<string, Route[]>();
   readonly #byPrefix = new Map<string, Route[]>();
   readonly #bodies = new BodyReader();
+  readonly #responses = new ResponseMemory();
   readonly #streams = new EventStreams();
   readonly #readTurns = new TurnQueue(16);
   readonly #writeTurns = new TurnQueue(4);
@@ -89,7 +91,7 @@ export class Router {
     requests.hold();
     let result: HttpResponse;
     try {
-      result = await this.#dispatch(match, message, readBody, connection);
+      result = await this.#dispatch(match, response, readBody, connection);
       // Streams must not use up the connections that are reserved for probes and peers.
       const refusal = result.stream && connection.keepOpen();
       if (refusal !== undefined) {
@@ -127,12 +129,13 @@ export class Router {
 
   #dispatch(
     match: Match,
-    message: IncomingMessage,
+    response: ServerResponse,
     readBody: AuthenticatedRequest["readBody"],
     connection: TrackedConnection,
   ): HttpResponse | Promise<HttpResponse> {
     const { auth, requests, insecure, advertisedName } = this.#deps;
     const { route, candidates, rest, query } = match;
+    const message = response.req;
     if (message.headers.host === undefined && message.httpVersion === "1.1")
       throw invalidArgument("the Host header is missing; HTTP/1.1 requires it");
     if (hasRepeatedHost(message))
@@ -164,6 +167,7 @@ export class Router {
       principal,
       operations,
       readBody,
+      responseShare: () => this.#responses.shareOf(response),
       currentPrincipal,
       streams,
     };

@@ -219,15 +219,21 @@ export class Operations {
     };
   }
 
-  /** Reads the keys in batches. Returns a result for each, in input order, and never rejects. */
+  /**
+   * Reads the keys in batches. Returns a result for each, in input order, and never rejects. `check` sees
+   * each read as it ends, and can throw to fail that key.
+   */
   getMany(
     bucket: string,
     keys: readonly Uint8Array[],
     options: CallOptions,
+    check?: (read: Read, index: number) => void,
   ): Promise<PromiseSettledResult<Read>[]> {
-    return this.#runBatches(keys, (key) =>
-      retryIfOverloaded(() => this.get(bucket, key, options), options),
-    );
+    return this.#runBatches([...keys.keys()], async (index) => {
+      const read = await retryIfOverloaded(() => this.get(bucket, keys[index]!, options), options);
+      check?.(read, index);
+      return read;
+    });
   }
 
   /**
