@@ -24,7 +24,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "xxhash-wasm": ["native-free-engine/base/hash.ts"],
   "bloom-filters": ["native-free-engine/sstable/bloom-filter.ts"],
   piscina: ["native-free-engine/compaction/thread-workers.ts"],
-  devalue: ["native-free-engine/base/structured.ts"],
+  devalue: ["native-free-engine/base/value-graph.ts"],
   preact: ["src/console/"],
   "eventsource-parser": ["src/console/"],
   commander: ["bin/program.ts"],
