@@ -82,7 +82,7 @@ const kvctlImports = new RegExp(
   [
     "^bin/|^src/(client|calls|files|process|settings)/|^src/(index|open/open|server/(serve|clock)|errors|core/base/(binary|collections|json-(limits|syntax)|limits|structured-text)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors|healing/quarantine-offline)\\.ts",
-    "^native-free-engine/(index|inspect|open-local|env/(node-disk|platform)|base/(expiry-unit|file-names|lazy-package|location|make-directory|memory|wrong-type))\\.ts",
+    "^native-free-engine/(index|inspect|(open|salvage)-local|env/(node-disk|platform)|base/(expiry-unit|file-names|lazy-package|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
 );
 
@@ -123,7 +123,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   // Listeners reach the core through the request service, which alone uses src/calls.
   {
     files: /^src\/server\/(connections|http|listener|redis)\//,
-    mayImport: /^(src\/(?!(client|calls)\/)|native-free-engine\/base\/)/,
+    mayImport: /^(src\/(?!(client|calls)\/)|native-free-engine\/(base\/|errors\.ts))/,
   },
   {
     files: /^src\/server\/requests\//,
@@ -139,6 +139,12 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   {
     files: /^bench\/sizing\/(manifest-size|read-floor|synthetic-version)\.ts$/,
     mayImport: /^(bench|native-free-engine)\//,
+  },
+  // These read a node's records, which the public `openEngine` refuses to open.
+  {
+    files: /^bench\/(cluster\/versions|sizing\/node-sizing)\.ts$/,
+    mayImport:
+      /^(bench\/|src\/(index|process\/child-processes)|native-free-engine\/(index|inspect|open-local)\.ts)/,
   },
   { files: /^bench\/engine\/(micro\/suites|scenarios\/cold)\.ts$/, mayImport: /./ },
   {
@@ -270,9 +276,14 @@ describe("imports", () => {
 
 describe("the engine", () => {
   test("gets time and randomness only through Env", () => {
-    // The exempt files need real time: they implement `Clock` and the timeout for unresponsive
-    // worker threads.
-    const exempt = ["system-clock.ts", "real-timers.ts", "compaction/thread-workers.ts"];
+    // The exempt files need real time: they implement `Clock`, the delay of preloads, and the timeout
+    // for unresponsive worker threads.
+    const exempt = [
+      "system-clock.ts",
+      "real-timers.ts",
+      "lazy-package.ts",
+      "compaction/thread-workers.ts",
+    ];
     const banned = ["dateNow", "Math.random", "performance", "setTimeout", "setInterval"];
     const inside = engine.filter(({ path }) => !exempt.some((edge) => path.endsWith(edge)));
     expect(offendingNames(banned, inside)).toEqual([]);

@@ -12,7 +12,7 @@ import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { Build, clockVariables, waitForConvergence } from "./build.mjs";
 import { writeBomHints } from "./fixture-writers/bom-hints.mjs";
-import { copyDirectory, dayMs, startFixtureNode, withClient } from "./fixture-writers/common.mjs";
+import { copyDirectory, dayMs, startFixtureNode, withClient } from "./fixture-writers/nodes.mjs";
 import { writePatches } from "./fixture-writers/patches.mjs";
 import { writeReceipts } from "./fixture-writers/receipts.mjs";
 import { writeAcceptedVote, writePendingMove } from "./fixture-writers/ring-changes.mjs";

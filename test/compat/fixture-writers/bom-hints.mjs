@@ -1,7 +1,7 @@
 /** Writes hints whose bucket name or key starts with U+FEFF, which a text decoder can drop. */
 import { waitFor } from "../../support/wait-for.mjs";
 import { waitForConvergence } from "../build.mjs";
-import { startFixtureNode, withClient } from "./common.mjs";
+import { startFixtureNode, withClient } from "./nodes.mjs";
 
 const bom = "\ufeff";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { renameSync } from "node:fs";
 import { clockVariables, waitForConvergence } from "../build.mjs";
-import { copyDirectory, dayMs, startFixtureNode, withClient } from "./common.mjs";
+import { copyDirectory, dayMs, startFixtureNode, withClient } from "./nodes.mjs";
 
 /**
  * Patches objects on two nodes. The nodes then run one at a time, so that the keys under

@@ -1,7 +1,7 @@
 /** Writes the receipts of consistent writes, which release 0.6.0 added. */
 import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
-import { copyDirectory, startFixtureNode, withClient } from "./common.mjs";
+import { copyDirectory, startFixtureNode, withClient } from "./nodes.mjs";
 
 /** Saves each request that has an `Idempotency-Key` in receipts.json, with its response. */
 export async function writeReceipts(library) {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { existsSync, rmSync } from "node:fs";
 import { waitForConvergence } from "../build.mjs";
-import { copyAtEachSync, copyDirectory, startFixtureNode, withClient } from "./common.mjs";
+import { copyAtEachSync, copyDirectory, startFixtureNode, withClient } from "./nodes.mjs";
 
 /**
  * Node 2 joins a cluster with one replica per key. Keeps the first copy in which node 2 has saved a

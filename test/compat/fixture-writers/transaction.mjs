@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { waitForConvergence } from "../build.mjs";
-import { copyAtEachSync, copyDirectory, startFixtureNode, withClient } from "./common.mjs";
+import { copyAtEachSync, copyDirectory, startFixtureNode, withClient } from "./nodes.mjs";
 
 /**
  * Copies the cluster at each fsync of a transaction. Keeps the last copy that the release rolls back,
