@@ -78,12 +78,11 @@ async function readPatch(invocation: Invocation): Promise<{ text: Uint8Array; fi
   const { invalidPatch, splitObject } = await import("../../src/core/updates/patch.ts");
   const fields = splitObject(text);
   if (fields !== undefined) return { text, fields };
-  const [problem, remedy] = invalidPatch().message.split("; ");
+  const [problem, remedy] = invalidPatch(text).message.split(/; (?=send )/);
   const quoting = "if a Windows shell has changed the quotes, use --file";
   throw usageError(`${problem}: ${quote(json)}`, `${remedy}; ${quoting}`);
 }
 
-/** Removes a byte order mark, which Windows editors write. */
 function decodeText(bytes: Uint8Array): string {
   try {
     return decodeSettings(Buffer.from(bytes));

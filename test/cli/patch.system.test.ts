@@ -61,6 +61,7 @@ test.each([
   ["Windows PowerShell", ["{pen: 2}"], "--file"],
   ["cmd.exe", ["'{pen:2}'"], "--file"],
   ["cmd.exe, at a space", ["'{pen:", "2}'"], "double quotes"],
+  ["a user who leaves a comma", ['{"a": 1,}'], "trailing comma (line 1, column 9)"],
   ["a user who passes an array", ["[1]"], "JSON object"],
 ])("the argument from %s exits 2 and creates no database", async (_, args, remedy) => {
   const db = newDatabase();

@@ -85,7 +85,7 @@ test.each([[[]], [["--hex"]]])(
 
 test("an expired sibling of an imported counter does not count", async () => {
   const database = newDatabase();
-  const line = { key: "k", values: [counter("a", 2), counter("b", 3)], expiresAt: [1, null] };
+  const line = { key: "k", values: [counter("a", 2), counter("b", 3)], expiresAt: [1e12, null] };
   await database.feed(JSON.stringify(line), "import", "-");
   expect((await database.run("export")).stdout).toBe('{"key":"k","value":"3"}\n');
 });

@@ -170,7 +170,7 @@ export class KeyEditor {
 
   #patch(update: UpdateOf<"patch">, operation: Operation): Edited | Failed {
     const patch = parsePatch(update.fields, this.#work);
-    if (patch === undefined) return invalidPatch();
+    if (patch === undefined) return invalidPatch(update.fields);
     if (this.#run !== undefined && !hasSameExpiry(this.#run.first, update)) this.#endRun();
     this.#run ??= this.#startRun(update);
     const { view, expiry, fields } = this.#run;

@@ -1,6 +1,7 @@
 /** The JSON objects of `patch`. A field keeps the text that it was sent with, so large numbers stay exact. */
 import { type Failed, failed } from "../base/failure.ts";
 import { closingQuoteAt, exceededJsonLimit, valueJsonLimits } from "../base/json-limits.ts";
+import { describeInvalidJson } from "../base/json-syntax.ts";
 import { fieldsMax, siblingSetBytesMax, valueBytesMax } from "../base/limits.ts";
 import { pnCounter } from "../crdt/pn-counter.ts";
 import { hasCrdtPrefix, hasPnCounterPrefix, hasTaggedArrayPrefix } from "../crdt/prefixes.ts";
@@ -47,7 +48,7 @@ export class ValuePatcher {
   /** As `patchValue`, but the new value is `unserialized`. Pass that value with the next patch. */
   patch(value: Uint8Array | undefined, text: Uint8Array): PatchOutcome {
     const patch = parsePatch(text, this.#work);
-    if (patch === undefined) return invalidPatch();
+    if (patch === undefined) return invalidPatch(text);
     if (this.#object === undefined || value !== this.#source) {
       if (value !== undefined && !parsed.has(value)) this.#work.addParse(value.length);
       const fields = value === undefined ? noFields : objectOf(value);
@@ -134,8 +135,12 @@ function objectTooLarge(size: string, limit: number): Failed {
   return failed("VALUE_TOO_LARGE", `${problem}; ${remedy}`);
 }
 
-export function invalidPatch(): Failed {
-  const problem = "the patch is not a JSON object, or is nested too deeply";
+export function invalidPatch(text: Uint8Array): Failed {
+  const error = describeInvalidJson(text);
+  const problem =
+    error === undefined
+      ? `the patch ${exceededJsonLimit(text, valueJsonLimits) ?? "is not a JSON object"}`
+      : `the patch is not JSON: ${error}`;
   return failed("INVALID_ARGUMENT", `${problem}; send an object such as {"pen": 2, "book": null}`);
 }
 

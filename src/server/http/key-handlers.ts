@@ -145,7 +145,7 @@ export async function patchKey(request: AuthenticatedRequest, query: Query): Pro
   // The key's owner also validates the patch, but its refusal would use up an idempotency key.
   if (isMergePatch || hasIdempotencyKey(message)) {
     const patch = splitObject(fields);
-    if (patch === undefined) throw invalidArgument(invalidPatch().message);
+    if (patch === undefined) throw invalidArgument(invalidPatch(fields).message);
     const refusal = isMergePatch ? refuseNestedMergePatch(patch) : undefined;
     if (refusal !== undefined) return refusal;
   }

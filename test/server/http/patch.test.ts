@@ -194,3 +194,20 @@ test("the metrics count patches under their own operation", async () => {
   );
   expect(Array.from(counted, ([, protocol]) => protocol).sort()).toEqual(["http", "native"]);
 });
+
+test.each<[string | Buffer, string]>([
+  ['{"a": 1,\n}', "JSON does not allow a trailing comma (line 2, column 1)"],
+  ['{"a": 1 // one\n}', "JSON does not allow comments (line 1, column 9)"],
+  ['{"a": NaN}', "JSON does not allow NaN, Infinity or undefined (line 1, column 7)"],
+  ["{a: 1}", "lacks its double quotes (line 1, column 2)"],
+  [Buffer.from('{"a": "é"}', "latin1"), "the text is not UTF-8 (line 1, column 8)"],
+  ["[1]", "the patch is not a JSON object;"],
+  [`{"a":${"[".repeat(1000)}${"]".repeat(1000)}}`, "is nested more than 1000 levels deep"],
+])("the refusal of the patch %.20s names its cause", async (body, cause) => {
+  for (const bucket of ["ordinary", "consistent"]) {
+    for (const type of ["application/json", "application/merge-patch+json"]) {
+      const reply = await call(`PATCH /v1/kv/bad?bucket=${bucket}`, body, { "content-type": type });
+      expect([reply.status, reply.json.detail]).toEqual([400, expect.stringContaining(cause)]);
+    }
+  }
+});
