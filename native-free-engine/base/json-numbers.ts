@@ -26,7 +26,7 @@ export function withStoredDigits(text: string, replaced: readonly Uint8Array[]):
       if (!Number.isFinite(number)) throw roundingError(digits);
       const id = `${name}${number}`;
       spellings.set(id, (spellings.get(id) ?? new Set<string>()).add(digits));
-      if (significantDigits(digits) !== significantDigits(`${number}`)) rounded.set(number, digits);
+      if (isRounded(digits, number)) rounded.set(number, digits);
       return digits;
     });
   }
@@ -51,6 +51,13 @@ function replaceNumbers(json: string, replace: (digits: string, name: string) =>
       name = string.includes("\\") ? JSON.stringify(JSON.parse(string)) : string;
     return token;
   });
+}
+
+/** C and PHP print a double with 17 digits, such as 0.1 as 0.10000000000000001. Parsing that loses nothing. */
+function isRounded(digits: string, number: number): boolean {
+  const significant = significantDigits(digits);
+  if (significant === significantDigits(`${number}`)) return false;
+  return Number.isInteger(number) || significant !== significantDigits(number.toPrecision(17));
 }
 
 function significantDigits(number: string): string {

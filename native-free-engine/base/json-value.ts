@@ -89,7 +89,7 @@ function checkedPart(value: unknown, name: Name, depth: number, ancestor: object
     if ((value as { toJSON?: unknown }).toJSON === undefined)
       return checkedElements(value, depth + 1, nextAncestor);
   } else if (value.constructor === Object && (value as Fields)["toJSON"] === undefined) {
-    return checkedFields(value as Fields, depth + 1, nextAncestor);
+    if (!(Symbol.iterator in value)) return checkedFields(value as Fields, depth + 1, nextAncestor);
   }
   return checkedOther(value, name, depth + 1, nextAncestor);
 }
@@ -155,6 +155,8 @@ function checkedFields(object: Fields, depth: number, ancestor: object): unknown
     // biome-ignore lint/suspicious/noPrototypeBuiltins: see above.
     const isOwn = Object.prototype.hasOwnProperty.call(object, name);
     if (isOwn ? isKeptPrimitive(field) : isOfClass(object, name)) continue;
+    // A `toJSON` method that returns `{ ...this }` copies itself into its result.
+    if (name === "toJSON" && typeof field === "function") continue;
     try {
       if (!isOwn) throw new Refusal("an inherited field", "copy it into the object");
       const checked = checkedPart(field, name, depth, ancestor);

@@ -22,7 +22,9 @@ function isPlainCollection(value: object, depth: number): boolean {
 
 function isPlainObject(object: Fields, depth: number): boolean {
   if (object.constructor !== Object || object["toJSON"] !== undefined) return false;
+  let isEmpty = true;
   for (const name in object) {
+    isEmpty = false;
     const field = object[name];
     // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 removes this form from a `for...in` loop.
     if (!Object.prototype.hasOwnProperty.call(object, name)) return false;
@@ -33,7 +35,8 @@ function isPlainObject(object: Fields, depth: number): boolean {
       if (field !== null && !isPlainCollection(field, depth)) return false;
     } else if (typeof field !== "boolean" && field !== undefined) return false;
   }
-  return true;
+  // On Node 20, an iterator such as `map.values()` has no fields, and the constructor `Object`.
+  return !isEmpty || !(Symbol.iterator in object);
 }
 
 function isPlainArray(array: readonly unknown[] & { toJSON?: unknown }, depth: number): boolean {

@@ -31,6 +31,11 @@ describe.each(["json", "structured"] as const)("with %s", (valueEncoding) => {
       '{"ids":[1,9007199254740993]}',
     ],
     ['{"n":9007199254740993}', withCount, '{"n":3}'],
+    [
+      '{"price":0.10000000000000001}',
+      (value) => ({ ...value, rate: 0.1 }),
+      '{"price":0.10000000000000001,"rate":0.1}',
+    ],
     ["9007199254740993", (value) => value, "9007199254740993"],
   ] satisfies [string, typeof withCount, string][])(
     "%s keeps the untouched digits",

@@ -85,6 +85,17 @@ test.each([
   await expect(db.set("k", value)).rejects.toThrow(`JSON cannot represent ${problem};`);
 });
 
+test.each([
+  ["a Map", new Map([[1, 2]]).values()],
+  ["a Set", new Set([1]).keys()],
+  ["an array", [1].entries()],
+  ["matches", "a".matchAll(/a/g)],
+  ["an object literal", { [Symbol.iterator]: () => [1].values() }],
+])("an iterator over %s is refused", async (_, items) => {
+  for (const value of [items, { items }, { first: new Box(1), items }])
+    await expect(db.set("k", value)).rejects.toThrow("convert it to an array");
+});
+
 test("a cycle is refused with its path", async () => {
   const team = { members: [] as object[] };
   team.members.push({ team });
@@ -102,6 +113,13 @@ test("a value whose content JSON keeps is stored as JSON.stringify returns it", 
     runInNewContext("({ a: [{}, { b: 1 }] })"),
     { a: { toJSON: (name: string) => name }, b: [{ toJSON: (name: string) => name }] },
     { a: { toJSON() {} }, b: Object.assign([new Set()], { toJSON: () => 1 }) },
+    {
+      name: "ada",
+      password: "secret",
+      toJSON() {
+        return { ...this, password: undefined };
+      },
+    },
     JSON.parse('{"__proto__":{"a":1}}'),
     ...fc.sample(fc.jsonValue(), 100),
   ];
