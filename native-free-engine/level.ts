@@ -144,7 +144,11 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     ensureAutoOpen(this);
     this.#directory = directory;
     this.#location = typeof location === "string" ? location : directory;
-    addArgumentChecks(this);
+  }
+
+  static {
+    // On an instance, the checks would run before a subclass's methods, and refuse its own options.
+    addArgumentChecks(EverwriteLevel.prototype);
   }
 
   /** The directory path that was passed to the constructor. */

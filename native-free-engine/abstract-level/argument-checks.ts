@@ -12,7 +12,7 @@ interface Encoding {
 let json: { readonly builtIn: Encoding; readonly checked: Encoding } | undefined;
 
 /**
- * Overrides `clear` and the encodings of a database and its sublevels. abstract-level creates the
+ * Overrides `clear` and the encodings in a prototype and in its sublevels. abstract-level creates the
  * sublevels itself, and encodes bounds and values before `_clear` and `_put` receive them.
  */
 export function addArgumentChecks(db: object): void {

@@ -1,6 +1,7 @@
 /** The Level adapter refuses the options that classic-level ignores at the cost of data. */
-import { describe, expect, test } from "vitest";
-import { levelErrorCode, openLevel } from "./fixture.ts";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { EverwriteLevel } from "../../../native-free-engine/level.ts";
+import { createLevelDirectory, levelErrorCode, openLevel } from "./fixture.ts";
 
 const entries = [
   ["a/1", "old"],
@@ -93,4 +94,17 @@ test("a chained batch refuses ttlMs in write, which would not reach its puts", a
   const written = db.batch().put("k", "v").write({ ttlMs: 1_000 });
   expect(await levelErrorCode(written)).toBe("LEVEL_INVALID_OPTION");
   expect(await db.has("k")).toBe(false);
+});
+
+test("a subclass can give clear an option of its own", async () => {
+  class PrefixLevel extends EverwriteLevel {
+    override clear({ prefix }: { prefix?: string; lt?: unknown } = {}): Promise<void> {
+      return super.clear({ gte: prefix, lt: `${prefix}~` });
+    }
+  }
+  const db = new PrefixLevel(createLevelDirectory());
+  onTestFinished(() => db.close());
+  await db.batch(["a/1", "b/1"].map((key) => ({ type: "put", key, value: "old" })));
+  await db.clear({ prefix: "a/" });
+  expect(await db.keys().all()).toEqual(["b/1"]);
 });
