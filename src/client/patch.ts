@@ -14,6 +14,7 @@ import {
   messageOf,
 } from "../errors.ts";
 import type { BytesInput, Stored } from "./api.ts";
+import { applyPatch } from "./graph-patch.ts";
 import { checkedValue, isOptionsObject } from "./input.ts";
 import { withKey } from "./key-errors.ts";
 import { withoutVersion } from "./results.ts";
@@ -100,14 +101,23 @@ function encodeFields(input: object, codec: ValueCodec): Patch["fields"] {
     throw new Error(
       `the field ${describeKey(missing)} is undefined; pass null to remove it, or omit it`,
     );
-  if (codec.isStructured) {
-    const fields = encodeStructuredFields(input);
-    if (fields !== undefined) return fields;
-    const problem = "two fields refer to the same object, but a patch stores each field separately";
-    throw new Error(`${problem}; copy the object with structuredClone(), or use modify()`);
-  }
+  if (codec.isStructured) return encodeStructuredFields(input) ?? encodeEachField(values);
   const checked = checkedJsonValue(values) as Record<string, unknown>;
   return new Map(names.map((name) => [name, fieldText(name, values[name], checked[name])]));
+}
+
+/** Fields are stored and merged separately, so each gets its own copy of an object that they share. */
+function encodeEachField(values: Record<string, unknown>): Patch["fields"] {
+  const fields = new Map<string, string>();
+  let length = 0;
+  for (const [name, value] of Object.entries(values)) {
+    const text = encodeStructuredFields({ [name]: value })!.get(name)!;
+    fields.set(name, text);
+    length += text.length;
+    // The caller refuses a patch of this size. The remaining copies could exhaust the heap.
+    if (length > valueBytesMax) break;
+  }
+  return fields;
 }
 
 /** A `toJSON` method can return undefined, or null, which would remove the field. */
@@ -159,7 +169,10 @@ async function writePatches(
   patches: readonly Patch[],
 ): Promise<PromiseSettledResult<Stored>[]> {
   try {
-    const stored = await update.patch(patches.length === 1 ? patches[0]!.bytes : combined(patches));
+    const stored = await applyPatch(
+      update,
+      patches.length === 1 ? patches[0]!.bytes : combined(patches),
+    );
     const last = patches.length - 1;
     return patches.map((_, i) => ({
       status: "fulfilled",

@@ -82,6 +82,14 @@ export class KeyUpdate {
     }, change);
   }
 
+  /** Like `modify`, but returns the write's result. Writes nothing if `change` returns undefined. */
+  rewrite(change: ChangeFunction): Promise<Stored | undefined> {
+    return this.#inClient.run(
+      async (found, value) => value && this.#writeIfUnchanged(value, found),
+      change,
+    );
+  }
+
   /** In a consistent bucket, the context is the condition. Below protocol 4, there is no other. */
   async #writeIfUnchanged(value: Uint8Array | undefined, found: Found): Promise<Stored> {
     if (!supports(this.#deps.ring(), "ownerSets") || isFromConsistentKey(found.context))

@@ -5,10 +5,11 @@ import { type Client, connect } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 
 const fixture = new NodeFixture();
+let address: string;
 let client: Client<unknown, string>;
 
 beforeAll(async () => {
-  const { address } = await fixture.start("a", { n: 1, partitions: 4 });
+  ({ address } = await fixture.start("a", { n: 1, partitions: 4 }));
   client = await connect(address, {
     valueEncoding: "structured",
     keyEncoding: "utf8",
@@ -64,28 +65,72 @@ describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
     await expect(db.patch("c", { a: 2 })).rejects.toMatchObject({ code: "WRONG_TYPE" });
   });
 
-  test("patch refuses an object that is stored as one graph, and changes nothing", async () => {
-    const db = client.bucket<Record<string, unknown>>(name);
-    const address = { city: "Berlin" };
-    await db.set("g", { billing: address, shipping: address });
-    await expect(db.patch("g", { n: 1 })).rejects.toMatchObject({
-      code: "WRONG_TYPE",
-      message: expect.stringContaining("share an object; change it with modify()"),
-    });
-    const { value } = await db.get("g");
-    expect(value).toEqual({ billing: address, shipping: address });
-    expect(value?.["billing"]).toBe(value?.["shipping"]);
+  test.each(["structured", "json"] as const)(
+    "a %s patch changes an object whose fields share an object, and keeps its expiry",
+    async (valueEncoding) => {
+      const db = client.bucket<Record<string, unknown>>(name);
+      const home = { city: "Berlin" };
+      await db.set("g", { billing: home, shipping: home, gone: 1 }, { ttlMs: 3_600_000 });
+      await db.patch("g", { n: 1, gone: null }, { valueEncoding });
+      const { value } = await db.get("g");
+      expect(value).toStrictEqual({ billing: home, shipping: home, n: 1 });
+      expect(value?.["billing"]).toBe(value?.["shipping"]);
+      expect(await db.ttl("g")).toBeLessThanOrEqual(3_600_000);
+    },
+  );
+
+  test("a patch of an object that refers to itself shows through the cycle", async () => {
+    type Team = { name: string; at?: Date; members: Set<{ team: Team }> };
+    const db = client.bucket<Team>(name);
+    const team: Team = { name: "a", members: new Set() };
+    team.members.add({ team });
+    await db.set("team", team);
+    await db.patch("team", { name: "b", at: new Date(0) });
+    const { value } = await db.get("team");
+    expect(value).toMatchObject({ name: "b", at: new Date(0) });
+    expect([...value!.members][0]?.team).toBe(value);
   });
 
-  test("patch keeps a cycle within a field, and refuses an object that two fields share", async () => {
+  test("concurrent patches of one graph all apply, also after one ends the sharing", async () => {
     const db = client.bucket<Record<string, unknown>>(name);
+    const shared = { n: 0 };
+    await db.set("race", { a: shared, b: shared });
+    const patches = [{ c: 1 }, { b: 2 }, { d: 3 }, { e: 4 }];
+    await Promise.all(
+      patches.map(async (fields) => {
+        await using other = await connect(address, { timeoutMs: 60_000 });
+        await other.bucket(name).patch("race", fields);
+      }),
+    );
+    expect((await db.get("race")).value).toEqual(Object.assign({ a: shared }, ...patches));
+  });
+
+  test("a patch that a graph cannot hold changes nothing", async () => {
+    const db = client.bucket<Record<string, unknown>>(name);
+    const shared = { n: 0 };
+    await db.set("proto", { a: shared, b: shared });
+    await expect(db.patch("proto", JSON.parse('{"__proto__":{}}'))).rejects.toMatchObject({
+      code: "WRONG_TYPE",
+      applied: "no",
+    });
+    expect((await db.get("proto")).value).toStrictEqual({ a: shared, b: shared });
+  });
+
+  test("patch keeps a cycle within a field, and copies an object that two fields share", async () => {
+    const db = client.bucket<{ a?: Set<unknown>; b?: Set<unknown>[]; at?: Date[] }>(name);
     const [now, ring] = [new Date(0), new Set<unknown>()];
-    await db.set("h", { createdAt: now, updatedAt: now });
-    await db.patch("h", { ring: ring.add(ring) });
-    await expect(db.patch("h", { a: ring, b: [ring] })).rejects.toThrow("two fields refer to");
-    const { ring: read, ...others } = (await db.get("h")).value!;
-    expect((read as Set<unknown>).has(read)).toBe(true);
-    expect(others).toEqual({ createdAt: now, updatedAt: now });
+    await db.patch("h", { a: ring.add(ring), b: [ring], at: [now, now] });
+    const { a, b, at } = (await db.get("h")).value!;
+    expect([a?.has(a), b?.[0]?.has(b[0]), at]).toEqual([true, true, [now, now]]);
+  });
+
+  test("patch refuses copies that exceed the size limit", async () => {
+    const shared = { text: "x".repeat(600_000) };
+    const fields = Object.fromEntries(Array.from({ length: 1_000 }, (_, i) => [`f${i}`, shared]));
+    await expect(client.bucket(name).patch("copies", fields)).rejects.toMatchObject({
+      code: "VALUE_TOO_LARGE",
+    });
+    expect(await client.bucket(name).has("copies")).toBe(false);
   });
 
   test("an object that looks like a counter stays an object", async () => {
