@@ -8,7 +8,6 @@ import { checkedOperations, type DecodedOperation } from "../requests/atomic-ope
 import {
   conditionOf,
   hasOneValue,
-  implicitBase64Warning,
   itemFields,
   oneValueRule,
   valueIn,
@@ -80,11 +79,7 @@ export const runAtomic = withJsonBody(
         });
       }
     };
-    const isAmbiguous =
-      query.valueEncoding === undefined && items.some((item) => "value" in item && item.value);
-    return resultsResponse(results, describe, () => ({
-      warning: isAmbiguous ? implicitBase64Warning : undefined,
-    }));
+    return resultsResponse(results, describe);
   },
   atomicBodyBytesMax,
 );

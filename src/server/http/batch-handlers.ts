@@ -41,7 +41,7 @@ const ifVersion = z
 /** The fields that the items of batches and transactions have in common. */
 export const itemFields = {
   key,
-  value: z.string().optional().meta({ description: "In the form that `valueEncoding` names." }),
+  value: z.string().optional().meta({ description: "In the form that `valueEncoding` names. That parameter must be given." }),
   valueBase64: z.string().optional().meta({ description: "Instead of `value`." }),
   ttlMs: ttlSchema.optional(),
   ifVersion,
@@ -60,7 +60,11 @@ export function hasOneValue({ value, valueBase64 }: ValueItem): boolean {
 }
 
 export function valueIn({ value, valueBase64 }: ValueItem, query: Query): Uint8Array {
-  return value === undefined ? decodeValue(valueBase64!, {}) : decodeValue(value, query);
+  if (value === undefined) return decodeValue(valueBase64!, {});
+  if (query.valueEncoding !== undefined || value === "") return decodeValue(value, query);
+  // Text such as "Anna" is valid base64 too, so a default would store other bytes than the caller meant.
+  const remedy = "pass valueEncoding=utf8 or valueEncoding=base64, or name the field valueBase64";
+  throw new ClusterError("VALUE_ENCODING", `the field value could be text or base64; ${remedy}`);
 }
 
 export const keysBody = z.strictObject({ keys: listOf(key) });
@@ -130,15 +134,9 @@ export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) 
       condition: allowedConditionOf(request, query, entry, context),
     };
   });
-  const isAmbiguous = query.valueEncoding === undefined && entries.some(({ value }) => value);
   const keys = entries.map(({ key }) => key);
-  return writeBatch(request, query, keys, writes, isAmbiguous ? implicitBase64Warning : undefined);
+  return writeBatch(request, query, keys, writes);
 });
-
-/** Text such as "Anna" is valid base64 too. The default cannot change, because callers rely on it. */
-export const implicitBase64Warning =
-  "each value was decoded as base64, because valueEncoding is missing; " +
-  "pass valueEncoding=utf8 for text, or name the field valueBase64";
 
 export const deleteBatch = withJsonBody(deletesBody, (request, query, { keys }) => {
   const items = keys.map((item) => (typeof item === "string" ? { key: item } : item));
@@ -183,7 +181,6 @@ async function writeBatch(
   query: Query,
   keys: readonly string[],
   writes: readonly BatchWrite[],
-  warning?: string,
 ): Promise<HttpResponse> {
   const hasCallerClosed = await watchCallerClose(message);
   const entries = writes.map((write) => ({ ...write, hasCallerClosed }));
@@ -198,7 +195,7 @@ async function writeBatch(
       existed: existedOf(result),
     })),
   );
-  return batchResponse(keys, (index) => results[index]!, warning);
+  return batchResponse(keys, (index) => results[index]!);
 }
 
 /** Names the list position in the error of a malformed item. */
@@ -252,7 +249,6 @@ function responseFullError(): ClusterError {
 function batchResponse(
   keys: readonly string[],
   resultAt: (index: number) => KeyResult,
-  warning?: string,
 ): HttpResponse {
   let failed = 0;
   const describe = (key: string, index: number): object => {
@@ -260,5 +256,5 @@ function batchResponse(
     failed += Number("code" in result);
     return { key, ...result };
   };
-  return resultsResponse(keys, describe, () => ({ failed, warning }));
+  return resultsResponse(keys, describe, () => ({ failed }));
 }

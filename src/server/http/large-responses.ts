@@ -50,7 +50,7 @@ export class ResponseMemory {
 export function resultsResponse<Item>(
   items: readonly Item[],
   describe: (item: Item, index: number) => object,
-  rest: () => object,
+  rest: () => object = () => ({}),
 ): HttpResponse {
   const pieces: Buffer[] = [];
   let text = '{"results":[';

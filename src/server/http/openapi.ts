@@ -245,7 +245,6 @@ export const responses = {
         results: array(keyResult),
         failed: integer,
       },
-      { warning: string },
     ),
     ...jsonBodyErrors,
   },
@@ -253,7 +252,6 @@ export const responses = {
     200: json(
       "A result for each operation, in order. The value of an increment is a number.",
       { results: array(object({}, { value: { type: ["string", "integer"] }, version: string })) },
-      { warning: string },
     ),
     409: problem(
       "A value is not a counter, or other transactions held the keys until the timeout.",

@@ -41,7 +41,7 @@ test("a batch has a result for each key, in order", async () => {
     { key: "absent", status: 404, context: "0" },
     { key: "two", status: 300, values: [btoa("1"), btoa("2")] },
   ]);
-  const merged = { key: "two", value: btoa("12"), context: results[2].context };
+  const merged = { key: "two", valueBase64: btoa("12"), context: results[2].context };
   await sendJson("POST /v1/batch/put?bucket=b", { entries: [merged] });
   await sendJson("POST /v1/batch/delete?bucket=b", { keys: ["é/a b"] });
   expect((await listed("bucket=b&values=true&valueEncoding=utf8")).keys).toEqual([
@@ -49,23 +49,28 @@ test("a batch has a result for each key, in order", async () => {
   ]);
 });
 
-test("a batch warns if it decodes a value as base64 by default", async () => {
+test("a write refuses a value that could be text or base64", async () => {
   const put = async (query, fields) => {
     const body = { entries: [{ key: "name", ...fields }] };
-    const { warning } = (await sendJson(`POST /v1/batch/put${query}`, body)).json;
-    return [Buffer.from((await client.get("name")).value!).toString("hex"), warning];
+    const { code } = (await sendJson(`POST /v1/batch/put${query}`, body)).json;
+    return [Buffer.from((await client.get("name")).value!).toString("hex"), code];
   };
-  const advice = expect.stringContaining("valueEncoding=utf8");
-  expect(await put("", { value: "Anna" })).toEqual(["0279da", advice]);
   expect(await put("?valueEncoding=utf8", { value: "Anna" })).toEqual(["416e6e61", undefined]);
+  expect(await put("", { value: "Anna" })).toEqual(["416e6e61", "VALUE_ENCODING"]);
   expect(await put("?valueEncoding=base64", { value: "Anna" })).toEqual(["0279da", undefined]);
   for (const query of ["", "?valueEncoding=utf8"])
     expect(await put(query, { valueBase64: "/w==" })).toEqual(["ff", undefined]);
+  const operations = [{ type: "set", key: "name", value: "Anna" }];
+  expect((await sendJson("POST /v1/atomic", { operations })).json).toMatchObject({
+    code: "VALUE_ENCODING",
+    applied: "no",
+    detail: expect.stringContaining("valueEncoding=utf8"),
+  });
 });
 
 const good = { key: "bad", value: "" };
 test.each([
-  [{ entries: [good, { key: "k", value: "not base64" }] }, "400 VALUE_ENCODING", "item 1"],
+  [{ entries: [good, { key: "k", valueBase64: "not base64" }] }, "400 VALUE_ENCODING", "item 1"],
   [{ entries: [good, { key: "50%", value: "" }] }, "400 INVALID_ARGUMENT", "%25"],
   [{ entries: [good, { key: "\ud800", value: "" }] }, "400 KEY_ENCODING", "surrogate"],
   [{ entries: [good, { ...good, ttl: 5 }] }, "400 INVALID_ARGUMENT", "body.entries[1]"],
@@ -73,7 +78,7 @@ test.each([
   [{ entries: [{ ...good, valueBase64: "" }] }, "400 INVALID_ARGUMENT", "either"],
   [{ entries: Array(1_001).fill(good) }, "400 INVALID_ARGUMENT", "1000"],
   [
-    { entries: [good, { key: "k", value: "A".repeat(4 << 20) }] },
+    { entries: [good, { key: "k", valueBase64: "A".repeat(4 << 20) }] },
     "413 VALUE_TOO_LARGE",
     "requests",
   ],
