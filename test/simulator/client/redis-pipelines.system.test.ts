@@ -110,7 +110,6 @@ test.each([
   ["SET a 1", `${increment} lock`],
   ["GET a", "MSET c 1 lock 2"],
   ["SET a 1", "DEL lock"],
-  ["GET a", "DEL lock"],
   ["SET a 1", "SET lock 2"],
   ["DEL a", "DEL lock"],
   ["SET a 1; SET b 1; SET a 2", "INCR lock"],
@@ -187,6 +186,8 @@ test("a write does not pass one that waits for a lock", () =>
       keyLedBy(s, 2, "job"),
       keyLedBy(s, 2, "queue"),
     ];
+    // The leader can then write the list without a majority read.
+    await s.call(`LPUSH ${queue} 6`);
     const { intercept } = cluster;
     const unlocks: (() => void)[] = [];
     cluster.intercept = (from, to, message, send) =>
@@ -199,10 +200,10 @@ test("a write does not pass one that waits for a lock", () =>
     await cluster.runUntil(() => unlocks.length > 0, 1_000);
     const replies = s.send(`SET ${job} 2; LPUSH ${queue} 7`);
     await cluster.run(200);
-    expect(await s.call(`LLEN ${queue}`)).toEqual(["0"]);
+    expect(await s.call(`LLEN ${queue}`)).toEqual(["1"]);
     cluster.intercept = intercept;
     for (const send of unlocks) send();
-    expect(await s.settle([...transaction, ...replies])).toEqual(["OK", "OK", "1"]);
+    expect(await s.settle([...transaction, ...replies])).toEqual(["OK", "OK", "2"]);
     expect(await s.call(`GET ${job}`)).toEqual(["2"]);
   }));
 
@@ -250,6 +251,19 @@ test.each([
     { nodes, groupsFirstOwners: true },
   ),
 );
+
+test("a delete waits for an earlier read of another key", () =>
+  runRedis(async (s) => {
+    await s.call("SET lock 1");
+    const [send, release] = [s.connect(), holdNextRequest()];
+    const read = send("GET a");
+    await s.cluster.run(10);
+    const replies = send("DEL lock");
+    await s.cluster.run(200);
+    expect(await s.call("GET lock")).toEqual(["1"]);
+    release();
+    expect(await s.settle([...read, ...replies])).toEqual(["nil", "1"]);
+  }));
 
 test("a read waits for an earlier transaction of other keys", () =>
   runRedis(async (s) => {
