@@ -264,7 +264,7 @@ describe.skipIf(shouldSkipBrowserTests())("the console's editor", () => {
       expect(await stored(name)).toEqual(["a\r\nb"]);
     });
 
-    test("does not give a key that expired during the edit an expiry of its own choice", async () => {
+    test("creates a deleted key again with the last expiry that it showed", async () => {
       await bucket().set(key, "old", { ttlMs: Infinity });
       await edit(name, "new");
       await bucket().expire(key, hourMs);
