@@ -5,13 +5,7 @@ import { transactionLimits } from "../../core/base/limits.ts";
 import type { OperationResult } from "../../core/updates/atomic.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
 import { checkedOperations, type DecodedOperation } from "../requests/atomic-operations.ts";
-import {
-  conditionOf,
-  hasOneValue,
-  itemFields,
-  oneValueRule,
-  valueIn,
-} from "./batch-handlers.ts";
+import { conditionOf, hasOneValue, itemFields, oneValueRule, valueIn } from "./batch-handlers.ts";
 import { boundedList, decodeKey, encodeValue, withJsonBody } from "./json-body.ts";
 import { ttlOf, watchCallerClose } from "./key-handlers.ts";
 import { resultsResponse } from "./large-responses.ts";

@@ -41,7 +41,10 @@ const ifVersion = z
 /** The fields that the items of batches and transactions have in common. */
 export const itemFields = {
   key,
-  value: z.string().optional().meta({ description: "In the form that `valueEncoding` names. That parameter must be given." }),
+  value: z
+    .string()
+    .optional()
+    .meta({ description: "In the form that `valueEncoding` names. That parameter must be given." }),
   valueBase64: z.string().optional().meta({ description: "Instead of `value`." }),
   ttlMs: ttlSchema.optional(),
   ifVersion,

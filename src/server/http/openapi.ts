@@ -239,20 +239,16 @@ export const responses = {
     413: problem("The request has a large body."),
   },
   batch: {
-    200: json(
-      "A result for each key, in order. `failed` counts those with a `code`.",
-      {
-        results: array(keyResult),
-        failed: integer,
-      },
-    ),
+    200: json("A result for each key, in order. `failed` counts those with a `code`.", {
+      results: array(keyResult),
+      failed: integer,
+    }),
     ...jsonBodyErrors,
   },
   atomic: {
-    200: json(
-      "A result for each operation, in order. The value of an increment is a number.",
-      { results: array(object({}, { value: { type: ["string", "integer"] }, version: string })) },
-    ),
+    200: json("A result for each operation, in order. The value of an increment is a number.", {
+      results: array(object({}, { value: { type: ["string", "integer"] }, version: string })),
+    }),
     409: problem(
       "A value is not a counter, or other transactions held the keys until the timeout.",
     ),
