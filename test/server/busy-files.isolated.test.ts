@@ -81,7 +81,7 @@ test("a checkpoint is renamed and restored while its files are busy", async () =
   const [checkpoint, data] = [join(base, "checkpoint"), join(base, "data")];
   fs.mkdirSync(join(base, "partial"));
   for (const name of [...names, "._CURRENT"]) write(`partial/${name}`, name);
-  holdFiles(/(partial|sst|CURRENT)$/, "renameSync", "copyFile", "chmod", "rm");
+  holdFiles(/(partial|sst|CURRENT|STAGING)$/, "renameSync", "copyFile", "chmod", "rm", "rmdir");
   holdFiles(/sst$/, "openSync");
   await renameDurably(join(base, "partial"), checkpoint);
   await installDatabase(data, (staging) => copyFiles(checkpoint, staging));
