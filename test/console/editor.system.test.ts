@@ -336,6 +336,23 @@ describe.skipIf(shouldSkipBrowserTests())("the console's editor", () => {
     expect(await stored("lww")).toEqual(['{"a":2,"b":2}']);
   });
 
+  test.each([
+    ["old", "mine", "theirs"],
+    ['{"a":1}', '{"a":2}', '{"a":3}'],
+  ])(
+    "replaces a write over %s in an lww bucket only after showing it",
+    async (old, mine, theirs) => {
+      await client.bucket("lww").set(key, old);
+      await edit("lww", mine);
+      await onNextWrite(() => client.bucket("lww").set(key, theirs));
+      await failToSave("Nothing was written");
+      expect(await stored("lww")).toEqual([theirs]);
+      await see("changed during your edit");
+      await save();
+      expect(await stored("lww")).toEqual([mine]);
+    },
+  );
+
   test("accepts no input during a save, which the save would discard", async () => {
     await client.bucket("ordinary").set(key, "old");
     await edit("ordinary", "new");

@@ -55,7 +55,9 @@ export function planSave(edit: Edit, current: readonly Bytes[], bucket: BucketKi
   const merged = planFieldMerge(edit, current, bucket) ?? planAddition(edit, current, bucket);
   if (merged !== undefined) return merged;
   if (bucket.isConsistent) return { kind: "refuse" };
-  if (bucket.resolver === "lww") return { kind: "replace" };
+  // An lww bucket keeps one value, so the user must have seen the one that the draft replaces.
+  if (bucket.resolver === "lww")
+    return { kind: isSameValues(edit.displayed, current) ? "replace" : "refuse" };
   return { kind: staysSibling(draft, current, bucket) ? "sibling" : "refuse" };
 }
 
@@ -99,7 +101,8 @@ function planFieldMerge(
   );
   const shown = fieldsOf(displayed);
   const isUnseen = (name: string) => !shown || !isSameJson(shown.get(name), now.get(name));
-  if (bucket.isConsistent && overwritten.some(isUnseen)) return undefined;
+  const keepsOneValue = bucket.isConsistent || bucket.resolver === "lww";
+  if (keepsOneValue && overwritten.some(isUnseen)) return undefined;
   const result = withChanges(now, changes);
   const fields = patchOf(changes, result, bucket);
   if (fields !== undefined) return { kind: "patch", fields, overwritten };
