@@ -51,7 +51,7 @@ export async function readKey(request: AuthenticatedRequest, query: Query): Prom
   if (result.degraded) headers["Everwrite-Degraded"] = "true";
   if (query.digest && !request.operations.isConsistent(bucket))
     headers["Everwrite-Digest"] = readDigestOf(result);
-  if (values.length === 0) return notFoundResponse(request, headers);
+  if (values.length === 0) return notFoundResponse(request, bucket, headers);
   if (ttlMs !== undefined) headers["Everwrite-Ttl-Ms"] = `${ttlMs}`;
   Object.assign(headers, entityTagHeader(result.version));
   if (query.as === "number")
@@ -175,7 +175,7 @@ export async function expireKey(
     throw new ClusterError("TTL_INVALID", "ttlMs is missing; pass Infinity to remove the expiry");
   const hasCallerClosed = await watchCallerClose(message);
   const { result } = await operations.expire({ key, hasCallerClosed }, ttlMs, query);
-  if (!result.count) return notFoundResponse(request, quorumHeaders(result));
+  if (!result.count) return notFoundResponse(request, query.bucket ?? "", quorumHeaders(result));
   return { status: 204, headers: { ...quorumHeaders(result), ...entityTagHeader(result.version) } };
 }
 
@@ -206,9 +206,16 @@ function quorumHeaders({ acks, degraded }: ResultOf<"stored">): Record<string, s
 
 function notFoundResponse(
   request: AuthenticatedRequest,
+  bucket: string,
   headers: HttpResponse["headers"],
 ): HttpResponse {
-  const message = `key ${quote(encodedKey(request))} was not found`;
+  // A token with scopes must not learn which other buckets exist.
+  const namesMain =
+    bucket === "" &&
+    request.principal.scopes === undefined &&
+    request.operations.isConsistent("main");
+  const hint = namesMain ? " in the default bucket; for the keys of open(), pass bucket=main" : "";
+  const message = `key ${quote(encodedKey(request))} was not found${hint}`;
   return problemResponse({ code: "NOT_FOUND", message }, { headers });
 }
 

@@ -234,3 +234,17 @@ test("a writer may repeat the creation of a bucket, but not change or drop one",
     expect((await send(node, line, { ca, headers, body: body ?? "" })).outcome, line).toBe(outcome);
   }
 });
+
+test("a 404 in the default bucket names main, except to a token with prefixes", async () => {
+  const adminToken = fixture.token("creator", "admin");
+  node.reload();
+  const detailOf = async (token: string, query = "") =>
+    (await send(node, `GET /v1/kv/cart%2Fnone${query}`, withToken(token))).json.detail;
+  expect(await detailOf(reader)).not.toContain("main");
+  const admin = await node.client({ token: adminToken });
+  fixture.defer(() => admin.close());
+  await admin.createBucket("main", { consistent: true });
+  expect(await detailOf(reader)).toContain("pass bucket=main");
+  expect(await detailOf(reader, "?bucket=main")).not.toContain("main");
+  expect(await detailOf(carts)).not.toContain("main");
+});
