@@ -74,7 +74,12 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   ],
   "@exodus/bytes": ["bin/import/decoding.ts", "src/settings/settings-text.ts"],
   "csv-parse": ["bin/import/table-rows.ts"],
-  "node:zlib": ["bin/backup/", "bin/import/decoding.ts", "native-free-engine/base/lazy-package.ts"],
+  "node:zlib": [
+    "bin/backup/",
+    "bin/import/decoding.ts",
+    "bin/import/planner.ts",
+    "native-free-engine/base/lazy-package.ts",
+  ],
 };
 
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */

@@ -40,6 +40,11 @@ export async function openInput(path: string): Promise<Input> {
   return { chunks: wrapReadErrors(path, stream), totalBytes, stop: () => stream.destroy() };
 }
 
+/** True for a regular file. A path such as /dev/stdin may share its offset with `input`. */
+export function canReopen(path: string, input: Input): boolean {
+  return input.totalBytes !== undefined && !path.startsWith("/dev/");
+}
+
 /** Reads a whole file or standard input. Throws VALUE_TOO_LARGE after `bytesMax` bytes. */
 export async function readAll(path: string, bytesMax: number): Promise<Uint8Array> {
   const { chunks, stop } = await openInput(path);

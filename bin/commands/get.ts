@@ -91,7 +91,7 @@ async function getFromNodeDirectory(invocation: Invocation, node: NodeDirectory,
   const [only] = values;
   if (entry === undefined || only === undefined) {
     const isInMain = bucket !== mainBucket && (await node.get(mainBucket, key))?.values.length;
-    if (isInMain) throw onlyInMainError(key);
+    if (isInMain) throw onlyInMainError(key, node.memberCount > 1);
     const hint =
       "the directory holds only the keys of one node; to read the cluster, use -e HOST:PORT";
     throw notFoundError(key, node.memberCount > 1 ? hint : undefined);

@@ -8,7 +8,7 @@ import { parseKeyOption } from "../cli/arguments.ts";
 import { escapeControls } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, writeFlags } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
-import { type Input, isDirectory, openInput } from "../cli/files.ts";
+import { canReopen, type Input, isDirectory, openInput } from "../cli/files.ts";
 import { type Output, warn } from "../cli/output.ts";
 import { createProgress, progressBar } from "../cli/progress.ts";
 import { count, duration, parseDuration, plural, rate, size } from "../cli/units.ts";
@@ -49,7 +49,10 @@ export const importCommand: CommandSpec = {
 };
 
 const reportedBadLinesMax = 10;
-/** The start of a file is planned as one batch, so that a refusal there writes nothing. */
+/**
+ * The start of a file is planned as one batch, so that a refusal there writes nothing. A longer file
+ * is read twice: first to check it, then to write it.
+ */
 const firstBatchBytesMax = 2 << 20;
 
 class ImportProgress {
@@ -88,32 +91,44 @@ async function importEntries(invocation: Invocation): Promise<number> {
   const started = performance.now();
   // Allow records six times the maximum entry size: JSON may escape one byte as six (\u0000).
   const entryBytesMax = limits.keyBytesMax + (limits.siblingBytesMax ?? limits.valueBytesMax);
-  const records = readRecords(countBytes(input, progress), path, {
-    options: inputOptions,
-    limits,
-    recordBytesMax: 6 * entryBytesMax + 1024,
-    progress,
-    warnOnce: warningPrinter(output),
-  });
   const { allowed } = inputOptions;
   const isBlind = options["blind"] === true;
-  const planner = new ImportPlanner({ keyPrefix, storeAs, allowed, isBlind, limits });
-  const job = {
-    input,
-    // A pipe may be slow, so its records are written as they arrive.
-    records: input.totalBytes === undefined ? records : joinFirstBatches(records, progress),
-    planner,
-    skipsBadLines: onError === "skip",
-    progress,
-    output,
+  const createJob = (
+    input: Input,
+    progress: ImportProgress,
+    warnOnce: ReadContext["warnOnce"],
+  ): ImportJob => {
+    const records = readRecords(countBytes(input, progress), path, {
+      options: inputOptions,
+      limits,
+      recordBytesMax: 6 * entryBytesMax + 1024,
+      progress,
+      warnOnce,
+    });
+    return {
+      input,
+      // A pipe may be slow, so its records are written as they arrive.
+      records: input.totalBytes === undefined ? records : joinFirstBatches(records, progress),
+      planner: new ImportPlanner({ keyPrefix, storeAs, allowed, isBlind, limits }),
+      skipsBadLines: onError === "skip",
+      progress,
+      output,
+    };
   };
+  const job = createJob(input, progress, warningPrinter(output));
   try {
     await verifyFile(path, input, () => progress.interrupted);
-    await withWriter(invocation, progress, ttlMs, (target) => importLines(target, job));
+    await withWriter(invocation, progress, ttlMs, async (target) => {
+      if (canReopen(path, input) && (input.totalBytes ?? 0) > firstBatchBytesMax) {
+        const check = createJob(await openInput(path), new ImportProgress(), () => {});
+        await checkLines(target, check, () => progress.interrupted);
+      }
+      await importLines(target, job);
+    });
   } finally {
     input.stop();
   }
-  warnOfRepeatedKeys(invocation, planner);
+  warnOfRepeatedKeys(invocation, job.planner);
   await printSummary(job, performance.now() - started);
   if (progress.interrupted) return exitCodes.interrupted;
   return progress.skippedLineCount > 0 ? exitCodes.partial : exitCodes.ok;
@@ -157,6 +172,30 @@ function warnOfRepeatedKeys({ options, output }: Invocation, planner: ImportPlan
   const effect = options["blind"] === true ? "added a sibling to" : "replaced";
   const message = `${subject} ${effect} an earlier record with the same key (first: ${planner.firstRepeat})`;
   warn(output, { code: "KEYS_REPEATED", message });
+}
+
+/** Throws the refusal or read error that `importLines` would throw, and writes nothing. */
+async function checkLines(
+  target: ImportTarget,
+  job: ImportJob,
+  isCancelled: () => boolean,
+): Promise<void> {
+  const { input, progress } = job;
+  const indicator = createProgress(job.output);
+  try {
+    for await (const records of job.records) {
+      const planned = await job.planner.plan(records, target);
+      // The import stops at an invalid line, so the rest of the file does not matter.
+      const stops = !job.skipsBadLines && planned.some(({ entry }) => "problem" in entry);
+      if (stops || isCancelled()) return;
+      indicator.update(
+        () => `checked ${size(progress.bytesRead)} of ${size(input.totalBytes ?? 0)}`,
+      );
+    }
+  } finally {
+    indicator.finish();
+    input.stop();
+  }
 }
 
 async function importLines(target: ImportTarget, job: ImportJob): Promise<void> {

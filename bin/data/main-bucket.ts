@@ -114,8 +114,10 @@ export function unlessUnavailable<T>(read: Promise<T>): Promise<T | undefined> {
   });
 }
 
-export function onlyInMainError(key: Uint8Array): CommandError {
-  const hint = `it is in another bucket; pass --bucket ${mainBucket}`;
+/** With `needsRunningNode`, --db is a member of a larger cluster, which takes --bucket only while it runs. */
+export function onlyInMainError(key: Uint8Array, needsRunningNode = false): CommandError {
+  const condition = needsRunningNode ? " while the node runs" : "";
+  const hint = `it is in another bucket; pass --bucket ${mainBucket}${condition}`;
   return new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`, { hint });
 }
 

@@ -4,9 +4,11 @@
  * refusal, because the remedy is an option that applies to every record.
  */
 
+import { crc32 } from "node:zlib";
 import { describeKey, quote } from "../cli/bytes.ts";
 import type { EntryLimits, InvalidLine } from "../data/entry-lines.ts";
 import type { StoreAs } from "../data/json-values.ts";
+import { mainBucket } from "../data/main-bucket.ts";
 import type { Allowance } from "./options.ts";
 import { type ImportedEntry, type InputRecord, structureError } from "./records.ts";
 import { RepeatedKeys } from "./repeated-keys.ts";
@@ -37,6 +39,8 @@ export class ImportPlanner {
   readonly #sourceBuckets = new Set<string>();
   /** Only an export has settings. Its lines without a bucket name belong to the default bucket. */
   #hasSettings = false;
+  /** True if a settings line creates `main` as `open` does. */
+  #createsMain = false;
   #hasCheckedDefaultBucket = false;
 
   constructor(options: PlannerOptions) {
@@ -51,9 +55,15 @@ export class ImportPlanner {
     const encoded: [index: number, ImportedEntry, ValueEncoder][] = [];
     for (let index = 0; index < planned.length; index++) {
       const { line, entry } = planned[index]!;
-      if ("settings" in entry) this.#hasSettings = true;
+      if ("settings" in entry) {
+        this.#hasSettings = true;
+        this.#createsMain ||=
+          entry.bucket === mainBucket && Reflect.get(entry.settings, "consistent") === true;
+      }
       if (!("key" in entry)) continue;
-      if (this.#hasSettings) entry.source ??= "stored";
+      // An export writes "expiresAt" in every line that names a bucket.
+      const isHandwritten = entry.bucket === mainBucket && entry.expiries === undefined;
+      if (this.#hasSettings && !isHandwritten) entry.source ??= "stored";
       const hasBucket = entry.bucket !== undefined || entry.isFromNode || this.#hasSettings;
       if (onlyBucket !== undefined) this.#checkMerge(entry, onlyBucket, line);
       else if (!hasBucket && !this.#hasCheckedDefaultBucket) {
@@ -61,9 +71,10 @@ export class ImportPlanner {
         await target.checkDefaultBucket();
       }
       const bucket = onlyBucket ?? entry.bucket ?? "";
-      if (this.repeatedKeys.add(bucket, entry.key)) this.#checkRepeat(entry, line);
+      const occurrence = this.repeatedKeys.add(bucket, entry.key, checksumOf(entry));
+      if (occurrence !== "first") this.#checkRepeat(entry, line, occurrence === "identical");
       if (!this.#encoders.has(bucket))
-        this.#encoders.set(bucket, await encoderOf(target, bucket, this.#options.storeAs));
+        this.#encoders.set(bucket, await this.#encoderOf(target, bucket));
       const encoder = this.#encoders.get(bucket);
       encoder?.observe(entry);
       if (encoder !== undefined) encoded.push([index, entry, encoder]);
@@ -73,6 +84,14 @@ export class ImportPlanner {
       planned[index] = { line, entry: this.#encode(entry, encoder, line) };
     }
     return planned;
+  }
+
+  async #encoderOf(target: ImportTarget, bucket: string): Promise<ValueEncoder | undefined> {
+    const { storeAs } = this.#options;
+    const encoder = await encoderOf(target, bucket, storeAs);
+    // The target reports "raw" for a bucket that the settings line has not yet created.
+    const isNewMain = bucket === mainBucket && this.#createsMain && storeAs === undefined;
+    return encoder ?? (isNewMain ? new ValueEncoder(bucket, "detect") : undefined);
   }
 
   /** Adds the key prefix. Returns an invalid record if the target cannot store the line. */
@@ -103,11 +122,12 @@ export class ImportPlanner {
     );
   }
 
-  #checkRepeat({ key }: ImportedEntry, line: number): void {
+  #checkRepeat({ key }: ImportedEntry, line: number, isIdentical: boolean): void {
     const name = describeKey(key.slice(0, 64));
     this.firstRepeat ??= `line ${line}, ${name}`;
     const { allowed, isBlind } = this.#options;
-    if (isBlind || allowed.includes("repeated-keys") || allowed.includes("merged-buckets")) return;
+    if (isIdentical || isBlind) return;
+    if (allowed.includes("repeated-keys") || allowed.includes("merged-buckets")) return;
     throw structureError(
       line,
       `${name} would replace an earlier record of the input`,
@@ -137,6 +157,15 @@ export async function encoderOf(
   const encoding = storeAs ?? (await target.encodingOf(bucket));
   if (encoding === "raw") return undefined;
   return new ValueEncoder(bucket, !storeAs && encoding === "json" ? "detect" : encoding);
+}
+
+/** Covers everything that a record stores, so that a duplicate of it loses nothing. */
+function checksumOf({ value, source, siblings, expiries }: ImportedEntry): number {
+  // The initial value distinguishes the number 5 from the string "5".
+  const checksum = crc32(value, source === "json" ? 1 : 0);
+  if (siblings === undefined && expiries === undefined) return checksum;
+  const siblingChecksums = siblings?.map((sibling) => crc32(sibling));
+  return crc32(`${siblingChecksums};${expiries}`, checksum);
 }
 
 function refuseIgnoredFields(records: readonly InputRecord[]): void {

@@ -1,6 +1,6 @@
 /** Reads import input as batches of records: decodes it, detects its format and parses it. */
 
-import { type Input, openInput } from "../cli/files.ts";
+import { canReopen, type Input, openInput } from "../cli/files.ts";
 import { delimiterOfExport } from "../data/csv-export.ts";
 import { lineParser } from "../data/entry-lines.ts";
 import { readLineBatches } from "../data/line-reader.ts";
@@ -27,7 +27,7 @@ export async function verifyFile(
   input: Input,
   isCancelled: () => boolean,
 ): Promise<void> {
-  if (input.totalBytes === undefined || path.startsWith("/dev/")) return;
+  if (!canReopen(path, input)) return;
   const { chunks, stop } = await openInput(path);
   await verifyGzip(chunks, isCancelled).finally(stop);
 }

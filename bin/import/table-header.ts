@@ -30,11 +30,12 @@ export function findHeader(rows: readonly Row[], { options, warnOnce }: ReadCont
     if (wanted.every((name) => findName(row.cells, name) !== -1)) return true;
     return named.length === 0 && looksLikeHeader(row.cells);
   });
-  if (index === -1 && isRequested) {
-    index = Math.max(
-      0,
-      rows.findIndex((row) => filledCells(row).length > 1),
-    );
+  const hasKnownNames = index !== -1;
+  if (!hasKnownNames && isRequested) {
+    // pandas and R leave the name of the first column empty.
+    const lacksKeyName = first.cells.length === 2 && !isFilled(first.cells[0]!);
+    const wide = rows.findIndex((row) => filledCells(row).length > 1);
+    index = lacksKeyName ? 0 : Math.max(0, wide);
   }
   const header = rows[index];
   if (header === undefined) {
@@ -51,6 +52,16 @@ export function findHeader(rows: readonly Row[], { options, warnOnce }: ReadCont
   const above = rows.slice(0, index);
   if (above.length > 0) {
     const text = listNames(above.map((row) => filledCells(row).join(" ")));
+    const isCertain =
+      named.length > 0 ||
+      wanted.every((name) => findName(header.cells, name) !== -1) ||
+      (hasKnownNames && (isRequested || filledCells(header).length > 2));
+    if (!isCertain && !followsTitle(rows, index)) {
+      const hint =
+        `if line ${header.line} is the header, pass --skip-lines ${header.line - 1}; ` +
+        "otherwise use --no-header, and --skip-lines N for lines above the data";
+      throw structureError(first.line, `${text} may be data or a title`, hint);
+    }
     warnOnce(
       "TITLE_SKIPPED",
       first.line,
@@ -64,6 +75,14 @@ export function findHeader(rows: readonly Row[], { options, warnOnce }: ReadCont
     warnOnce("HEADER_DETECTED", header.line, message);
   }
   return index;
+}
+
+/** True if the layout shows that the rows above `index` are not entries with an empty value. */
+function followsTitle(rows: readonly Row[], index: number): boolean {
+  const above = rows.slice(0, index);
+  const followsEmptyLine = rows[index]!.line > above.at(-1)!.line + 1;
+  const lacksDelimiter = above.every(({ cells }) => cells.length === 1);
+  return followsEmptyLine || lacksDelimiter || labelsNumericColumn(rows.slice(index));
 }
 
 /** True if every earlier row is narrower, or is a title block that ends with an empty line. */
@@ -85,10 +104,10 @@ function mayBeHeaderBelowTitle(rows: readonly Row[], index: number): boolean {
   const { line, cells } = rows[index]!;
   if (findName(cells, "key") !== -1 && findName(cells, "value") !== -1) return true;
   const above = rows.slice(0, index);
-  const followsTitle =
+  const mayFollowTitle =
     line > above.at(-1)!.line + 1 || above.every((row) => filledCells(row).length === 1);
   const labelsNumbers = labelsNumericColumn(rows.slice(index));
-  return looksLikeHeader(cells) ? followsTitle || labelsNumbers : followsTitle && labelsNumbers;
+  return looksLikeHeader(cells) ? mayFollowTitle || labelsNumbers : mayFollowTitle && labelsNumbers;
 }
 
 /** True if the first row has no numbers, but some column has only numbers below it. */

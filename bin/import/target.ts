@@ -37,7 +37,7 @@ export interface ImportWriter {
 
 export interface ImportTarget {
   readonly writer: ImportWriter;
-  /** Rejects if entries that name no bucket may be meant for `main`. */
+  /** Rejects if entries that name no bucket may be meant for `main`. Warns at most once. */
   checkDefaultBucket(): Promise<void>;
   encodingOf(bucket: string): Promise<BucketEncoding>;
 }
@@ -71,10 +71,11 @@ export async function withWriter(
       ...parseQuorumOptions(invocation),
       onDegraded: () => void degradedCount++,
     };
+    let bucketCheck: Promise<void> | undefined;
     const write = (client: Client) =>
       use({
         writer: new ClusterWriter(client, counts, options),
-        checkDefaultBucket: async () => invocation.checkBucket?.(client),
+        checkDefaultBucket: async () => (bucketCheck ??= invocation.checkBucket?.(client)),
         encodingOf: (name) => findBucketEncoding(client, invocation, name),
       });
     // Input that names all of its buckets needs no check.

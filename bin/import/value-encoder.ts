@@ -70,8 +70,9 @@ export class ValueEncoder {
     if (source === "string") return "string";
     if (this.#mode === "json" || source === "export") return "json";
     const kinds = this.#kinds;
-    if (source !== "cell" && !this.#hasTypedValues)
-      return kinds.has("document") ? "json" : undefined;
+    // Beside typed values, "[1]" is a person's string, or a line of an export that a person extended.
+    if (this.#hasTypedValues) return kinds.has("document") ? undefined : "string";
+    if (source !== "cell") return kinds.has("document") ? "json" : undefined;
     if (!kinds.has("document")) return "string";
     return kinds.size === 1 ? "json" : undefined;
   }

@@ -29,11 +29,12 @@ test("the count of repeated keys is exact until the table is full, then a lower 
   const [large, small] = [new RepeatedKeys(), new RepeatedKeys(1024)];
   for (let i = 0; i < 60_000; i++) {
     const key = `é${i % 50_000}`;
-    large.add("", i < 50_000 ? key : Buffer.from(key));
-    small.add("", `${i >> 1}`);
+    large.add("", i < 50_000 ? key : Buffer.from(key), i % 50_000);
+    small.add("", `${i >> 1}`, 0);
   }
-  expect(large.add("other bucket", "é1")).toBe(false);
+  expect(large.add("other bucket", "é1", 1)).toBe("first");
   expect(large).toMatchObject({ count: 10_000, isExact: true });
+  expect([large.add("", "é1", 1), large.add("", "é1", 2)]).toEqual(["identical", "different"]);
   expect(small.isExact).toBe(false);
   expect(small.count).toBeGreaterThan(15_000);
   expect(small.count).toBeLessThanOrEqual(30_000);

@@ -51,8 +51,31 @@ test.each<[string, string, string, string]>([
   expect((await run("scan")).stdout).toBe(keys);
 });
 
+test("a duplicate record is imported, unless its type or expiry differs", async () => {
+  const { run, load } = newImporter(`${first}{"key":"b","value":2}\n${first}`);
+  expect((await load()).code).toBe(0);
+  expect((await run("scan")).stdout).toBe("a\t1\nb\t2\n");
+  for (const rest of ['"value":1', '"value":"1","expiresAt":4000000000000']) {
+    const result = await newImporter(`${first}{"key":"a",${rest}}\n`).load();
+    expect(result).toMatchObject({ code: 2, stderr: expect.stringContaining("repeated-keys") });
+  }
+});
+
+test.each([
+  ["a repeated key", '{"key":"0","value":"2"}', "--allow repeated-keys", 4000],
+  ["an unknown field", '{"key":"b","value":"2","x":1}', "--ignore-fields x", 4001],
+])("%s at the end of a 4 MB file is refused before any write", async (_, last, option, count) => {
+  const value = "v".repeat(1000);
+  const lines = Array.from({ length: 4000 }, (_, i) => JSON.stringify({ key: `${i}`, value }));
+  const { run, load } = newImporter([...lines, last].join("\n"));
+  expect(await load()).toMatchObject({ code: 2, stderr: expect.stringContaining(option) });
+  expect((await run("scan", "--count")).stdout).toBe("0\n");
+  expect((await load(...option.split(" "))).code).toBe(0);
+  expect((await run("scan", "--count")).stdout).toBe(`${count}\n`);
+});
+
 test("--on-error skip skips neither a refusal nor invalid bytes", async () => {
-  for (const rest of [first, '{"key":"b","value":"\xe4"}\n']) {
+  for (const rest of ['{"key":"a","value":"2"}\n', '{"key":"b","value":"\xe4"}\n']) {
     const { run, load } = newImporter(Buffer.from(first + rest, "latin1"));
     const result = await load("--on-error", "skip");
     expect(result).toMatchObject({ code: 2, stderr: expect.stringContaining("line 2") });

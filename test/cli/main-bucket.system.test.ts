@@ -78,11 +78,24 @@ describe("import", () => {
     '{"keyBase64":"/w==","value":{}}',
     '{"key":"a","value":"{}"}\n{"key":"b","value":"text"}',
     'key,value\na,"{}"\nb,5',
+    '{"key":"a","value":"[1]"}\n{"key":"b","value":2}',
   ])("%j is refused", async (data) => {
     const { seedMain, entries } = await newApplication();
     expect(await seedMain(data)).toMatchObject(refusal("--store-as raw"));
     expect(await entries()).toEqual({});
   });
+
+  test.each(["main", "other"])(
+    "a settings line does not make a file an export, when open uses %s",
+    async (bucket) => {
+      const { db, load } = await newApplication({ bucket });
+      const settings = '{"bucket":"main","settings":{"consistent":true}}';
+      const data = `${settings}\n{"key":"theme","value":"dark","bucket":"main"}\n`;
+      expect(await load(data)).toMatchObject(refusal("--store-as string"));
+      expect((await load(`${data}{"key":"n","value":5,"bucket":"main"}\n`)).code).toBe(0);
+      expect((await db.client.bucket("main").get("theme")).value).toBe("dark");
+    },
+  );
 
   test("each kind of export is imported byte for byte", async () => {
     const source = await newApplication();
@@ -205,6 +218,7 @@ test("the keys of open stay visible after its directory has grown into a cluster
     expect(await command("get", "job")).toMatchObject({ stdout: "y", stderr: "" });
     expect(await command("del", "greeting")).toMatchObject(refusal("--bucket main"));
   }
+  expect(await run("get", "greeting")).toMatchObject(refusal("main while the node runs", 3));
   expect(await remote("scan", "--count")).toMatchObject({
     ...refusal("--bucket main", 0),
     stdout: "1\n",
