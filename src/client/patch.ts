@@ -202,9 +202,10 @@ async function findRefusals(
 ): Promise<Map<Patch, ClusterError>> {
   const refusals = new Map<Patch, ClusterError>();
   if (patches.length < readAfterRefusedMin) return refusals;
-  // After a failed read, the key's owner decides about each patch.
-  const values = await update.readValues().catch(() => []);
-  const fields = values.length === 1 ? objectOf(values[0]!) : undefined;
+  const found = await update.readAtOwner().catch(() => undefined);
+  // A degraded read may lack a removal that made room, so the key's owner then decides about each patch.
+  if (found === undefined || found.degraded || found.values.length !== 1) return refusals;
+  const fields = objectOf(found.values[0]!);
   if (fields === undefined) return refusals;
   const [read, patched] = [new MutableObject(fields), new MutableObject(fields)];
   let error: ClusterError | undefined;

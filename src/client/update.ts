@@ -149,9 +149,10 @@ export class KeyUpdate {
     return (await this.#applyAtOwner(update)).stored;
   }
 
-  /** Returns the key's siblings. */
-  async readValues(): Promise<readonly Uint8Array[]> {
-    return (await this.#inClient.read()).values;
+  /** Reads the key at the owner that applies its updates. Another replica may lack the latest ones. */
+  readAtOwner(): Promise<Found> {
+    if (!this.#bucketOrSession.isConsistent) this.#inClient.readsAtOwner = true;
+    return this.#inClient.read();
   }
 
   get hasTimedOut(): boolean {

@@ -7,7 +7,7 @@ import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { sized } from "../support/test-size.ts";
 import { eventsUntil, nextEvent } from "../support/watch-events.ts";
-import { FakeNode, stored } from "./fake-node.ts";
+import { FakeNode, found, refusal, stored } from "./fake-node.ts";
 
 const fixture = new NodeFixture();
 const options = { valueEncoding: "json", keyEncoding: "utf8", timeoutMs: 60_000 } as const;
@@ -191,6 +191,23 @@ test("a patch is repeated under its operation ID after a lost connection", async
   await db.patch("k", { a: 1 });
   const [first, second] = node.commands.map(({ operation }) => operation);
   expect(second).toEqual({ ...first, retried: true });
+});
+
+test.for([
+  ["a replica that is behind", false],
+  ["a degraded read", true],
+] as const)("%s does not refuse patches for which the object has room", async ([, degraded]) => {
+  const { node, db } = await connectToFake(6);
+  const full = JSON.stringify({ ...range(1_000) });
+  node.answer = (command) => {
+    if (command.kind === "get")
+      return { ...found(command.atOwner && !degraded ? "{}" : full), degraded };
+    // The first patch is sent alone, and the others together.
+    return node.commands.length === 2 ? refusal("VALUE_TOO_LARGE") : stored;
+  };
+  const calls = range(20).map((i) => db.patch("k", { [`f${i}`]: i }, { r: 1 }));
+  expect(await Promise.all(calls.map(codeOf))).toEqual(range(20).map(() => "ok"));
+  expect(node.commands.map(({ kind }) => kind)).toContain("get");
 });
 
 test("a patch is not sent to an older cluster", async () => {
