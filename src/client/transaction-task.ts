@@ -157,7 +157,9 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     const isSplit = applied === "no" && (index !== undefined || partErrorCodes.has(code));
     if (isSplit) split(parts, index === undefined ? undefined : operations[index]);
     // An index of the batch means nothing to a caller.
-    const error = index === undefined ? cause : new ClusterError(code, message, { applied });
+    let error = index === undefined ? cause : new ClusterError(code, message, { applied });
+    // Each part may be within the limits, so a part that has no time to run again must not get this code.
+    if (isSplit && code === "VALUE_TOO_LARGE") error = noTimeToSplitError(cause);
     const readError = applied === "no" ? error : unconfirmedReadError(cause);
     const overwritten = applied === "no" ? undefined : partsBeforeWrites(parts);
     for (const part of parts) {
@@ -239,6 +241,15 @@ function partsBeforeWrites(parts: readonly Part[]): Set<Part> {
 function partError({ code, message, index }: PartFailure): ClusterError {
   if (isClusterCode(code)) return new ClusterError(code, message, { applied: "no", index });
   return new ClusterError("INTERNAL", `${code}: ${message}`, { applied: "no", index });
+}
+
+function noTimeToSplitError(cause: ClusterError): ClusterError {
+  const problem =
+    "the transaction was sent with others whose values are too large together, and has no time left to run alone";
+  return new ClusterError("OVERLOADED", `${problem}; retry, or raise timeoutMs`, {
+    cause,
+    applied: "no",
+  });
 }
 
 function unconfirmedReadError(cause: ClusterError): ClusterError {

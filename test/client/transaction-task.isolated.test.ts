@@ -4,6 +4,7 @@ import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { runAtomic } from "../../src/client/atomic.ts";
 import { CallQueue } from "../../src/client/call-queue.ts";
 import { keysHeldFailure } from "../../src/core/transactions/transaction.ts";
+import { checkValueBytes } from "../../src/core/updates/atomic.ts";
 import { SimCluster } from "../simulator/harness/cluster.ts";
 import { useFakeTimers } from "../support/fake-timers.ts";
 import { advanceTime, createDispatcher } from "./fake-connections.ts";
@@ -15,7 +16,7 @@ beforeEach(() => useFakeTimers("setInterval", "clearInterval", "setImmediate", "
 afterEach(() => close());
 
 /** The node commits a request every 100 ms. The key "locked" is held for `lockedMs`. */
-function start(lockedMs: number, lateMs = -250) {
+function start(lockedMs: number, lateMs = -250, failureOf = keysHeldFailure) {
   const { calls, connections } = createDispatcher(1);
   const [connection] = connections;
   const deps = { calls, queue: new CallQueue(calls), ring: () => ring, clears: [] };
@@ -35,7 +36,7 @@ function start(lockedMs: number, lateMs = -250) {
       const failures = command.partSizes?.map(() => undefined);
       pending.delete(at);
       connection.answer(
-        isLocked ? keysHeldFailure({ command }) : { kind: "atomic", results, failures },
+        isLocked ? failureOf({ command }) : { kind: "atomic", results, failures },
         at,
       );
       break;
@@ -89,4 +90,11 @@ test.each([
   void send(["locked"]);
   await advanceTime(6_400);
   expect(outcomes).toEqual({ [outcome]: 1 });
+});
+
+test("a batch that is too large does not report its size to parts without time for a retry", async () => {
+  const { send, outcomes } = start(Infinity, -250, () => checkValueBytes("returned", 9 << 20));
+  for (let i = 0; i < 3; i++) void send(["locked"]);
+  await advanceTime(6_400);
+  expect(outcomes).toEqual({ "OVERLOADED no": 3 });
 });
