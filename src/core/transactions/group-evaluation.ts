@@ -10,7 +10,7 @@ import type { AtomicCommand, Result } from "../commands.ts";
 import { receiptOutcomeOf, usedIdFailure } from "../consistent/receipts.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import { checkValueBytes, type TransactionInput } from "../updates/atomic.ts";
-import { BatchWork } from "../updates/batch-work.ts";
+import { BatchWork, repliesPerBatch } from "../updates/batch-work.ts";
 import type { IdempotentResponse } from "../updates/idempotency.ts";
 import { objectOf } from "../updates/patch.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
@@ -187,6 +187,9 @@ export class GroupEvaluation {
       this.#work.isFull ||
       this.#redisWorkBytes + workBytes > redisWorkBytesMax ||
       this.#deps.now() > this.#endsAt;
+    // Each later group would otherwise lock the keys of the whole backlog, and evaluate only a few members.
+    if (this.#work.isFull)
+      member.groupSizeMax = Math.min(member.groupSizeMax, repliesPerBatch(oldBytes));
     // A later group finds the response that this one stores.
     const isRepeat =
       this.#responders.size > 0 && member.names.some((one) => this.#responders.has(one));

@@ -14,6 +14,11 @@ const parsedByteWeight = 8;
 /** An HTTP response encodes a value in base64, and then in JSON. */
 const replyByteWeight = 4;
 
+/** Returns how many replies with values of this size fill one batch. */
+export function repliesPerBatch(valueBytes: number): number {
+  return Math.ceil(batchWorkBytesMax / (replyByteWeight * valueBytes));
+}
+
 export class BatchWork {
   readonly #bytesMax: number;
   #bytes = 0;

@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
 import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
-import { keyOf } from "../../../src/core/base/key.ts";
+import { keyOf, toMapKey } from "../../../src/core/base/key.ts";
 import { Group } from "../../../src/core/transactions/group.ts";
+import { GroupEvaluation } from "../../../src/core/transactions/group-evaluation.ts";
 import { Transaction } from "../../../src/core/transactions/transaction.ts";
+import { formatKeyVersion } from "../../../src/core/versions/ballots.ts";
 
 test.each([
   [false, "unlock"],
@@ -35,4 +37,35 @@ test.each([
   if (hasRingChanged) ring = { ...ring };
   grantLock(3_700, false);
   expect(sent.at(-1).step.kind).toBe(next);
+});
+
+test("members that a group leaves for their large values join only groups that can evaluate them", () => {
+  const [large, small] = ["large", "small"].map((name) => keyOf("bank", Buffer.from(name)));
+  const lockedKey = (bytes) => ({
+    state: { values: [new Uint8Array(bytes)], expiresAt: 0 },
+    lockedAt: 0,
+    writtenAt: 0,
+    nextVersion: formatKeyVersion({ actor: "0000000100000001", counter: 1_000 }),
+  });
+  const locked = new Map([
+    [toMapKey(large), lockedKey(1 << 20)],
+    [toMapKey(small), lockedKey(10)],
+  ]);
+  const members = [...Array(10).fill(large), small].map((key, i) => {
+    const command = { key, operations: [{ key }], deadlineMs: 5_000 };
+    return Object.assign(new Transaction(0, i, command, () => {}), { groupSizeMax: 256 });
+  });
+  const excluded = [];
+  const deps = {
+    now: () => 0,
+    lockingMs: 0,
+    evaluate: (_command, { keys }, done) => {
+      const results = [...keys.values()].map(({ state }) => ({ value: state.values[0] }));
+      done({ result: { kind: "atomic", results }, written: new Map() });
+    },
+    checkTimeToCommit: () => undefined,
+    exclude: ({ groupSizeMax }) => excluded.push(groupSizeMax),
+  };
+  new GroupEvaluation(deps, locked, members).run(() => {});
+  expect(excluded).toEqual([8, 8, 256]);
 });
