@@ -16,12 +16,7 @@ import { addArgumentChecks } from "./abstract-level/argument-checks.ts";
 import { ensureAutoOpen } from "./abstract-level/auto-open.ts";
 import { EntryReader, type EntryReaderOptions } from "./abstract-level/entry-reader.ts";
 import { notOpenError, throwLevelError, toLevelError } from "./abstract-level/errors.ts";
-import {
-  copyInput,
-  type LevelData,
-  lookupConverters,
-  toBytesInput,
-} from "./abstract-level/formats.ts";
+import { type LevelData, lookupConverters, toBytesInput } from "./abstract-level/formats.ts";
 import { checkWriteOptions, rejectSublevelOption } from "./abstract-level/option-checks.ts";
 import {
   type BatchOperation,
@@ -272,7 +267,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     // Keep the snapshot open: abstract-level drops its own reference at the first await.
     snapshot?.ref();
     try {
-      const results = hasMany(this.#requireEngine(), keys.map(copyInput), unwrapSnapshot(options));
+      const results = hasMany(this.#requireEngine(), keys, unwrapSnapshot(options));
       return await this.#trackOperation(results);
     } finally {
       snapshot?.unref();

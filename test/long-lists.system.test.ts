@@ -1,6 +1,8 @@
 /**
  * Calls and routes that take a list, at ten times their limits and with large values, in processes with
  * an old generation of 128 MiB. Each gives its result or a coded error, and the process survives.
+ *
+ * The short size uses only Node 24, whose young generation is the largest, and fewer concurrent calls.
  */
 import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
@@ -18,6 +20,7 @@ import { send } from "./server/http/http-client.ts";
 import { TestProcess } from "./support/kvctl-process.mjs";
 import { cachedNode } from "./support/nodes.mjs";
 import { root } from "./support/root.ts";
+import { sized } from "./support/test-size.ts";
 import { waitFor } from "./support/wait-for.mjs";
 
 const smallHeap = "--max-old-space-size=128";
@@ -39,7 +42,7 @@ const prelude = `
 const refused = (code: string, limit: string) =>
   expect.stringMatching(new RegExp(`^${code} no .*${limit}`));
 
-describe.for(["20", "24"])("on Node %s", (version) => {
+describe.for(sized({ short: ["24"], long: ["20", "24"] }))("on Node %s", (version) => {
   const node = cachedNode(version);
   const skip = process.env.CI !== "true" && !existsSync(node);
 
@@ -70,12 +73,12 @@ describe.for(["20", "24"])("on Node %s", (version) => {
         getMany: await outcome(() => b.getMany(range(1e6, String))),
         setMany: await outcome(() => b.setMany(generate(1e7, (i) => ["k" + i, i]))),
         deleteMany: await outcome(() => b.deleteMany(generate(1e7, () => "large"))),
-        largeValues: await outcome(() => b.getMany(range(10_000, () => "large"))),
-        growingValues: await outcome(() => b.getMany(range(100, () => "objects"))),
+        largeValues: await outcome(() => b.getMany(range(${sized({ short: 150, long: 10_000 })}, () => "large"))),
+        growingValues: await outcome(() => b.getMany(range(${sized({ short: 20, long: 100 })}, () => "objects"))),
         atomic: await outcome(() => atomicGets(10_000)),
         atomicGets: await outcome(() => atomicGets(1_000)),
         atomicSets: await outcome(() => b.atomic(range(1_000, () => ({ type: "set", key: "k0", value: large })))),
-        concurrentAtomics: [...new Set(await Promise.all(range(300, () => outcome(() => atomicGets(1)))))],
+        concurrentAtomics: [...new Set(await Promise.all(range(${sized({ short: 10, long: 300 })}, () => outcome(() => atomicGets(1)))))],
         patch: await outcome(() => b.patch("k0", { ...range(10_000, () => 1) })),
         largePatch: await outcome(() => b.patch("k0", { ...range(1_000, () => large) })),
         watch: await outcome(() => b.watch({ keys: range(10_000, String) })),
@@ -156,13 +159,46 @@ describe.for(["20", "24"])("on Node %s", (version) => {
       await db.close();
       const level = new EverwriteLevel(path);
       const levelOutcome = await outcome(() => level.getMany(range(200, () => "large")));
+      const key = Buffer.from("k");
+      const hasMany = await outcome(() => level.hasMany(range(1e6, () => key), { keyEncoding: "buffer" }));
       await level.close();
-      return { outcomes, watch, kept, levelOutcome };`;
+      return { outcomes, watch, kept, levelOutcome, hasMany };`;
     expect(await run(body)).toEqual({
       outcomes: range(7, () => refused("BATCH_TOO_LARGE", "64 MiB")),
       watch: expect.stringContaining("1 to 1000 keys"),
       kept: 1,
       levelOutcome: expect.stringContaining("64 MiB"),
+      hasMany: expect.stringMatching(/^LEVEL_INVALID_BATCH .*64 MiB/),
+    });
+  });
+
+  test("the adapters refuse each call that would not fit", { skip }, async () => {
+    const body = `
+      const { KeyvEverwrite } = await import("${moduleUrl("src/keyv.js")}");
+      const { everwriteDriver } = await import("${moduleUrl("src/unstorage.js")}");
+      const [keyv, driver] = [new KeyvEverwrite(db), everwriteDriver(db)];
+      await Promise.all([keyv.set("k", large), driver.setItem("k", large)]);
+      const item = { key: "k", value: "new" };
+      const [keys, items] = [range(1e6, () => "k"), range(1e6, () => item)];
+      return {
+        long: [
+          await outcome(() => keyv.getMany(keys)),
+          await outcome(() => keyv.hasMany(keys)),
+          await outcome(() => keyv.deleteMany(keys)),
+          await outcome(() => keyv.setMany(items)),
+          await outcome(() => driver.getItems(items)),
+          await outcome(() => driver.setItems(items)),
+        ],
+        large: [
+          await outcome(() => keyv.getMany(keys.slice(0, 150))),
+          await outcome(() => driver.getItems(items.slice(0, 150))),
+        ],
+        afterwards: [(await keyv.get("k")).length, (await driver.getItem("k")).length],
+      };`;
+    expect(await runWithDatabase('open(":memory:")', body)).toEqual({
+      long: range(6, () => refused("INVALID_ARGUMENT", "64 MiB")),
+      large: range(2, () => refused("VALUE_TOO_LARGE", "64 MiB")),
+      afterwards: [1e6, 1e6],
     });
   });
 
@@ -228,17 +264,20 @@ describe.for(["20", "24"])("on Node %s", (version) => {
       ["POST /v1/atomic", { operations: keys.map((key) => ({ type: "get", key })) }, 400],
       ["PATCH /v1/kv/object", { ...keys }, 413],
       ["PATCH /v1/kv/wide", Object.fromEntries(range(110_000, (i) => [i.toString(36), 0])), 413],
-    ] as const)("refuses a long list in %s, 16 times at once", async ([line, json, status]) => {
-      const [method, path] = line.split(" ");
-      for (const response of await Promise.all(
-        range(16, () => post(`${path}?bucket=c`, json, method)),
-      ))
-        expect(response.json).toMatchObject({
-          status,
-          applied: "no",
-          detail: expect.stringContaining("1000"),
-        });
-    });
+    ] as const)(
+      "refuses a long list in %s, several times at once",
+      async ([line, json, status]) => {
+        const [method, path] = line.split(" ");
+        for (const response of await Promise.all(
+          range(sized({ short: 2, long: 16 }), () => post(`${path}?bucket=c`, json, method)),
+        ))
+          expect(response.json).toMatchObject({
+            status,
+            applied: "no",
+            detail: expect.stringContaining("1000"),
+          });
+      },
+    );
 
     test("refuses a long list in a URL or a header", async () => {
       const watch = (count: number) =>
@@ -273,9 +312,10 @@ describe.for(["20", "24"])("on Node %s", (version) => {
           ({ value, code, applied }) => value?.length ?? `${code} ${applied}`,
         );
       };
+      const count = sized({ short: 2, long: 10 });
       const outcomes = await Promise.all([
-        ...range(10, () => request("/v1/batch/get", { keys: range(1_000, () => "escaped") })),
-        ...range(10, () => request("/v1/atomic", { operations })),
+        ...range(count, () => request("/v1/batch/get", { keys: range(1_000, () => "escaped") })),
+        ...range(count, () => request("/v1/atomic", { operations })),
       ]);
       const base64Length = 1_333_336;
       expect(outcomes.flat()).toContain(base64Length);
@@ -291,7 +331,9 @@ describe.for(["20", "24"])("on Node %s", (version) => {
         post("/v1/batch/put?valueEncoding=utf8", {
           entries: range(4, (i) => ({ key: `${batch}/${i}`, value })),
         });
-      const outcomes = (await Promise.all(range(20, put))).map(({ outcome }) => outcome);
+      const outcomes = (await Promise.all(range(sized({ short: 6, long: 20 }), put))).map(
+        ({ outcome }) => outcome,
+      );
       expect(outcomes).toContain("200");
       expect(["200", "503 OVERLOADED"]).toEqual(expect.arrayContaining(outcomes));
     });

@@ -1,7 +1,11 @@
 /** Implements clear() and hasMany(). Both work in chunks to avoid blocking the event loop. */
-import type { BytesInput, Engine, ScanOptions, Snapshot } from "../api.ts";
+import type { Engine, ScanOptions, Snapshot } from "../api.ts";
+import { byteArrayHeapBytes, ListMemory } from "../base/list-memory.ts";
+import { copyInput, type LevelData } from "./formats.ts";
 
 const keysPerChunk = 1000;
+/** The heap that `hasMany` takes for a key's elements in the arrays of keys and results. */
+const elementHeapBytes = 48;
 
 /** Deletes the keys that are in the range now. Concurrent writes may or may not survive. */
 export async function clearRange(engine: Engine, range: ScanOptions): Promise<void> {
@@ -20,9 +24,17 @@ export async function clearRange(engine: Engine, range: ScanOptions): Promise<vo
 /** Checks which keys exist at call time, without returning their values. */
 export async function hasMany(
   engine: Engine,
-  keys: readonly BytesInput[],
+  inputs: readonly LevelData[],
   callerSnapshot: Snapshot | undefined,
 ): Promise<boolean[]> {
+  const memory = new ListMemory();
+  memory.addItems(inputs.length * elementHeapBytes);
+  const keys = inputs.map((input) => {
+    const key = copyInput(input);
+    if (typeof key !== "string") memory.addItems(byteArrayHeapBytes);
+    memory.addValue(key);
+    return key;
+  });
   // A single chunk needs no snapshot: its lookups all start before any other write can run.
   const needsSnapshot = callerSnapshot === undefined && keys.length > keysPerChunk;
   const snapshot = needsSnapshot ? engine.snapshot() : callerSnapshot;

@@ -11,6 +11,9 @@ type ListRefusal = (message: string, cause: "items" | "values") => Error;
 
 const batchTooLarge: ListRefusal = (message) => new EngineError("BATCH_TOO_LARGE", message);
 
+/** The heap that a `Uint8Array` takes, besides its bytes. */
+export const byteArrayHeapBytes = 200;
+
 /** A smaller call fits in any process, and need not look up the limits. */
 const uncheckedBytes = 2 << 20;
 /** JSON such as `[{},{}]` decodes to about 20 times its size. */

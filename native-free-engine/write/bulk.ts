@@ -10,7 +10,7 @@ import type {
   Scan,
 } from "../api.ts";
 import { copyKey } from "../base/key-buffer.ts";
-import { ListMemory } from "../base/list-memory.ts";
+import { byteArrayHeapBytes, ListMemory } from "../base/list-memory.ts";
 import { describeType } from "../base/text.ts";
 import { type ValueCodec, viewCodec } from "../base/value-encoding.ts";
 import { argumentError, EngineError, isEngineError } from "../errors.ts";
@@ -29,8 +29,6 @@ const clearBatchKeys = 1000;
 
 /** The heap that an operation takes, besides the text of its key and value. */
 const operationHeapBytes = 128;
-/** The heap that a `Uint8Array` takes, besides its bytes. */
-const byteArrayHeapBytes = 200;
 
 /** A read of many keys holds a copy of each key, and its value. */
 export const readKeyHeapBytes = 2 * byteArrayHeapBytes;

@@ -6,6 +6,7 @@ import { isUrl } from "../../native-free-engine/base/absolute-path.ts";
 import { currentFileName } from "../../native-free-engine/base/file-names.ts";
 import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import type { Found } from "../client/api.ts";
+import { newBatchMemory } from "../client/queue-memory.ts";
 import { ttlMsMax } from "../core/base/limits.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import { findDatabaseDirectory } from "../files/volumes.ts";
@@ -81,9 +82,13 @@ export class Backend {
   readMany(keys: readonly string[]): Promise<Found<Buffer>[]> {
     return this.run(async (database) => {
       const parts: Found<Buffer>[][] = [];
+      // Each `getMany` limits only its own values.
+      const memory = newBatchMemory();
       for (let start = 0; start < keys.length; start += this.#keysPerRead) {
         const part = keys.slice(start, start + this.#keysPerRead);
-        parts.push(await database.getMany(part, { valueEncoding: "buffer" }));
+        const found = await database.getMany(part, { valueEncoding: "buffer" });
+        for (const { value } of found) if (value !== undefined) memory.addValue(value);
+        parts.push(found);
       }
       return parts.flat();
     });

@@ -1,5 +1,6 @@
 /** The reads and writes of both adapters. Keys include the adapter's prefix, and have any length. */
 import type { Found, WriteResult } from "../client/api.ts";
+import { batchKeyOverheadBytes, newBatchMemory } from "../client/queue-memory.ts";
 import type { Database } from "../open/api.ts";
 import type { Backend } from "./backend.ts";
 import { decodeItem, isHashed, startOf, storedKeyOf, storedValueOf } from "./long-keys.ts";
@@ -19,6 +20,26 @@ interface ItemWrite {
 
 /** Returns the value to store, or throws for a wrong type. */
 type ValueCheck = (value: unknown) => string | Uint8Array;
+
+/**
+ * Throws for a list that the database would refuse. Call it first: an adapter's copies of the keys could
+ * otherwise exhaust the heap.
+ */
+export function checkListLength({ length }: readonly unknown[]): void {
+  newBatchMemory().addItems(length * batchKeyOverheadBytes);
+}
+
+/** Decodes the values as UTF-8. Throws VALUE_TOO_LARGE if the strings do not fit in the heap. */
+export function textsOf(items: readonly (Item | undefined)[]): (string | undefined)[] {
+  const memory = newBatchMemory();
+  memory.addItems(items.length * batchKeyOverheadBytes);
+  return items.map((item) => {
+    if (item === undefined) return undefined;
+    const text = item.value.toString();
+    memory.addDecoded(item.value, text);
+    return text;
+  });
+}
 
 export class Items {
   readonly #backend: Backend;

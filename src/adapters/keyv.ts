@@ -13,7 +13,7 @@ import {
   optionsOf,
   ttlMsOf,
 } from "./backend.ts";
-import { type Item, Items } from "./items.ts";
+import { checkListLength, type Item, Items, textsOf } from "./items.ts";
 import { KeyvNamespaces } from "./keyv-namespaces.ts";
 import { RefusedWrites } from "./refused-writes.ts";
 
@@ -81,7 +81,7 @@ export class KeyvEverwrite extends EventEmitter {
   }
 
   async getMany<Value = string>(keys: readonly string[]): Promise<(Value | undefined)[]> {
-    return (await this.#readMany(keys)).map((item) => item?.value.toString() as Value | undefined);
+    return textsOf(await this.#readMany(keys)) as (Value | undefined)[];
   }
 
   async has(key: string): Promise<boolean> {
@@ -109,6 +109,7 @@ export class KeyvEverwrite extends EventEmitter {
   /** Keyv 5 declares no result, although it returns the store's result to its caller. */
   setMany(entries: readonly KeyvEverwriteEntry[]): Promise<void>;
   async setMany(entries: readonly KeyvEverwriteEntry[]): Promise<unknown> {
+    checkListLength(entries);
     const former: string[] = [];
     const writes = entries.map(({ key, value, ttl }) => {
       const [itemKey, ...others] = this.#namespaces.keysOf(key);
@@ -171,6 +172,7 @@ export class KeyvEverwrite extends EventEmitter {
     keys: readonly string[],
     batch: (itemKeys: string[]) => Promise<T[]>,
   ): Promise<T[][]> {
+    checkListLength(keys);
     const groups = keys.map((key) => this.#namespaces.keysOf(key));
     const results = await batch(groups.flat());
     let next = 0;

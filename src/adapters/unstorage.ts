@@ -12,7 +12,7 @@ import {
 } from "./backend.ts";
 import { type ChangeListener, forwardChanges } from "./changes.ts";
 import { ItemWatch } from "./item-watch.ts";
-import { Items } from "./items.ts";
+import { checkListLength, Items, textsOf } from "./items.ts";
 
 export interface EverwriteDriverOptions extends AdapterOptions {
   /** Drivers with different bases share no keys, even if one base starts with the other. Default: "". */
@@ -82,9 +82,10 @@ export function everwriteDriver(input: EverwriteDriverOptions | AdapterLocation)
       return (await items.get(prefix + key))?.value.toString() ?? null;
     },
     async getItems(wanted) {
+      checkListLength(wanted);
       const keys = wanted.map(({ key }) => key);
-      const found = await items.getMany(keys.map((key) => prefix + key));
-      return keys.map((key, index) => ({ key, value: found[index]?.value.toString() ?? null }));
+      const texts = textsOf(await items.getMany(keys.map((key) => prefix + key)));
+      return keys.map((key, index) => ({ key, value: texts[index] ?? null }));
     },
     async getItemRaw(key) {
       return (await items.get(prefix + key))?.value ?? null;
@@ -96,6 +97,7 @@ export function everwriteDriver(input: EverwriteDriverOptions | AdapterLocation)
     },
     setItem: set,
     async setItems(entries, shared) {
+      checkListLength(entries);
       const writes = entries.map(({ key, value, options }) => ({
         key: prefix + key,
         value,
