@@ -4,7 +4,7 @@ import type { EngineOptions } from "./api.ts";
 import { parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
 import type { KeyEncoding } from "./base/value-encoding.ts";
-import { withDirectorySyncs } from "./compaction/workers.ts";
+import { inlineWorkers, withDirectorySyncs } from "./compaction/workers.ts";
 import { createComponents, type EngineComponents, type Env } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
 import { DirectoryGuard } from "./env/directory-guard.ts";
@@ -56,6 +56,8 @@ export interface OpenContext {
  */
 const readOnlyAttemptsMax = 50;
 const readOnlyRetryDelayMs = 10;
+/** Determines the block cache size of a quarantine's checkpoint, which is scanned only once. */
+const checkpointMemoryBytes = 256 << 20;
 
 export async function openWithEnv(
   env: Env,
@@ -109,13 +111,21 @@ async function openReadWrite(
     components.errors.repair ??= new StandaloneRepair(components);
     // Measure free space now, so that even the first write is rejected on a full disk.
     await components.diskSpace.refresh();
-    if (env.repair !== undefined) await env.repair.attach(components);
+    if (env.repair !== undefined) await env.repair.attach(components, checkpointOpener(baseEnv));
     return new LsmEngine(components);
   } catch (error) {
     await removalRetries?.stop(0);
     await lock.release();
     throw isDiskFullError(error) ? diskFullError(baseEnv, error) : error;
   }
+}
+
+function checkpointOpener({ disk, clock, newIdentity }: RecoveryDeps) {
+  return (directory: string): Promise<LsmEngine> => {
+    const env = { disk, clock, workers: inlineWorkers(disk, clock) };
+    const context = { memoryBytes: checkpointMemoryBytes, newIdentity };
+    return openWithEnv(env, directory, { readOnly: true }, context);
+  };
 }
 
 /**
@@ -150,7 +160,7 @@ async function openReadOnly(env: RecoveryDeps & Pick<OpenContext, "repair">): Pr
         await forEachWithRetries(env.clock, liveBlobFiles(tableSet.version), ({ number }) =>
           components.tableCache.blobs.open(number),
         );
-        await env.repair?.attach(components);
+        await env.repair?.attach(components, checkpointOpener(env));
       } catch (error) {
         components.tableCache.closeAll();
         throw error;

@@ -2,7 +2,7 @@
 import { parseFileName, pathIn } from "../base/file-names.ts";
 import { type Disk, tryRemove } from "../env/disk.ts";
 
-/** Subdirectory that holds damaged files. The engine never reads them. */
+/** Subdirectory that holds damaged files. No read of the database uses them. */
 export const lostDirectory = "lost";
 /**
  * Marks an intact file that is kept only until the repair ends: a table that was rewritten without
@@ -28,6 +28,22 @@ export async function preserveFiles(
     if (!disk.existsSync(target)) await disk.link(pathIn(directory, name), target);
   }
   disk.syncDirectorySync(lost);
+}
+
+/** See repair/quarantine-checkpoint.ts. */
+export function quarantineCheckpointPath(directory: string): string {
+  return pathIn(pathIn(directory, lostDirectory), "checkpoint");
+}
+
+/** Moves files that the operator has put back to the quarantine's checkpoint, if there is one. */
+export function keepReturnedFiles(disk: Disk, directory: string, names: readonly string[]): void {
+  const checkpoint = quarantineCheckpointPath(directory);
+  if (names.length === 0 || !disk.existsSync(checkpoint)) return;
+  for (const name of names) {
+    const path = pathIn(directory, name);
+    if (disk.existsSync(path)) disk.renameSync(path, pathIn(checkpoint, name));
+  }
+  disk.syncDirectorySync(checkpoint);
 }
 
 export function removeTrimmedFiles(disk: Disk, directory: string): void {

@@ -41,7 +41,7 @@ import { fileHeaderBytes } from "../wal/record.ts";
 import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
 import { rejectForeignDatabase } from "./foreign-database.ts";
-import { preserveFiles } from "./lost-directory.ts";
+import { keepReturnedFiles, preserveFiles } from "./lost-directory.ts";
 import {
   classifyFiles,
   type DirectoryFiles,
@@ -148,10 +148,9 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   };
   const unfinishedFiles = unfinishedFilesOf(start, found);
   if (deps.repair === undefined) await checkTables(deps, start.version);
-  else
-    await retryWhileBusy(clock, () =>
-      preserveUnlistedFiles(disk, directory, fileNames, start.version),
-    );
+  await retryWhileBusy(clock, () =>
+    preserveUnlistedFiles(disk, directory, fileNames, start.version),
+  );
   const replay = await retryWhileBusy(clock, () =>
     replayUnflushedLogs(disk, directory, fileNames, start),
   );
@@ -336,6 +335,7 @@ export function checkFileSize(disk: Disk, directory: string, expected: LiveFile)
 /**
  * A file also appears to be missing if the manifest has lost the edit of a compaction. The data
  * is then in tables and blob files that the manifest does not list, so keep those in `lost/`.
+ * While keys are lost, an unlisted file may be the intact copy of a quarantined one.
  */
 async function preserveUnlistedFiles(
   disk: Disk,
@@ -347,6 +347,7 @@ async function preserveUnlistedFiles(
   const unlisted = new Set(names.filter(isData));
   const missing = liveFiles(version).filter(({ name }) => !unlisted.delete(name));
   if (missing.length > 0) await preserveFiles(disk, directory, [...unlisted]);
+  else if (version.lostKeys !== undefined) keepReturnedFiles(disk, directory, [...unlisted]);
 }
 
 function initialState(identity: DatabaseIdentity): ManifestState {

@@ -3,6 +3,7 @@
  * engine opened with a `TableRepair` stays writable when it finds a damaged file, and the caller
  * quarantines it.
  */
+import type { Engine } from "../api.ts";
 import { assert } from "../base/assert.ts";
 import { compare } from "../base/bytes.ts";
 import { blobName, tableName } from "../base/file-names.ts";
@@ -26,6 +27,11 @@ import type { TableInfo } from "../sstable/table-info.ts";
 import type { LostRange } from "./lost-range.ts";
 import { MetadataCopy } from "./metadata-copy.ts";
 import { discardOutputs, planQuarantine } from "./quarantine.ts";
+import {
+  createQuarantineCheckpoint,
+  findQuarantineCheckpoint,
+  removeQuarantineCheckpoint,
+} from "./quarantine-checkpoint.ts";
 import { scrubBlobFile } from "./scrub-blob-file.ts";
 import { scrubTable } from "./scrub-table.ts";
 
@@ -37,6 +43,9 @@ export interface TableDamage {
 export interface TableLoss extends TableDamage {
   readonly ranges: readonly LostRange[];
 }
+
+/** Opens another database on the same disk. */
+type OpenReadOnly = (directory: string) => Promise<Engine>;
 
 type OnRead = (bytes: number, nextOffset: number) => Promise<void>;
 
@@ -63,7 +72,9 @@ export class TableRepair implements RepairHooks {
   readonly #problems = new Map<string, string>();
   /** Cached, because each failed read is reported and a version can have thousands of files. */
   #liveFiles: { version: Version; names: ReadonlySet<string> } | undefined;
-  #attached: { components: EngineComponents; copy: MetadataCopy } | undefined;
+  #attached:
+    | { components: EngineComponents; copy: MetadataCopy; openReadOnly: OpenReadOnly }
+    | undefined;
   #isStopped = false;
 
   constructor(options: TableRepairOptions) {
@@ -110,13 +121,30 @@ export class TableRepair implements RepairHooks {
   async setLostKeys(lostKeys: readonly LostKeys[]): Promise<void> {
     const { versions } = this.#engine.components;
     await versions.installEdit({ added: [], removed: [], lostKeys });
+    if (lostKeys.length > 0) return;
     // Releases before 0.7.0 refuse a manifest in which any record lists lost keys.
-    if (lostKeys.length === 0) await versions.rollManifest();
+    await versions.rollManifest();
+    removeQuarantineCheckpoint(this.#engine.components);
+  }
+
+  /**
+   * Opens the tables as they were before `lostKeys` was listed. Returns undefined unless the damaged
+   * files have been put back. Deletes a checkpoint that a salvage or a crash has left behind.
+   */
+  async openCheckpoint(): Promise<Engine | undefined> {
+    const { components, openReadOnly } = this.#engine;
+    if (this.lostKeys.length === 0) removeQuarantineCheckpoint(components);
+    const directory = findQuarantineCheckpoint(components, this.lostKeys);
+    return directory === undefined ? undefined : openReadOnly(directory);
   }
 
   /** Called by the engine as it opens. Reports missing and truncated files. */
-  async attach(components: EngineComponents): Promise<void> {
-    this.#attached = { components, copy: new MetadataCopy(components, this.#options.metadataEnd) };
+  async attach(components: EngineComponents, openReadOnly: OpenReadOnly): Promise<void> {
+    this.#attached = {
+      components,
+      copy: new MetadataCopy(components, this.#options.metadataEnd),
+      openReadOnly,
+    };
     for (const file of liveFiles(components.tree.tableSet.version)) {
       try {
         checkFileSize(components.disk, components.directory, file);
@@ -159,6 +187,8 @@ export class TableRepair implements RepairHooks {
       try {
         await this.#restoreMetadata(losses);
         lostKeys = [...this.lostKeys, ...((await beforeInstall(losses)) ?? [])];
+        if (this.lostKeys.length === 0 && lostKeys.length > 0)
+          await createQuarantineCheckpoint(components, lostKeys);
       } catch (error) {
         discardOutputs(components, plan.edit);
         throw error;

@@ -1,4 +1,5 @@
 /** Damages a directory of `open`. No damaged key may read as absent until its loss is accepted. */
+import { cpSync, existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
@@ -27,8 +28,8 @@ const corruption = {
 };
 const [table, blob] = [/\.sst$/, /\.blob$/];
 
-/** The newest table overwrites or deletes every key of an older table. The WAL has the key "new". */
-async function createDirectory(valueBytes = 100) {
+/** The newest table overwrites or deletes an older table's keys, except `unchanged`. The WAL has the key "new". */
+async function createDirectory(valueBytes = 100, unchanged: readonly string[] = []) {
   const path = join(scratch(), "data");
   const keys = Array.from({ length: keyCount }, (_, i) => `key ${i}`);
   const expected = new Map(
@@ -38,7 +39,7 @@ async function createDirectory(valueBytes = 100) {
     await using db = await open<string>(path, { ...options, node: { partitions: 8 } });
     await Promise.all(write(db));
   };
-  await change((db) => keys.map((key) => db.set(key, "old")));
+  await change((db) => [...keys, ...unchanged].map((key) => db.set(key, "old")));
   await writeTables(path, "compact");
   await change((db) =>
     [...expected].map(([key, value]) => (value ? db.set(key, value) : db.delete(key))),
@@ -46,6 +47,7 @@ async function createDirectory(valueBytes = 100) {
   await writeTables(path, "flush");
   await change((db) => [db.set("new", "value")]);
   expected.set("new", "value");
+  for (const key of unchanged) expected.set(key, "old");
   return { path, expected, kvctl: (...args: string[]) => kvctlInProcess(["--db", path, ...args]) };
 }
 
@@ -108,6 +110,67 @@ test.each<[string, RegExp, Damage]>([
   await db.set(absent[0]!, "again", { ifAbsent: true });
   const liveCount = [...expected.values()].filter((value) => value !== undefined).length;
   expect(await db.count()).toBe(liveCount - absent.length + 1);
+});
+
+test.each<[string, RegExp[], Damage]>([
+  ["a missing table", [table], deleteFile],
+  ["a missing blob file", [blob], deleteFile],
+  ["a missing table and its blob file", [table, blob], deleteFile],
+  ["a flipped bit", [table], flipBit(0.5)],
+])("after %s, putting the file back restores every key", async (_, patterns, damage) => {
+  const { path, expected, kvctl } = await createDirectory(patterns.includes(blob) ? 2_000 : 100, [
+    "a",
+    "b",
+    "c",
+  ]);
+  cpSync(path, `${path}.copy`, { recursive: true });
+  const files = patterns.map((pattern) => damageNewest(path, pattern, damage));
+  {
+    await using db = await open<string>(path, options);
+    await quarantine(db.client);
+    const { intact, damaged } = await sortKeys(db, expected);
+    expect(damaged).not.toEqual([]);
+    for (const [i, key] of intact.entries()) expected.set(key, i % 2 ? "changed" : undefined);
+    await Promise.all(intact.map((key, i) => (i % 2 ? db.set(key, "changed") : db.delete(key))));
+  }
+  await writeTables(path, "compact");
+  for (const file of files) writeFileSync(join(path, file), "another incomplete copy");
+  {
+    await using db = await open<string>(path, options);
+    expect(await sortKeys(db, expected)).toMatchObject({ absent: [], wrong: [] });
+  }
+  for (const file of files) cpSync(join(`${path}.copy`, file), join(path, file));
+  {
+    await using db = await open<string>(path, options);
+    expect(await sortKeys(db, expected)).toMatchObject({ damaged: [], absent: [], wrong: [] });
+    expect(await db.count()).toBe([...expected.values()].filter(Boolean).length);
+  }
+  expect(await kvctl("verify")).toMatchObject({ code: 0 });
+  const kept = existsSync(join(path, "lost")) ? readdirSync(join(path, "lost")) : [];
+  expect(kept.filter((name) => !files.includes(name))).toEqual([]);
+});
+
+test("a file that is put back after further damage restores no older value", async () => {
+  const { path, expected } = await createDirectory();
+  cpSync(path, `${path}.copy`, { recursive: true });
+  const first = damageNewest(path, table, flipBit(0.5));
+  {
+    await using db = await open<string>(path, options);
+    await quarantine(db.client);
+    const { intact } = await sortKeys(db, expected);
+    for (const key of intact) expected.set(key, "changed");
+    await Promise.all(intact.map((key) => db.set(key, "changed")));
+  }
+  await writeTables(path, "flush");
+  const second = damageNewest(path, table, (bytes) => {
+    writeFileSync(`${path}.second`, bytes);
+    return undefined;
+  });
+  await (await open(path, options)).close();
+  cpSync(join(`${path}.copy`, first), join(path, first));
+  cpSync(`${path}.second`, join(path, second));
+  await using db = await open<string>(path, options);
+  expect(await sortKeys(db, expected)).toMatchObject({ absent: [], wrong: [] });
 });
 
 test("every call that needs a damaged key fails, and changes nothing", async () => {

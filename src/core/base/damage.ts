@@ -5,7 +5,7 @@ import type { NodeId } from "./ids.ts";
 
 /** Ends the message of a read that failed with CORRUPTION. */
 export const damageRemedy =
-  'if the error lasts, restore a backup, or give up the damaged keys with "kvctl verify --accept-loss" or "kvctl salvage"';
+  'if the error lasts, put back an intact copy of the file and restart, restore a backup, or give up the damaged keys with "kvctl verify --accept-loss" or "kvctl salvage"';
 
 /** The failure of a read that found damage on each of a partition's `owners`. */
 export function damagedOwners(owners: readonly NodeId[]): Failed {

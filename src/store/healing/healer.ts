@@ -48,6 +48,7 @@ import {
   toDamageEntries,
   toTableLoss,
 } from "./damage-log.ts";
+import { restoreFromReturnedFiles } from "./returned-files.ts";
 import { Scrubber, type ScrubSettings } from "./scrubber.ts";
 import { rangesOfPartitions, type SoleCopies, splitLosses } from "./sole-copies.ts";
 
@@ -98,9 +99,13 @@ export class Healer {
     });
   }
 
-  /** Quarantines the damage found as the engine opened. Call before reading any node metadata. */
+  /**
+   * Restores the keys of files that were put back, and quarantines the damage found as the engine
+   * opened. Call before reading any node metadata.
+   */
   async recover(engine: Engine): Promise<void> {
     if (!this.#mayRepair) return;
+    await this.#restoreLostKeys(engine).catch((error: unknown) => this.#logFailure(error));
     try {
       while (this.repair.pending.length > 0) await this.#quarantine(engine, async () => {});
     } catch (error) {
@@ -212,6 +217,13 @@ export class Healer {
       await this.#withClosedStore(() => this.#listUnrefilledKeys(engine));
     if (this.repair.pending.length > 0) await this.#quarantineOnline();
     await this.#releaseLostKeys();
+  }
+
+  async #restoreLostKeys(engine: Engine): Promise<void> {
+    const { lostKeys } = this.repair;
+    if (!(await restoreFromReturnedFiles(engine, this.repair))) return;
+    if (loadDamageLog(this.repair).length === 0) this.repair.removeTrimmedFiles();
+    for (const file of filesOf(lostKeys)) this.#log.warn("table.repaired", { file });
   }
 
   /** Makes reads fail in each quarantined range that awaits a refill, but has no other owner. */
