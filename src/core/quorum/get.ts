@@ -47,6 +47,7 @@ import {
   countReplies,
   emptyDigest,
   hasOnlyDamagedCopy,
+  isDamagedOnAllOwners,
   isDamagedOwner,
   isDegradedRead,
   isDigestResolved,
@@ -321,7 +322,8 @@ export class PendingGet extends PendingBatch {
   #finish(now: Millis, code: ClusterCode, condition: string): void {
     const { reads, quorum } = this;
     const { strong, weak } = countQuorumVotes(reads, quorum);
-    if (lastReadStep(reads, quorum) !== "fail") this.#succeed(now);
+    if (isDamagedOnAllOwners(reads, quorum.owners)) this.#fail(damagedOwners(quorum.owners));
+    else if (lastReadStep(reads, quorum) !== "fail") this.#succeed(now);
     else if (hasOnlyDamagedCopy(reads)) this.#failDamaged(code, condition);
     else if (strong + weak < quorum.size) this.#failQuorum(code, condition, []);
     else this.#failPendingOwnerQuorum(code, condition, countReplies(reads, quorum.pendingOwners));
@@ -329,13 +331,9 @@ export class PendingGet extends PendingBatch {
 
   /** An owner that is down or rebuilding may still have the key, so the read is then worth a retry. */
   #failDamaged(code: ClusterCode, condition: string): void {
-    const { owners } = this.quorum;
     const damaged = this.reads.filter(isDamagedOwner).map(({ node }) => node);
-    if (owners.every((node) => damaged.includes(node))) this.#fail(damagedOwners(owners));
-    else {
-      const problem = `the key is damaged on node ${damaged.join(", ")} (CORRUPTION)`;
-      this.#fail(failed(code, `${problem}, and no owner with an intact copy ${condition}`));
-    }
+    const problem = `the key is damaged on node ${damaged.join(", ")} (CORRUPTION)`;
+    this.#fail(failed(code, `${problem}, and no owner with an intact copy ${condition}`));
   }
 
   #onDeadline(now: Millis): void {

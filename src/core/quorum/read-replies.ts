@@ -85,6 +85,16 @@ export function hasOnlyDamagedCopy(reads: readonly ReplicaRead[]): boolean {
   return reads.some(isDamagedOwner) && !reads.some(isInformed);
 }
 
+export function isDamagedOnAllOwners(
+  reads: readonly ReplicaRead[],
+  owners: readonly NodeId[],
+): boolean {
+  return (
+    reads.some(isDamagedOwner) &&
+    owners.every((owner) => reads.some((read) => read.node === owner && isDamagedOwner(read)))
+  );
+}
+
 export function isDamagedOwner({ isOwner, failure }: ReplicaRead): boolean {
   return isOwner && failure === "CORRUPTION";
 }

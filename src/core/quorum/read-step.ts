@@ -7,6 +7,7 @@ import {
   countStrictVotes,
   countVotes,
   hasOnlyDamagedCopy,
+  isDamagedOnAllOwners,
   isInFlight,
   type ReplicaRead,
   type VoteCount,
@@ -36,6 +37,8 @@ export function nextReadStep(
   peers: Peers,
   mayAsk: boolean,
 ): ReadStep {
+  // A hint is not the key's value: it may be one increment or patch, or older than the damaged copy.
+  if (isDamagedOnAllOwners(reads, quorum.owners)) return "fail";
   const { strong, weak, expected, waiting } = countQuorumVotes(reads, quorum);
   if (strong >= quorum.size && hasPendingQuorum(reads, quorum))
     return stepAfterQuorum(reads, quorum, peers, mayAsk);

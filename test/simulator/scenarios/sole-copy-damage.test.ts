@@ -5,7 +5,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import { keyFrom, textOf } from "../harness/workload.ts";
-import { get, put } from "./steps.ts";
+import { convergedValues, get, put } from "./steps.ts";
 
 const keys = Array.from({ length: 60 }, (_, i) => `key ${i}`);
 const currentValue = (key: string) => key.padEnd(400, ".");
@@ -83,6 +83,24 @@ test.each([1, 3])("with n = 1 on %i nodes, damaged keys fail until accepted", as
   await cluster.run(10_000);
   expect(await expectLastingCorruption(cluster)).toEqual(damaged);
   await expectAcceptedLoss(cluster, damaged);
+});
+
+test("a hint for a damaged key answers no read, and arrives once the loss is accepted", async () => {
+  const cluster = await startDamaged(3, 3, 1);
+  await cluster.run(10_000);
+  const damaged = await expectLastingCorruption(cluster);
+  const key = damaged[0]!;
+  for (const node of cluster.live)
+    expect(await put(cluster, node, key, "refused")).toMatchObject({ code: "CORRUPTION" });
+  await cluster.stop(1);
+  await cluster.run(10_000);
+  expect(await put(cluster, 2, key, "hinted")).toMatchObject({ kind: "stored" });
+  await cluster.restart(1);
+  await cluster.run(60_000);
+  expect(await expectLastingCorruption(cluster)).toEqual(damaged);
+  await cluster.admin(1, "scrub", { acceptLoss: true });
+  await cluster.run(40_000);
+  expect(await convergedValues(cluster, [key])).toEqual({ [key]: ["hinted"] });
 });
 
 test.each([
