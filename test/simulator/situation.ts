@@ -207,10 +207,12 @@ export function chooseSituation(options: RunOptions): Situation {
   ] as BucketKind[];
   const mild = [pick("mild fault", ["outage", "outage", ...mildFaults]), ...subset(mildFaults, 15)];
   const some = [...mild, ...subset(faultNames, 12)];
+  const selfHealing = pick("healing", [true, false, false]);
   const local = [
     pick("sole fault", soleFaults),
     ...subset([...new Set(soleFaults)], 20),
     ...subset(["join-crash"], 30),
+    ...(selfHealing && pick("sole rot", [true, false]) ? ["disk-rot"] : []),
   ];
   const mixes = isSole
     ? [[], local, local, local, local, local, [...local, ...some]]
@@ -297,7 +299,7 @@ export function chooseSituation(options: RunOptions): Situation {
       cpuMsPerKey: hasOverload ? overload.cpuMsPerKey : pick("cpu", [0.02, 0.1, 0.5]),
       memtableBytes: lasting ? 256 << 10 : pick("memtable", [8 << 10, 16 << 10, 64 << 10]),
       durability,
-      selfHealing: pick("healing", [true, false, false]),
+      selfHealing,
       gcTuning: gcTunings[gc],
       changeLogBytes: pick("change log", [4 * 64, 16 * 64, 64 << 10]),
       quorumTuning: {

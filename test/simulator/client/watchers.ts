@@ -130,8 +130,13 @@ class SimWatcher implements ModelWatcher {
     this.#openedAt = this.#now;
     this.#readyAt = undefined;
     if (cursor === undefined) this.#positionsAt = this.#now;
-    this.#consume(watch, cursor === undefined).catch((error: Error) => {
-      if (this.#watch === watch && !error.message.includes("the client was closed"))
+    this.#consume(watch, cursor === undefined).catch(async (error: Error & { code?: string }) => {
+      const { cluster } = this.#caller.network;
+      // A watch ends if it reaches a damaged key of a single node. The application then resumes it.
+      if (error.code === "CORRUPTION" && cluster.hasDamagedSoleCopy) {
+        await cluster.pause(1_000);
+        if (this.#watch === watch) this.resume(this.#client);
+      } else if (this.#watch === watch && !error.message.includes("the client was closed"))
         this.#caller.model.violations.push(this.#describe(`it failed: ${error.stack}`));
     });
   }

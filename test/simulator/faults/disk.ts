@@ -2,6 +2,7 @@
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import { Healer } from "../../../src/store/healing/healer.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import { databaseDirectory, type HostImage } from "../harness/host.ts";
@@ -156,6 +157,8 @@ export function diskCorruption(operator: Operator, mode: "rot" | "misdirected"):
     everyMs: 8_000,
     inject: (cluster, random) => {
       const node = pickNode(cluster.ids, random);
+      if (node !== undefined && mode === "rot" && mayDamageSoleCopy(cluster, node))
+        return damageSoleCopy(cluster, node, random);
       if (node === undefined || !operator.lossBudget.mayDestroy(cluster, node)) return "";
       const description = corruptFile(cluster, node, random, mode);
       if (description === "") return "";
@@ -166,6 +169,48 @@ export function diskCorruption(operator: Operator, mode: "rot" | "misdirected"):
       return `${description} on the disk of node ${node}`;
     },
   };
+}
+
+/** Only a healer restores the keys of a file that is put back. A file with hints would lose them. */
+function mayDamageSoleCopy(cluster: SimCluster, node: NodeId): boolean {
+  const host = cluster.hostOf(node);
+  const store = host?.incarnation?.store;
+  const isHealthy =
+    !host?.isFrozen && !host?.diskState.isFailing && !host?.diskState.isBelowReserve;
+  const hasSpace = cluster.diskOf(node).capacityBytes === Infinity;
+  return (
+    store instanceof Healer && isHealthy && hasSpace && cluster.newestRing.members.length === 1
+  );
+}
+
+/**
+ * Runs a single node with a damaged table, and then puts the intact file back. No write may be lost,
+ * so the model grants no exemption for a key that reads as absent or has an older value.
+ */
+async function damageSoleCopy(cluster: SimCluster, node: NodeId, random: Random): Promise<string> {
+  await cluster.flush(node);
+  await cluster.stop(node);
+  const tables = cluster
+    .diskOf(node)
+    .listSync(databaseDirectory)
+    .filter((name) => name.endsWith(".sst"));
+  if (tables.length === 0) {
+    await cluster.restart(node);
+    return `node ${node} restarts without a table to damage`;
+  }
+  const path = `${databaseDirectory}/${tables[random.below(tables.length)]}`;
+  const intact = cluster.diskOf(node).bytesOf(path);
+  const description = flipBits(cluster.diskOf(node), path, random);
+  const { diskState } = cluster.hostOf(node)!;
+  diskState.isDamaged = true;
+  cluster.hasDamagedSoleCopy = true;
+  await cluster.restart(node);
+  await cluster.run(500 + random.below(3_000));
+  await cluster.stop(node);
+  cluster.diskOf(node).replace(path, intact);
+  await cluster.restart(node);
+  diskState.isDamaged = false;
+  return `${description} on the disk of node ${node}, and the intact file is put back`;
 }
 
 function corruptFile(

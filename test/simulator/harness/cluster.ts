@@ -57,6 +57,8 @@ export class SimCluster {
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
   /** Whether some scripts outlast a leader's term, or the deadline of their request. */
   hasSlowScripts = true;
+  /** True once a single node has run with a damaged table. */
+  hasDamagedSoleCopy = false;
   readonly scriptRuns: { readonly at: number; readonly ms: number }[] = [];
   readonly monitor: InvariantMonitor;
   readonly checkpoints: CheckpointFiles[] = [];
