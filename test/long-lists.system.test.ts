@@ -20,7 +20,7 @@ import { send } from "./server/http/http-client.ts";
 import { TestProcess } from "./support/kvctl-process.mjs";
 import { cachedNode } from "./support/nodes.mjs";
 import { root } from "./support/root.ts";
-import { sized } from "./support/test-size.ts";
+import { isLongRun, sized } from "./support/test-size.ts";
 import { waitFor } from "./support/wait-for.mjs";
 
 const smallHeap = "--max-old-space-size=128";
@@ -105,18 +105,21 @@ describe.for(sized({ short: ["24"], long: ["20", "24"] }))("on Node %s", (versio
     test("refuses each call that would not fit", () =>
       expectBoundedCalls(`open(${JSON.stringify(join(scratch(), "data"))})`));
 
-    test("completes the longest batches that it accepts", async () => {
+    // With 64 MiB in use, Node 24 starts one full garbage collection after another, which takes a minute.
+    test.runIf(isLongRun)("completes the longest batches that it accepts", async () => {
       const body = `
         await db.setMany(range(32_000, (i) => ["k" + i, i]));
         return (await db.getMany(range(32_000, (i) => "k" + i))).every(({ value }, i) => value === i);`;
       expect(await runWithDatabase('open(":memory:")', body)).toBe(true);
     });
 
-    test("refuses the excess of a burst of 150,000 sets", async () => {
+    test("refuses the excess of a burst of sets", async () => {
+      const [count, valueLength] = sized({ short: [1_500, 100_000], long: [150_000, 5] });
       const body = `
         const outcomes = new Set();
         const add = ({ code, applied, message }) => outcomes.add(code ? [code, applied, message].join(" ") : "ok");
-        await Promise.all(range(150_000, (i) => db.set("k" + i, i).then(add, add)));
+        const value = "x".repeat(${valueLength});
+        await Promise.all(range(${count}, (i) => db.set("k" + i, value).then(add, add)));
         return [...outcomes].sort();`;
       expect(await runWithDatabase('open(":memory:")', body)).toEqual([
         refused("OVERLOADED", "43 MiB"),
@@ -155,7 +158,7 @@ describe.for(sized({ short: ["24"], long: ["20", "24"] }))("on Node %s", (versio
         await outcome(() => db.deleteMany(generate(1e8, () => Buffer.from("large")))),
       ];
       const watch = await outcome(() => db.watch({ keys: range(10_000, String) }));
-      const kept = (await db.getMany(range(150_000, (i) => (i ? "k" + (i - 1) : "large")))).filter(Boolean).length;
+      const kept = (await db.getMany(range(${sized({ short: 2_000, long: 150_000 })}, (i) => (i ? "k" + (i - 1) : "large")))).filter(Boolean).length;
       await db.close();
       const level = new EverwriteLevel(path);
       const levelOutcome = await outcome(() => level.getMany(range(200, () => "large")));
