@@ -7,7 +7,6 @@ export { openLocalEngine, openVolatileEngine } from "./open-local.ts";
 export { PrivateView } from "./open-private.ts";
 export { getDirect } from "./read/direct-get.ts";
 export { summaryFileOf } from "./recovery/summary-file.ts";
-export type { LostRange } from "./repair/lost-range.ts";
 export {
   type ScrubbedFile,
   type TableDamage,
