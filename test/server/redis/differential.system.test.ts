@@ -49,7 +49,9 @@ function comparable(reply: unknown, name: string): unknown {
   if (typeof reply !== "object" || reply === null) return reply;
   const { type, text = "", items } = reply as { type: string; text?: string; items?: unknown[] };
   if (items !== undefined) return { type, items: each(items) };
-  return { type, text: type === "-" ? text.split(" ")[0] : sampled.test(name) ? "" : text };
+  // Redis also refuses these commands in a script, but with ERR.
+  const word = / scripts can call the commands /.test(text) ? "ERR" : text.split(" ")[0];
+  return { type, text: type === "-" ? word : sampled.test(name) ? "" : text };
 }
 
 describe.skipIf(skipRedis)("compared with Redis", () => {
@@ -357,7 +359,7 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
     compareScripts(
       `return redis.call(); return redis.call("nosuch"); return redis.call("get", {}); return redis.call("get");
       return redis.sha1hex(); return redis.setresp(4); x = 1; error(); local function f() return 1 + f() end f()`,
-      (reply) => reply.replace(/ERR .* script: /, "ERR script: "),
+      (reply) => reply.replace(/(ERR|REFUSED) .* script: /, "ERR script: "),
     ));
 
   test.each([
