@@ -133,7 +133,12 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await click("Count");
     await see("First 100 of 201 keys");
     const idleFooter = page.locator(".key-list ~ footer:not(:has(:disabled))");
-    while ((await idleFooter.textContent()) !== "201 keys") await click("Load more");
+    for (let text = await idleFooter.textContent(); text !== "201 keys"; ) {
+      await click("Load more");
+      // The footer is still idle for a moment after the click.
+      await expect.poll(() => idleFooter.textContent()).not.toBe(text);
+      text = await idleFooter.textContent();
+    }
     await page.getByRole("link", { name: `${html}last` }).press("Enter");
     expect(await page.locator("pre").textContent()).toBe(html);
     expect(await page.locator("main img").count()).toBe(0);
