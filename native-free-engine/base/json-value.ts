@@ -205,7 +205,7 @@ function isBuiltIn(value: object): boolean {
 
 /** True for an error, and for an instance without fields that has getters or private state. */
 function hasHiddenContent(value: object): boolean {
-  if (value instanceof Error) return true;
+  if (value instanceof Error || types.isNativeError(value)) return true;
   for (const name in value) if (Object.hasOwn(value, name)) return false;
   if (Reflect.ownKeys(value).length > 0) return true;
   for (

@@ -15,6 +15,7 @@ import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import {
   readHolderRecord,
   socketCandidates,
@@ -23,7 +24,7 @@ import {
 import { open, restoreNode } from "../../src/index.ts";
 import { runSharing } from "../campaigns/sharing/run.mjs";
 import { kvctl, scratch } from "../cli/run-kvctl.ts";
-import { releasedVersions } from "../compat/released.mjs";
+import { releasedVersions, releases } from "../compat/released.mjs";
 import { TestProcess } from "../support/kvctl-process.mjs";
 import { root } from "../support/root.ts";
 import { needsProc, needsUnixModes, skipIf, skipOnWindows } from "../support/skips.ts";
@@ -100,7 +101,10 @@ test("kvctl writes to no checkpoint", async () => {
   expect(stderr).toContain("NODE_DIRECTORY");
 });
 
-test.each(releasedVersions)("kvctl changes no directory of release %s", async (version) => {
+// A directory that already has the current formats needs no upgrade, so kvctl opens it normally.
+const olderVersions = releasedVersions.filter((one) => releases[one].protocol < protocolVersionMax);
+
+test.each(olderVersions)("kvctl changes no directory of release %s", async (version) => {
   const path = newPath();
   cpSync(join(root, "test/compat/fixtures", version, "cluster/node-1"), path, {
     recursive: true,
