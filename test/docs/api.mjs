@@ -144,7 +144,11 @@ function referencedTypes(exported) {
 function isPublic(node) {
   const isHidden =
     ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
-  return !(isHidden || ts.isClassStaticBlockDeclaration(node) || /^[#_]/.test(node.name?.getText() ?? ""));
+  return !(
+    isHidden ||
+    ts.isClassStaticBlockDeclaration(node) ||
+    /^[#_]/.test(node.name?.getText() ?? "")
+  );
 }
 
 function section([name, symbol], firstMethodNames = []) {

@@ -15,6 +15,7 @@ import { parseQuorumOptions, timeoutOption } from "../../bin/cluster/connection.
 import { formatEntry, lineParser } from "../../bin/data/entry-lines.ts";
 import { parseFormat } from "../../bin/data/export-formatter.ts";
 import { readLineBatches } from "../../bin/data/line-reader.ts";
+import { decodeInput } from "../../bin/import/decoding.ts";
 import { Context } from "../../src/calls/context.ts";
 import { resolvers } from "../../src/calls/resolvers.ts";
 import { gSet } from "../../src/client/crdt/g-set.ts";
@@ -104,7 +105,13 @@ async function collectLines(chunks: readonly Uint8Array[]): Promise<string> {
     yield* chunks;
   }
   const lines: unknown[] = [];
-  for await (const block of readLineBatches(stream(), lineBytesMax)) lines.push(...block);
+  try {
+    for await (const block of readLineBatches(decodeInput(stream()), lineBytesMax))
+      lines.push(...block);
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    return JSON.stringify({ problem: error.code });
+  }
   return JSON.stringify(lines);
 }
 
