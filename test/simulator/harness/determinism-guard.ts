@@ -20,6 +20,7 @@ const randomFunctions = ["randomBytes", "randomInt", "randomUUID", "randomFillSy
 const timerNames = ["setTimeout", "setInterval", "setImmediate"];
 /** Matches a stack frame in the product or the simulator. */
 const projectFrame = /[/\\](?:src|native-free-engine|test[/\\]simulator)[/\\][\w./\\-]+\.[jt]s:/;
+const taskQueueModule = "node:internal/process/task_queues";
 const frameMax = 24;
 const compiledDirectory = /everwrite-programs/;
 
@@ -97,7 +98,10 @@ function checkCaller(name: string): void {
   Error.stackTraceLimit = frameMax;
   const { stack = "" } = new Error("trap");
   Error.stackTraceLimit = before;
-  const caller = stack.split("\n").find(isProjectFrame);
+  // `Timeline` also runs Node's own `nextTick` callbacks, such as the one that prints a warning.
+  // The frames below the task queue belong to `Timeline`, which did not make the call.
+  const [taskStack = ""] = stack.split(taskQueueModule);
+  const caller = taskStack.split("\n").find(isProjectFrame);
   if (caller !== undefined) throw new NondeterminismError(`${name} is called ${caller.trim()}`);
 }
 

@@ -37,6 +37,8 @@ export class Timeline {
   failure: { readonly error: unknown } | undefined;
   #sequence = 0;
   #hasAsyncWork = false;
+  /** Stays true if a `process.nextTick` callback throws during a drain. */
+  #isDraining = false;
   /** Pending events, as a binary min-heap ordered by time and then by insertion order. */
   readonly #heap: ScheduledEvent[] = [];
   #afterTurnCallbacks: (() => void)[] = [];
@@ -90,6 +92,12 @@ export class Timeline {
       } catch (error) {
         this.fail(error);
         run.reject(error);
+        // A `nextTick` callback that throws leaves its ID on Node's async hook stack. Only an uncaught
+        // exception clears that stack. Otherwise Node aborts the process without printing the error.
+        if (this.#isDraining) {
+          this.#isDraining = false;
+          throw error;
+        }
       }
     });
   }
@@ -102,7 +110,9 @@ export class Timeline {
     for (let left = eventsPerTurn; left > 0; left--) {
       while (this.#hasAsyncWork) {
         if (this.#drainMicrotasks === undefined) return false;
+        this.#isDraining = true;
         this.#drainMicrotasks();
+        this.#isDraining = false;
         this.#endTurn();
       }
       if (this.failure !== undefined) throw this.failure.error;
