@@ -41,6 +41,8 @@ export interface Running {
   readonly position: number;
   readonly startedAt: Millis;
   readonly limit: number;
+  /** True if its caller had no other request. */
+  readonly isSole: boolean;
 }
 
 export class ConcurrencyLimit {
@@ -49,6 +51,7 @@ export class ConcurrencyLimit {
   readonly #deps: ConcurrencyLimitDeps;
   #limit = initialLimit;
   #runningCost = 0;
+  #soleCost = 0;
   #startedPosition = 0;
   #succeededPosition = 0;
   /** The last request that found three quarters of the limit in use. An unused limit must not grow. */
@@ -78,12 +81,15 @@ export class ConcurrencyLimit {
     return this.#usedCost < this.#limit || now >= this.#probeAt;
   }
 
-  /** Callers without another request may use up to twice the limit. */
+  /**
+   * Callers without another request share a reserve as large as the limit. Other callers cannot take
+   * it, also when the limit has fallen far below the cost of their running requests.
+   */
   get hasReserve(): boolean {
-    return this.#usedCost < 2 * this.#limit;
+    return this.#soleCost < this.#limit || this.#usedCost < 2 * this.#limit;
   }
 
-  start(now: Millis, cost: number): Running {
+  start(now: Millis, cost: number, isSole = false): Running {
     // Large values may be what slows the syncs.
     if (cost === 1 && this.#deps.hasSlowSyncs())
       this.#limit = Math.max(slowSyncLimitMin, this.#limit);
@@ -91,19 +97,22 @@ export class ConcurrencyLimit {
     if (this.#usedCost < limit) this.#delayProbe(now);
     this.#probeAt = Math.max(this.#probeAt, now + cost * probeIntervalMs);
     this.#runningCost += cost;
+    if (isSole) this.#soleCost += cost;
     this.#startedPosition += cost;
     const position = this.#startedPosition;
     if (this.#usedCost > 0.75 * limit) this.#loadedPosition = position;
-    return { cost, position, startedAt: now, limit };
+    return { cost, position, startedAt: now, limit, isSole };
   }
 
-  onFailure({ cost }: Running): void {
+  /** Ends a request without adapting the limit. */
+  release({ cost, isSole }: Running): void {
     this.#runningCost -= cost;
+    if (isSole) this.#soleCost -= cost;
   }
 
   onSuccess(now: Millis, running: Running, timeoutMs: Millis): void {
     const { cost, position, startedAt } = running;
-    this.#runningCost -= cost;
+    this.release(running);
     // A write without a cost has waited for its own key, which says nothing about the node.
     if (cost === 0 || position < this.#succeededPosition - running.limit) return;
     this.#succeededPosition = Math.max(this.#succeededPosition, position);

@@ -433,6 +433,7 @@ export class Coordinator {
       const waiter = commandWaiter(this.#deps, now, command, answer, (later, rest) =>
         this.#route(later, rest, answer, origin, admission),
       );
+      waiter.sharesBatch = forOwner !== undefined;
       this.#shedderOf(admission).enqueue(now, admission, waiter);
     } else if (forOwner !== undefined)
       this.#routeToOwner(now, forOwner, consistency, answer, origin, admission);

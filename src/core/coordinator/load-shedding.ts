@@ -69,8 +69,8 @@ export interface Waiter {
   refuse(now: Millis, failure: Failed): void;
   /** Returns the refusal of a write that its sender no longer allows to start. */
   checkLate(now: Millis): Failed | undefined;
-  /** Set if the write joins the batch of its key at the owner. */
-  readonly sharesBatch?: true;
+  /** True if the write joins the batch of its key at the owner, which may be another node. */
+  sharesBatch?: boolean;
   /** Returns true if the request has moved to a healthier node. */
   handOver?(now: Millis): boolean;
 }
@@ -112,7 +112,7 @@ export class LoadShedder {
     if (running === undefined) return;
     if (request.group !== undefined) this.#startedGroups.delete(request.group);
     if (isSuccess) this.#limit.onSuccess(now, running, timeoutMs);
-    else this.#limit.onFailure(running);
+    else this.#limit.release(running);
     if (this.waitingCount === 0 || this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
     this.#deps.scheduleFlush();
@@ -122,13 +122,14 @@ export class LoadShedder {
   tryStart(now: Millis, request: Admission): boolean {
     if (request.running !== undefined) return true;
     const limit = this.#limit;
+    const isSole = this.#counts.of(request.caller) === 1;
     const hasTurn =
       (this.waitingCount === 0 && limit.hasRoom(now)) ||
-      (limit.hasReserve && this.#counts.of(request.caller) === 1) ||
+      (isSole && limit.hasReserve) ||
       (request.group !== undefined && this.#startedGroups.has(request.group));
     if (!hasTurn || this.#cannotFinish(now, request)) return false;
     if (request.key !== undefined) this.startWritesOf(now, request.key);
-    request.running = limit.start(now, request.cost);
+    request.running = limit.start(now, request.cost, isSole);
     this.#startGroupOf(now, request);
     return true;
   }

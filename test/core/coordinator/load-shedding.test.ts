@@ -245,3 +245,15 @@ test("a burst that waits in the queue of one key leaves room for other keys", ()
   const later = [...node.send(1), ...node.send(1, { caller: 2 })];
   expect([queued, ...later].map(({ startedAt }) => startedAt)).toEqual([10, 10, 10]);
 });
+
+test("a caller with one request starts at once, however many requests of others run", () => {
+  const node = new ModelNode();
+  node.send(1_500, { key: "hot" });
+  node.step(16);
+  expect(node.running.length).toBe(1_484);
+  const callers = Array.from({ length: 1_000 }, (_, i) => 2 + i);
+  const writes = callers.flatMap((caller) => node.send(1, { caller }));
+  const started = writes.filter(({ startedAt }) => startedAt !== undefined);
+  expect(started[0]).toBe(writes[0]);
+  expect(started.length).toBeLessThan(256);
+});

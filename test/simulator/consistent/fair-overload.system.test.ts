@@ -1,6 +1,7 @@
 /** A light caller and a heavy one, which has no window, enter at a node that does not lead their keys. */
 import { expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import { commandFor } from "./recorder.ts";
 import { Scenario, set } from "./scenario.ts";
@@ -97,3 +98,23 @@ test.each([
     expect(notices.filter(({ kind }) => kind === "elected" || kind === "health")).toEqual([]);
   },
 );
+
+test("a burst that a node forwards for one key does not delay the caller's other keys", async () => {
+  const { cluster } = await Scenario.start({ diskMsMax: 2, partitions: 16 });
+  const ring = new Ring(cluster.ring, 0);
+  const ownerOf = (key: string) => ring.owners(ring.partitionOf(write(key).key))[0];
+  const leader = ownerOf("hot");
+  const node = cluster.ids.find((id) => id !== leader);
+  const others = [..."abcdefghijklmnop"].filter((key) => ownerOf(key) !== leader).slice(0, 2);
+  for (const key of ["hot", ...others])
+    await cluster.settle(send(cluster, node, light, write(key)));
+  cluster.network.limitBandwidth(node, leader, 200);
+  const burst = Array.from({ length: 1_500 }, () => send(cluster, node, heavy, write("hot", 100)));
+  await cluster.run(300);
+  const calls = await cluster.settle(
+    Promise.all(others.map((key) => send(cluster, node, heavy, write(key)))),
+  );
+  expect(distinctOutcomes(calls)).toEqual(["ok"]);
+  expect(Math.max(...calls.map(({ start, end }) => end - start))).toBeLessThan(50);
+  await cluster.settle(Promise.all(burst));
+});
