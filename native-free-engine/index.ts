@@ -94,7 +94,7 @@ export async function openEngine(
 ): Promise<unknown> {
   const directory = absolutePath(location);
   await rejectNodeDirectory("open", directory);
-  const engine = await openLocalEngine(directory, options);
+  const engine = await openLocalEngine(directory, options, undefined, { quarantinesTables: true });
   await rejectNodeDatabase(directory, engine);
   return engine;
 }

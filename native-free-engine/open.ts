@@ -108,7 +108,8 @@ async function openReadWrite(
     if (env.repair !== undefined) await waitForMetadataCopy(disk, clock, directory);
     const repair = env.repair ?? offlineMetadataHooks(disk, directory, () => components);
     const components: EngineComponents = createComponents({ ...env, repair }, recovered, lock);
-    components.errors.repair ??= new StandaloneRepair(components);
+    if (settings.tuning.quarantinesTables)
+      components.errors.repair ??= new StandaloneRepair(components);
     // Measure free space now, so that even the first write is rejected on a full disk.
     await components.diskSpace.refresh();
     if (env.repair !== undefined) await env.repair.attach(components, checkpointOpener(baseEnv));

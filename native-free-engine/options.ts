@@ -88,6 +88,12 @@ export interface EngineTuning {
   readonly opensOnFullDisk: boolean;
   /** Whether a `readOnly` engine accepts writes, and never flushes them (open-private.ts). */
   readonly keepsWritesInMemory: boolean;
+  /**
+   * Whether the engine itself quarantines a damaged table that a compaction finds. Otherwise, without
+   * a `TableRepair`, the damage stops writes. Never set this for a directory that may belong to a node:
+   * only the node's own quarantine keeps its lost keys from reading as absent.
+   */
+  readonly quarantinesTables: boolean;
   /** Size above which the manifest may be rewritten as a new file. */
   readonly manifestRollBytes: number;
   /** The longest list of a table's blob files that a manifest of format 3 holds. */
@@ -147,6 +153,7 @@ function defaultTuning(memtableBytes: number): EngineTuning {
     resumeRatio: 1.5,
     opensOnFullDisk: false,
     keepsWritesInMemory: false,
+    quarantinesTables: false,
     manifestRollBytes: 1 << 20,
     listedBlobFilesMax: listedBlobFilesMaxDefault,
   };

@@ -1,10 +1,11 @@
 /** Damages a directory of `open`. No damaged key may read as absent until its loss is accepted. */
-import { cpSync, existsSync, readdirSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { type Client, type Database, open, type Status } from "../../src/index.ts";
-import { kindData, metaKey } from "../../src/store/keyspace.ts";
+import { invalidateKeyIndex } from "../../src/store/key-index.ts";
+import { kindData, kindIndex, metaKey, rangeOfKind } from "../../src/store/keyspace.ts";
 import { kvctlInProcess, scratch } from "../cli/run-kvctl.ts";
 import {
   type Damage,
@@ -317,3 +318,47 @@ test.each<[string, RegExp, Damage]>([
   expected.delete("new");
   expect((await sortKeys(db, expected)).intact).toHaveLength(keyCount);
 });
+
+test.each([
+  ["with", true],
+  ["without", false],
+])(
+  "an offline compaction %s the file METADATA hides no damage from the node",
+  async (_, hasCopy) => {
+    const { path, expected } = await createDirectory();
+    {
+      // Without a key index, as in release 0.1.0, only the damaged table shows which keys it holds.
+      await using engine = await openLocalEngine(path, { workers: false });
+      await engine.clear(rangeOfKind(kindIndex));
+      await invalidateKeyIndex(engine);
+    }
+    await writeTables(path, "compact");
+    let intact: Buffer = Buffer.alloc(0);
+    const file = damageNewest(path, table, (bytes) => {
+      intact = Buffer.from(bytes);
+      return flipBit(0.5)(bytes);
+    });
+    // A checkpoint has no such file.
+    if (!hasCopy) rmSync(join(path, "METADATA"));
+    {
+      await using engine = await openLocalEngine(path, { workers: false });
+      // The second table makes the compaction read the damaged one.
+      await engine.delete(Uint8Array.of(kindData, 0x80));
+      await expect(engine.compact()).rejects.toMatchObject({ code: "CORRUPTION" });
+      // A background compaction then finds the damage too, and stops writes.
+      const write = () => engine.delete(metaKey("unused")).catch((error: unknown) => error);
+      await expect.poll(write).toMatchObject({ code: "CORRUPTION" });
+    }
+    expect(existsSync(join(path, file))).toBe(true);
+    {
+      await using db = await open<string>(path, options);
+      await quarantine(db.client);
+      const sorted = await sortKeys(db, expected);
+      expect(sorted).toMatchObject({ absent: [], wrong: [] });
+      expect(sorted.damaged).not.toEqual([]);
+    }
+    writeFileSync(join(path, file), intact);
+    await using db = await open<string>(path, options);
+    expect(await sortKeys(db, expected)).toMatchObject({ damaged: [], absent: [], wrong: [] });
+  },
+);
