@@ -18,6 +18,7 @@ export const microSuiteNames = [
   "memtable",
   "record",
   "checksum",
+  "json",
   "engine",
   "cluster",
 ] as const;

@@ -80,6 +80,9 @@ test.each([
   ["undefined in an array at value.a[1]", { a: [1, undefined] }],
   ["undefined in an array at value[0]", new Array(2)],
   ["undefined in an array at value[0]", [{ toJSON() {} }]],
+  ["undefined in an array at value[40]", Object.assign(new Array(41).fill(1, 0, 40), { 41: 1 })],
+  ["NaN at value[40]", [...new Array(40).fill(1), Number.NaN]],
+  ["Infinity at value[40]", [...new Array(40).fill(0.5), Number.POSITIVE_INFINITY]],
   ["an inherited field at value.a.theme", { a: Object.create({ theme: "dark" }) }],
 ])("%s is refused", async (problem, value) => {
   await expect(db.set("k", value)).rejects.toThrow(`JSON cannot represent ${problem};`);
