@@ -66,6 +66,20 @@ export function isTaggedArray(value: unknown): value is [typeof marker, number |
   return Array.isArray(value) && value.length === 2 && value[0] === marker;
 }
 
+/** A quote inside a JSON string is escaped, so this pattern matches no part of a string. */
+const taggedArrayStart = /\[\s*"\$devalue"\s*,\s*[[-]/;
+const spreadTaggedArrayPrefix = `{"0":"${marker}","1":[`;
+
+/** True if a JSON text has a tagged array at any depth. */
+export function hasTaggedArray(json: string): boolean {
+  return json.includes(marker) && taggedArrayStart.test(json);
+}
+
+/** True for the JSON of `{ ...taggedArray, more }`. `JSON.stringify` writes integer names first. */
+export function isSpreadTaggedArray(json: string): boolean {
+  return json.startsWith(spreadTaggedArrayPrefix);
+}
+
 function objectText(object: object): string | undefined {
   const fields = encodeStructuredFields(object);
   if (fields === undefined) return undefined;

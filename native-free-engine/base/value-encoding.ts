@@ -7,7 +7,12 @@ import { asBuffer } from "./bytes.ts";
 import { copyForCaller } from "./copy-out.ts";
 import { withStoredDigits } from "./json-numbers.ts";
 import { encodeJsonValue } from "./json-value.ts";
-import { decodeStructured, encodeStructured } from "./structured.ts";
+import {
+  decodeStructured,
+  encodeStructured,
+  hasTaggedArray,
+  isSpreadTaggedArray,
+} from "./structured.ts";
 import { describeType, findLoneSurrogate } from "./text.ts";
 
 /** A user-defined value encoding. Both functions must be synchronous. */
@@ -73,6 +78,19 @@ export interface ValueCodec {
     replaced?: readonly Uint8Array[],
   ): string | Uint8Array;
   decode(bytes: Uint8Array, key: string | Uint8Array): unknown;
+  /** Throws if the caller's function must not compute a new value from the result of `decode`. */
+  checkModifiable?(bytes: Uint8Array, key: string | Uint8Array): void;
+}
+
+/** Decodes a stored value for a function of the caller whose result will replace that value. */
+export function decodeToModify(
+  codec: ValueCodec,
+  bytes: Uint8Array,
+  key: string | Uint8Array,
+): unknown {
+  const value = codec.decode(bytes, key);
+  codec.checkModifiable?.(bytes, key);
+  return value;
 }
 
 /** The default codec. It checks the type of a value and converts nothing. */
@@ -89,7 +107,14 @@ const utf8Encoding: CustomEncoding<unknown> = {
 };
 
 const jsonEncoding: CustomEncoding<unknown> = {
-  encode: encodeJsonValue,
+  encode(value) {
+    const text = encodeJsonValue(value);
+    if (!isSpreadTaggedArray(text)) return text;
+    throw new Error(
+      'the object is a spread copy of a structured value that was read as "json"; ' +
+        'read and write the key with valueEncoding "structured"',
+    );
+  },
   decode: (bytes) => JSON.parse(decodeUtf8(bytes)),
 };
 
@@ -113,7 +138,12 @@ export function findValueCodec(encoding: unknown, errorClass: ErrorClass): Value
     return { ...checkedCodec(utf8Encoding, 'valueEncoding "utf8"', errorClass), isText: true };
   if (encoding === "json") {
     const codec = checkedCodec(jsonEncoding, 'valueEncoding "json"', errorClass);
-    return { ...codec, isText: true, isJson: true };
+    const checkModifiable = (bytes: Uint8Array, key: string | Uint8Array): void => {
+      if (!hasTaggedArray(decodeUtf8(bytes))) return;
+      const problem = `key ${describeKey(key)} holds a structured value, which a change with valueEncoding "json" could corrupt`;
+      throw new errorClass("VALUE_ENCODING", `${problem}; pass valueEncoding "structured"`);
+    };
+    return { ...codec, checkModifiable, isText: true, isJson: true };
   }
   if (encoding === "structured") {
     const codec = checkedCodec(structuredEncoding, 'valueEncoding "structured"', errorClass);

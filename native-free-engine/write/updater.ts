@@ -14,7 +14,7 @@ import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
 import { copyKey } from "../base/key-buffer.ts";
 import { DELETE, isThenable, missingResultMessage } from "../base/modify.ts";
 import { describeType, describeValue } from "../base/text.ts";
-import { describeKey, type ValueCodec } from "../base/value-encoding.ts";
+import { decodeToModify, describeKey, type ValueCodec } from "../base/value-encoding.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DiskSpaceMonitor } from "../env/disk-space.ts";
 import { argumentError, EngineError } from "../errors.ts";
@@ -95,7 +95,7 @@ export class Updater {
     }
     return this.#readModifyWrite(keyInput, settings, async (current, key, lock) => {
       const next = await runAsHolder(lock, () => {
-        const returned = fn(current && codec.decode(current.value, key));
+        const returned = fn(current && decodeToModify(codec, current.value, key));
         return isThenable(returned) ? this.#rejectOnClose(returned) : returned;
       });
       if (next === undefined && call === "modify" && current !== undefined)

@@ -13,6 +13,7 @@ import {
 } from "../../native-free-engine/base/modify.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import {
+  decodeToModify,
   type KeyEncoding,
   type ValueCodec,
   viewCodec,
@@ -229,7 +230,7 @@ export class ClusterBucket
     let staysAbsent = false;
     const change = (found: Found) => {
       const current = valueToModify(key, found, codec.isText === true);
-      return encodeResult(fn(current && codec.decode(current, key)), (value) => {
+      return encodeResult(fn(current && decodeToModify(codec, current, key)), (value) => {
         staysAbsent = value === undefined;
         if (staysAbsent && current !== undefined) throw invalidType(missingResultMessage);
         written =
@@ -258,7 +259,7 @@ export class ClusterBucket
       const total = counterTotalFor(codec, found);
       const stored = mergedValues(found);
       const values =
-        total === undefined ? stored.map((bytes) => codec.decode(bytes, key)) : [total];
+        total === undefined ? stored.map((bytes) => decodeToModify(codec, bytes, key)) : [total];
       return encodeResult(merge(values), (value) => {
         const isDelete = value === undefined || value === DELETE;
         written = isDelete ? undefined : checkedValue(codec.encode(value, key, stored));
@@ -658,7 +659,7 @@ function withByteResolver(
   // Release 0.1.0 accepts null and false, as in `resolve: shouldMerge && merge`.
   if (!resolve) return { ...copyOf(options), resolve: undefined };
   if (!isCustomResolver(resolve)) return { ...copyOf(options), resolve: resolverNameOf(resolve) };
-  const decode = (bytes: Uint8Array) => codec.decode(bytes, key);
+  const decode = (bytes: Uint8Array) => decodeToModify(codec, bytes, key);
   return {
     ...copyOf(options),
     resolve: (values) => codec.encode(resolve(values.map(decode)), key, values),

@@ -1,12 +1,16 @@
 /** `valueEncoding: "structured"` in the calls of the client. */
 import { inspect } from "node:util";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { type Client, connect } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 
 const fixture = new NodeFixture();
 let address: string;
 let client: Client<unknown, string>;
+const needsStructured = {
+  code: "VALUE_ENCODING",
+  message: expect.stringContaining('valueEncoding "structured"'),
+};
 
 beforeAll(async () => {
   ({ address } = await fixture.start("a", { n: 1, partitions: 4 }));
@@ -78,6 +82,37 @@ describe.each(["ordinary", "consistent"])("in the bucket %s", (name) => {
       expect(await db.ttl("g")).toBeLessThanOrEqual(3_600_000);
     },
   );
+
+  const city = { city: "Berlin" };
+  test.each([
+    ["fields that share an object", { billing: city, shipping: city }],
+    ["a field that repeats an object", { user: { billing: city, shipping: city } }],
+    ["a nested Set", { user: { tags: new Set(["tea"]) } }],
+  ])("JSON modify and update refuse a value with %s", async (_, value) => {
+    await client.bucket(name).set("tagged", value);
+    const json = client.bucket<object>(name, { valueEncoding: "json" });
+    const change = vi.fn(() => ({}));
+    await expect(json.modify("tagged", change)).rejects.toMatchObject(needsStructured);
+    await expect(json.update("tagged", change)).rejects.toMatchObject(needsStructured);
+    expect(change).not.toHaveBeenCalled();
+    expect((await client.bucket(name).get("tagged")).value).toStrictEqual(value);
+  });
+
+  test("a JSON write refuses a spread copy of a tagged array", async () => {
+    const value = { billing: city, shipping: city };
+    await client.bucket(name).set("spread", value);
+    const json = client.bucket<object>(name, { valueEncoding: "json" });
+    const copy = { n: 1, ...(await json.get("spread")).value };
+    await expect(json.set("spread", copy)).rejects.toMatchObject(needsStructured);
+    expect((await client.bucket(name).get("spread")).value).toStrictEqual(value);
+  });
+
+  test("JSON modify accepts a structured value that only mentions the tag", async () => {
+    const value = { text: '["$devalue",[1]]', words: ["$devalue", "a", "b"] };
+    await client.bucket(name).set("mention", value);
+    const json = client.bucket<object>(name, { valueEncoding: "json" });
+    expect(await json.modify("mention", (old) => ({ ...old, n: 1 }))).toEqual({ ...value, n: 1 });
+  });
 
   test("a patch of an object that refers to itself shows through the cycle", async () => {
     type Team = { name: string; at?: Date; members: Set<{ team: Team }> };
@@ -163,6 +198,13 @@ test("the union resolver keeps siblings that are tagged arrays", async () => {
   const found = await client.get("sets", { resolve: "union" });
   expect(found.values).toEqual(expect.arrayContaining(values));
   expect(() => found.value).toThrow("concurrent writes");
+});
+
+test("a JSON resolve function does not receive tagged arrays", async () => {
+  await client.putSiblings("merge", [{ value: new Set(["a"]) }, { value: new Set(["b"]) }]);
+  const resolve = (values: readonly unknown[]): unknown => values.flat();
+  const merging = client.get("merge", { valueEncoding: "json", resolve });
+  await expect(merging).rejects.toMatchObject(needsStructured);
 });
 
 test("an operation of atomic may have its own encoding", async () => {

@@ -149,7 +149,10 @@ export function notAnObject(value: Uint8Array | undefined): Failed {
     const problem =
       "the key's structured value is not stored as a JSON object, because it is of another type, " +
       "such as a Map, or its fields share an object";
-    return failed("WRONG_TYPE", `${problem}; change it with modify()`);
+    return failed(
+      "WRONG_TYPE",
+      `${problem}; change it with modify() and valueEncoding "structured"`,
+    );
   }
   const problem = "the key's value is not a JSON object";
   return failed("WRONG_TYPE", `${problem}; delete it first, or use another key`);

@@ -230,6 +230,17 @@ test("only the field that shares an object is tagged", async () => {
   );
 });
 
+test.each(["modify", "update"] as const)("a JSON %s refuses a tagged array", async (call) => {
+  const address = { city: "Berlin" };
+  const stored = await storedText({ billing: address, shipping: address });
+  const change = (old: unknown) => ({ ...(old as object), n: 1 });
+  await expect(db[call as "modify"]("k", change, { valueEncoding: "json" })).rejects.toMatchObject({
+    code: "VALUE_ENCODING",
+    message: expect.stringContaining("holds a structured value"),
+  });
+  expect(await db.get("k", asText)).toBe(stored);
+});
+
 test("a Date that is the key of a Map keeps its identity", async () => {
   const day = new Date(0);
   const value = { day, visits: new Map([[day, 3]]) };
