@@ -7,7 +7,7 @@ import { basename, join } from "node:path";
 import type { Node } from "typescript";
 import { describe, expect, test } from "vitest";
 import { repositoryFiles } from "./support/repository-files.ts";
-import { identifiersIn, readSources, root, type Source, ts } from "./support/sources.ts";
+import { identifiersIn, readSources, root, type Source, ts, visit } from "./support/sources.ts";
 
 const sources = readSources();
 const texts = repositoryFiles()
@@ -272,6 +272,18 @@ describe("imports", () => {
     expect(loaded.filter((path) => heavy.test(path))).toEqual([]);
   });
 
+  test("every dynamic import of the library explains a load failure", () => {
+    const library = shipped.filter(({ path }) => !path.startsWith("bin/"));
+    expect(offenders(({ tree }) => importsWithoutCatch(tree), library)).toEqual([]);
+  });
+
+  test("the load failure check finds only the imports that lack the handler", () => {
+    const text = `import("a").catch(rethrowLoadFailure); import("b"); import("c").catch(ignore);
+      Promise.all([import("d")]).catch(rethrowLoadFailure); let e: typeof import("e");`;
+    const tree = ts.createSourceFile("sample.ts", text, ts.ScriptTarget.Latest, true);
+    expect(importsWithoutCatch(tree)).toEqual(['import("b")', 'import("c")']);
+  });
+
   test("no module of the package awaits at its top level, so that require() can load it", () => {
     expect(
       offenders(({ tree }) => tree.statements.filter(hasTopLevelAwait).map(firstLine), shipped),
@@ -489,6 +501,21 @@ function findCycle(among: ImportGraph): string[] {
     if (cycle.length > 0) return cycle;
   }
   return [];
+}
+
+/** Returns each `import()` that lacks `.catch(rethrowLoadFailure)` on itself or its `Promise.all`. */
+function importsWithoutCatch(tree: Node): string[] {
+  const found: string[] = [];
+  visit(tree, (node) => {
+    if (node.kind !== ts.SyntaxKind.ImportKeyword || !ts.isCallExpression(node.parent)) return;
+    const call = node.parent;
+    const promise = ts.isArrayLiteralExpression(call.parent) ? call.parent.parent : call;
+    const isHandled =
+      ts.isPropertyAccessExpression(promise.parent) &&
+      promise.parent.parent.getText().endsWith(".catch(rethrowLoadFailure)");
+    if (!isHandled) found.push(call.getText());
+  });
+  return found;
 }
 
 function hasTopLevelAwait(statement: Node): boolean {
