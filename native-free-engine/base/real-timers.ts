@@ -5,6 +5,7 @@
 import { performance as realPerformance } from "node:perf_hooks";
 import timers from "node:timers";
 import { scheduler } from "node:timers/promises";
+import { runInNewContext } from "node:vm";
 
 /** Node's `Timeout` class, which no module exports. */
 type TimeoutClass = new (
@@ -29,12 +30,13 @@ export let clearInterval = unlessFake(timers.clearInterval, () => closeTimer);
 export let setImmediate = unlessFake(timers.setImmediate, () => runNextTurn);
 export let performance = realPerformance;
 /**
- * Replaces `Date.now`, and ignores any later fake of it. Clients and nodes must agree on the time with
+ * Replaces `Date.now`, and ignores every fake of it. Clients and nodes must agree on the time with
  * other processes, and a fake date must not remove stored data.
+ *
+ * A new V8 context has its own `Date`, which no program has changed. Unlike `performance.now`, it
+ * follows a correction of the system time, and advances while the machine is suspended.
  */
-export let dateNow: () => number = isDateFake()
-  ? () => Math.floor(performance.timeOrigin + performance.now())
-  : Date.now;
+export let dateNow: () => number = runInNewContext("Date.now");
 
 /**
  * Lets Everwrite's own tests and simulator control time: binds the exports above to the globals
@@ -59,12 +61,6 @@ const resolved = Promise.resolve();
 
 export function queueMicrotask(callback: () => void): void {
   void resolved.then(callback);
-}
-
-/** True if a test has replaced the class `Date`, as `vi.setSystemTime` does, or spies on `Date.now`. */
-function isDateFake(): boolean {
-  const isSpy = ["mock", "isSinonProxy"].some((name) => Reflect.get(Date.now, name));
-  return isSpy || isFake(Date) || !Function.prototype.toString.call(Date).includes("[native code]");
 }
 
 /** A substitute supports only the forms of call that the library uses. */

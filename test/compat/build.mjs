@@ -40,10 +40,11 @@ export class Build {
   }
 }
 
-/** Returns environment variables that make `Date.now` in a child process continue from `timeMs`. */
+/** Returns environment variables that make the wall clock of a child process continue from `timeMs`. */
 export function clockVariables(timeMs) {
-  const clockShift = `const{now}=Date,start=now();Date.now=()=>now()-start+${timeMs}`;
-  return { NODE_OPTIONS: `--import=data:text/javascript,${clockShift}` };
+  const wallClock = JSON.stringify(new URL("../support/wall-clock.mjs", import.meta.url));
+  const script = `import { startWallClockAt } from ${wallClock}; startWallClockAt(${timeMs});`;
+  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(script)}` };
 }
 
 /** Waits until an idle cluster has every node live, no pending work and identical replicas. */

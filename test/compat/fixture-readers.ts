@@ -11,13 +11,13 @@ import type { Bucket, Client, NodeConfig } from "../../src/index.ts";
 import { ActorTable } from "../../src/store/actor-table.ts";
 import { kindData, rangeOfKind } from "../../src/store/keyspace.ts";
 import { decodeRecord } from "../../src/store/record.ts";
+import { replaceWallClock } from "../support/wall-clock.mjs";
 import { Build, clockVariables } from "./build.mjs";
 import { freePorts } from "./ports.mjs";
 
-// A node ignores a `Date.now` that is replaced after the import.
 const realNow = Date.now;
 let clockOffsetMs = 0;
-Date.now = () => realNow() + clockOffsetMs;
+replaceWallClock(() => realNow() + clockOffsetMs);
 
 const build = new Build();
 export const everwrite = await build.import();

@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { waitFor } from "../support/wait-for.mjs";
+import { startWallClockAt } from "../support/wall-clock.mjs";
 import { Build, clockVariables, waitForConvergence } from "./build.mjs";
 import { writeBomHints } from "./fixture-writers/bom-hints.mjs";
 import { copyDirectory, dayMs, startFixtureNode, withClient } from "./fixture-writers/nodes.mjs";
@@ -37,9 +38,7 @@ const large = (name) => `large ${name};`.repeat(128);
 
 // Write the fixtures at a fixed date, so that tests can set their clock to before or after the TTLs
 // expire.
-const offsetMs = Date.parse("2020-01-01T00:00:00Z") - Date.now();
-const realNow = Date.now;
-Date.now = () => realNow() + offsetMs;
+startWallClockAt(Date.parse("2020-01-01T00:00:00Z"));
 
 const released = new Build(buildReleased(version));
 const library = await released.import();

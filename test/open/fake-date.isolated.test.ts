@@ -74,7 +74,7 @@ describe.each(Object.entries(fakes))("%s", (_, install) => {
   });
 });
 
-test.each(["vi.useFakeTimers", "vi.setSystemTime", "a spy on Date.now"])(
+test.each(Object.keys(fakes))(
   "the library keeps real time if it is loaded after %s",
   async (name) => {
     vi.resetModules();

@@ -7,13 +7,14 @@ import { expect, test } from "vitest";
 import { scratch } from "../cli/run-kvctl.ts";
 
 const entry = new URL("../../dist/src/index.js", import.meta.url).href;
+const wallClock = new URL("../support/wall-clock.mjs", import.meta.url).href;
 const dailyBytes = 10e6;
 
 /** Runs `body` with the clock `day` days ahead. Returns the size of the directory afterwards. */
 async function runOnDay(path: string, day: number, body: string): Promise<number> {
   const script = `
-    const { now } = Date;
-    Date.now = () => now() + ${day} * 86_400_000;
+    const { startWallClockAt } = await import(${JSON.stringify(wallClock)});
+    startWallClockAt(Date.now() + ${day} * 86_400_000);
     const { randomBytes } = await import("node:crypto");
     const { open } = await import(${JSON.stringify(entry)});
     const node = { memtableBytes: 1 << 20, partitions: 8 };
