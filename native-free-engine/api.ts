@@ -636,8 +636,8 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
    * Waits for running calls, syncs the WAL and releases the lock. A running `compact` stops after
    * its current step. A running `clear`, an update that waits for an async function or a write
    * stall, and later reads and writes fail with CLOSED. Idempotent. Rejects with LOG_FAILED if the
-   * WAL cannot be synced, or if the directory or WAL was deleted, moved or replaced after a write,
-   * unless an earlier write has reported that failure.
+   * WAL cannot be synced, or if the directory or WAL was deleted or replaced after a write,
+   * unless an earlier write has reported that failure. A rename of the directory loses no write.
    *
    * It first compacts garbage that the background checks, 10 s apart, have not seen, if that is over
    * about a quarter of the database. This can rewrite 1 GiB of tables and 1 GiB of values.

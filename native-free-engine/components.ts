@@ -378,8 +378,8 @@ function createIntervalSyncer(clock: Clock, commit: GroupCommit, scheduler: JobS
  * sealed, synced and recorded in the manifest, so that recovery can distinguish corruption from a
  * torn tail. Files and the lock are released even if a step fails.
  *
- * Only warns if accepted writes are in a directory that was deleted, moved or replaced, because
- * programs may delete a temporary database before they close it.
+ * Throws if acknowledged writes are in a directory that was deleted or replaced. A directory that
+ * was only moved keeps its writes: its WALs are synced, and the next open replays them.
  */
 async function shutDown(
   components: EngineComponents,
@@ -420,7 +420,7 @@ async function shutDown(
       if (errors.failure === undefined)
         await components.summaryFile.onClosed(closedState(components));
     }
-    const lost = directoryGuard?.check();
+    const lost = directoryGuard?.isMoved() ? undefined : directoryGuard?.check();
     if (lost !== undefined && commit.userBytes > 0 && !commit.hasThrownFailure) throw lost;
     if (lost === undefined) await checkSyncedAfterFailure(components);
   } finally {

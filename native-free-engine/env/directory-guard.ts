@@ -53,6 +53,17 @@ export class DirectoryGuard {
     return undefined;
   }
 
+  /**
+   * True if the directory was renamed with its open WALs and manifest, so that it still has every
+   * acknowledged write. False if another directory is at the path, because that may be a copy
+   * without the latest writes. A move to another file system is a copy and a deletion.
+   */
+  isMoved(): boolean {
+    if (this.check() === undefined || this.#baseDisk.existsSync(this.#directory)) return false;
+    const unlinked = Array.from(this.#files.values(), ({ file }) => file.isUnlinkedSync?.());
+    return unlinked.includes(false) && !unlinked.includes(true);
+  }
+
   #isDirectoryLost(): boolean {
     return this.directoryId !== undefined && this.#isLost(this.#directory, this.directoryId);
   }
@@ -83,6 +94,13 @@ export class DirectoryGuard {
   #checked(path: string): string {
     const isInside = path === this.#directory || path.startsWith(`${this.#directory}/`);
     if (isInside && this.check() !== undefined) throw this.#failure;
+    return path;
+  }
+
+  /** The first sync of a WAL also syncs the directory, which must still work after a move. */
+  #checkedForSync(path: string): string {
+    if (path !== this.#directory) return this.#checked(path);
+    if (!this.isMoved() && this.#failure !== undefined) throw this.#failure;
     return path;
   }
 
@@ -121,8 +139,8 @@ export class DirectoryGuard {
       remove: async (path) => disk.remove(this.#untrack(this.#checked(path))),
       removeDirectorySync: (path) => disk.removeDirectorySync(this.#checked(path)),
       makeDirectorySync: (path) => disk.makeDirectorySync(this.#checked(path)),
-      syncDirectorySync: (path) => disk.syncDirectorySync(this.#checked(path)),
-      syncDirectory: async (path) => disk.syncDirectory(this.#checked(path)),
+      syncDirectorySync: (path) => disk.syncDirectorySync(this.#checkedForSync(path)),
+      syncDirectory: async (path) => disk.syncDirectory(this.#checkedForSync(path)),
     };
   }
 }

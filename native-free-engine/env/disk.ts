@@ -37,8 +37,8 @@ export interface DiskFile {
    * while the file was open, it returns the file's final ID after the close.
    */
   idSync?(): string | undefined;
-  /** True if the file is open and is known to have no name left. Never throws. */
-  isUnlinkedSync?(): boolean;
+  /** Whether the file has no name left, or undefined if it is closed or `fstat` fails. */
+  isUnlinkedSync?(): boolean | undefined;
   /** Closes the file. Idempotent, and never throws. */
   closeSync(): void;
 }

@@ -32,10 +32,13 @@ const asyncSync = promisify(fs.fsync);
 export function nodeDisk(): Disk {
   // Keep a descriptor open for each locked directory, so that directory syncs still work when the
   // process runs out of descriptors. A failed directory sync would stop writes until the next open.
+  // The descriptor also lets `close` sync a directory that was moved.
   const reserved = new Map<string, number>();
   const syncWithReservedDescriptor = (directory: string, error: unknown): void => {
     const descriptor = reserved.get(directory);
-    if (descriptor === undefined || !isTransientError(error)) throw error;
+    if (descriptor === undefined) throw error;
+    const isMoved = hasCode(error, "ENOENT") && fs.fstatSync(descriptor).nlink > 0;
+    if (!isMoved && !isTransientError(error)) throw error;
     syncDescriptor(descriptor);
   };
   return {
@@ -166,11 +169,11 @@ class NodeFile implements DiskFile {
     return this.#id;
   }
 
-  isUnlinkedSync(): boolean {
+  isUnlinkedSync(): boolean | undefined {
     try {
       return fs.fstatSync(this.#requireDescriptor("fstat")).nlink === 0;
     } catch {
-      return false;
+      return undefined;
     }
   }
 

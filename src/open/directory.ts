@@ -73,6 +73,8 @@ export class SharedDirectory implements Transport, LocalDatabase {
   #stopping: Promise<void> | undefined;
   #cleanups: (() => void)[] = [];
   #isClosed = false;
+  /** Whether a node that stopped in the background has lost acknowledged writes. */
+  #hasLostWrites = false;
 
   static async open(
     path: string,
@@ -90,6 +92,10 @@ export class SharedDirectory implements Transport, LocalDatabase {
       // A process that ends by itself first answers the requests of the other openers.
       onProcessEvent("beforeExit", () => directory.#stopInBackground()),
       onProcessEvent("exit", () => startReader || directory.#node?.removeSocketsAtExit()),
+      // A program that never calls `close` has no call that could report the lost writes.
+      onProcessEvent("exit", () => {
+        if (directory.#hasLostWrites) process.exitCode ??= 1;
+      }),
       // A takeover needs the code of the node.
       preloadSoon(loadServer),
     ];
@@ -259,6 +265,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
       throw replacedError();
     }
     [this.#node, this.#stopping] = [node, undefined];
+    this.#hasLostWrites = false;
     void node.died.then(() => node === this.#node && this.#stopInBackground());
   }
 
@@ -272,9 +279,17 @@ export class SharedDirectory implements Transport, LocalDatabase {
     return () => clearInterval(timer);
   }
 
-  /** `close` reports a failure, unless a later start has succeeded. */
+  /**
+   * `close` reports a failure, unless a later start has succeeded. Lost writes are also printed at
+   * once, because the program may never call `close`.
+   */
   #stopInBackground(): void {
-    this.stopNode().catch(() => undefined);
+    if (this.#node === undefined) return;
+    this.stopNode().catch((error: unknown) => {
+      if (this.#isClosed || !isEngineError(error, "LOG_FAILED")) return;
+      this.#hasLostWrites = true;
+      process.emitWarning(error);
+    });
   }
 
   async stopNode(): Promise<void> {

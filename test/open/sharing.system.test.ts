@@ -297,6 +297,41 @@ test.each([[[]], [["--wait", "5s"]]])(
   },
 );
 
+const changesDirectory = skipOnWindows("a directory with open files cannot be moved or deleted");
+const writeFirst = `const fs = await import("node:fs"), path = process.argv[1]; await db.set("k", 1);`;
+const deleteDirectory = "fs.rmSync(path, { recursive: true });";
+
+for (const [ending, code] of [
+  ["runs out of work", ""],
+  [
+    "calls process.exit after the node has stopped",
+    `setInterval(() => {}, 1000); process.on("warning", () => process.exit());`,
+  ],
+])
+  test(`a program that ${ending} reports its deleted directory`, changesDirectory, async () => {
+    const child = program(newPath(), `${writeFirst} ${deleteDirectory} ${code}`);
+    expect(await child.exited).toBe(1);
+    expect(child.stderr.match(/\[LOG_FAILED\].* was deleted/g)).toHaveLength(1);
+  });
+
+test("a program that handles the error of close exits with 0", changesDirectory, async () => {
+  const close = "await db.close().catch((error) => console.log(error.code));";
+  const child = program(newPath(), `${writeFirst} ${deleteDirectory} ${close}`);
+  expect([await child.exited, child.output]).toEqual([0, "LOG_FAILED\n"]);
+});
+
+for (const [ending, code] of [
+  ["close", "await db.close();"],
+  ["an exit without close", ""],
+])
+  test(`${ending} succeeds after a rename of the directory`, changesDirectory, async () => {
+    const path = newPath();
+    const child = program(path, `${writeFirst} fs.renameSync(path, path + ".old"); ${code}`);
+    expect([await child.exited, child.output]).toEqual([0, ""]);
+    await using moved = await open(`${path}.old`);
+    expect(await moved.get("k")).toMatchObject({ value: 1 });
+  });
+
 test("closing a deleted database leaves its successor reachable", async () => {
   const path = newPath();
   const deleted = await open(path);

@@ -98,6 +98,39 @@ test("close rejects after writes to a deleted directory", changesDirectory, asyn
   expect(fs.existsSync(path)).toBe(false);
 });
 
+for (const isFlushed of [false, true])
+  test(`close syncs a moved directory (flushed: ${isFlushed})`, changesDirectory, async () => {
+    const path = newPath();
+    const { db } = await open(path);
+    await db.put("key", "value");
+    if (isFlushed) await db.flush();
+    fs.renameSync(path, `${path}.old`);
+    const fdatasync = vi.spyOn(fs, "fdatasync");
+    await db.close();
+    if (!isFlushed) expect(fdatasync).toHaveBeenCalled();
+    expect(fs.existsSync(path)).toBe(false);
+    const { db: moved } = await open(`${path}.old`);
+    expect(await moved.get("key", { valueEncoding: "utf8" })).toBe("value");
+  });
+
+test("close rejects if the WAL of a moved directory is deleted", changesDirectory, async () => {
+  const path = newPath();
+  const { db } = await open(path);
+  await db.put("key", "value");
+  fs.renameSync(path, `${path}.old`);
+  fs.rmSync(fileMatching(`${path}.old`, /\.log$/));
+  await expect(db.close()).rejects.toMatchObject(lost);
+});
+
+test("close rejects if the sync of a moved directory's WAL fails", changesDirectory, async () => {
+  const path = newPath();
+  const { db } = await open(path);
+  await db.put("key", "value");
+  fs.renameSync(path, `${path}.old`);
+  vi.spyOn(fs, "fdatasync").mockImplementation((_, done) => done(new Error("EIO")));
+  await expect(db.close()).rejects.toMatchObject({ code: "LOG_FAILED" });
+});
+
 test(
   "a new database at the path is not changed, even before the periodic check",
   changesDirectory,
