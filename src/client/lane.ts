@@ -41,7 +41,7 @@ export class LaneProgress {
   lateCommitAt = Number.NEGATIVE_INFINITY;
   /** The highest latency of the current round trip and of the one before. */
   #latencyMs = 0;
-  #previousLatencyMs = Number.POSITIVE_INFINITY;
+  #previousLatencyMs = 0;
   #roundStartedAt = Number.POSITIVE_INFINITY;
 
   recordReply(time: number, latencyMs: number): void {

@@ -184,6 +184,23 @@ test("the calls of a stuck key fail within one timeout, although other writes su
   expect(tally(all)).toEqual({ "WRITE_TIMEOUT maybe": 1, "OVERLOADED no": 4 });
 });
 
+test.each([
+  ["one slow write", [3_000], "ok"],
+  ["a fast and a slow write", [50, 3_000], "ok"],
+  ["two slow writes", [1_500, 1_500], "OVERLOADED no"],
+])("a new client's write with 2 s left, behind %s of its key", async (_name, latencies, is) => {
+  const { node, connection, call, burst } = start({ timeoutMs: 5_000 });
+  node.serves = () => connection.sent.length > latencies.length;
+  burst(latencies.length, () => ({ key: "key" }));
+  const last = call({ key: "key" });
+  for (const [at, latencyMs] of latencies.entries()) {
+    await advanceTime(latencyMs);
+    connection.answer(stored, at);
+  }
+  await advanceTime(200);
+  expect(last.is).toBe(is);
+});
+
 test.each([1, 3])("a call of another key passes a burst of %i calls a key", async (perKey) => {
   const { burst, call } = start();
   burst(6_000, (i) => ({ key: `key ${Math.floor(i / perKey)}` }));
