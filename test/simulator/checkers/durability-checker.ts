@@ -222,6 +222,13 @@ export class DurabilityChecker {
     return attempts.flatMap(({ dot, untrackedDots }) => [dot, ...untrackedDots]);
   }
 
+  /** The dots of the value's attempts that no node stores, if the value had several attempts. */
+  lostAttemptsOf(key: Key, value: string): readonly Dot[] {
+    if (this.dotsOf(key, value).length < 2) return [];
+    const attempts = this.#byKey.get(toMapKey(key))!.attemptsOf(value);
+    return attempts.filter(({ locations }) => locations.size === 0).map(({ dot }) => dot);
+  }
+
   #track(key: Key, versions: Versions): void {
     const name = toMapKey(key);
     const history = this.#byKey.get(name) ?? new TrackedKey();

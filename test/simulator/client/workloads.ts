@@ -3,11 +3,13 @@
  * single keys cannot express. Each uses its own keys.
  */
 
-import type { Bucket, Client, Session } from "../../../src/client/api.ts";
+import type { Bucket, Client, Found, Session } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
+import { decodeUnverifiedContext } from "../../../src/core/protocol/signed-context.ts";
 import { isClusterError, messageOf } from "../../../src/errors.ts";
+import { includesDot } from "../checkers/causality.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import { counterType, mapType } from "../reference/calls.ts";
 import { ModelWorkload } from "../reference/workload.ts";
@@ -160,7 +162,7 @@ class SessionReads implements Workload {
   readonly #registers = Array.from({ length: 6 }, (_, i) => new Register(`session-${i}`));
   /** The values that one read returned and a later read omitted. */
   readonly #superseded = new Set<string>();
-  readonly #lastRead = new Map<string, readonly string[]>();
+  readonly #lastRead = new Map<string, Found<string>>();
   /** When the session last read an unacknowledged write of each key. */
   readonly #uncertainReadAt = new Map<string, number>();
 
@@ -195,11 +197,9 @@ class SessionReads implements Workload {
         await Promise.all([stored, register.record(value, stored)]);
       } catch (error) {
         const { conditions } = this.#deps;
-        const readAt = this.#uncertainReadAt.get(register.key);
         const mayBeLost =
           isClusterError(error, "SESSION_NOT_SATISFIED") &&
-          readAt !== undefined &&
-          conditions.held("down", readAt, readAt + timeoutMs);
+          (this.#mayHaveReadLostWrite(register.key) || this.#hasReadLostAttempt(register.key));
         if (conditions.exemptions.applies("session-read-lost", mayBeLost)) continue;
         this.#deps.report(
           plainBucket,
@@ -210,16 +210,33 @@ class SessionReads implements Workload {
     }
   }
 
+  #mayHaveReadLostWrite(key: string): boolean {
+    const readAt = this.#uncertainReadAt.get(key);
+    return readAt !== undefined && this.#deps.conditions.held("down", readAt, readAt + timeoutMs);
+  }
+
+  /** Each attempt of a retried write has its own dot, and only the acknowledged one must survive a fault. */
+  #hasReadLostAttempt(key: string): boolean {
+    const found = this.#lastRead.get(key);
+    if (found === undefined) return false;
+    const { durability } = this.#deps.network.cluster.monitor;
+    const context = decodeUnverifiedContext(found.context.bytes);
+    return found.values
+      .flatMap((value) => durability.lostAttemptsOf(keyOf(plainBucket, Buffer.from(key)), value))
+      .some((dot) => includesDot(context, dot));
+  }
+
   async #read(register: Register): Promise<void> {
     const { key } = register;
-    const { values } = await this.#session.get(key, { r: 1 });
+    const found = await this.#session.get(key, { r: 1 });
+    const { values } = found;
     const violations = register.checkSiblings(values, "a session");
     for (const value of values)
       if (this.#superseded.has(value)) violations.push(`${key}: a session read ${value} again`);
     this.#deps.report(plainBucket, key, ...violations);
-    for (const value of this.#lastRead.get(key) ?? [])
+    for (const value of this.#lastRead.get(key)?.values ?? [])
       if (!values.includes(value)) this.#superseded.add(value);
-    this.#lastRead.set(key, values);
+    this.#lastRead.set(key, found);
     if ((values.length > 0 ? values : [undefined]).some((value) => register.isUncertain(value)))
       this.#uncertainReadAt.set(key, this.#deps.network.cluster.timeline.now);
   }
