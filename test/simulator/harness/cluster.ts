@@ -27,6 +27,7 @@ import type { MachineClock } from "./clocks.ts";
 import { buildInitialRing, resolveSimOptions, type SimClusterOptions } from "./cluster-options.ts";
 import { SimDriver } from "./driver.ts";
 import { DroppedConnections } from "./dropped-connections.ts";
+import { ExpirySweeps } from "./expiry-sweeps.ts";
 import {
   type CheckpointFiles,
   type CpuQuota,
@@ -51,6 +52,7 @@ export class SimCluster {
   readonly timeline: Timeline;
   readonly trace = new Trace();
   readonly keyTraffic = new KeyTraffic();
+  readonly expirySweeps: ExpirySweeps;
   readonly network: Network;
   readonly connections: DroppedConnections = new DroppedConnections(this);
   readonly exemptions: Exemptions = new Exemptions();
@@ -105,6 +107,7 @@ export class SimCluster {
     this.timeline = new Timeline(resumed?.now ?? 1_700_000_000_000);
     const resolved = resolveSimOptions(options);
     this.#options = resolved;
+    this.expirySweeps = new ExpirySweeps(resolved.partitions);
     this.#newDisk = createDiskFactory(this.timeline, resolved);
     this.network = new Network(this.timeline, resolved.seed, resolved.conditions);
     this.#initialRing = resumed?.ring ?? buildInitialRing(resolved);
@@ -128,8 +131,10 @@ export class SimCluster {
           this.newestRing = effect.state;
           this.onNewRing();
         }
-        if (effect.kind === "store")
+        if (effect.kind === "store") {
           this.keyTraffic.recordStoreWork(this.timeline.now, node, effect.work);
+          this.expirySweeps.recordStoreWork(this.timeline.now, node, effect.work);
+        }
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },

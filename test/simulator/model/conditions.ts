@@ -271,6 +271,11 @@ export class Conditions {
     return this.#cluster.keyTraffic.storedKeysMax(from, to);
   }
 
+  /** The most expired keys that tombstone GC removed from one node during the interval. */
+  sweptKeysMax(from: number, to: number): number {
+    return this.#cluster.expirySweeps.sweptKeysMax(from, to);
+  }
+
   sample(): void {
     const { now } = this.#cluster.timeline;
     const current = new Set<string>();

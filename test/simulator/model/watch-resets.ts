@@ -5,8 +5,8 @@ import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import { type Conditions, faultConditions, settleMs } from "./conditions.ts";
 import type { Model } from "./model.ts";
 
-/** A log entry takes at least 64 bytes. An expiry can log the key again. */
-const loggedBytesPerKey = 2 * 64;
+/** The least size of a change log entry. */
+const entryBytes = 64;
 
 interface WatchedKeys {
   readonly bucket: string;
@@ -27,7 +27,8 @@ export function mayReset(
     .during(["disturbed"], from - settleMs, to)
     .filter(({ fault }) => fault === "slow-disk");
   const since = Math.min(from - settleMs, ...slowDisks.map((span) => span.from));
-  const loggedBytes = conditions.storedKeysMax(since, to) * loggedBytesPerKey;
+  // A key is logged when it is written, when it expires, and when tombstone GC removes its expired value.
+  const entryCount = 2 * conditions.storedKeysMax(since, to) + conditions.sweptKeysMax(since, to);
   const { exemptions } = conditions;
   const relayed = conditions.pollsThroughFaultyRelays(from, to);
   const unreached = relayed.filter((poll) => isPollOf(watched, poll)).map(({ node }) => node);
@@ -37,7 +38,7 @@ export function mayReset(
     exemptions.applies("watch-lost-owners", mayHaveLost([])) ||
     exemptions.applies("watch-new-home", hasNewHome(conditions, watched, from - settleMs, to)) ||
     exemptions.applies("watch-faulty-relay", mayHaveLost(unreached)) ||
-    exemptions.applies("watch-log-overflow", loggedBytes >= logBytes)
+    exemptions.applies("watch-log-overflow", entryCount * entryBytes >= logBytes)
   );
 }
 
