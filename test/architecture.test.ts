@@ -151,7 +151,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
     mayImport:
       /^(bench\/|src\/(index|process\/child-processes)|native-free-engine\/(index|inspect|open-local)\.ts)/,
   },
-  { files: /^bench\/engine\/(micro\/suites|scenarios\/cold)\.ts$/, mayImport: /./ },
+  { files: /^bench\/engine\/(micro\/(suites|json)|scenarios\/cold)\.ts$/, mayImport: /./ },
   {
     files: /^bench\//,
     mayImport:
