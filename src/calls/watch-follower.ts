@@ -5,6 +5,7 @@ import {
   performance,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
+import { backoffMs, withJitter } from "../core/base/backoff.ts";
 import type { Failed } from "../core/base/failure.ts";
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { type LogPosition, type Poll, pollIntervalMsMin } from "../core/base/watch-poll.ts";
@@ -41,7 +42,7 @@ export class Follower {
   readonly #deps: FollowerDeps;
   #abandonPoll: (() => void) | undefined;
   #timer: NodeJS.Timeout | undefined;
-  #backoffMs = backoffMsMin;
+  #failureCount = 0;
   #isStopped = false;
 
   constructor(deps: FollowerDeps, node: NodeId, position: LogPosition | undefined) {
@@ -80,7 +81,7 @@ export class Follower {
   }
 
   #onChanges(changes: ResultOf<"changes">, tookMs: number): void {
-    this.#backoffMs = backoffMsMin;
+    this.#failureCount = 0;
     const isAhead = changes.epoch > this.#deps.epoch();
     const pollIntervalMs = changes.report?.pollIntervalMs ?? pollIntervalMsMin;
     const delayMs = changes.hasMore ? 0 : (isAhead ? newRingIntervalMs : pollIntervalMs) - tookMs;
@@ -91,8 +92,8 @@ export class Follower {
 
   #onFailure(failure: Failed): void {
     this.status = "failed";
-    this.#pollAfter(this.#backoffMs * (0.5 + Math.random() / 2));
-    this.#backoffMs = Math.min(backoffMsMax, 2 * this.#backoffMs);
+    const delayMs = backoffMs(this.#failureCount++, backoffMsMin, backoffMsMax);
+    this.#pollAfter(withJitter(delayMs, Math.random()));
     this.#deps.onFailure(this, failure);
   }
 

@@ -9,6 +9,7 @@ import {
   Watcher,
   type WatcherEvent,
 } from "../../native-free-engine/base/watcher.ts";
+import { backoffMs } from "../core/base/backoff.ts";
 import { EventBuffer } from "./watch-buffer.ts";
 import { ClusterFeed, type WatchHost } from "./watch-feed.ts";
 import type { WatchedRead } from "./watch-states.ts";
@@ -95,7 +96,7 @@ export class Group {
   #isReady = false;
   /** A group that has received subscribers keeps them, because each can have only one transfer. */
   #transferState: "due" | "scheduled" | "never" = "due";
-  #transferRetryMs = transferRetryMsMin;
+  #transferRetryCount = 0;
   #cancelTimer: (() => void) | undefined;
 
   constructor(
@@ -257,10 +258,10 @@ export class Group {
   }
 
   #retryTransferLater(): void {
-    this.#cancelTimer = this.feed.clock.setTimer(this.#transferRetryMs, () => {
+    const retryMs = backoffMs(this.#transferRetryCount++, transferRetryMsMin, transferRetryMsMax);
+    this.#cancelTimer = this.feed.clock.setTimer(retryMs, () => {
       this.#transferState = "due";
       this.#scheduleTransfer();
     });
-    this.#transferRetryMs = Math.min(transferRetryMsMax, 2 * this.#transferRetryMs);
   }
 }

@@ -6,6 +6,7 @@
 
 import { performance, queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import type { SentWrite } from "../calls/write-once.ts";
+import { backoffMs, withJitter } from "../core/base/backoff.ts";
 import { type Failed, lockTimeoutProblem } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { silentMsMax, unresponsiveMs } from "../core/base/timeouts.ts";
@@ -342,8 +343,7 @@ export class CallDispatcher {
       (mayRetry && call.attemptCount < attemptsMax) ||
       this.#outageRetries?.shouldRetry(failed, now)
     ) {
-      const backoffMs = isUntried ? 0 : backoffDelayMs(call.attemptCount);
-      const delayMs = Math.max(retryAfterMs, backoffMs);
+      const delayMs = Math.max(retryAfterMs, isUntried ? 0 : backoffDelayMs(call.attemptCount));
       if (delayMs >= deadline.remainingMs(now)) this.#fail(call, callFailedError(call, failed));
       else if (isUntried && delayMs === 0) this.#send(call, connection, now);
       else {
@@ -517,9 +517,8 @@ function isResolvable({ write, request }: Call): boolean {
   return write !== undefined && hasSmallResult(request.command);
 }
 
-/** Exponential backoff with jitter, so that failed calls do not all retry at the same time. */
 function backoffDelayMs(tries: number): number {
-  return Math.min(backoffMsMax, backoffMsMin * 2 ** (tries - 1)) * (0.5 + Math.random() / 2);
+  return withJitter(backoffMs(tries - 1, backoffMsMin, backoffMsMax), Math.random());
 }
 
 /** Whether the deadline is now much later than the one that the attempt carried. */

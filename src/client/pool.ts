@@ -10,6 +10,7 @@ import {
   queueMicrotask,
   setTimeout,
 } from "../../native-free-engine/base/real-timers.ts";
+import { backoffMs, withJitter } from "../core/base/backoff.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { MessageOf } from "../core/messages.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
@@ -51,7 +52,8 @@ interface EndpointState extends RoutedEndpoint {
   readonly address: string;
   /** True while a connection attempt waits for the `token` or `tls` function. */
   isLoadingCredentials: boolean;
-  backoffMs: number;
+  /** The number of times that the reconnect delay has doubled. */
+  backoffCount: number;
   reconnectTimer: NodeJS.Timeout | undefined;
   /** The connection status or last failure, for error messages. */
   reason: string;
@@ -210,7 +212,7 @@ export class ConnectionPool implements ConnectionSource {
       address,
       connection: undefined,
       isLoadingCredentials: false,
-      backoffMs: backoffMsMin,
+      backoffCount: 0,
       reconnectTimer: undefined,
       reason: firstDialReason,
       code: undefined,
@@ -268,8 +270,8 @@ export class ConnectionPool implements ConnectionSource {
     endpoint.down = undefined;
     if (this.#isClosed || this.#endpoints.get(endpoint.address) !== endpoint) return;
     if (this.#isMemberOrEndpoint(endpoint.address)) {
-      const delayMs = endpoint.backoffMs * (0.5 + Math.random() / 2);
-      endpoint.backoffMs = Math.min(backoffMsMax, endpoint.backoffMs * 2);
+      const fullMs = backoffMs(endpoint.backoffCount++, backoffMsMin, backoffMsMax);
+      const delayMs = withJitter(fullMs, Math.random());
       // A reconnect timer must not keep the process alive.
       endpoint.reconnectTimer = setTimeout(() => this.#endBackoff(endpoint), delayMs).unref();
     } else this.#endpoints.delete(endpoint.address);
@@ -297,7 +299,7 @@ export class ConnectionPool implements ConnectionSource {
       return;
     }
     // Reset the backoff here, not on open: a failing node may accept connections and drop them.
-    endpoint.backoffMs = backoffMsMin;
+    endpoint.backoffCount = 0;
     endpoint.reason = "connected";
     endpoint.code = undefined;
     const isReconnect = endpoint.down === undefined;

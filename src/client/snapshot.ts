@@ -1,4 +1,5 @@
 /** Exports consistent buckets from a snapshot: opens it, renews its lease, reads it and closes it. */
+
 import {
   clearInterval,
   performance,
@@ -6,6 +7,7 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import { keyOrderCommand } from "../calls/pages.ts";
 import { retry } from "../calls/retry.ts";
+import { backoffMs } from "../core/base/backoff.ts";
 import type { Key } from "../core/base/key.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
 import {
@@ -28,7 +30,8 @@ const renewIntervalMs = snapshotLimits.idleMs / 3;
 const openMsMax = 30_000;
 /** If the nodes take longer, the lease closes the snapshot. */
 const closeMs = 1_000;
-const backoffMs = { first: 50, max: 1_000 } as const;
+const backoffMsMin = 50;
+const backoffMsMax = 1_000;
 /** After these errors of an open or a page, the current data may still be readable. */
 const refusalCodes = new Set(["SNAPSHOT_UNAVAILABLE", "PROTOCOL_UNSUPPORTED", "FORBIDDEN"]);
 const lossCodes = new Set(["SNAPSHOT_UNAVAILABLE", "READ_TIMEOUT"]);
@@ -95,7 +98,7 @@ async function open(deps: ClientDeps, scan: ScanSpec): Promise<OpenedSnapshot> {
     () => runAdmin(deps, "snapshot-open", { bucket: scan.bucket }, scan),
     (error, attempts) =>
       isClusterError(error, "SNAPSHOT_UNAVAILABLE") && performance.now() < deadline
-        ? Math.random() * Math.min(backoffMs.first * 2 ** attempts, backoffMs.max)
+        ? Math.random() * backoffMs(attempts, backoffMsMin, backoffMsMax)
         : undefined,
   );
   return JSON.parse(json);

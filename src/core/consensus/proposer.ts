@@ -7,6 +7,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
+import { backoffMs } from "../base/backoff.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsDefault } from "../base/limits.ts";
@@ -325,7 +326,7 @@ export class Proposer {
    * the time for a whole ballot, so that the rival can finish on a slow network too.
    */
   #backOff(now: Millis): void {
-    const ceiling = Math.min(backoffMsMax, retryMs * 2 ** Math.min(this.#rejectionCount, 10));
+    const ceiling = backoffMs(this.#rejectionCount, retryMs, backoffMsMax);
     const ballotMs = Math.min(backoffMsMax, 3 * this.#phaseMs);
     this.#backoffUntil = now + 1 + ballotMs + this.#deps.random.below(ceiling);
   }

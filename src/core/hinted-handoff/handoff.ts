@@ -13,6 +13,7 @@
  * grow while replies are quick. A node that is busy with clients sends smaller ones, and pauses.
  */
 
+import { backoffMs } from "../base/backoff.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { pageBytesTarget } from "../base/limits.ts";
@@ -466,8 +467,7 @@ export class HintedHandoff {
   }
 
   #backOff(now: Millis, target: HintTargetState): void {
-    const { retryMs, retryMsMax } = tuning;
-    const pause = Math.min(retryMsMax, retryMs * 2 ** Math.min(target.failureCount, 10));
+    const pause = backoffMs(target.failureCount, tuning.retryMs, tuning.retryMsMax);
     target.failureCount += 1;
     target.batchPages = 1;
     target.isBusy = false;

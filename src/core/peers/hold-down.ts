@@ -1,4 +1,5 @@
 /** How long a node must work after a failure before it leads again. Each further failure doubles it. */
+import { backoffMs } from "../base/backoff.ts";
 import type { Millis } from "../base/ids.ts";
 
 export const firstHoldDownMs = 10_000;
@@ -36,6 +37,6 @@ export class HoldDown {
   }
 
   get #durationMs(): Millis {
-    return Math.min(longestMs, firstHoldDownMs * 2 ** (this.#failures - 1));
+    return backoffMs(this.#failures - 1, firstHoldDownMs, longestMs);
   }
 }

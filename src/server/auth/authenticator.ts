@@ -9,6 +9,7 @@
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
+import { backoffMs } from "../../core/base/backoff.ts";
 import { setBounded } from "../../core/base/bounded-map.ts";
 import type { ClusterCode } from "../../errors.ts";
 import { rateLimitKey } from "../../transport/rate-limit-key.ts";
@@ -257,8 +258,6 @@ export class AuthBackoff {
     record.failures += 1;
     setBounded(this.#failuresByAddress, address, record, addressesMax);
     const extra = record.failures - undelayedFailuresMax;
-    return extra <= 0
-      ? 0
-      : Math.min(refusalDelayMsMax, refusalDelayMsMin * 2 ** Math.min(extra - 1, 10));
+    return extra <= 0 ? 0 : backoffMs(extra - 1, refusalDelayMsMin, refusalDelayMsMax);
   }
 }

@@ -14,6 +14,7 @@ import {
   performance,
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
+import { backoffMs, withJitter } from "../../core/base/backoff.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import type { Message } from "../../core/messages.ts";
 import type { FrameWriter } from "../../core/protocol/codec.ts";
@@ -74,7 +75,8 @@ export class PeerConnection {
   #initialQueue: InitialQueue | undefined;
   #initialQueueDeadline = 0;
   #reconnectTimer: NodeJS.Timeout | undefined;
-  #backoffMs = backoffMsMin;
+  /** The number of times that the reconnect delay has doubled. */
+  #backoffCount = 0;
   /** The peer's time minus local time, learned when the peer refuses authentication. */
   #clockOffsetMs = 0;
   #dialledAt = 0;
@@ -125,7 +127,7 @@ export class PeerConnection {
   reconnectNow(): void {
     if (this.isUp) return;
     if (!this.#wasRefused) this.#startQueueing();
-    this.#backoffMs = backoffMsMin;
+    this.#backoffCount = 0;
     if (this.#reconnectTimer === undefined) return;
     clearTimeout(this.#reconnectTimer);
     const delayMs = this.#dialledAt + backoffMsMin - performance.now();
@@ -227,9 +229,9 @@ export class PeerConnection {
     if (code !== "NOT_READY" || performance.now() > this.#initialQueueDeadline)
       this.#initialQueue = undefined;
     if (this.#isClosed) return;
-    this.#backoffMs = wasStable ? backoffMsMin : Math.min(backoffMsMax, 2 * this.#backoffMs);
-    const delayMs = this.#backoffMs * (0.5 + Math.random() / 2);
-    this.#reconnectTimer = setTimeout(() => this.#dial(), delayMs);
+    this.#backoffCount = wasStable ? 0 : this.#backoffCount + 1;
+    const delayMs = backoffMs(this.#backoffCount, backoffMsMin, backoffMsMax);
+    this.#reconnectTimer = setTimeout(() => this.#dial(), withJitter(delayMs, Math.random()));
     this.#deps.onDown(reason, code);
   }
 }

@@ -4,6 +4,7 @@
  */
 
 import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
+import { backoffMs } from "../../core/base/backoff.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
@@ -87,8 +88,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
   const deadline = startedAt + joinMsMax;
   const conflictDeadline = startedAt + Math.min(addressConflictRetryMsMax, joinMsMax / 2);
   const logFailures = throttleLog((fields) => options.log.warn("join.tried", fields));
-  let backoffMs = backoffMsMin;
-  for (;;) {
+  for (let retries = 0; ; retries++) {
     const outcome = await joinThroughSeeds(seeds, options, performance.now() > conflictDeadline);
     if ("id" in outcome) return outcome;
     const tried = outcome.map(({ description }) => description);
@@ -96,14 +96,14 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
       ({ code }) => code === "NOT_READY" || unreachableCodes.has(code),
     );
     logFailures(hasNoMember ? { tried, why: noClusterRemedy } : { tried });
-    if (performance.now() + backoffMs > deadline) {
+    const delayMs = backoffMs(retries, backoffMsMin, backoffMsMax);
+    if (performance.now() + delayMs > deadline) {
       const code = outcome.map((one) => one.code).find((one) => !unreachableCodes.has(one));
       const known = code !== undefined && isClusterCode(code) ? code : "SEED_UNREACHABLE";
       const reasons = hasNoMember ? [...tried, noClusterRemedy] : tried;
       throw new ClusterError(known, `could not join through any seed: ${reasons.join("; ")}`);
     }
-    await sleep(backoffMs);
-    backoffMs = Math.min(backoffMsMax, 2 * backoffMs);
+    await sleep(delayMs);
   }
 }
 

@@ -9,6 +9,7 @@ import {
   performance,
   setTimeout,
 } from "../../../native-free-engine/base/real-timers.ts";
+import { backoffMs } from "../../core/base/backoff.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { MemberAddresses } from "../../core/ring/address-changes.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
@@ -56,7 +57,7 @@ export class PeerDiscovery {
   /** Connects to the addresses in the reports collected at startup, then searches periodically. */
   start(reports: readonly RingReport[]): void {
     for (const report of reports) this.#redirectPeers(report);
-    this.#schedule(searchDelayMsMin);
+    this.#schedule(0);
   }
 
   stop(): void {
@@ -64,10 +65,11 @@ export class PeerDiscovery {
     clearTimeout(this.#timer);
   }
 
-  #schedule(delayMs: number): void {
+  #schedule(searchCount: number): void {
+    const delayMs = backoffMs(searchCount, searchDelayMsMin, searchDelayMsMax);
     this.#timer = setTimeout(() => {
       this.#search();
-      this.#schedule(Math.min(searchDelayMsMax, 2 * delayMs));
+      this.#schedule(searchCount + 1);
     }, delayMs).unref();
   }
 
