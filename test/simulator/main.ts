@@ -1,7 +1,6 @@
 /** `npm run sim`: the command line for random runs. See run.ts. */
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { runCampaign, type SeedReport, serveSeeds } from "./campaign.ts";
 import { operationNames } from "./client/operations.ts";
 import {
@@ -34,7 +33,6 @@ const { values } = parseArgs({
     clients: { type: "string" },
     consistent: { type: "boolean" },
     sole: { type: "boolean" },
-    protocol: { type: "string" },
     "idle-days": { type: "string" },
     with: { type: "string" },
     without: { type: "string" },
@@ -72,7 +70,6 @@ async function main(): Promise<void> {
     lasting: values.lasting,
     consistent: values.consistent,
     sole: values.sole,
-    protocol: parseNumber(values.protocol),
     idleDays: parseNumber(values["idle-days"]),
     with: parseList(values.with),
     without: parseList(values.without),
@@ -87,11 +84,6 @@ async function main(): Promise<void> {
   }
   if (values.lasting !== undefined && !lastingNames.includes(values.lasting)) {
     print(`unknown lasting fault ${values.lasting}; use one of ${lastingNames.join(", ")}`);
-    process.exit(2);
-  }
-  const { protocol = protocolVersionMax } = overrides;
-  if (!Number.isInteger(protocol) || protocol < 1 || protocol > protocolVersionMax) {
-    print(`unknown protocol ${values.protocol}; use 1 to ${protocolVersionMax}`);
     process.exit(2);
   }
   const runs = parseList(values.seed)!.flatMap((first) =>

@@ -1,15 +1,11 @@
 /** Properties of the simulator that take several random runs to check. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { PendingGet } from "../../src/core/quorum/get.ts";
 import { PendingPut } from "../../src/core/quorum/put.ts";
-import { clusterProtocolOf } from "../../src/core/ring/ring-state.ts";
 import { InvariantMonitor } from "./checkers/invariant-monitor.ts";
-import { operationNames } from "./client/operations.ts";
-import { changeNames, faultNames } from "./faults/catalog.ts";
+import { faultNames } from "./faults/catalog.ts";
 import { Model } from "./model/model.ts";
 import { runSeed } from "./run.ts";
-import { chooseSituation } from "./situation.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
 
@@ -51,22 +47,3 @@ test.each([
   expect(model.isFinal).toBe(isFinal);
   expect(report).toContain("operations: ");
 });
-
-test.each([
-  [1, false],
-  [2, true],
-  [4, false],
-])(
-  "a run at protocol %i uses only the calls that it offers (upgrade: %s)",
-  async (protocol, upgrades) => {
-    const without = [...faultNames, ...changeNames, "call-burst"];
-    const run = { seed: 1, protocol, nodes: 3, seconds: 4, with: operationNames, without };
-    const suits = ({ upgradeAfterMs, hasLastingFault } = chooseSituation(run)): boolean =>
-      !hasLastingFault && (upgrades ? upgradeAfterMs < 1_000 : upgradeAfterMs === undefined);
-    while (!suits()) run.seed += 1;
-    const { violations, cluster, model } = await runSeed(run);
-    expect(violations).toEqual([]);
-    expect(clusterProtocolOf(cluster.ring)).toBe(upgrades ? protocolVersionMax : protocol);
-    expect(model.attempts.filter(({ isOk }) => !isOk)).toEqual([]);
-  },
-);

@@ -3,13 +3,11 @@
  * heal them and check the guarantees. The same options reproduce the run byte for byte.
  */
 import { keyOf } from "../../src/core/base/key.ts";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import { converge } from "./checkers/convergence.ts";
 import { checkHistory, type ObservedWrite } from "./checkers/history-checker.ts";
 import { ClientNetwork } from "./client/client-network.ts";
 import { FixedRateLoad } from "./client/fixed-rate-load.ts";
-import { isOffered } from "./client/operations.ts";
 import { RealClients } from "./client/real-clients.ts";
 import type { Injection } from "./coverage.ts";
 import { createCatalog, frameFaultNames, networkConditionsWith } from "./faults/catalog.ts";
@@ -108,7 +106,6 @@ class Run {
     this.#operator = new Operator(new DiskLossBudget(situation));
     this.#conditions = new Conditions(cluster, (node) => network.isHolding(node));
     this.#model = new Model(cluster.timeline, this.#conditions);
-    this.#model.checksProgress = situation.cluster.protocol === protocolVersionMax;
     this.#clients = new RealClients(network, this.#model, situation);
     this.#load = situation.load && new FixedRateLoad(network, this.#model, situation.load);
     this.#faultDeps = { operator: this.#operator, network, conditions: this.#conditions };
@@ -239,8 +236,6 @@ class Run {
     const { seconds, steadySeconds, faults, clientClockMs, operations, crossDcMsMax } =
       this.#situation;
     this.#network.globals.clock.setOffset(clientClockMs);
-    const { protocol } = this.#situation.cluster;
-    if (protocol < protocolVersionMax) this.#cluster.reportedProtocol = protocol;
     await this.#cluster.start();
     this.#conditions.start();
     const mayLosePower = faults.some((name) => powerFaults.includes(name));
@@ -260,20 +255,9 @@ class Run {
       this.#injections.push({ name, from: now, to: now + seconds * 1_000 });
     }
     const ms = (seconds + steadySeconds) * 1_000 + this.#recoveryMs;
-    this.#scheduleUpgrade();
     this.#clients.start(ms);
     this.#load?.start(ms);
-    if (operations.includes("contexts") && isOffered(this.#cluster, "contexts"))
-      this.#startContextClients(now + ms);
-  }
-
-  #scheduleUpgrade(): void {
-    const { upgradeAfterMs } = this.#situation;
-    if (upgradeAfterMs === undefined) return;
-    this.#cluster.timeline.after(upgradeAfterMs, () => {
-      this.#cluster.reportedProtocol = undefined;
-      this.#log("the nodes report the newest protocol");
-    });
+    if (operations.includes("contexts")) this.#startContextClients(now + ms);
   }
 
   async #injectEvents(names: readonly string[], seconds: number): Promise<void> {

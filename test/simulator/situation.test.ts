@@ -1,6 +1,5 @@
 /** The choice of a run's situation, and the count of the pairs that met. */
 import { expect, test } from "vitest";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { operationNames } from "./client/operations.ts";
 import { countMeetings, pairsThatNeverMet, seedsThatEnable } from "./coverage.ts";
 import { changeNames, faultNames } from "./faults/catalog.ts";
@@ -50,23 +49,6 @@ test("about one seed in eight starts as a sole member, which may grow and shrink
       "disk-error",
     ]),
   );
-});
-
-test("about one seed in ten starts at an older protocol, and some of those upgrade", () => {
-  const older = situations.filter(({ cluster }) => cluster.protocol < protocolVersionMax);
-  expect(older.length).toBeGreaterThan(situations.length / 15);
-  expect(older.length).toBeLessThan(situations.length / 7);
-  expect(valuesOf(({ cluster }) => cluster.protocol).size).toBe(protocolVersionMax);
-  expect(new Set(older.map(({ upgradeAfterMs }) => upgradeAfterMs === undefined)).size).toBe(2);
-  const oldest = older.filter(({ cluster }) => cluster.protocol < 3);
-  expect(oldest.flatMap(({ buckets }) => buckets)).not.toContain("consistent");
-});
-
-test("a run with a given lasting fault starts at the newest protocol, which has its bounds", () => {
-  for (const seed of situations.keys())
-    expect(chooseSituation({ seed, lasting: "link-cut" }).cluster.protocol).toBe(
-      protocolVersionMax,
-    );
 });
 
 test("enabling or disabling one name changes nothing else", () => {

@@ -4,9 +4,7 @@
  * can hide a rare one. For example, frequent reads repair the replicas that a leave would expose.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Random } from "../../src/core/base/random.ts";
-import { protocolSupports } from "../../src/core/ring/features.ts";
 import type { CallMix } from "./client/caller.ts";
 import type { LoadPlan } from "./client/fixed-rate-load.ts";
 import { operationNames } from "./client/operations.ts";
@@ -32,8 +30,6 @@ export interface RunOptions {
   readonly consistent?: boolean | undefined;
   /** Starts with the cluster that `open` creates: one member, n = 3 and consistent buckets. */
   readonly sole?: boolean | undefined;
-  /** The cluster protocol at the start. `lasting`, `consistent` and `sole` default it to the newest. */
-  readonly protocol?: number | undefined;
   /** Days without requests between convergence and the final checks. */
   readonly idleDays?: number | undefined;
   /** Names of operations, membership changes and faults to enable or disable. */
@@ -46,9 +42,7 @@ export interface RunOptions {
 }
 
 export interface Situation extends CallMix {
-  readonly cluster: SimClusterOptions & { readonly protocol: number };
-  /** When the nodes of an older protocol begin to report the newest, counted from the first call. */
-  readonly upgradeAfterMs: number | undefined;
+  readonly cluster: SimClusterOptions;
   readonly seconds: number;
   /** The phase after `seconds`, in which a majority is healthy and the other faults stay. May be 0. */
   readonly steadySeconds: number;
@@ -178,16 +172,9 @@ export function chooseSituation(options: RunOptions): Situation {
       (name) => (chosen.includes(name) || options.with?.includes(name)) && !without.includes(name),
     );
 
-  const mayBeOlder = !options.lasting && !options.consistent && !options.sole;
-  const isOlder = mayBeOlder && stream("older protocol").below(10) === 0;
-  const protocol =
-    options.protocol ??
-    (isOlder ? 1 + stream("protocol").below(protocolVersionMax - 1) : protocolVersionMax);
-  const isNewest = protocol === protocolVersionMax;
-  const offersConsistent = protocolSupports(protocol, "consistentBuckets");
   const isRare = options.lasting === undefined && !options.sole && stream("rare").below(8) === 0;
   const mayBeSole = !isRare && !options.lasting && !options.nodes && options.consistent !== false;
-  const isSole = options.sole ?? (mayBeSole && isNewest && stream("sole").below(7) === 0);
+  const isSole = options.sole ?? (mayBeSole && stream("sole").below(7) === 0);
   const mayLast = !isRare && !isSole && stream("lasting").below(2) === 0;
   const lasting = options.lasting ?? (mayLast ? pick("lasting fault", lastingNames) : undefined);
   const hasBurst = lasting === "burst";
@@ -197,10 +184,9 @@ export function chooseSituation(options: RunOptions): Situation {
     (lasting !== undefined && stream("load").below(6) === 0);
   const focus = isRare ? pick("focus", Object.keys(rareFaults)) : undefined;
   const isConsistent =
-    offersConsistent &&
-    (options.consistent ?? (isSole || (!focus && pick("consistent", [true, false, false, false]))));
-  const kinds = bucketKinds.filter((kind) =>
-    ["consistent", "redis"].includes(kind) ? offersConsistent : !isConsistent,
+    options.consistent ?? (isSole || (!focus && pick("consistent", [true, false, false, false])));
+  const kinds = bucketKinds.filter(
+    (kind) => !isConsistent || ["consistent", "redis"].includes(kind),
   );
   const buckets = [
     ...new Set([pick("bucket", kinds), ...subset(kinds, focus ? 70 : 25)]),
@@ -261,15 +247,14 @@ export function chooseSituation(options: RunOptions): Situation {
   const usualShape: Shape = isSole ? { nodes: 1 } : {};
   const shape = lasting && !hasLoad ? pick("shape", lastingShapes) : usualShape;
   const size = pick("nodes", isUsual ? [3, 3, 4] : [1, 1, 2, 2, 2, 3, 3, 4, 4, 5, 6, 7, 8]);
-  // A single node upgrades as soon as it starts.
-  const nodes = options.nodes ?? shape.nodes ?? Math.max(size, isNewest ? 1 : 2);
+  const nodes = options.nodes ?? shape.nodes ?? size;
   const n = isUsual ? (shape.n ?? 3) : pick("n", [1, 2, 3, 3, 3, 4, 5]);
   const dcs = isUsual ? (shape.dcs ?? 1) : pick("dcs", [1, 2, 2, 3]);
   const firstDc = stream("first dc").below(dataCentres.length);
   const gc = pick<Situation["gc"]>("gc", ["default", isConsistent ? "eager" : "frequent"]);
   // A cancellation needs a timeout of at most half of `restMs`, and no evicted receipt.
   const receipts = pick("receipts", ["usual", "usual", "patient", "patient", "patient", "few"]);
-  const isPatient = receipts === "patient" && isNewest && gc === "default" && hasConsistent;
+  const isPatient = receipts === "patient" && gc === "default" && hasConsistent;
   const hasSteadyPhase = faults.length > 0 && n >= 3 && nodes >= 3 * dcs;
   const quorum = (n >> 1) + 1;
   const durability = pick("durability", ["sync", "sync", "sync", "os"] as const);
@@ -279,15 +264,9 @@ export function chooseSituation(options: RunOptions): Situation {
     options.seconds ??
     (lasting ? 1 : pick("seconds", hasSteadyPhase && focus !== "remove" ? [4, 6] : [6, 8, 12]));
   const steadySeconds = lasting ? 16 : hasSteadyPhase ? 12 : 0;
-  const callMs = (seconds + steadySeconds) * 1_000;
-  // A consistent bucket can change its data centre only after the upgrade, and the ring must stabilize.
-  const needsUpgrade = offersConsistent && !protocolSupports(protocol, "servingDcMoves");
-  const upgrades = [stream("upgrade time").below(callMs + 1), needsUpgrade ? callMs : undefined];
   return {
-    upgradeAfterMs: isNewest ? undefined : pick("upgrade", upgrades),
     cluster: {
       seed,
-      protocol,
       nodes,
       n,
       r: quorum,
@@ -320,10 +299,7 @@ export function chooseSituation(options: RunOptions): Situation {
     hasLastingFault: lasting !== undefined,
     load: hasLoad
       ? {
-          kind:
-            isConsistent || (offersConsistent && pick("load bucket", [true, false]))
-              ? "consistent"
-              : "lww",
+          kind: isConsistent || pick("load bucket", [true, false]) ? "consistent" : "lww",
           valueBytes: pick("value size", [16, 16, 16, 16, 32, 100]) << 10,
           hasBurst,
         }
@@ -367,7 +343,6 @@ export function describeSituation({ cluster, buckets, gc, ...rest }: Situation):
   const dcs = Array.from({ length: nodes }, (_, i) => dcOf(i + 1));
   return [
     `nodes in ${dcs.join(" ")}, n=${n}, ${partitions} partitions, durability ${durability}, ${gc} GC, syncs of up to ${cluster.diskMsMax} ms, ${cluster.cpuMsPerKey} ms of CPU time per key`,
-    `protocol ${cluster.protocol}${rest.upgradeAfterMs === undefined ? "" : `, upgraded after ${rest.upgradeAfterMs} ms`}`,
     `buckets: ${buckets.join(" ")}; clients' clock: ${rest.clientClockMs} ms`,
     `operations: ${rest.operations.join(" ")}`,
     ...(rest.load ? [`load: ${JSON.stringify(rest.load)}`] : []),

@@ -1,5 +1,3 @@
-/** A client aborts a transaction, and at once writes one of its keys. The later write must win. */
-import { supports } from "../../../src/core/ring/features.ts";
 import type { Conditions } from "../model/conditions.ts";
 import { numberIn } from "../model/history.ts";
 import type { Operation } from "./key-operations.ts";
@@ -66,6 +64,5 @@ export const abortedTransaction: Operation = async (caller, name) => {
 /** Without receipts, a client stops waiting for a silent node. A lost disk can lose any write. */
 function mustKeepOrder(conditions: Conditions, from: number, to: number): boolean {
   conditions.sample();
-  const hasReceipts = conditions.ringsDuring(0, to).every((ring) => supports(ring, "receipts"));
-  return conditions.isHealthy(from, to) || (hasReceipts && !conditions.held("data-loss", 0, to));
+  return conditions.isHealthy(from, to) || !conditions.held("data-loss", 0, to);
 }

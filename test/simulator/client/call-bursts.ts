@@ -58,7 +58,7 @@ export class CallBurst implements Workload {
     conditions.sample();
     const causes = [...faultConditions, "impaired", "moving", "restarting"] as const;
     const isAlone = conditions.during(causes, span.from - settleMs, span.to).length === 1;
-    if (isAlone && this.#deps.checksProgress) this.#checkOutcomes();
+    if (isAlone) this.#checkOutcomes();
   }
 
   async verify(client: Client): Promise<void> {

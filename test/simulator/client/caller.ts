@@ -2,9 +2,7 @@
 import type { Bucket, Client } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
-import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Random } from "../../../src/core/base/random.ts";
-import { protocolSupports } from "../../../src/core/ring/features.ts";
 import type { Attempt } from "../model/attempt.ts";
 import {
   type BucketKind,
@@ -23,7 +21,7 @@ export type Target = readonly [ModelBucket, ModelKey];
 
 /** The part of a run's situation that shapes its calls. */
 export interface CallMix {
-  readonly cluster?: { readonly changeLogBytes?: number | undefined; readonly protocol?: number };
+  readonly cluster?: { readonly changeLogBytes?: number | undefined };
   /** The percentage of calls that go to a new key, which few later calls touch. */
   readonly newKeyPercent: number;
   /** The percentage of writes that have a TTL. */
@@ -85,19 +83,6 @@ export class Caller {
 
   chance(percent: number): boolean {
     return this.random.below(100) < percent;
-  }
-
-  /** False if the run started before the key index. A listing may then be in token order. */
-  get hasKeyOrder(): boolean {
-    return protocolSupports(
-      this.situation.cluster?.protocol ?? protocolVersionMax,
-      "keyOrderScans",
-    );
-  }
-
-  /** Below protocol 6, an increment or `modify` of an ordinary key has the limits in upgrading-older.md. */
-  mayUpdate({ isConsistent }: ModelBucket): boolean {
-    return isConsistent || this.network.cluster.supports("siblingRoles");
   }
 
   pickBucket(accepts: (bucket: ModelBucket) => boolean = () => true): ModelBucket | undefined {

@@ -196,14 +196,4 @@ describe.each(["consistent", "siblings"] as const)("in a %s bucket", (kind) => {
       await expect(s.settle(modified)).rejects.toThrow("sold out");
       expect(await s.settle(durationOf(s, rival.increment("k")))).toBeLessThan(100);
     }));
-
-  test("no write is delayed below protocol 6", () =>
-    runInBucket(kind, { protocol: 5 }, async (s) => {
-      const [bucket, rival] = [await s.via([1]), await s.via([2])];
-      const modified = modifyReserved(bucket, rival, s, async (n) => {
-        if (n === 1) expect(await durationOf(s, rival.increment("k"))).toBeLessThan(100);
-        return 10 * n;
-      });
-      expect(await s.settle(modified)).toBe(20);
-    }));
 });

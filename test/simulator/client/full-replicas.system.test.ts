@@ -356,16 +356,3 @@ test("restarted owners get every hint of a node that has no space to delete them
     const reads = await s.settle(Promise.all(keys.map((key) => reader.get(key))));
     expect(reads.filter(({ value, degraded }) => value !== 1 || degraded)).toHaveLength(0);
   }));
-
-test("a full replica does not report its disk on protocol 4", () =>
-  runInBucket("siblings", { protocol: 4 }, async (s) => {
-    await fill(s, 2);
-    const flags = [];
-    const { intercept } = s.cluster;
-    s.cluster.intercept = (from, to, message) => {
-      if (from === 2 && message.kind === "read-reply") flags.push(message.isDiskFull);
-      return intercept(from, to, message);
-    };
-    await s.settle((await s.via([1])).get("k", { r: 3 }));
-    expect(flags).toEqual([undefined]);
-  }));

@@ -176,8 +176,3 @@ test("on full disks, a delete is refused with an idempotency key, and succeeds w
     await s.settle((await s.via(s.cluster.ids)).delete("n"));
     expect(await read(s)).toBeUndefined();
   }));
-
-test("an idempotency key is refused before protocol 6", () =>
-  runInBucket("consistent", { protocol: 5 }, async (s) => {
-    await expect(s.settle(increment(s, 1))).rejects.toMatchObject({ code: "PROTOCOL_UNSUPPORTED" });
-  }));

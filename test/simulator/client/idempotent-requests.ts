@@ -23,8 +23,7 @@ export function idempotentOperations(requests: RequestService, bucket: string, n
 }
 
 export function choosesIdempotencyKey(caller: Caller, bucket: ModelBucket): boolean {
-  const isOffered = bucket.isConsistent && caller.network.cluster.supports("receipts");
-  return isOffered && !caller.model.mayLoseDisks && caller.chance(40);
+  return bucket.isConsistent && !caller.model.mayLoseDisks && caller.chance(40);
 }
 
 /** The history has the write once, and every copy must have the same result. */

@@ -18,22 +18,15 @@ export type Operation = (caller: Caller, name: string) => Promise<unknown> | und
 const batchSize = 3;
 const never = Number.POSITIVE_INFINITY;
 
-const isCountable = ({ kind }: ModelBucket): boolean => kind !== "lww" && kind !== "union";
-
-export const mayIncrement = (bucket: ModelBucket, caller: Caller): boolean =>
-  isCountable(bucket) && caller.mayUpdate(bucket);
-const mayModify = (bucket: ModelBucket, caller: Caller): boolean => caller.mayUpdate(bucket);
-/** Below protocol 5, `expire` writes an ordinary key's values again. */
-const mayExpire = ({ isConsistent }: ModelBucket, { network }: Caller): boolean =>
-  isConsistent || network.cluster.supports("expiryChanges");
+export const isCountable = ({ kind }: ModelBucket): boolean => kind !== "lww" && kind !== "union";
 
 /** Runs `perform` on a random key of a random bucket. */
 function onKey(
   perform: (caller: Caller, name: string, bucket: ModelBucket) => Promise<unknown>,
-  accepts: (bucket: ModelBucket, caller: Caller) => boolean = () => true,
+  accepts: (bucket: ModelBucket) => boolean = () => true,
 ): Operation {
   return (caller, name) => {
-    const bucket = caller.pickBucket((one) => accepts(one, caller));
+    const bucket = caller.pickBucket(accepts);
     return bucket && perform(caller, name, bucket);
   };
 }
@@ -170,7 +163,7 @@ export const keyOperations: Record<string, Operation> = {
     await increment(caller, name, bucket, key);
     if (!bucket.isConsistent && caller.chance(10))
       await resetBesideIncrement(caller, name, bucket, key);
-  }, mayIncrement),
+  }, isCountable),
 
   /** Adds a field, and removes some earlier ones. The reference workloads also overwrite fields. */
   patch: onKey((caller, name, bucket) => {
@@ -201,7 +194,7 @@ export const keyOperations: Record<string, Operation> = {
       const value = await caller.handleOf(bucket).modify(key.name, add, { timeoutMs, onDegraded });
       return { values: [numberIn(value!)], isDegraded };
     });
-  }, mayModify),
+  }),
 
   update: onKey(
     (caller, name, bucket) => {
@@ -214,7 +207,7 @@ export const keyOperations: Record<string, Operation> = {
         return { values: [numberIn(value!)] };
       });
     },
-    (bucket, caller) => bucket.kind !== "counter" && caller.mayUpdate(bucket),
+    (bucket) => bucket.kind !== "counter",
   ),
 
   delete: onKey((caller, name, bucket) => {
@@ -236,7 +229,7 @@ export const keyOperations: Record<string, Operation> = {
     return caller.call(attempt, [bucket, key], { kind: "expire", ttlMs }, async () => ({
       existed: await caller.handleOf(bucket).expire(key.name, ttlMs || never, { timeoutMs }),
     }));
-  }, mayExpire),
+  }),
 
   getMany: onKey((caller, name, bucket) =>
     readKeys(caller, name, bucket, caller.pickKeys(bucket, batchSize)),

@@ -23,7 +23,7 @@ import {
 import type { Caller, Target } from "./caller.ts";
 import { grant } from "./client-network.ts";
 import { choosesIdempotencyKey, sendIdempotently } from "./idempotent-requests.ts";
-import { mayIncrement, type Operation } from "./key-operations.ts";
+import { isCountable, type Operation } from "./key-operations.ts";
 import { clear, list } from "./range-operations.ts";
 
 const accessOf = { get: "read", delete: "delete" } as Record<string, Attempt["access"]>;
@@ -170,7 +170,7 @@ export const listenerOperations: Record<string, Operation> = {
     const bucket = caller.pickBucket();
     if (bucket === undefined) return undefined;
     const kinds = ["get", "set", "set", "delete", "increment"] as const;
-    const kind = caller.pick(mayIncrement(bucket, caller) ? kinds : kinds.slice(0, -1))!;
+    const kind = caller.pick(isCountable(bucket) ? kinds : kinds.slice(0, -1))!;
     const key = caller.pickKey(bucket, kind === "increment" ? "decimal" : undefined);
     return callOverHttp(caller, [bucket, key], kind);
   },

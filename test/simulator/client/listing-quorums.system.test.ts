@@ -66,11 +66,3 @@ test("r does not lower the majority of a consistent bucket", () =>
       message: expect.not.stringContaining("r="),
     });
   }));
-
-test("before protocol 6, a scan refuses r, and clear applies it to its deletes", () =>
-  runInBucket("lww", { protocol: 5 }, async (scenario) => {
-    const bucket = await scenario.via([1]);
-    await scenario.settle(bucket.set("key", 1));
-    expect(() => bucket.keys({ r: 1 })).toThrow("needs cluster protocol 6");
-    expect(await scenario.settle(bucket.clear({ r: 1 }))).toBe(1);
-  }));

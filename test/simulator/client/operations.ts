@@ -1,6 +1,3 @@
-/** Everything that the callers of a random run can do, by name. */
-import type { Feature } from "../../../src/core/ring/features.ts";
-import type { SimCluster } from "../harness/cluster.ts";
 import { abortedTransaction } from "./aborted-transactions.ts";
 import { adminOperations } from "./admin-operations.ts";
 import { keyOperations, type Operation } from "./key-operations.ts";
@@ -12,35 +9,7 @@ import { transactionOperations } from "./transaction-operations.ts";
 import { watchOperations } from "./watchers.ts";
 import { workloads } from "./workloads.ts";
 
-/** The feature without which an operation or workload is refused, or has a weaker guarantee. */
-const requiredFeatures: Readonly<Record<string, Feature>> = {
-  ...requiring("readFirst", ["contexts", "http"]),
-  import: "explicitTimes",
-  "drop-bucket": "bucketDrops",
-  watch: "watches",
-  "redis-pubsub": "redisPubSub",
-  "redis-script": "sharedScripts",
-  ...requiring("transactions", [
-    ...Object.keys(transactionOperations),
-    "aborted-atomic",
-    "transfer",
-  ]),
-  ...requiring("lockFreeReads", Object.keys(redisTransactionOperations)),
-  snapshot: "snapshots",
-  ...requiring("patches", ["patch", "map-model"]),
-  ...requiring("siblingRoles", ["counter-model", "equal-results"]),
-};
-
-function requiring(feature: Feature, names: readonly string[]): Record<string, Feature> {
-  return Object.fromEntries(names.map((name) => [name, feature]));
-}
-
-export function isOffered(cluster: SimCluster, name: string): boolean {
-  const feature = requiredFeatures[name];
-  return feature === undefined || cluster.supports(feature);
-}
-
-const allOperations: Record<string, Operation> = {
+export const operations: Record<string, Operation> = {
   ...keyOperations,
   ...rangeOperations,
   ...listenerOperations,
@@ -59,14 +28,6 @@ const allOperations: Record<string, Operation> = {
     return calls[0] && Promise.all(calls);
   },
 };
-
-/** Each does nothing while the cluster's protocol does not offer it. */
-export const operations: Record<string, Operation> = Object.fromEntries(
-  Object.entries(allOperations).map(([key, run]): [string, Operation] => [
-    key,
-    (caller, name) => (isOffered(caller.network.cluster, key) ? run(caller, name) : undefined),
-  ]),
-);
 
 /** `contexts` stands for the clients of ../workload.ts, which send single attempts to any node. */
 export const operationNames = [...Object.keys(operations), ...Object.keys(workloads), "contexts"];

@@ -91,15 +91,6 @@ describe("modify", () => {
       await s.cluster.run(5_000);
       expect((await s.settle(bucket.get("k", { r: 3 }))).values).toEqual([99]);
     }));
-
-  test("writes with a context below protocol 4, and reports equal siblings", () =>
-    runInBucket("siblings", { protocol: 3 }, async (s) => {
-      const bucket = await s.via([1]);
-      expect(await s.settle(decrement(bucket))).toBe(-1);
-      expect(s.cluster.ring.protocol).toBe(3);
-      await s.settle(bucket.put("k", -1));
-      await expect(s.settle(decrement(bucket))).rejects.toMatchObject(conflict);
-    }));
 });
 
 describe.each(["siblings", "counter"] as const)("in a %s bucket", (kind) => {
@@ -202,43 +193,38 @@ test("a total near 2^53 is exact", () =>
     expect([total, await s.settle(bucket.getNumber("k"))]).toEqual([2 ** 53 - 9, 2 ** 53 - 9]);
   }));
 
-// Protocol 4 rewrites the value with a new dot. Protocol 5 keeps its dot.
-test.each([4, 5])(
-  "a repeated delete at a stale owner keeps a later value (protocol %i)",
-  (protocol) =>
-    runInBucket("siblings", { protocol }, async (s) => {
-      const [first, second, third] = s.ownersOf("k");
-      const operation = { at: Math.floor(s.cluster.timeline.now), nonce: 1, retried: false };
-      const request = (node: number, retried: boolean) =>
-        s.cluster.runRequest(node, {
-          kind: "update",
-          key: keyOf("siblings", Buffer.from("k")),
-          update: { kind: "delete", condition: undefined },
-          operation: { ...operation, retried },
-          r: 2,
-          w: 2,
-          strict: true,
-          deadlineMs: 4_000,
-          trace: false,
-        });
-      const bucket = await s.via([second]);
-      s.cluster.intercept = (_from, to, { kind }) =>
-        kind === "survey" || (to === first && ["write", "write-batch", "hints"].includes(kind));
-      // A replica drops a read repair under load. Here it drops one because the deadline has passed.
-      s.cluster.beforeEffect = (_node, effect) => {
-        if (effect.kind === "send" && effect.message.kind === "write" && effect.message.repair)
-          Object.assign(effect.message, { deadlineMs: 0 });
-      };
-      s.cluster.freeze(first);
-      await request(third, false);
-      await s.settle(bucket.set("k", 1));
-      s.cluster.thaw(first);
-      await s.cluster.run(100);
-      expect(await request(first, true)).toMatchObject({ kind: "stored" });
-      expect(s.cluster.ring.protocol).toBe(protocol);
-      expect((await s.settle(bucket.get("k", { r: 3 }))).values).toEqual([1]);
-    }),
-);
+test("a repeated delete at a stale owner keeps a later value", () =>
+  runInBucket("siblings", {}, async (s) => {
+    const [first, second, third] = s.ownersOf("k");
+    const operation = { at: Math.floor(s.cluster.timeline.now), nonce: 1, retried: false };
+    const request = (node: number, retried: boolean) =>
+      s.cluster.runRequest(node, {
+        kind: "update",
+        key: keyOf("siblings", Buffer.from("k")),
+        update: { kind: "delete", condition: undefined },
+        operation: { ...operation, retried },
+        r: 2,
+        w: 2,
+        strict: true,
+        deadlineMs: 4_000,
+        trace: false,
+      });
+    const bucket = await s.via([second]);
+    s.cluster.intercept = (_from, to, { kind }) =>
+      to === first && ["write", "write-batch", "hints"].includes(kind);
+    // A replica drops a read repair under load. Here it drops one because the deadline has passed.
+    s.cluster.beforeEffect = (_node, effect) => {
+      if (effect.kind === "send" && effect.message.kind === "write" && effect.message.repair)
+        Object.assign(effect.message, { deadlineMs: 0 });
+    };
+    s.cluster.freeze(first);
+    await request(third, false);
+    await s.settle(bucket.set("k", 1));
+    s.cluster.thaw(first);
+    await s.cluster.run(100);
+    expect(await request(first, true)).toMatchObject({ kind: "stored" });
+    expect((await s.settle(bucket.get("k", { r: 3 }))).values).toEqual([1]);
+  }));
 
 test("in a consistent bucket, increment and update check their context", () =>
   runInBucket("consistent", {}, async (s) => {

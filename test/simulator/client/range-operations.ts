@@ -25,7 +25,7 @@ function pickRange(caller: Caller): Range {
     { gte: bound, limit },
     { reverse: true, limit },
   ];
-  return caller.pick<Range>([{}, {}, { prefix: bound }, ...(caller.hasKeyOrder ? ordered : [])])!;
+  return caller.pick<Range>([{}, {}, { prefix: bound }, ...ordered])!;
 }
 
 function isInRange(name: string, { prefix = "", gte = "" }: Range): boolean {
@@ -48,7 +48,7 @@ async function collect<T>(
 
 /** Runs a listing in key order, and records a read of each key that it covered. */
 export async function list(
-  { model, hasKeyOrder }: Caller,
+  { model }: Caller,
   attempt: Attempt,
   bucket: ModelBucket,
   range: Range,
@@ -61,7 +61,7 @@ export async function list(
     ),
   );
   if (result === undefined) return;
-  const names = hasKeyOrder ? [...result.keys()] : [...result.keys()].sort();
+  const names = [...result.keys()];
   const sorted = names.filter((name) => isInRange(name, range)).sort();
   if (range.reverse) sorted.reverse();
   if (`${sorted.slice(0, range.limit)}` !== `${names}`)

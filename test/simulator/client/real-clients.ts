@@ -12,7 +12,7 @@ import { Caller, type CallerDeps, type Target } from "./caller.ts";
 import type { ClientNetwork } from "./client-network.ts";
 import { keyOperations, readKeys, writeMany } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
-import { isOffered, operations, weightOf } from "./operations.ts";
+import { operations, weightOf } from "./operations.ts";
 import { clear, scan } from "./range-operations.ts";
 import { checkSnapshotsEnded } from "./snapshots.ts";
 import type { Workload, WorkloadDeps } from "./workload.ts";
@@ -73,7 +73,7 @@ export class RealClients {
     for (const kind of buckets)
       await network.settle(createBucket(this.#callers[0]!, "create-bucket", kind));
     for (const [name, create] of Object.entries(workloads)) {
-      if (!enabled.includes(name) || !isOffered(network.cluster, name)) continue;
+      if (!enabled.includes(name)) continue;
       const workload = create(await network.settle(this.#workloadDepsOf(name)));
       await network.settle(Promise.resolve(workload.prepare?.()));
       this.#workloads.set(name, workload);
@@ -311,7 +311,6 @@ export class RealClients {
       network,
       situation: this.#situation,
       conditions: this.#model.conditions,
-      checksProgress: this.#model.checksProgress,
       random: randomStream(this.#situation.cluster.seed, operation),
       client: await open({ timeoutMs }),
       rival: await open({ timeoutMs }),

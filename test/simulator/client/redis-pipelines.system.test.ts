@@ -1,5 +1,6 @@
 /** The order of one Redis connection's commands, and the commands that can run key by key. */
 import { expect, onTestFinished, test, vi } from "vitest";
+import { SentWrite } from "../../../src/calls/write-once.ts";
 import { failed, overloaded } from "../../../src/core/base/failure.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -303,32 +304,33 @@ test.each(["DEL lock", "PUBLISH channel done"])(
 );
 
 test.each([
-  [5, /maybe/, "nil"],
-  [6, /^1$/, "1"],
+  ["resolved", /^1$/, "1"],
+  ["unknown", /maybe/, "nil"],
 ])(
-  "a script that only a failed leader stored does not appear after the next command (protocol %i)",
-  (protocol, reply, value) =>
-    runRedis(
-      async (s) => {
-        const [{ cluster }, [leader = 0, , third = 0]] = [s, s.owners];
-        await s.call("GET a");
-        const { intercept } = cluster;
-        cluster.intercept = (from, to, message: Message, send) =>
-          (from === leader && carriesRecords(message)) || intercept?.(from, to, message, send);
-        const replies = s.send(`${increment} a; DEL lock`);
-        await cluster.run(100);
-        cluster.crash(leader);
-        expect(await s.settle(replies)).toEqual([expect.stringMatching(reply), "0"]);
-        expect(await s.call("GET a")).toEqual([value]);
-        cluster.intercept = intercept;
-        await cluster.restart(leader);
-        await cluster.run(3_000);
-        cluster.crash(third);
-        await cluster.run(15_000);
-        expect(await s.call("GET a")).toEqual([value]);
-      },
-      { protocol },
-    ),
+  "a script that only a failed leader stored does not appear after the next command (outcome %s)",
+  (outcome, reply, value) =>
+    runRedis(async (s) => {
+      const [{ cluster }, [leader = 0, , third = 0]] = [s, s.owners];
+      // An outcome stays unknown if the key has evicted the receipt, or no majority answers in time.
+      if (outcome === "unknown") {
+        const spy = vi.spyOn(SentWrite.prototype, "resolve").mockResolvedValue("unknown");
+        onTestFinished(() => spy.mockRestore());
+      }
+      await s.call("GET a");
+      cluster.intercept = (from, _to, message: Message) =>
+        from === leader && carriesRecords(message);
+      const replies = s.send(`${increment} a; DEL lock`);
+      await cluster.run(100);
+      cluster.crash(leader);
+      expect(await s.settle(replies)).toEqual([expect.stringMatching(reply), "0"]);
+      expect(await s.call("GET a")).toEqual([value]);
+      cluster.intercept = () => false;
+      await cluster.restart(leader);
+      await cluster.run(3_000);
+      cluster.crash(third);
+      await cluster.run(15_000);
+      expect(await s.call("GET a")).toEqual([value]);
+    }),
 );
 
 test.each([
@@ -391,12 +393,9 @@ test("reads and deletes work on full disks, also beside a refused write", () =>
     expect(replies).toEqual(["DISK_FULL no", "1 2", "2", "1", "1"]);
   }));
 
-test.each([
-  [500, {}],
-  [5, { protocol: 3 }],
-  [5, { protocol: 4 }],
-])("scripts, MGET, TOUCH and DEL work on %i keys with %j", (count, options) =>
+test("scripts, MGET, TOUCH and DEL work on 500 keys", () =>
   runRedis(async (s) => {
+    const count = 500;
     const keys = times(count, (i) => `k${i}`);
     const lines = [
       ...keys.map((key) => `${increment} ${key}`),
@@ -410,8 +409,7 @@ test.each([
       `${count}`,
       "0",
     ]);
-  }, options),
-);
+  }));
 
 const workloads = {
   MULTI: (key) => `MULTI; INCR ${key()}; EXEC`,

@@ -1,6 +1,5 @@
 /** Redis commands over several keys of a group: transactions of every kind, and pipelines. */
 import { type Key, keyOf, partitionOf } from "../../../src/core/base/key.ts";
-import { supports } from "../../../src/core/ring/features.ts";
 import { ClusterError } from "../../../src/errors.ts";
 import { observeRedis, redisCommandFor } from "../consistent/redis.ts";
 import type { Attempt } from "../model/attempt.ts";
@@ -266,7 +265,7 @@ export const redisTransactionOperations: Record<string, Operation> = {
     let run: Run | undefined;
     const { cluster } = caller.network;
     const pipeline = pickPipeline(caller, keys);
-    if (pipeline.length > 1 && supports(cluster.newestRing, "reservations") && caller.chance(30))
+    if (pipeline.length > 1 && caller.chance(30))
       await reserve(connection, keyOf(bucket.name, Buffer.from(pipeline[0]!.parts[0]!.key.name)));
     const start = cluster.timeline.now;
     const positions = pipeline.map((_, index) => ({ id, index, successors: [] as number[] }));

@@ -58,10 +58,6 @@ export async function runInBucket(
 ): Promise<void> {
   const scenario = new BucketScenario(kind, options);
   const { cluster, network } = scenario;
-  // Without surveys of the nodes' state, the cluster keeps the protocol that it starts with.
-  if (options.protocol !== undefined)
-    cluster.intercept = (_from, _to, message) =>
-      message.kind === "survey" && JSON.parse(message.question).ask === "state";
   await cluster.start();
   await cluster.admin(1, "bucket-create", { name: kind, ...bucketSettings[kind] });
   await cluster.run(2_000);

@@ -125,11 +125,9 @@ export class UnawaitedCalls implements Workload {
       `unawaited-${++this.#keyCount}`,
       random.below(3) === 0 ? "object" : "decimal",
     );
-    const hasTransactions = bucket.isConsistent && cluster.supports("transactions");
     const names = (Object.keys(callKinds) as CallName[])
       .filter((name) => name !== (key.encoding === "object" ? "increment" : "patch"))
-      .filter((name) => name !== "patch" || cluster.supports("patches"))
-      .filter((name) => hasTransactions || !name.startsWith("atomic"));
+      .filter((name) => bucket.isConsistent || !name.startsWith("atomic"));
     const start = cluster.timeline.now;
     const calls: Promise<Outcome>[] = [];
     for (let left = 3 + random.below(5); left > 0; left--) {

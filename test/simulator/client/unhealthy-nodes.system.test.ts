@@ -451,7 +451,7 @@ test("a leader that returns from a partition fails no write with its old terms",
     await s.cluster.run(15_000);
     await setAll();
     expect(s.cluster.coreOf(others[0]).leaderCount).toBe(0);
-    // Below protocol 6, each of these would be a failed write.
+    // Without write IDs, each of these would be a failed write.
     expect(s.cluster.notices.filter(({ notice }) => notice.kind === "write-resolved")).toEqual([]);
   }));
 

@@ -137,17 +137,6 @@ test("a value that is too large for a reply is read", () =>
     expect(gets).toHaveBeenCalled();
   }));
 
-test("a cluster with an older protocol reports only keys", () =>
-  runInBucket("lww", { protocol: 4 }, async (scenario) => {
-    const db = await scenario.via([1]);
-    const { events } = await follow(scenario, db);
-    const gets = spyOnGets();
-    await scenario.settle(db.set("k", 1));
-    await scenario.cluster.run(1_000);
-    expect(events).toEqual(["put k 1"]);
-    expect(gets).toHaveBeenCalled();
-  }));
-
 test("a write that answers many polls at once sends at most 4 MiB of values", () =>
   runInBucket("lww", { nodes: 1, n: 1, r: 1, w: 1 }, async (scenario) => {
     const db = await scenario.via<string>([1]);

@@ -366,12 +366,6 @@ test("a node refuses a watch above its limit, and admits one after another has e
     expect(await scenario.settle(nextEvent(start()))).toBe("reset");
   }));
 
-test("an older cluster refuses a watch", () =>
-  runInBucket("lww", { protocol: 3 }, async (scenario) => {
-    const watch = (await scenario.via([1])).watch({ prefix: "" });
-    await expect(watch.next()).rejects.toMatchObject({ code: "PROTOCOL_UNSUPPORTED" });
-  }));
-
 test("a watch reports the expiry of a key whose bucket was once consistent", () =>
   runInBucket("consistent", {}, async (scenario) => {
     const client = await scenario.network.connect();

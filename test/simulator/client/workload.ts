@@ -20,7 +20,6 @@ export interface WorkloadDeps {
   readonly network: ClientNetwork;
   readonly conditions: Conditions;
   readonly situation: { readonly buckets: readonly BucketKind[]; readonly burst: BurstPlan };
-  readonly checksProgress: boolean;
   readonly random: Random;
   readonly client: Client;
   /** A second client, for concurrent calls. */

@@ -207,16 +207,6 @@ test("pipelined Redis transactions wait for their outcome until their own timeou
     expect(resolvedCount(s)).toBeGreaterThan(0);
   }));
 
-test("below protocol 6, a write whose leader crashes has an unknown outcome", () =>
-  runInBucket("consistent", { protocol: 5 }, async (s) => {
-    const [leader, , third] = s.ownersOf("k");
-    const bucket = await s.via([third]);
-    await s.settle(bucket.set("k", 1));
-    failAt(s, 2, () => s.cluster.crash(leader));
-    await expect(s.settle(bucket.increment("k"))).rejects.toMatchObject({ applied: "maybe" });
-    expect(resolvedCount(s)).toBe(0);
-  }));
-
 describe("a write with an ID", () => {
   const id = { sender: 7, lane: 0, sequence: 10, timeoutMs: 5_000 };
   const increment = { kind: "increment", by: 1 };

@@ -404,18 +404,6 @@ test("a group commits without the transaction whose key another node holds", () 
     expect(await stateOf(cluster, "0")).toMatchObject({ value: "4" });
   }));
 
-test("below protocol 5, transactions are neither grouped nor forwarded", async () => {
-  const scenario = await Scenario.start({ protocol: 4 });
-  const { cluster } = scenario;
-  const writeCount = countReplicatedWrites(cluster);
-  cluster.intercept = (_from, _to, message) => isForwarded(message);
-  expect(distinctOutcomes(await runCallers(cluster, { callers: 12, count: 24 }, transfer))).toEqual(
-    ["ok"],
-  );
-  expect(cluster.ring.protocol).toBe(4);
-  expect(writeCount()).toBeGreaterThan(3 * 24);
-});
-
 test("a script on contended keys is forwarded, so that one queue predicts its wait", async () => {
   const { cluster, origin } = await startContended();
   let forwardedCount = 0;

@@ -7,7 +7,7 @@ import { randomFrom } from "../../support/random.ts";
 import { keyNamed } from "./recorder.ts";
 import { get, Scenario } from "./scenario.ts";
 import { outcomeOf, script } from "./transaction-load.ts";
-import { coordinator, runTransactions, steps } from "./transaction-scenario.ts";
+import { runTransactions, stepNameOf, steps } from "./transaction-scenario.ts";
 
 let nonce = 0;
 
@@ -77,24 +77,23 @@ test("scripts that wait for a key for several seconds each apply once", async ()
   expect(await scenario.call(1, get)).toMatchObject({ result: 60 });
 });
 
-test("below protocol 5, a read-only commit that times out after a long wait for a lock fails with CONFLICT", () =>
-  runTransactions(
-    async (scenario) => {
-      const { cluster, recorder, names } = scenario;
-      await scenario.getEach();
-      // Without surveys, the cluster stays at protocol 4, in which reads take locks.
-      const release = scenario.hold(
-        (...sent) => steps("unlock")(...sent) || sent[2].kind === "survey",
-      );
-      await cluster.settle(scenario.incrementAll());
-      const read = recorder.transact(coordinator, names, get, 1_000);
-      await cluster.run(600);
-      release();
-      cluster.intercept = steps("commit");
-      expect(await cluster.settle(read)).toMatchObject({ code: "CONFLICT", applied: "no" });
-    },
-    { protocol: 4 },
-  ));
+test("a read-only commit that times out after a long wait for a lock fails with CONFLICT", () =>
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    await scenario.getEach();
+    const { reply } = await scenario.startReadWithLocks(1_500);
+    const [locks, unlocks]: (() => void)[][] = [[], []];
+    cluster.intercept = (from, to, message, send) => {
+      if (steps("lock")(from, to, message)) return locks.push(send) > 0;
+      return stepNameOf(message) === "unlock" && unlocks.push(send) > 0;
+    };
+    await cluster.settle(scenario.incrementAll(1));
+    cluster.intercept = steps("commit");
+    for (const send of locks) send();
+    await cluster.run(900);
+    for (const send of unlocks) send();
+    expect(await cluster.settle(reply)).toMatchObject({ code: "CONFLICT", applied: "no" });
+  }));
 
 test("the transactions of a slow coordinator do not keep those of a healthy one from a key", async () => {
   const scenario = await Scenario.start();

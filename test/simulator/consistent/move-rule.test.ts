@@ -234,24 +234,6 @@ test("a data centre that no longer serves a bucket refuses a request from an old
   expect(scenario.recorder.check()).toEqual([]);
 });
 
-test("the home does not leave before the cluster uses protocol 4", async () => {
-  const dcOf = (id: NodeId): string => "ab"[id - 1]!;
-  const scenario = await Scenario.start({ nodes: 2, dcOf });
-  const { cluster } = scenario;
-  await cluster.admin(2, "leave", { node: 1 });
-  const state = { ...cluster.ring, epoch: cluster.ring.epoch + 1, protocol: 3 };
-  // Without the members' reports, the protocol stays at 3.
-  scenario.drop((_from, _to, { kind }) => kind.startsWith("survey"));
-  for (const id of [1, 2])
-    cluster.inject(id, { kind: "message", from: 3 - id, message: { kind: "ring", state } });
-  await cluster.run(5_000);
-  expect(cluster.ring.moves).toHaveLength(4);
-  const plan = await cluster.admin(2, "plan", {});
-  expect(JSON.stringify(plan)).toMatch(/moves wait until every node is upgraded/);
-  scenario.drop(() => false);
-  await waitUntilStable(cluster);
-});
-
 test("a leader resumes a write that a joining owner has fenced", async () => {
   const scenario = await start("a");
   const { cluster, recorder, name } = scenario;

@@ -29,10 +29,6 @@ export class Scenario {
 
   static async start(options: Partial<SimClusterOptions> = {}): Promise<Scenario> {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 4, diskMsMax: 2, ...options });
-    // Without surveys of the nodes' state, the cluster keeps the protocol that it starts with.
-    if (options.protocol !== undefined)
-      cluster.intercept = (_from, _to, message) =>
-        message.kind === "survey" && JSON.parse(message.question).ask === "state";
     await cluster.start();
     await cluster.admin(1, "bucket-create", { name: "locks", consistent: true });
     await cluster.pollUntil(() => cluster.isStable, 10_000);

@@ -196,12 +196,12 @@ describe("a client", () => {
     return (await Promise.all(calls)).map((outcome) => outcome());
   }
 
-  test.each([...times(sized({ short: 6, long: 60 }), (seed) => [seed + 1, 6]), [1, 5]])(
-    "gets the results of sequential calls without awaiting them (seed %i, protocol %i)",
-    async (seed, protocol) =>
-      withClient(await Scenario.start({ protocol }), async (db, sizes) => {
+  test.each(times(sized({ short: 6, long: 60 }), (seed) => seed + 1))(
+    "gets the results of sequential calls without awaiting them (seed %i)",
+    async (seed) =>
+      withClient(await Scenario.start(), async (db, sizes) => {
         expect(await runRandomCalls(db, seed, false)).toEqual(await runRandomCalls(db, seed, true));
-        expect(sizes.some((size) => size > 1)).toBe(protocol === 6);
+        expect(sizes.some((size) => size > 1)).toBe(true);
       }),
   );
 

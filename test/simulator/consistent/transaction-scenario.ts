@@ -106,6 +106,27 @@ export class TransactionScenario {
     };
   }
 
+  /**
+   * Starts a read-only transaction, and increments the first key before each of its three lock-free
+   * passes, so that it must take locks. Returns before it sends a lock step.
+   */
+  async startReadWithLocks(deadlineMs: number): Promise<{ reply: Promise<Result | undefined> }> {
+    const { cluster, recorder, names } = this;
+    let passes = 0;
+    let onLastPass = (): void => {};
+    cluster.intercept = (from, to, message, send) => {
+      if (!steps("read", [1])(from, to, message)) return false;
+      void recorder.send(1, names[0], increment).then(() => {
+        send();
+        if (++passes === 3) onLastPass();
+      });
+      return true;
+    };
+    const reply = recorder.transact(coordinator, names, get, deadlineMs);
+    await cluster.settle(new Promise<void>((resolve) => (onLastPass = resolve)));
+    return { reply };
+  }
+
   /** Starts a transaction and restarts its coordinator, so that every key stays locked. */
   async abandon(state: "committed" | "uncommitted"): Promise<void> {
     const { cluster } = this;

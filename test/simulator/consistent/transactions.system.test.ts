@@ -95,26 +95,22 @@ test.each([
   }),
 );
 
-// Below protocol 5, every read-only transaction takes locks.
 test("a read-only transaction starts again if its locks were released as stale", () =>
-  runTransactions(
-    async (scenario) => {
-      const { cluster, recorder, names } = scenario;
-      const release = scenario.hold(
-        (...sent) => steps("lock", [2])(...sent) || steps("renew")(...sent),
-      );
-      const reply = recorder.transact(coordinator, names, get, 8_000);
-      await cluster.run(100);
-      expect(await cluster.settle(scenario.incrementAll(1))).toMatchObject({ kind: "atomic" });
-      await cluster.run(200);
-      release();
-      const results = names.map(() => ({
-        value: expect.toSatisfy((bytes) => bytes?.[0] === 0x31),
-      }));
-      expect(await cluster.settle(reply)).toMatchObject({ results });
-    },
-    { protocol: 4 },
-  ));
+  runTransactions(async (scenario) => {
+    const { cluster } = scenario;
+    const { reply } = await scenario.startReadWithLocks(8_000);
+    const release = scenario.hold(
+      (...sent) => steps("lock", [2])(...sent) || steps("renew")(...sent),
+    );
+    await cluster.run(100);
+    expect(await cluster.settle(scenario.incrementAll(1))).toMatchObject({ kind: "atomic" });
+    await cluster.run(200);
+    release();
+    const results = ["4", "1", "1"].map((text) => ({
+      value: expect.toSatisfy((bytes) => `${Buffer.from(bytes ?? [])}` === text),
+    }));
+    expect(await cluster.settle(reply)).toMatchObject({ results });
+  }));
 
 test("competing transactions all finish although a lock is stale before its next step arrives", () =>
   runTransactions(async (scenario) => {

@@ -18,8 +18,6 @@ export interface SimClusterOptions {
   readonly r?: number;
   readonly w?: number;
   readonly partitions?: number;
-  /** The protocol version that the cluster starts with. Default: the newest version. */
-  readonly protocol?: number;
   readonly conditions?: NetworkConditions;
   /** Maximum duration of a disk sync. */
   readonly diskMsMax?: number;
@@ -64,7 +62,6 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
     owners: undefined,
     gcTuning: {},
     quorumTuning: {},
-    protocol: protocolVersionMax,
     dcOf,
     ...options,
   };
@@ -72,7 +69,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
 
 /** Builds a ring that already contains all nodes, so that tests need no joins. */
 export function buildInitialRing(options: Required<SimClusterOptions>): RingState {
-  const { nodes, n, partitions, dcOf, protocol } = options;
+  const { nodes, n, partitions, dcOf } = options;
   const members = Array.from({ length: nodes }, (_, i): Member => {
     const id = i + 1;
     const address = `n${id}:7400`;
@@ -82,7 +79,7 @@ export function buildInitialRing(options: Required<SimClusterOptions>): RingStat
   const owners = options.groupsFirstOwners
     ? planOwners(members, n, noOwners)
     : spreadFirstOwners(scatteredOwners(members, n, partitions), dcOf);
-  const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
+  const changes = { moves: [], buckets: [], staged: [], protocol: protocolVersionMax };
   return {
     clusterId,
     generation: 1,

@@ -11,7 +11,6 @@ import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Command, KeyCommand, Result } from "../../../src/core/commands.ts";
 import type { Effect, Notice } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import { type Feature, supports } from "../../../src/core/ring/features.ts";
 import {
   currentMemberIds,
   isSoleMember,
@@ -82,11 +81,6 @@ export class SimCluster {
   /** Test hook that drops a message by returning true. It may call `send` later to delay it. */
   intercept: (from: NodeId, to: NodeId, message: Message, send: () => void) => boolean = () =>
     false;
-  /**
-   * The protocol that nodes report to their peers, as an older release would. While it is set, a
-   * cluster of several members does not upgrade beyond it.
-   */
-  reportedProtocol: number | undefined;
   readonly #options: Required<SimClusterOptions>;
   readonly wire: Wire;
   readonly #initialQueues: InitialQueues;
@@ -144,8 +138,7 @@ export class SimCluster {
         return ms;
       },
       onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
-      post: (from, to, original) => {
-        const message = withProtocol(original, this.reportedProtocol);
+      post: (from, to, message) => {
         const send = (): void =>
           this.#initialQueues.send(from, to, () => this.#post(from, to, message));
         if (!this.intercept(from, to, message, send)) this.connections.send(from, to, send);
@@ -585,11 +578,6 @@ export class SimCluster {
     return this.#liveMembers.every((id) => !isNewer(this.newestRing, this.ringOf(id)));
   }
 
-  /** Whether every node has switched to a protocol with the feature. A stopped node counts as it began. */
-  supports(feature: Feature): boolean {
-    return this.ids.every((id) => supports(this.ringOf(id), feature));
-  }
-
   /** Whether no live member is rebuilding a replica. */
   get isRebuilt(): boolean {
     return this.monitor.areRebuilt(this.#liveMembers);
@@ -736,13 +724,6 @@ export class SimCluster {
     if (host === undefined) throw new Error(`there is no node ${id}`);
     return host;
   }
-}
-
-function withProtocol(message: Message, protocol: number | undefined): Message {
-  if (protocol === undefined || message.kind !== "survey-reply") return message;
-  const report = JSON.parse(message.answer);
-  if (report?.protocol === undefined) return message;
-  return { ...message, answer: JSON.stringify({ ...report, protocol }) };
 }
 
 function isNewer(a: RingState, b: RingState): boolean {

@@ -38,7 +38,6 @@ export async function restoreCluster(
   const model = new Model(cluster.timeline, lost.conditions);
   model.buckets.push(...checkpoint.buckets.map((bucket) => bucketAt(checkpoint, bucket, lost)));
   model.isFinal = true;
-  model.checksProgress = lost.checksProgress;
   await network.run(async () => {
     for (const id of cluster.ids) {
       if (usable.includes(copyOf(id)!)) await restoreNode(cluster, id, copyOf(id)!, "label");

@@ -60,8 +60,6 @@ export class Model {
   readonly clients: Client[] = [];
   /** Whether faults may destroy every copy of an acknowledged write. */
   mayLoseDisks = false;
-  /** False in a run that starts at an older protocol, which has only the checks of safety. */
-  checksProgress = true;
   /** Set once the replicas have converged. Every later call must succeed. */
   isFinal = false;
   /** The longest time, without a fault, for a round trip between two nodes and a synced write. */
@@ -82,7 +80,7 @@ export class Model {
   }
 
   get demand(): Demand {
-    const calls = this.#finished.filter(({ isWorkload }) => this.checksProgress && !isWorkload);
+    const calls = this.#finished.filter(({ isWorkload }) => !isWorkload);
     return countDemand(calls, this.conditions, this.roundMs);
   }
 
@@ -189,7 +187,7 @@ export class Model {
 
   check(contextOf: (bucket: ModelBucket) => Omit<RuleContext, "conditions">): string[] {
     const { conditions } = this;
-    const violations = [...this.violations, ...(this.checksProgress ? this.#checkProgress() : [])];
+    const violations = [...this.violations, ...this.#checkProgress()];
     for (const bucket of this.buckets) {
       const context = { conditions, ...contextOf(bucket) };
       for (const key of bucket.keys)

@@ -100,7 +100,7 @@ describe("creating a consistent bucket", () => {
       await expect(cluster.admin(1, "bucket-create", args)).rejects.toThrow("BUCKET_EXISTS");
   });
 
-  test("refuses invalid settings, and a cluster before protocol 3", async () => {
+  test("refuses invalid settings", async () => {
     const cluster = await startCluster();
     const invalid = [{ r: 2 }, { resolver: "lww" }, { home: "dc9" }, { consistent: "yes" }];
     for (const args of [...invalid, { consistent: false, home: "dc1" }]) {
@@ -108,11 +108,6 @@ describe("creating a consistent bucket", () => {
       await expect(created).rejects.toThrow("INVALID_ARGUMENT");
     }
     expect(await bucketsAt(cluster, 1)).toEqual([]);
-    const old = new SimCluster({ seed: 1, nodes: 3, partitions: 4, protocol: 2 });
-    await old.prepare();
-    for (const id of [1, 2]) await old.restart(id);
-    await old.run(3_000);
-    await expect(old.admin(1, "bucket-create", consistent)).rejects.toThrow("PROTOCOL_UNSUPPORTED");
   });
 
   test("fails if the bucket has data, and restores its settings", async () => {

@@ -4,16 +4,10 @@ import { SimCluster } from "../harness/cluster.ts";
 
 const certificateOf = (id: number) => ({ name: `db${id}`, keyHash: String(id).repeat(64) });
 
-test("certificates are recorded only in protocol 2, and survive a crash of every node", async () => {
-  const cluster = new SimCluster({ seed: 1, nodes: 5, protocol: 1 });
+test("certificates survive a crash of every node", async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 5 });
   const bind = (id: number) => cluster.admin(id, "bind-certificate", certificateOf(id));
-  await cluster.prepare();
-  for (const id of [1, 2, 3, 4]) await cluster.restart(id);
-  await cluster.run(3_000);
-  await expect(bind(1)).rejects.toThrow("NOT_READY");
-
-  await cluster.restart(5);
-  await cluster.run(10_000);
+  await cluster.start();
   for (const id of cluster.ids) await bind(id);
   cluster.crash(5, 0);
   await cluster.admin(1, "remove", { node: 5 });
