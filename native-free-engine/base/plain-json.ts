@@ -6,9 +6,6 @@
 /** The full check handles deeper values, and so every cycle. */
 const depthMax = 16;
 
-/** From this length on, `findIndex` checks an array of numbers 7 times as fast as the general loop. */
-const longArrayMin = 16;
-
 type Fields = Readonly<Record<string, unknown>>;
 
 /** True only if `JSON.stringify` keeps the whole value. */
@@ -46,7 +43,7 @@ function isPlainArray(array: readonly unknown[] & { toJSON?: unknown }, depth: n
   const type: unknown = array.constructor;
   if (type !== Array || array.toJSON !== undefined) return false;
   if (array.length === 0) return Object.keys(array).length === 0;
-  if (array.length >= longArrayMin && array.findIndex(isNotFinite) < 0) return true;
+  if (typeof array.at(0) === "number" && hasOnlyFiniteNumbers(array)) return true;
   for (let i = 0; i < array.length; i++) {
     // With `array[i]`, V8 would convert arrays of numbers to a form that is slower to serialize.
     const element = array.at(i);
@@ -60,6 +57,8 @@ function isPlainArray(array: readonly unknown[] & { toJSON?: unknown }, depth: n
   return true;
 }
 
-function isNotFinite(element: unknown): boolean {
-  return !Number.isFinite(element);
+/** V8 specializes this loop for arrays of numbers, because it sees no others. */
+function hasOnlyFiniteNumbers(array: readonly unknown[]): boolean {
+  for (let i = 0; i < array.length; i++) if (!Number.isFinite(array.at(i))) return false;
+  return true;
 }
