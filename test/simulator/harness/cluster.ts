@@ -554,7 +554,15 @@ export class SimCluster {
   /** Flushes the memtable of a running node to a table. */
   async flush(id: NodeId): Promise<void> {
     const flushed = this.#hosts.get(id)?.incarnation?.engine.flush();
+    let isSettled = flushed === undefined;
+    const onSettled = (): void => {
+      isSettled = true;
+    };
+    void flushed?.then(onSettled, onSettled);
     await this.run(50);
+    // The flush needs simulated time, which does not pass while this function awaits it.
+    if (!isSettled && !(await this.runUntil(() => isSettled)))
+      throw new Error(`the flush of node ${id} did not finish`);
     await flushed;
   }
 
