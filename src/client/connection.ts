@@ -10,6 +10,7 @@ import { EventLoopMonitor } from "../core/base/event-loop.ts";
 import { failed } from "../core/base/failure.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { NumberTable } from "../core/base/number-table.ts";
+import { checkClusterProtocol } from "../core/base/protocol-version.ts";
 import { SilenceTimer } from "../core/base/silence.ts";
 import {
   type Command,
@@ -21,6 +22,7 @@ import {
 import type { ClientMessage, Message, MessageOf } from "../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
 import { protocolSupports, supports } from "../core/ring/features.ts";
+import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
 import { Redialer } from "../transport/redialer.ts";
 import {
@@ -360,6 +362,7 @@ export class Connection {
         this.#closeWhenIdle();
         break;
       case "ring-news":
+        if (this.#refuseOldCluster(message.state)) return;
         this.#hasRing = true;
         this.#supportsBatches =
           protocolSupports(this.#socket.version, "requestBatches") &&
@@ -375,6 +378,13 @@ export class Connection {
       default:
         this.abort(`${this.address} sent an unexpected ${message.kind} message`);
     }
+  }
+
+  /** Closes the connection and returns true if the cluster's protocol is too old for this client. */
+  #refuseOldCluster(ring: RingState): boolean {
+    const problem = checkClusterProtocol(clusterProtocolOf(ring));
+    if (problem !== undefined) this.abort(`${this.address}: ${problem}`, "PROTOCOL_UNSUPPORTED");
+    return problem !== undefined;
   }
 
   #onClose(reason: string, code?: string): void {

@@ -254,7 +254,7 @@ export class NodeServer implements RunningNode {
       dial: deps.dialPeer,
       now,
       deliver: (from, message, epoch) => this.#driver.onMessage(from, message, epoch),
-      onRefusedAsUnknown: (by, at) => void this.#membershipStatus.fetchRing(by, at),
+      onRefusedAsUnknown: (_, address) => void this.#membershipStatus.fetchRing(address),
       onForeignClusterPeer: (peer) => void this.#stopIfDuplicateCluster(peer),
       onLinkChanged: (peer, up) => {
         this.#driver.onLinkChanged(peer, up);

@@ -27,7 +27,6 @@ import {
   metaKey,
   rangeOfKind,
 } from "./keyspace.ts";
-import { storeSupports } from "./store-format.ts";
 
 /** A record of this size gets a header. By default, the engine moves it to a blob file. */
 export const headerRecordBytesMin = 1024;
@@ -59,8 +58,6 @@ export class KeyIndex {
   readonly #engine: Engine;
   readonly #onError: (error: unknown) => void;
   #state: IndexState = "building";
-  #isMaintained = false;
-  #storesHeaders = false;
   #isStopped = false;
   #built: Promise<void> = Promise.resolve();
 
@@ -73,28 +70,14 @@ export class KeyIndex {
     return this.#state;
   }
 
-  /** False while the node may roll back to a release that would not update the index. */
-  get isMaintained(): boolean {
-    return this.#isMaintained;
-  }
-
-  /** False while the node may roll back to a release that would not update the headers. */
-  get storesHeaders(): boolean {
-    return this.#storesHeaders;
-  }
-
   /** False during a build, and after damage has stopped one. */
   get isIdle(): boolean {
-    return !this.#isMaintained || this.#state === "complete";
+    return this.#state === "complete";
   }
 
-  /** Starts to maintain and build the index, if the store version allows it. */
+  /** Loads the index's state, and resumes its build if it is not complete. */
   async start(): Promise<void> {
-    this.#storesHeaders ||= await storeSupports(this.#engine, "indexHeaders");
-    if (this.#isMaintained || !(await storeSupports(this.#engine, "keyIndex"))) return;
     const progress = await this.#engine.get(progressKey);
-    if (this.#isMaintained) return;
-    this.#isMaintained = true;
     this.#state = states[progress?.[0] ?? 0] ?? "rebuilding";
     if (this.#state !== "complete") this.#built = this.#build(progress?.slice(1) ?? noBytes);
   }
@@ -163,8 +146,6 @@ export function affectsKeyIndex({ file, ranges }: TableLoss): boolean {
  * files: that can remove an index entry, or bring back a record whose entry was deleted.
  */
 export async function invalidateKeyIndex(engine: Engine): Promise<void> {
-  // The format record itself may be in the damaged table.
-  if (!(await storeSupports(engine, "keyIndex").catch(() => true))) return;
   await engine.batch([progressWrite("rebuilding", noBytes)], { ...progressOptions, sync: true });
 }
 

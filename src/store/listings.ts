@@ -105,7 +105,7 @@ export async function readFilteredPage(
     scan: context.engine.scan({ ...start, lt, values: false }),
     headerOf: (key) => {
       const { engine, index } = context;
-      if (index.state !== "complete" || !index.storesHeaders || !hasOwnToken(key)) return noBytes;
+      if (index.state !== "complete" || !hasOwnToken(key)) return noBytes;
       const header = getDirect(engine, encodeIndexKey(key));
       return header instanceof Promise
         ? header.then((bytes) => bytes ?? noBytes)

@@ -264,19 +264,19 @@ export class RecordStore {
 
   /** Returns the value of the record's index entry. */
   #headerOf(key: Key, cached: CachedRecord, versions: Versions, record: Uint8Array): Uint8Array {
-    const { index, actors, keepTimes } = this.#deps;
+    const { actors, keepTimes } = this.#deps;
     if (record.length < headerRecordBytesMin || cached.target !== selfTarget) return noBytes;
     if (versions.siblings.length === 0) return noBytes;
-    if (!index.isMaintained || !index.storesHeaders || !hasOwnToken(key)) return noBytes;
+    if (!hasOwnToken(key)) return noBytes;
     return encodeHeader(versions, actors, { keepTimes });
   }
 
   #changesIndex(key: Key, cached: CachedRecord, isRemoval: boolean): boolean {
-    if (cached.target !== selfTarget || !this.#deps.index.isMaintained) return false;
+    if (cached.target !== selfTarget) return false;
     // A copy under a wrong token shares its index entry with the real record.
     if (isRemoval) return hasOwnToken(key);
     // The entry may hold the header of the previous record.
-    if (cached.state.bytes >= headerRecordBytesMin && this.#deps.index.storesHeaders) return true;
+    if (cached.state.bytes >= headerRecordBytesMin) return true;
     // The write that created the record may fail while this one succeeds, as on a full disk.
     return cached.state.digest === undefined || cached.indexWrite?.hasSucceeded === false;
   }

@@ -2,8 +2,9 @@
  * The `store` metadata record holds the format version. Only cluster nodes write this record, so a
  * database that an application created with `openEngine` does not have it.
  *
- * The store version also selects the engine format. Open a database that may belong to a node with
- * `formatVersion: 1`, which older releases can read. The functions here raise it when that is safe.
+ * A directory whose ring is not migrated yet must stay readable by the release that wrote it. So open
+ * a database that may belong to a node with `formatVersion: 1`. The functions here raise the engine
+ * format once the store version shows that the ring is migrated.
  */
 
 import {
@@ -11,17 +12,20 @@ import {
   raiseFormatVersion,
 } from "../../native-free-engine/base/format-version.ts";
 import { storeFormatKey, storeFormatMagic } from "../../native-free-engine/base/node-markers.ts";
-import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
-import { savedRingVersion } from "../core/base/protocol-version.ts";
+import type { Engine } from "../../native-free-engine/index.ts";
+import {
+  protocolVersionMax,
+  protocolVersionMin,
+  savedRingVersion,
+} from "../core/base/protocol-version.ts";
 import { ClusterError } from "../errors.ts";
 import { kindMeta, metaKey } from "./keyspace.ts";
 
-/** The store version written under cluster protocol 1. Release 0.1.0 can read this version. */
-const versionMin = 2;
-/** Each cluster protocol has its own store version, because it changes the ring's encoding. */
-const versionMax = 7;
-/** The first store version that only releases with each feature can open. */
-const storeVersionOfFeature = { engineFormat2: 4, keyIndex: 4, engineFormat3: 5, indexHeaders: 5 };
+/** The version of a directory without a ring, which every release can use. */
+const versionMin = storeVersionOf(1);
+/** Below this version, the ring needs a migration. */
+const migratedVersionMin = storeVersionOf(protocolVersionMin);
+const versionMax = storeVersionOf(protocolVersionMax);
 
 /** What a database contains: `store` means a cluster node's data in a supported version. */
 export type StoreFormat =
@@ -59,14 +63,6 @@ export async function hasNewestStoreFormat(engine: Engine): Promise<boolean> {
   return format.kind === "store" && format.version === versionMax;
 }
 
-export async function storeSupports(
-  engine: Engine,
-  feature: keyof typeof storeVersionOfFeature,
-): Promise<boolean> {
-  const format = await detectStoreFormat(engine);
-  return format.kind === "store" && format.version >= storeVersionOfFeature[feature];
-}
-
 export function engineDirectoryError(): ClusterError {
   return new ClusterError(
     "DATA_DIR_INVALID",
@@ -76,25 +72,20 @@ export function engineDirectoryError(): ClusterError {
   );
 }
 
-/** Raises the engine format, unless the database belongs to a node that may still roll back. */
+/** Raises the engine format, unless the database belongs to a node whose ring is not migrated. */
 export async function raiseEngineFormatIfAllowed(engine: Engine): Promise<void> {
   const format = await detectStoreFormat(engine);
-  if (format.kind === "store") matchEngineFormat(engine, format.version);
-  else raiseFormatVersion(engine, formatVersionMax);
-}
-
-function matchEngineFormat(engine: Engine, storeVersion: number): void {
-  if (storeVersion >= storeVersionOfFeature.engineFormat3) raiseFormatVersion(engine, 3);
-  else if (storeVersion >= storeVersionOfFeature.engineFormat2) raiseFormatVersion(engine, 2);
+  if (format.kind !== "store" || format.version >= migratedVersionMin)
+    raiseFormatVersion(engine, formatVersionMax);
 }
 
 /**
- * Writes the format record if the database is empty, and otherwise raises the engine format to match
- * it. Rejects if the database was not created by a cluster node or has an unsupported store version.
+ * Writes the format record if the database is empty, and otherwise raises the engine format if that
+ * is allowed. Rejects if the database was not created by a node or has an unsupported store version.
  */
 export async function ensureStoreFormat(engine: Engine): Promise<void> {
   const format = await detectStoreFormat(engine);
-  if (format.kind === "store") matchEngineFormat(engine, format.version);
+  if (format.kind === "store") await raiseEngineFormatIfAllowed(engine);
   else if (format.kind === "empty") {
     await engine.put(storeFormatKey, `${storeFormatMagic} ${versionMin}`, { sync: true });
   } else if (format.kind === "other") {
@@ -107,25 +98,16 @@ export async function ensureStoreFormat(engine: Engine): Promise<void> {
  * that an older release reports FORMAT_TOO_NEW instead of CORRUPTION.
  */
 export function ringWrites(ring: Uint8Array): Parameters<Engine["batch"]>[0] {
+  const version = storeVersionOf(savedRingVersion(ring));
   return [
     { type: "put", key: metaKey("ring"), value: ring },
-    { type: "put", key: storeFormatKey, value: `${storeFormatMagic} ${storeVersionOf(ring)}` },
+    { type: "put", key: storeFormatKey, value: `${storeFormatMagic} ${version}` },
   ];
 }
 
-/** Saves the ring of a running node, and then raises the engine format if the ring allows it. */
-export async function saveRing(
-  engine: Engine,
-  ring: Uint8Array,
-  options: WriteOptions,
-): Promise<void> {
-  await engine.batch(ringWrites(ring), options);
-  matchEngineFormat(engine, storeVersionOf(ring));
-}
-
-function storeVersionOf(ring: Uint8Array): number {
-  const storeVersionByProtocol = [versionMin, 3, 4, 5, 6, 7];
-  return storeVersionByProtocol[savedRingVersion(ring) - 1] ?? versionMax;
+/** Each cluster protocol has its own store version, because it may change the ring and the records. */
+function storeVersionOf(protocol: number): number {
+  return protocol + 1;
 }
 
 export function unsupportedVersionError(found: string): ClusterError {

@@ -42,7 +42,7 @@ import { StoreSnapshots } from "./snapshots.ts";
 import { StartupScan } from "./startup-scan.ts";
 import { storeBytesOf } from "./store-bytes.ts";
 import type { StoreClock, StoreContext } from "./store-context.ts";
-import { ensureStoreFormat, saveRing } from "./store-format.ts";
+import { ensureStoreFormat, ringWrites } from "./store-format.ts";
 import { loadSummary, saveSummary } from "./summary.ts";
 import { SweptWatermarks } from "./swept-watermarks.ts";
 import { StoreGc } from "./tombstone-gc.ts";
@@ -499,8 +499,7 @@ export class Store {
    */
   async #saveRing(bytes: Uint8Array, options: WriteOptions): Promise<void> {
     this.#records.maySkipSyncs = hasOneMember(bytes);
-    await saveRing(this.#context.engine, bytes, options);
-    await this.#context.index.start();
+    await this.#context.engine.batch(ringWrites(bytes), options);
   }
 
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */

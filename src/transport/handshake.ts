@@ -4,6 +4,7 @@
  * a restarted node can send without waiting for its peers to reconnect.
  */
 import type { NodeId } from "../core/base/ids.ts";
+import { checkClusterProtocol } from "../core/base/protocol-version.ts";
 import type { Lane } from "../core/messages.ts";
 import { protocolMismatch, type RingState } from "../core/ring/ring-state.ts";
 import type { Refusal } from "./refusal.ts";
@@ -110,6 +111,16 @@ export function checkHello(
 /** Refuses a peer whose protocol version is older than the cluster-wide version in the ring. */
 export function checkPeerVersion(version: number, ring: RingState): Refusal | undefined {
   const message = protocolMismatch(ring, version);
+  return message === undefined ? undefined : { status: 400, code: "PROTOCOL_UNSUPPORTED", message };
+}
+
+/**
+ * Refuses a member whose own ring has a protocol that this build no longer speaks. A member offers
+ * every version from the protocol of its ring upwards, so its oldest offer is that protocol.
+ */
+export function checkPeerRing(headers: Readonly<Record<string, unknown>>): Refusal | undefined {
+  const offered = String(headers["sec-websocket-protocol"]).match(/(?<=everwrite\.peer\.)\d+/g);
+  const message = checkClusterProtocol(Math.min(...(offered ?? []).map(Number)));
   return message === undefined ? undefined : { status: 400, code: "PROTOCOL_UNSUPPORTED", message };
 }
 

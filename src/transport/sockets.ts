@@ -15,7 +15,12 @@ import {
   siblingSetBytesMax,
   valueBytesMax,
 } from "../core/base/limits.ts";
-import { protocolVersionMax } from "../core/base/protocol-version.ts";
+import {
+  fullStopRemedy,
+  previousRelease,
+  protocolVersionMax,
+  protocolVersionMin,
+} from "../core/base/protocol-version.ts";
 import type { Message } from "../core/messages.ts";
 import type { LocalStream } from "./local-stream.ts";
 import { acknowledgeMs } from "./redial-policy.ts";
@@ -97,7 +102,7 @@ export interface DialTls {
 export interface DialOptions extends SocketEvents {
   readonly address: string;
   readonly protocol: Protocol;
-  /** The oldest protocol version to offer. Default 1. */
+  /** The oldest protocol version to offer. Default: the oldest that this build speaks. */
   readonly versionMin?: number;
   readonly headers: Headers;
   /** TLS settings for the connection. Default: plaintext. */
@@ -120,7 +125,7 @@ export interface Subprotocol {
 /** The supported WebSocket subprotocols in order of preference: newest version first. */
 export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const).flatMap(
   (protocol) =>
-    Array.from({ length: protocolVersionMax }, (_, versionsBehind) => {
+    Array.from({ length: protocolVersionMax - protocolVersionMin + 1 }, (_, versionsBehind) => {
       const version = protocolVersionMax - versionsBehind;
       return { name: `everwrite.${protocol}.${version}`, protocol, version };
     }),
@@ -129,20 +134,22 @@ export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const
 /** Maximum size of a request frame: an almost full batch plus one request of the maximum size. */
 export const requestFrameBytesMax = frameBytesTarget + valueBytesMax + contextBytesMax + 8192;
 
+/** Added to a refusal of the protocol, because the refusal of an older node names no remedy. */
+const olderNodeRemedy = `if that node is older than ${previousRelease}, ${fullStopRemedy}`;
+
 export const handshakeMsMax = 5_000;
 const closeHandshakeMsMax = 2_000;
 /** Maximum WebSocket fragments per received message. Everwrite itself never fragments messages. */
 const fragmentsMax = 4;
 
 /** Returns the `ws` limits for one received frame: maximum bytes and maximum network chunks. */
-function receiveLimits({ protocol, version }: Subprotocol): Record<string, number> {
+function receiveLimits({ protocol }: Subprotocol): Record<string, number> {
   if (protocol === "peer") return { maxPayload: frameBytesMax, maxBufferedChunks: 1 << 16 };
-  if (version === 1) return { maxPayload: requestFrameBytesMax, maxBufferedChunks: 1 << 12 };
   return { maxPayload: requestFrameBytesMax + siblingSetBytesMax, maxBufferedChunks: 1 << 14 };
 }
 
 export function dial(options: DialOptions): Socket {
-  const { address, protocol, headers, tls, localStream, versionMin = 1 } = options;
+  const { address, protocol, headers, tls, localStream, versionMin = protocolVersionMin } = options;
   const offered = subprotocols
     .filter((one) => one.protocol === protocol && one.version >= versionMin)
     .map(({ name }) => name);
@@ -179,7 +186,8 @@ export function dial(options: DialOptions): Socket {
   socket.on("open", () => options.onOpen(upgradeResponse?.headers ?? {}));
   socket.on("unexpected-response", (_request, response) => {
     void readRefusal(response).then(({ code, message, clock }) => {
-      connection.reportClose(`${address}: ${message}`, code, clock);
+      const remedy = code === "PROTOCOL_UNSUPPORTED" ? `; ${olderNodeRemedy}` : "";
+      connection.reportClose(`${address}: ${message}${remedy}`, code, clock);
       socket.terminate();
     });
   });
@@ -314,7 +322,9 @@ class WebSocketConnection implements Socket {
   }
 
   get version(): number {
-    return subprotocols.find(({ name }) => name === this.#socket.protocol)?.version ?? 1;
+    return (
+      subprotocols.find(({ name }) => name === this.#socket.protocol)?.version ?? protocolVersionMin
+    );
   }
 
   get bufferedBytes(): number {

@@ -2,9 +2,9 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
+import { savedRingVersion } from "../../src/core/base/protocol-version.ts";
 import { voteRecord } from "../../src/core/consensus/vote.ts";
 import { decodeRing } from "../../src/core/protocol/ring.ts";
-import { clusterProtocolOf } from "../../src/core/ring/ring-state.ts";
 import type { Client } from "../../src/index.ts";
 import { kindData, kindHint, metaKey, rangeOfKind } from "../../src/store/keyspace.ts";
 import { waitForConvergence } from "./build.mjs";
@@ -31,8 +31,9 @@ describe.each(releasedVersions)("data of release %s", (version) => {
     setClock(beforeExpiry);
     const { directory, start } = await prepareCluster(fixtures, "pending-move");
     for (const id of [1, 2]) {
-      const ring = decodeRing((await readMetadata(directory, id, "ring"))!)!;
-      expect(clusterProtocolOf(ring)).toBe(protocol);
+      const saved = (await readMetadata(directory, id, "ring"))!;
+      expect(savedRingVersion(saved)).toBe(protocol);
+      const ring = decodeRing(saved)!;
       expect(ring.owners).toEqual([[1], [1], [1], [1]]);
       expect(ring.moves.map(({ to }) => to)).toEqual([[2], [2]]);
     }
@@ -56,7 +57,7 @@ describe.each(releasedVersions)("data of release %s", (version) => {
     for (const id of [1, 2]) {
       const ring = decodeRing((await readMetadata(directory, id, "ring"))!)!;
       const { state } = voteRecord.decode((await readMetadata(directory, id, "vote"))!)!.accepted!;
-      expect([clusterProtocolOf(state), state.epoch]).toEqual([protocol, ring.epoch + 1]);
+      expect(state.epoch).toBe(ring.epoch + 1);
       expect(namesOf(ring.buckets)).toEqual(earlier);
       expect(namesOf(state.buckets)).toEqual([...earlier, "voted"]);
     }

@@ -2,8 +2,24 @@
 
 export { releaseVersion } from "../../../native-free-engine/base/release.ts";
 
-/** The newest protocol version. Every version from 1 up to this one is supported. */
+/** The oldest protocol version that this build speaks. It is the newest one of `previousRelease`. */
+export const protocolVersionMin = 6;
+/** The newest protocol version. A new cluster starts with it. */
 export const protocolVersionMax = 6;
+
+/** The oldest release whose nodes and clients work with this build. */
+export const previousRelease = "0.6.0";
+
+/** What to do about a cluster whose protocol is below `protocolVersionMin`. */
+export const fullStopRemedy =
+  "stop all nodes of the cluster, upgrade them, and then start them (see docs/upgrading-older.md)";
+
+/** Returns the problem and the remedy if a cluster's protocol is too old for this build. */
+export function checkClusterProtocol(protocol: number): string | undefined {
+  if (protocol >= protocolVersionMin) return undefined;
+  const problem = `the cluster uses protocol ${protocol}, and this release needs protocol ${protocolVersionMin}`;
+  return `${problem}; ${fullStopRemedy}`;
+}
 
 /** The release and protocol versions assumed for a node that reports neither. */
 export const firstRelease = { version: "0.1.0", protocol: 1 } as const;

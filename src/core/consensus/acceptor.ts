@@ -28,7 +28,7 @@ export type AcceptorReply =
   | { readonly kind: "rejected"; readonly by: Ballot };
 export type ReplyCallback = (answer: AcceptorReply, now: Millis) => void;
 
-const voteRecordName = "vote";
+export const voteRecordName = "vote";
 
 export class RingAcceptor {
   readonly #deps: AcceptorDeps;

@@ -5,8 +5,13 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { bucketsMax, membersMax, stagedChangesMax } from "../base/limits.ts";
-import { protocolVersionMax } from "../base/protocol-version.ts";
+import {
+  protocolVersionMax,
+  protocolVersionMin,
+  savedRingVersion,
+} from "../base/protocol-version.ts";
 import { resolverNames } from "../ring/buckets.ts";
+import { migrateRing } from "../ring/migrate-ring.ts";
 import type {
   Consistency,
   Member,
@@ -26,7 +31,7 @@ const memberStates: readonly Member["state"][] = ["member", "leaving", "left", "
 const stagedChangeKinds: readonly StagedChange["kind"][] = ["join", "leave", "remove", "weight"];
 /** Set in a member's state byte if a `weightBefore` field follows the `weight` field. */
 const weightBeforeFlag = 4;
-/** Set in a member's state byte if a certificate follows the `rack` field. Requires protocol 2. */
+/** Set in a member's state byte if a certificate follows the `rack` field. */
 const certificateFlag = 8;
 const keyHashBytes = 32;
 const partitionBitsMax = 12;
@@ -51,16 +56,17 @@ export const replicaEpochs = {
 export function encodeRing(state: RingState): Uint8Array {
   return encodeVersioned(clusterProtocolOf(state), (writer) => {
     writeRing(writer, state);
-    if (clusterProtocolOf(state) >= 5) {
-      writer.u8(Number(state.replicaEpochs !== undefined));
-      if (state.replicaEpochs !== undefined) replicaEpochs.write(writer, state.replicaEpochs);
-    }
+    writer.u8(Number(state.replicaEpochs !== undefined));
+    if (state.replicaEpochs !== undefined) replicaEpochs.write(writer, state.replicaEpochs);
     if (state.buckets.some(({ consistency }) => consistency)) writeConsistency(writer, state);
     if (hasCreationEpochs(state)) writeCreationEpochs(writer, state);
   });
 }
 
-/** Returns undefined if the bytes are malformed or have an unsupported version. */
+/**
+ * Decodes a ring that any release has stored on this node, and migrates it if its protocol is below
+ * `protocolVersionMin`. Returns undefined if the bytes are malformed or from a newer protocol.
+ */
 export function decodeRing(bytes: Uint8Array): RingState | undefined {
   return tryDecode(bytes, (reader) => {
     const protocol = reader.u8();
@@ -70,11 +76,19 @@ export function decodeRing(bytes: Uint8Array): RingState | undefined {
       Object.assign(state, { replicaEpochs: replicaEpochs.read(reader, state) });
     if (protocol >= 3 && reader.at < reader.end) readConsistency(reader, state);
     if (protocol >= 4 && reader.at < reader.end) readCreationEpochs(reader, state);
-    return protocol === 1 ? state : Object.assign(state, { protocol });
+    return protocol < protocolVersionMin ? migrateRing(state) : Object.assign(state, { protocol });
   });
 }
 
-/** Lists the consistent buckets. The list follows the ring, so that older clients can skip it. */
+/**
+ * Decodes a ring that a running node has sent in the stored format. Returns undefined for an old
+ * protocol: that node still follows the old protocol's rules, so its ring must not be migrated.
+ */
+export function decodePeerRing(bytes: Uint8Array): RingState | undefined {
+  return savedRingVersion(bytes) < protocolVersionMin ? undefined : decodeRing(bytes);
+}
+
+/** Lists the consistent buckets, by their position in `buckets`. */
 export function writeConsistency(writer: WireWriter, { buckets }: RingState): void {
   writer.count(buckets.filter(({ consistency }) => consistency).length);
   buckets.forEach(({ consistency }, index) => {

@@ -12,7 +12,7 @@ import {
   stagedChangesMax,
   ttlMsMax,
 } from "../base/limits.ts";
-import { protocolVersionMax } from "../base/protocol-version.ts";
+import { protocolVersionMax, protocolVersionMin } from "../base/protocol-version.ts";
 import { clusterProtocolOf, type Member, type RingState, storesData } from "./ring-state.ts";
 
 const partitionsMax = 1 << 12;
@@ -27,8 +27,8 @@ export function checkRing(state: RingState): string[] {
   if (!isPositiveInteger(generation)) problems.push(`invalid generation ${generation}`);
   if (!isPositiveInteger(epoch)) problems.push(`invalid epoch ${epoch}`);
   if (!isPositiveInteger(n) || n > nMax) problems.push(`n is ${n}, must be 1 to ${nMax}`);
-  const { protocol } = state;
-  if (protocol !== undefined && !(protocol >= 2 && protocol <= protocolVersionMax)) {
+  const protocol = clusterProtocolOf(state);
+  if (!(protocol >= protocolVersionMin && protocol <= protocolVersionMax)) {
     problems.push(`cluster protocol ${protocol} is not supported`);
   }
   const { length } = owners;

@@ -20,6 +20,7 @@ import { parseAddress } from "../../transport/address.ts";
 import {
   addressHeader,
   checkHello,
+  checkPeerRing,
   checkPeerVersion,
   decodeHello,
   encodeHello,
@@ -212,6 +213,7 @@ export class Peers {
     const refusal =
       checkHello(hello, { ring, self }) ??
       checkPeerVersion(incoming.version, ring) ??
+      checkPeerRing(headers) ??
       (hello &&
         (checkMemberCertificate(ring, hello.node, authResult?.certificate) ??
           this.#inboundPeers.checkDuplicate(hello)));

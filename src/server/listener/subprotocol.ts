@@ -1,5 +1,6 @@
 /** Selects the newest subprotocol that both sides of a WebSocket upgrade support. */
 import type { IncomingMessage } from "node:http";
+import { previousRelease } from "../../core/base/protocol-version.ts";
 import type { Refusal } from "../../transport/refusal.ts";
 import { type Subprotocol, subprotocols } from "../../transport/sockets.ts";
 
@@ -14,6 +15,7 @@ export function negotiateSubprotocol(request: IncomingMessage): Subprotocol | Re
   if (selected !== undefined) return selected;
   const supported = subprotocols.map(({ name }) => name).join(", ");
   const requested = JSON.stringify(names.join(", ").slice(0, 64));
-  const message = `unsupported protocol ${requested}; this node supports ${supported}`;
+  const problem = `unsupported protocol ${requested}; this node supports ${supported}`;
+  const message = `${problem}; upgrade a client or node that is older than Everwrite ${previousRelease}`;
   return { status: 400, code: "PROTOCOL_UNSUPPORTED", message };
 }

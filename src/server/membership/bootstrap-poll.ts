@@ -1,6 +1,6 @@
 /**
- * Both sides of the poll between bootstrapping nodes. The request is `ring-record`, which members of
- * every release answer with their ring. An empty node answers with its `WaitingNode` state instead.
+ * Both sides of the poll between bootstrapping nodes. The request is `ring-record`, which members
+ * answer with their ring. An empty node answers with its `WaitingNode` state instead.
  */
 
 import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";

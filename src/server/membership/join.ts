@@ -6,8 +6,8 @@
 import { performance, sleep } from "../../../native-free-engine/base/real-timers.ts";
 import { backoffMs } from "../../core/base/backoff.ts";
 import type { NodeId } from "../../core/base/ids.ts";
-import { protocolVersionMax } from "../../core/base/protocol-version.ts";
-import { decodeRing } from "../../core/protocol/ring.ts";
+import { checkClusterProtocol, protocolVersionMax } from "../../core/base/protocol-version.ts";
+import { decodePeerRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
 import type { JoinCandidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, isClusterCode } from "../../errors.ts";
@@ -129,9 +129,10 @@ async function joinThroughSeed(
 ): Promise<JoinResult | SeedFailure> {
   const ringCommand = { name: "ring", arguments: {}, timeoutMs: requestTimeoutMs };
   const ringResponse = await sendSeedRequest(seed, ringCommand, auth);
-  const ring =
-    ringResponse.kind === "answer" ? parseFixedRingSettings(ringResponse.json) : undefined;
+  const ring = ringResponse.kind === "answer" ? parseRingReply(ringResponse.json) : undefined;
   if (ring === undefined) return classifyFailure(seed, ringResponse);
+  const tooOld = checkClusterProtocol(ring.protocol);
+  if (tooOld !== undefined) throw new ClusterError("PROTOCOL_UNSUPPORTED", `${seed}: ${tooOld}`);
   checkCompatible(ring);
   const clock = Math.floor(now());
   const { stage } = settings;
@@ -156,17 +157,19 @@ function classifyFailure(seed: string, response: SeedResponse): SeedFailure {
   return { code, description };
 }
 
-function parseFixedRingSettings(json: unknown): FixedRingSettings | undefined {
-  const { n, owners } = (json ?? {}) as Record<string, unknown>;
-  if (typeof n !== "number" || !Array.isArray(owners)) return undefined;
-  return { n, partitions: owners.length };
+function parseRingReply(json: unknown): (FixedRingSettings & { protocol: number }) | undefined {
+  // A ring of protocol 1 has no `protocol` field.
+  const { n, owners, protocol = 1 } = (json ?? {}) as Record<string, unknown>;
+  if (typeof n !== "number" || typeof protocol !== "number" || !Array.isArray(owners))
+    return undefined;
+  return { n, partitions: owners.length, protocol };
 }
 
 function parseJoinResult(json: unknown): JoinResult | undefined {
   const { id, ring, contextKeys, initialMembers: listed } = (json ?? {}) as Record<string, unknown>;
   const keys = decodeMacKeys(contextKeys);
   if (typeof id !== "number" || typeof ring !== "string" || keys === undefined) return undefined;
-  const state = decodeRing(new Uint8Array(Buffer.from(ring, "base64")));
+  const state = decodePeerRing(new Uint8Array(Buffer.from(ring, "base64")));
   if (state === undefined || checkRing(state).length > 0) return undefined;
   const initialMembers = Array.isArray(listed) ? listed.map(String) : undefined;
   return { id, ring: state, contextKeys: keys, initialMembers };

@@ -62,8 +62,8 @@ export class MembershipStatus {
     }
   }
 
-  /** Fetches the ring from peer `by`, which refused the local node as a non-member. */
-  async fetchRing(by: NodeId, address: string): Promise<void> {
+  /** Fetches the ring from the peer at `address`, which refused the local node as a non-member. */
+  async fetchRing(address: string): Promise<void> {
     const { auth, now } = this.#deps;
     if (now() < this.#nextRingFetchAt || this.#state === "left") return;
     // A node and its pending replacement can share an address. Skip the fetch in that case, because
@@ -74,7 +74,6 @@ export class MembershipStatus {
     if (membersAtAddress.length > 1) return;
     this.#nextRingFetchAt = now() + fetchIntervalMsMin;
     const report = await fetchRingReport(address, auth, fetchTimeoutMs);
-    // Another member may have moved to this address. Its reply must not mark `by` as live.
-    if (report !== undefined) this.#deps.onRing(report.node?.id ?? by, report.ring);
+    if (report !== undefined) this.#deps.onRing(report.node.id, report.ring);
   }
 }

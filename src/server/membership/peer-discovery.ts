@@ -111,7 +111,7 @@ export class PeerDiscovery {
     const { peers } = this.#deps;
     const connected = peers.connectedAddresses();
     const addresses = new Map(reported);
-    if (node !== undefined) addresses.set(node.id, node.address);
+    addresses.set(node.id, node.address);
     for (const [id, address] of addresses) if (!connected.has(id)) peers.redirect(id, address);
   }
 
@@ -121,7 +121,7 @@ export class PeerDiscovery {
    */
   async #checkForDuplicate({ node, peers: reported }: RingReport): Promise<void> {
     const { identity, peers } = this.#deps;
-    if (node?.id !== identity.id) {
+    if (node.id !== identity.id) {
       const address = reported.get(identity.id) ?? identity.address;
       if (address !== identity.address) await this.#query(address);
     } else if (node.address !== identity.address) {

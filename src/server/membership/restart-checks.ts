@@ -28,8 +28,8 @@ const retryDelayMs = 250;
 
 /**
  * Queries the seeds, the members and the node's previous address, and returns their reports. Throws
- * IDENTITY_MISMATCH if the node is running elsewhere, if a seed belongs to another cluster, or if
- * a 0.1.0 member could not follow the address change. No other node has to be up.
+ * IDENTITY_MISMATCH if the node is running elsewhere, or if a seed belongs to another cluster. No
+ * other node has to be up.
  */
 export async function checkRestart(
   deps: RestartDeps,
@@ -70,7 +70,7 @@ export function checkOnlyMember({ settings }: RestartDeps, ring: RingState): voi
 
 /** Returns the report of the node at `target`, or undefined if no member answers there. */
 async function checkTarget(
-  { settings, address, auth }: RestartDeps,
+  { settings, auth }: RestartDeps,
   saved: Identity,
   target: string,
   timeoutMs: number,
@@ -83,14 +83,8 @@ async function checkTarget(
     if (!settings.join.includes(target)) return undefined;
     throw mismatchError(settings, saved, `seed ${target} belongs to cluster ${ring.clusterId}`);
   }
-  if (node?.id === saved.id) throw alreadyRunningError(settings, saved, node.address);
-  // A 0.1.0 node sends only to the addresses in its ring, so its votes would not reach this node.
-  const listed = memberOf(ring, saved)?.address ?? address;
-  if (node !== undefined || address === listed || address === saved.address) return report;
-  if (target === listed) throw alreadyRunningError(settings, saved, target);
-  const problem = `its address cannot change to ${address} while ${target} runs Everwrite 0.1.0`;
-  const remedy = `upgrade every member first, or set listen or advertise to ${listed}`;
-  throw mismatchError(settings, saved, `${problem}; ${remedy}`);
+  if (node.id === saved.id) throw alreadyRunningError(settings, saved, node.address);
+  return report;
 }
 
 export function alreadyRunningError(settings: Settings, identity: Identity, address: string) {

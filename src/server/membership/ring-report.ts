@@ -3,7 +3,7 @@
  * it is connected to its peers. The command changes nothing on the node that answers.
  */
 import type { NodeId } from "../../core/base/ids.ts";
-import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
+import { decodePeerRing, encodeRing } from "../../core/protocol/ring.ts";
 import type { MemberAddresses } from "../../core/ring/address-changes.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
@@ -14,17 +14,17 @@ import { sendSeedRequest } from "./seed-request.ts";
 
 export interface RingReport {
   readonly ring: RingState;
-  /** The node that answered. Undefined if it runs 0.1.0, which sends only the ring. */
-  readonly node: Pick<Identity, "id" | "address" | "started"> | undefined;
+  /** The node that answered. */
+  readonly node: Pick<Identity, "id" | "address" | "started">;
   readonly peers: MemberAddresses;
 }
 
 export function encodeRingReport({ ring, node, peers }: RingReport): string {
   return JSON.stringify({
     ring: Buffer.from(encodeRing(ring)).toString("base64"),
-    id: node?.id,
-    address: node?.address,
-    started: node?.started,
+    id: node.id,
+    address: node.address,
+    started: node.started,
     peers: Object.fromEntries(peers),
   });
 }
@@ -43,13 +43,13 @@ export async function fetchRingReport(
   const fields = (response.json ?? {}) as Record<string, unknown>;
   const { ring: encoded, id, address, started } = fields;
   if (typeof encoded !== "string") return undefined;
-  const ring = decodeRing(new Uint8Array(Buffer.from(encoded, "base64")));
-  if (ring === undefined) return undefined;
+  const ring = decodePeerRing(new Uint8Array(Buffer.from(encoded, "base64")));
+  const hasNode = typeof id === "number" && typeof started === "number" && isAddress(address);
+  if (ring === undefined || !hasNode) return undefined;
   const peers = new Map<NodeId, string>();
   for (const [peer, peerAddress] of Object.entries(fields["peers"] ?? {}))
     if (isAddress(peerAddress)) peers.set(Number(peer), peerAddress);
-  const hasNode = typeof id === "number" && typeof started === "number" && isAddress(address);
-  return { ring, node: hasNode ? { id, address, started } : undefined, peers };
+  return { ring, node: { id, address, started }, peers };
 }
 
 function isAddress(value: unknown): value is string {

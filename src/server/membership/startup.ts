@@ -6,7 +6,11 @@
 
 import { type Engine, isEngineError } from "../../../native-free-engine/index.ts";
 import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
-import { protocolVersionMax, savedRingVersion } from "../../core/base/protocol-version.ts";
+import {
+  protocolVersionMax,
+  protocolVersionMin,
+  savedRingVersion,
+} from "../../core/base/protocol-version.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
 import { createBootstrapRing } from "../../core/ring/membership-changes.ts";
@@ -31,6 +35,7 @@ import {
 import { initialMemberWrites } from "./initial-members.ts";
 import { type FixedRingSettings, type JoinOptions, type JoinResult, joinCluster } from "./join.ts";
 import { checkOnlyMember, checkRestart } from "./restart-checks.ts";
+import { checkOldMembersStopped, saveMigratedRing } from "./ring-migration.ts";
 import type { RingReport } from "./ring-report.ts";
 
 export interface Membership {
@@ -93,7 +98,10 @@ export async function prepareJoin(deps: StartupDeps): Promise<JoinOptions> {
   return { ...deps, candidate, attempt, checkCompatible };
 }
 
-/** Throws IDENTITY_MISMATCH if the saved identity conflicts with the ring or a running node. */
+/**
+ * Throws IDENTITY_MISMATCH if the saved identity conflicts with the ring or a running node. Migrates
+ * a ring of an old protocol, after all checks have passed.
+ */
 export async function resumeMembership(deps: StartupDeps, saved: Identity): Promise<Membership> {
   const { engine, settings, address, now } = deps;
   const duplicateRecord = await engine.get(metaKey(duplicateClusterRecordName));
@@ -101,15 +109,7 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
     const message = `${settings.data}: ${Buffer.from(duplicateRecord)}`;
     throw new ClusterError("IDENTITY_MISMATCH", message);
   }
-  const bytes = await engine.get(metaKey(ringRecordName));
-  if (bytes !== undefined && savedRingVersion(bytes) > protocolVersionMax) {
-    const problem = `${settings.data} uses cluster protocol ${savedRingVersion(bytes)}`;
-    throw new ClusterError("FORMAT_TOO_NEW", `${problem}; start it with a newer Everwrite`);
-  }
-  const ring = bytes === undefined ? undefined : decodeRing(bytes);
-  if (ring === undefined || checkRing(ring).length > 0) {
-    throw new ClusterError("CORRUPTION", `${settings.data}: the saved ring is damaged`);
-  }
+  const { ring, savedProtocol } = await readSavedRing(deps);
   const { id, clusterId } = saved;
   const errorPrefix = `${settings.data} belongs to node ${id} of cluster ${clusterId}`;
   const member = ring.members.find((one) => one.id === id);
@@ -124,7 +124,14 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
   checkFixedSettings(settings, { n: ring.n, partitions: ring.owners.length });
   if (deps.local !== undefined) checkOnlyMember(deps, ring);
   // Without a port, the node's address may belong to any program.
-  const reports = deps.local?.hasPort === false ? [] : await checkRestart(deps, saved, ring);
+  const hasPort = deps.local?.hasPort !== false;
+  const needsMigration = savedProtocol < protocolVersionMin;
+  if (hasPort && needsMigration) await checkOldMembersStopped(deps, ring);
+  const reports = hasPort ? await checkRestart(deps, saved, ring) : [];
+  if (needsMigration) {
+    await saveMigratedRing(engine, ring, settings.data);
+    deps.log.info("node.migrated", { from: savedProtocol, to: ring.protocol });
+  }
   if (address !== saved.address)
     deps.log.info("node.address-changed", { id, from: saved.address, to: address });
   const identity = { ...saved, address, started: nextStartTime(saved.started, now()) };
@@ -137,6 +144,24 @@ export async function resumeMembership(deps: StartupDeps, saved: Identity): Prom
     return { identity, ring, reports, retryIdentitySave: identitySaver(deps, identity) };
   }
   return { identity, ring, reports };
+}
+
+/** `savedProtocol` is the cluster protocol on disk. `ring` is already migrated. */
+async function readSavedRing({
+  engine,
+  settings,
+}: StartupDeps): Promise<{ ring: RingState; savedProtocol: number }> {
+  const bytes = (await engine.get(metaKey(ringRecordName))) ?? new Uint8Array(0);
+  const savedProtocol = savedRingVersion(bytes);
+  if (savedProtocol > protocolVersionMax) {
+    const problem = `${settings.data} uses cluster protocol ${savedProtocol}`;
+    throw new ClusterError("FORMAT_TOO_NEW", `${problem}; start it with a newer Everwrite`);
+  }
+  const ring = decodeRing(bytes);
+  if (ring === undefined || checkRing(ring).length > 0) {
+    throw new ClusterError("CORRUPTION", `${settings.data}: the saved ring is damaged`);
+  }
+  return { ring, savedProtocol };
 }
 
 function identitySaver({ engine, settings }: StartupDeps, identity: Identity): () => void {

@@ -89,7 +89,7 @@ export async function openNodeEngine(
       durability,
       // Without a main port, the node has no peers, and its leader already batches each turn.
       groupCommit: isPrivate ? "tick" : "turn",
-      // `ensureStoreFormat` and `saveRing` raise it once every member can read format 2.
+      // `ensureStoreFormat` raises it, unless an older release may still need the directory.
       formatVersion: 1,
       maxOpenFiles: descriptorBudget(openFilesMax).engineFiles,
       ...(memtableBytes === undefined ? {} : { memtableBytes }),

@@ -26,12 +26,12 @@ import {
 } from "../../core/peers/incarnations.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
-import { supports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../../errors.ts";
 import { findDatabaseDirectory } from "../../files/volumes.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { markIncomplete } from "../../store/mark-incomplete.ts";
+import { ringWrites } from "../../store/store-format.ts";
 import { parseAddress } from "../../transport/address.ts";
 import { encodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import type { Membership } from "../membership/startup.ts";
@@ -123,7 +123,7 @@ function invalidCheckpoint(path: string, reason: string): ClusterError {
 }
 
 async function updateMetadata(path: string, options: RestoreOptions): Promise<Membership> {
-  // The checkpoint may be from before an upgrade, and must then stay readable by the older release.
+  // A single node may return to a cluster that still runs the release of the checkpoint.
   const engine = await openLocalEngine(path, {
     createIfMissing: false,
     durability: "sync",
@@ -142,10 +142,8 @@ export async function updateRestoredMetadata(
   options: RestoreOptions,
 ): Promise<Membership> {
   const saved = await readMembership(engine, options.checkpoint);
-  if (supports(saved.ring, "consistentBuckets")) {
-    const key = metaKey(promisesRecordName);
-    await engine.put(key, promisesAfterRestore(await engine.get(key), saved.ring, dateNow()));
-  }
+  const key = metaKey(promisesRecordName);
+  await engine.put(key, promisesAfterRestore(await engine.get(key), saved.ring, dateNow()));
   if (options.whole === undefined) await markIncomplete(engine);
   else return assignNewCluster(engine, saved, { ...options, label: options.whole });
   return saved;
@@ -163,7 +161,10 @@ async function readMembership(engine: Engine, path: string): Promise<Membership>
   return { identity, ring };
 }
 
-/** Writes the new cluster ID and addresses into the saved identity, ring and Paxos vote. */
+/**
+ * Writes the new cluster ID and addresses into the saved identity, ring and Paxos vote. This also
+ * saves the migration of an old ring, since the new cluster has no running member.
+ */
 async function assignNewCluster(
   engine: Engine,
   { identity, ring }: Membership,
@@ -199,7 +200,7 @@ async function assignNewCluster(
   await engine.batch(
     [
       { type: "put", key: metaKey(identityRecordName), value: encodeIdentity(newIdentity) },
-      { type: "put", key: metaKey("ring"), value: encodeRing(next) },
+      ...ringWrites(encodeRing(next)),
       newVote === undefined
         ? { type: "del", key: metaKey("vote") }
         : { type: "put", key: metaKey("vote"), value: voteRecord.encode(newVote) },

@@ -201,7 +201,6 @@ export function openDatabase(
       groupCommit: "turn",
       memtableBytes,
       cacheBytes: 1 << 20,
-      formatVersion: 1,
     },
     { memoryBytes: 1 << 30, newIdentity, repair: healer?.repair, tuning: nodeTuning },
   );
