@@ -44,8 +44,9 @@ describe.each(releasedVersions)("data of release %s", (version) => {
     await expect.poll(() => client.admin("ring")).toMatchObject({ moves: [] });
     await waitForNewestProtocol(client);
     await waitForConvergence(client);
-    const { owners } = await client.admin("ring");
-    expect(owners.flat().toSorted()).toEqual([1, 1, 2, 2]);
+    // The client may ask the node that installs the last epoch later.
+    const readOwners = async () => (await client.admin("ring")).owners.flat().toSorted();
+    await expect.poll(readOwners).toEqual([1, 1, 2, 2]);
     await expectKeys(client, protocol, 1);
   });
 
