@@ -74,15 +74,15 @@ type ReplicaBody =
       readonly command: Command;
       /** The sender's monotonic time. Without it, the command's send time is on a wall clock. */
       readonly clock?: Millis | undefined;
-      /** Lets the receiver pass the request on to the first owner. Sent from protocol 5. */
+      /** Lets the receiver pass the request on to the first owner. */
       readonly path?: ForwardPath | undefined;
       /** The caller at the sender. Releases before 0.6.0 neither send nor read it. */
       readonly caller?: CallerId | undefined;
     }
   | { readonly kind: "forward-reply"; readonly result: Result }
-  /** The caller of a forwarded transaction has closed its connection. Needs protocol 5. */
+  /** The caller of a forwarded transaction has closed its connection. */
   | { readonly kind: "caller-closed" }
-  /** Asks the receiver to send the key's sets and puts to its first owner. No reply. Needs protocol 6. */
+  /** Asks the receiver to send the key's sets and puts to its first owner. No reply. */
   | { readonly kind: "key-contended"; readonly key: Key }
   /** Requests one page of a partition in token order. */
   | {
@@ -90,14 +90,14 @@ type ReplicaBody =
       readonly partition: Partition;
       readonly after: Key | undefined;
       readonly limit: number;
-      /** Sent from protocol 3. Without it, the replica sends every record. */
+      /** Without a filter, the replica sends every record. */
       readonly filter?: ScanFilter | undefined;
     }
-  /** Requests one page of a key range in key order, from the given partitions. Needs protocol 3. */
+  /** Requests one page of a key range in key order, from the given partitions. */
   | {
       readonly kind: "range";
       readonly query: RangeQuery;
-      /** The handle of the engine snapshot to read. Needs protocol 5. */
+      /** The handle of the engine snapshot to read. */
       readonly snapshot?: number | undefined;
       readonly partitions: readonly Partition[];
     }
@@ -129,7 +129,7 @@ export interface ForwardPath {
   readonly refusedBy: readonly NodeId[];
 }
 
-/** Batched forms of `write` and `write-reply`. They require protocol 2. */
+/** Batched forms of `write` and `write-reply`. */
 export type WriteBatchMessage =
   /** Contains no read repairs or relayed writes. */
   | {
@@ -139,7 +139,7 @@ export type WriteBatchMessage =
   /** Lists the durable writes of a batch. Each failed write gets its own `write-reply`. */
   | { readonly kind: "write-batch-reply"; readonly stored: readonly RequestId[] };
 
-/** Batched forms of `read` and `read-reply`. They require protocol 2. */
+/** Batched forms of `read` and `read-reply`. */
 export type ReadBatchMessage =
   | {
       readonly kind: "read-batch";
@@ -150,7 +150,7 @@ export type ReadBatchMessage =
       readonly replies: readonly Extract<ReplicaMessage, { kind: "read-reply" }>[];
     };
 
-/** Messages between the owners of a key, for updates and consistent buckets. They need protocol 3. */
+/** Messages between the owners of a key, for updates and consistent buckets. */
 export type OwnerMessage =
   /** Checks that a node answers. With `isDraining`, the sender is stopping and takes no more updates. */
   | {
@@ -162,7 +162,7 @@ export type OwnerMessage =
     }
   /** `isDraining` repeats that of the probe. */
   | { readonly kind: "probe-reply"; readonly started: Millis; readonly isDraining: boolean }
-  /** Asks an owner to finish its ordinary updates. `time` is logical. Both kinds need protocol 5. */
+  /** Asks an owner to finish its ordinary updates. `time` is logical. */
   | {
       readonly kind: "handover-ask";
       readonly partition: Partition;
@@ -215,7 +215,7 @@ export interface BallotReply {
 
 /**
  * Finds out whether a lane still holds earlier messages (markers.ts). A reply repeats the requester's
- * start time and monotonic time. Needs protocol 5.
+ * start time and monotonic time.
  */
 export type MarkerMessage = { readonly started: Millis; readonly sentAt: Millis } & (
   | { readonly kind: "data-marker" }
@@ -237,7 +237,7 @@ export type HintMessage =
       readonly request: RequestId;
       /** True if the entire batch is durable. */
       readonly stored: boolean;
-      /** If set, all other entries are durable. Needs protocol 6. */
+      /** If set, all other entries are durable. */
       readonly unmerged?: readonly UnmergedEntry[] | undefined;
     }
   /** The sender has no hints for the receiver. `since` is the receiver's process start time. */
@@ -265,7 +265,7 @@ export type TreeBody =
   | {
       readonly kind: "tree-close";
       readonly outcome: "equal" | "repaired" | "busy" | "refused";
-      /** With `repaired`: the entries of the push that were not stored. Needs protocol 6. */
+      /** With `repaired`: the entries of the push that were not stored. */
       readonly unmerged?: readonly UnmergedEntry[] | undefined;
     };
 
@@ -283,7 +283,7 @@ export type TransferMessage =
       /** Number of chunks to send. If 0, the source only compares the Merkle roots. */
       readonly chunks: number;
       readonly after: Key | undefined;
-      /** The hash of each leaf in `skip`. The source only compares them. Used from protocol 3. */
+      /** The hash of each leaf in `skip`. The source only compares them. */
       readonly leafHashes?: readonly Hash[];
     }
   | {
@@ -373,7 +373,7 @@ export type GossipMessage =
   /** Push-pull gossip: the receiver replies with the heartbeats that the sender lacks. */
   | { readonly kind: "gossip"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "gossip-reply"; readonly heartbeats: readonly Heartbeat[] }
-  /** `sequence` is 0 outside the regular rounds. `health` is sent from protocol 5. */
+  /** `sequence` is 0 outside the regular rounds. */
   | { readonly kind: "ping"; readonly sequence: number; readonly health?: HealthReport | undefined }
   | {
       readonly kind: "pong";
@@ -405,7 +405,7 @@ export interface ContextKeysMessage {
  */
 export type ClientMessage =
   | ClientRequestMessage
-  /** Single-key requests that the node runs together. Each gets its own `result`. Needs protocol 3. */
+  /** Single-key requests that the node runs together. Each gets its own `result`. */
   | { readonly kind: "request-batch"; readonly requests: readonly ClientRequestMessage[] }
   | {
       readonly kind: "result";
@@ -506,7 +506,7 @@ type GcRoundBody =
   | {
       readonly kind: "loose";
       readonly hasNoStrays: boolean;
-      /** The actors of the hints that `hasNoStrays` ignores, because no merge fits. Needs protocol 6. */
+      /** The actors of the hints that `hasNoStrays` ignores, because no merge fits. */
       readonly unmergedActors?: readonly Actor[] | undefined;
     }
   /** Asks an owner to check that its ring is still at `epoch`, and to make its data durable. */

@@ -20,8 +20,7 @@ import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
 import { maintenanceIntervalMs } from "./base/timeouts.ts";
 import { nameOfKey } from "./base/unmerged-keys.ts";
-import type { ResultOf } from "./commands.ts";
-import { type Command, type Result, versionRequiredByCommand } from "./commands.ts";
+import type { Command, Result, ResultOf } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
@@ -69,7 +68,7 @@ import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { consistentBucketsOf, homeOwnersOf } from "./ring/consistent-buckets.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
-import { clusterProtocolOf, isSoleMember, type RingState } from "./ring/ring-state.ts";
+import { isSoleMember, type RingState } from "./ring/ring-state.ts";
 import type { LocalSnapshots } from "./snapshots/local-snapshots.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "./tombstone-gc/collector.ts";
 import { Transactions } from "./transactions/transactions.ts";
@@ -591,9 +590,6 @@ export class Node implements EffectSink {
     } else if (state === "joining") {
       const message = `node ${this.#self} is waiting to join; run "kvctl commit" on a member`;
       answer(failed("NOT_READY", message));
-    } else if (versionRequiredByCommand(command) > clusterProtocolOf(this.#ring.state)) {
-      const problem = `the request needs a newer protocol version than node ${this.#self} uses`;
-      answer(failed("NOT_READY", `${problem}; retry when every member is upgraded`));
     } else if (command.kind === "admin") this.#admin.request(command, by, answer);
     else if (this.#rebalancer.isRetiring) {
       const problem = `node ${this.#self} has handed over its data and is leaving`;

@@ -9,7 +9,6 @@ import { pageBytesTarget } from "../base/limits.ts";
 import { rootOf, rootQuery, type StoreOutcome, type StoreWork } from "../events.ts";
 import type { MessageOf, PartitionRound, TreeBody, TreeMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
@@ -77,7 +76,7 @@ export class Responder {
       case "tree-push": {
         const { entries, round } = message;
         this.#runStoreOp({ kind: "merge", entries, round }, (outcome) => {
-          if (outcome.kind === "partly-merged" && supports(this.#deps.ring().state, "unmergedKeys"))
+          if (outcome.kind === "partly-merged")
             reply({ kind: "tree-close", outcome: "repaired", unmerged: outcome.unmerged });
           else reply(outcome.kind === "merged" ? "repaired" : "busy");
         });

@@ -1,4 +1,4 @@
-/** The calls and peer messages of Redis pub/sub, which need protocol 4. Their strings are binary strings. */
+/** The calls and peer messages of Redis pub/sub. Their strings are binary strings. */
 import type { Millis } from "./ids.ts";
 
 export interface Publication {
@@ -6,7 +6,7 @@ export interface Publication {
   readonly message: string;
 }
 
-/** A part of a message of over 1 MiB. Needs protocol 5. */
+/** A part of a message of over 1 MiB. */
 export interface Fragment {
   /** The position of `data` in the message. */
   readonly offset: number;

@@ -7,7 +7,7 @@ export interface ScanFilter {
   /** Undefined selects all buckets. */
   readonly bucket: string | undefined;
   readonly prefix: Uint8Array;
-  /** Buckets to omit. Sent from protocol 5. */
+  /** Buckets to omit. */
   readonly skipped?: ReadonlySet<string> | undefined;
   /** Replaces each value with an empty one. */
   readonly keysOnly: boolean;

@@ -15,7 +15,6 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { peerTimeoutMs, retryMs } from "../base/timeouts.ts";
 import type { NodeContext, PeerView } from "../node-context.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
-import { supports } from "../ring/features.ts";
 import { formerLeadersOf, rivalsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isSoleMember } from "../ring/ring-state.ts";
@@ -167,8 +166,7 @@ export class Elections {
     const others = [...rivalsOf(ring(), partition), ...this.formerOwnersOf(now, partition)];
     const isFirst = (): boolean => peers.firstOwnerOf(partition) === self;
     // A node that is not first runs for requests that the first owner has failed.
-    const isRefusable =
-      isFirst() && others.length === 0 && !state.wasRefused && supports(ring().state, "nodeHealth");
+    const isRefusable = isFirst() && others.length === 0 && !state.wasRefused;
     const isNeedless = (): boolean => isRefusable && !isFirst();
     // If only the epoch has ended this node's term, and a majority still has its ballot, no other node
     // leads. Waiting for the remaining owners would let one with a backlog stall the partition.

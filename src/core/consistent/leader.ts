@@ -14,8 +14,7 @@
  * with a pipelined Redis write waits between steps 2 and 3 for the rest of its group (write-groups.ts).
  *
  * A fence can interrupt step 3, as during a move. The leader then resumes the write in its next term,
- * unless another leader has changed the key meanwhile. A write without an ID would otherwise fail,
- * and no write has one below protocol 6.
+ * unless another leader has changed the key meanwhile. A write without an ID would otherwise fail.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";

@@ -6,7 +6,6 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { ReplicatedWrite } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 
 const noNodes: readonly NodeId[] = [];
@@ -57,13 +56,8 @@ export class RemoteCopies {
   }
 
   #sendToDataCentre(now: Millis, owners: readonly NodeId[], write: ReplicatedWrite): void {
-    const { peers, ring } = this.#deps;
-    const live = owners.filter((node) => peers.isUp(node));
-    const [relay] = peers.order(owners, "relay");
-    if (relay === undefined || !supports(ring().state, "relayedCopies")) {
-      for (const node of live) this.#sendCopy(node, noNodes, write);
-      return;
-    }
+    const [relay] = this.#deps.peers.order(owners, "relay");
+    if (relay === undefined) return;
     const otherOwners = owners.filter((node) => node !== relay);
     this.#sendCopy(relay, otherOwners, write);
     if (otherOwners.length === 0 || this.#unconfirmedBytes >= unconfirmedBytesMax) return;

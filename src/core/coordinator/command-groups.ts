@@ -8,7 +8,6 @@ import { readsPeerWatermark } from "../quorum/get.ts";
 import type { BatchedCommand, CommandGroup } from "../requests/pending-batch.ts";
 import { type RequestDeps, requestDefaultsOf } from "../requests/pending-request.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
 
 export type GetOrPut = CommandOf<"get" | "put">;
 
@@ -30,7 +29,6 @@ export function groupCommands(
   queued: readonly BatchedCommand<GetOrPut>[],
 ): readonly CommandGroup<GetOrPut>[] {
   const ring = deps.ring();
-  const hasBatches = supports(ring.state, "replicaBatches");
   const consistentBuckets = consistentBucketsOf(ring.state);
   const groups: OpenGroup[] = [];
   for (const entry of queued) {
@@ -41,7 +39,6 @@ export function groupCommands(
     const quorum =
       (isGet ? command.r : command.w) ?? requestDefaultsOf(deps, key.bucket)[isGet ? "r" : "w"];
     const isAlone =
-      !hasBatches ||
       command.trace ||
       consistentBuckets.has(key.bucket) ||
       (isGet && deps.replicaState.of(partition) === "rebuilding") ||

@@ -59,7 +59,6 @@ import {
 } from "../requests/validate.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
 import { type Consistency, isSoleMember } from "../ring/ring-state.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
@@ -115,12 +114,10 @@ export class Coordinator {
     lateCheck: this.#lateCheck,
     now: () => this.#now,
     wallTime: () => this.#deps.wallTime(this.#now),
-    hasOwnerSets: () => supports(this.#deps.ring().state, "ownerSets"),
     readCoversDelay: ({ key, readFirst }) => {
       const { r, resolver } = requestDefaultsOf(this.#deps, key.bucket);
       return resolver !== "lww" && (readFirst?.r ?? r) >= Math.max(r, 2);
     },
-    hasSiblingRoles: () => supports(this.#deps.ring().state, "siblingRoles"),
     run: (command, answer, caller) =>
       this.#routeRequest(this.#now, command, answer, localOrigin(caller)),
     runAtOwner: (command, answer, caller) =>

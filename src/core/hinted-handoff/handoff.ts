@@ -22,7 +22,6 @@ import { toUnmergedEntry } from "../base/unmerged-keys.ts";
 import type { HintAddress, StoreWork } from "../events.ts";
 import type { HintMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import { digestOf } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
@@ -196,10 +195,9 @@ export class HintedHandoff {
     target: HintTargetState,
     { to, sentAt, isForFallback }: HintBatch,
   ): void {
-    const { peers, markers, ring } = this.#deps;
-    // A marker proves a loss, so it need not wait for the timeout.
-    const waitMs = supports(ring().state, "markers") ? quickReplyMs : tuning.timeoutMs;
-    const status = markers.poll(now, to, "bulk", sentAt + waitMs);
+    const { peers, markers } = this.#deps;
+    // A marker proves that the batch was lost, so a short wait before it is safe.
+    const status = markers.poll(now, to, "bulk", sentAt + quickReplyMs);
     // A stalled recipient still holds the batch. Only a fallback node can be replaced by another.
     const hasFailed = status === "cleared" || (status === "stalled" && isForFallback);
     if (hasFailed) peers.recordTimeout(to);

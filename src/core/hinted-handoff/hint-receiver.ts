@@ -4,7 +4,6 @@ import type { NodeId } from "../base/ids.ts";
 import { toUnmergedEntry, type UnmergedEntry } from "../base/unmerged-keys.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 import { type Entry, isEmpty } from "../versions/versions.ts";
 import {
   canStoreHints,
@@ -54,9 +53,8 @@ export class HintReceiver {
       this.#inboundBatchCount -= 1;
       if (keepFor !== undefined) this.#isTakingOver = false;
       const header = { kind: "hints-reply", request } as const;
-      if (stored && unmerged.length > 0 && supports(this.#deps.ring().state, "unmergedKeys"))
-        effects.send(from, { ...header, stored: false, unmerged });
-      else effects.send(from, { ...header, stored: stored && unmerged.length === 0 });
+      if (stored && unmerged.length > 0) effects.send(from, { ...header, stored: false, unmerged });
+      else effects.send(from, { ...header, stored });
     };
     if (keepFor === undefined) this.#storeBatch(from, message, reply);
     else {

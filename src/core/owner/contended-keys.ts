@@ -8,7 +8,6 @@ import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { requestsMax, reservationMsMax } from "../base/limits.ts";
 import type { NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 
 /** Half of this time covers the wait for a reservation, and the reservation. */
 const contendedMs = 4 * reservationMsMax;
@@ -34,7 +33,6 @@ export class ContendedKeys {
   announce(now: Millis, key: Key): void {
     const { self, effects, peers } = this.#deps;
     const ring = this.#deps.ring();
-    if (!supports(ring.state, "reservations")) return;
     if ((this.#expiries.get(toMapKey(key)) ?? now) - now > contendedMs / 2) return;
     this.add(now, key);
     for (const { id } of ring.state.members)

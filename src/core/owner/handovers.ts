@@ -11,7 +11,6 @@ import { pingIntervalMs } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { unionOf } from "../ring/check-ring.ts";
-import { supports } from "../ring/features.ts";
 
 export interface HandoverDeps extends NodeContext {
   formerOwnersOf(now: Millis, partition: Partition): readonly NodeId[];
@@ -51,7 +50,7 @@ export class Handovers {
   /** Calls `run` once no other owner applies updates. Call `onBatchEnded` after each `run`. */
   startBatch(now: Millis, partition: Partition, run: () => void): void {
     const state = this.#stateOf(partition);
-    if (state.heldIn === this.#view || !supports(this.#deps.ring().state, "nodeHealth")) {
+    if (state.heldIn === this.#view) {
       state.runningBatches += 1;
       run();
     } else {

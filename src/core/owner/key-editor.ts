@@ -1,6 +1,6 @@
 /**
  * Applies a batch of increments, patches and expires to the siblings of an ordinary key, and returns
- * the edit that stores them (versions/edit.ts). Needs protocol 6.
+ * the edit that stores them (versions/edit.ts).
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Failed } from "../base/failure.ts";

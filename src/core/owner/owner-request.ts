@@ -36,7 +36,6 @@ import {
 } from "../requests/pending-request.ts";
 import { Trace } from "../requests/trace.ts";
 import { homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
 import { isTransactionStep } from "../updates/transaction-step.ts";
 
 export interface OwnerRoute {
@@ -161,7 +160,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   get #mayAbandonSlowOwner(): boolean {
     const { command } = this;
     const isStep = command.kind === "update" && isTransactionStep(command.update);
-    return this.#isResolvable || (isStep && supports(this.deps.ring().state, "receipts"));
+    return this.#isResolvable || isStep;
   }
 
   /** The forwarder's rule for a slow owner, if that owner is this node. */
@@ -287,9 +286,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   #forward(now: Millis, to: NodeId): void {
     const { command, deadlineAt } = this;
     const { isOrigin, caller } = this.#route;
-    const path = supports(this.deps.ring().state, "nodeHealth")
-      ? { isRelayed: !isOrigin, refusedBy: this.#refusedBy }
-      : undefined;
+    const path = { isRelayed: !isOrigin, refusedBy: this.#refusedBy };
     this.#state = this.deps.forwarder.start(now, {
       to,
       command,

@@ -18,7 +18,6 @@ import { hasOnlyCountsSince } from "../quorum/set.ts";
 import { type KeyTask, latestDeadlineOf } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
-import { supports } from "../ring/features.ts";
 import { BatchWork } from "../updates/batch-work.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import {
@@ -113,7 +112,7 @@ export class UpdatePlanner {
   /** Whether writes of the key may keep some of its siblings, and store their roles. */
   mayEdit({ bucket }: Key): boolean {
     const { resolver } = requestDefaultsOf(this.#deps, bucket);
-    return resolver !== "lww" && supports(this.#deps.ring().state, "siblingRoles");
+    return resolver !== "lww";
   }
 
   #needsEdit(key: Key, tasks: readonly KeyTask[], found: Found): boolean {
@@ -214,7 +213,7 @@ export class UpdatePlanner {
   }
 
   #planReplacement(key: Key, tasks: readonly KeyTask[], found: Found): Plan {
-    const { ring, wallTime, now } = this.#deps;
+    const { wallTime, now } = this.#deps;
     const { ttlMs, resolver } = requestDefaultsOf(this.#deps, key.bucket);
     const stored = found.stored!;
     const add = this.#adderFor(key);
@@ -282,7 +281,6 @@ export class UpdatePlanner {
     // A duplicate must store a deleted counter again as it is.
     const isKept =
       put.value !== undefined || stored.versions.siblings.some(({ role }) => role === "delete");
-    if (!supports(ring().state, "expiryChanges")) return { outcomes, put };
     if (last === undefined && isKept)
       return { outcomes, put: keepingDots(put, stored, replacement, wallTime(now())) };
     return { outcomes, put: keepsExpired && put.value ? keepingExpired(put, stored) : put };

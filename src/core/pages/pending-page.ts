@@ -22,7 +22,6 @@ import {
 } from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
 import { bucketQuorumsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { MergedPage, ReplicaPage } from "./merge-pages.ts";
@@ -342,10 +341,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     }
     if (reachedMin === 0)
       return "a partition has no available owner, so no r can list its keys; start or reconnect its owners";
-    const setting = supports(this.deps.ring().state, "listingQuorums")
-      ? `list with r=${reachedMin}`
-      : `set the bucket's r to ${reachedMin}`;
-    return `${setting}, which can miss recent writes`;
+    return `list with r=${reachedMin}, which can miss recent writes`;
   }
 }
 

@@ -2,13 +2,11 @@
 
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import { pageKeysMax } from "../base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../base/scan-filter.ts";
 import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
 import { compareKeys, type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
 import {
   type ListingQuorum,
@@ -52,9 +50,7 @@ export class PendingScan extends PendingPage<ScanCommand> {
     const request = { kind: "list", request: this.id, partition, after } as const;
     const isSelective = filter.bucket !== undefined || filter.prefix.length > 0;
     if (!isSelective && !filter.keysOnly && !filter.skipped) return { ...request, limit };
-    if (supports(this.deps.ring().state, "scanFilters")) return { ...request, limit, filter };
-    // Older replicas cannot filter. The coordinator may discard most keys, so request a full page.
-    return { ...request, limit: filter.bucket || filter.prefix.length > 0 ? pageKeysMax : limit };
+    return { ...request, limit, filter };
   }
 
   protected replyOf(message: ReplicaMessage, { partitions }: PageSource): PageReply | undefined {

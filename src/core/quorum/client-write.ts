@@ -7,7 +7,6 @@ import { hasCrdtPrefix, hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import type { ClientWrite, Written } from "../events.ts";
 import type { RequestDefaults } from "../requests/pending-request.ts";
 import type { WritePlacement } from "../requests/placement.ts";
-import { supports } from "../ring/features.ts";
 import { isDecimal } from "../updates/counter.ts";
 import { type CounterSibling, type CountsRead, countsReadFrom } from "../updates/counter-base.ts";
 import { holdsValue, type SiblingRole, withoutFields } from "../versions/sibling.ts";
@@ -47,12 +46,12 @@ export function toClientWrite(
   const isLww = defaults.resolver === "lww";
   // Of a multi-value put, only the oldest value makes room, so that the others are all kept.
   const dropsLosers = isLww && !olderSiblings?.length && kept === undefined;
-  const hasCounterBases = !isLww && supports(placement.options.ring.state, "counterBases");
-  const hasRoles = !isLww && supports(placement.options.ring.state, "siblingRoles");
   const replacesAll = isFirstBlindWrite && dropsLosers;
   const time = Math.floor(wallTime);
   const writtenAt = Math.min(put.writtenAt ?? time, time);
   const isDelete = value === undefined && kept === undefined;
+  // Last-write-wins keeps one value, so its siblings need neither a counter base nor a role.
+  const mayHaveBase = !isLww && (value !== undefined || isDelete);
   const expiredKeptMax = isOwnerDown || !isReplicaCurrent ? siblingsMax : healthyExpiredKeptMax;
   const change = {
     operation,
@@ -60,8 +59,8 @@ export function toClientWrite(
     writtenAt,
     expiresAt,
     value,
-    counterBase: (value ? hasCounterBases : hasRoles && isDelete) ? put.counterBase : undefined,
-    role: hasRoles ? roleOf(value, put.role) : undefined,
+    counterBase: mayHaveBase ? put.counterBase : undefined,
+    role: isLww ? undefined : roleOf(value, put.role),
     isOwnerDown,
     replacesAll,
     dropsLosers,
@@ -74,8 +73,7 @@ export function toClientWrite(
     olderChanges: olderSiblings && olderSiblingChanges(change, olderSiblings, isLww),
     kept,
     edit,
-    derivesCounterBase:
-      !put.hasExactBase && (value === undefined ? hasRoles && isDelete : hasCounterBases),
+    derivesCounterBase: mayHaveBase && !put.hasExactBase,
     targets,
     siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,
     siblingBytesMax: isLww ? Number.POSITIVE_INFINITY : siblingBytesMax,

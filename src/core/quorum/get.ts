@@ -36,7 +36,6 @@ import { toFoundResult } from "../requests/visible.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { isSameHash } from "../versions/digest.ts";
@@ -461,11 +460,7 @@ export class PendingGet extends PendingBatch {
     const { self, markers } = this.deps;
     for (const read of this.reads) {
       if (read.state !== "overdue" || read.node === self) continue;
-      if (
-        countQuorumVotes(this.reads, this.quorum).expected > 0 ||
-        !supports(this.ring.state, "markers")
-      )
-        return;
+      if (countQuorumVotes(this.reads, this.quorum).expected > 0) return;
       const dueAt = read.sentAt + replicaTimeoutOf(this.deps, this.group.deadlineMs);
       if (markers.poll(now, read.node, "data", dueAt) === "cleared")
         this.#retryRead(now, read, "lost a message");

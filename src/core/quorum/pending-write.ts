@@ -19,7 +19,6 @@ import {
   type WritePlacement,
 } from "../requests/placement.ts";
 import type { Trace } from "../requests/trace.ts";
-import { supports } from "../ring/features.ts";
 
 export type Write = MessageOf<"write">;
 
@@ -99,12 +98,12 @@ export abstract class PendingWrite extends PendingBatch {
   /** Sends the writes to a fallback node for each down or slow replica. Late acks still count. */
   protected checkTimeouts(now: Millis, slowAfterMs: Millis): void {
     if (this.writes.length === 0) return;
-    const { peers, ring } = this.deps;
+    const { peers } = this.deps;
     const isSlow = now - this.sentAt >= slowAfterMs;
     for (const write of this.awaited()) {
       if (this.#isForNewOwner(write))
         this.#resendIfCleared(now, write, (write.resentAt ?? this.sentAt) + resendMs);
-      else if (isSlow && !this.isAnswered && supports(ring().state, "markers")) {
+      else if (isSlow && !this.isAnswered) {
         // An outage can drop a message and be too short for a verdict, and a fallback node may not exist.
         write.overdueAt ??= now;
         const { overdueAt, resentAt } = write;
@@ -236,7 +235,7 @@ export function refusalOf({ outcome, failure = "" }: MessageOf<"write-reply">): 
   return outcome === "stored" ? undefined : `${outcome} ${failure}`.trimEnd();
 }
 
-/** A single write is sent as a plain `write`, which a protocol 1 node requires. */
+/** A single write saves the header of a batch. */
 function messageOf(writes: readonly Write[]): Message {
   return writes.length === 1 ? writes[0]! : { kind: "write-batch", writes };
 }

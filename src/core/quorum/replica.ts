@@ -14,7 +14,6 @@ import {
   serveRangePage,
 } from "../pages/page-replica.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
 import { digestOf } from "../versions/digest.ts";
 import { WriteReplies } from "./write-replies.ts";
 
@@ -112,10 +111,7 @@ export class ReplicaHandler {
     tookMs: Millis,
   ): void {
     const { effects, self } = this.#deps;
-    const isDiskFull =
-      outcome.kind === "read-results" &&
-      outcome.isDiskFull &&
-      supports(this.#deps.ring().state, "fullReplicas");
+    const isDiskFull = outcome.kind === "read-results" && outcome.isDiskFull;
     const replies: ReadReply[] = [];
     reads.forEach((read, i) => {
       // Send no reply if the coordinator's deadline has passed.
@@ -130,7 +126,6 @@ export class ReplicaHandler {
       if (reply.versions !== undefined && to !== self) effects.send(to, reply);
       else replies.push(reply);
     });
-    // A single read gets a plain reply, which a protocol 1 coordinator requires.
     if (replies.length === 1) effects.send(to, replies[0]!);
     else if (replies.length > 1) effects.send(to, { kind: "read-batch-reply", replies });
   }

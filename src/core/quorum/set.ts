@@ -64,9 +64,6 @@ export interface SetDeps {
   lateCheck(): LateCheck;
   /** Starts a get or a put, without validation or load shedding. */
   run(command: QuorumCommand, answer: ResultCallback, caller?: CallerId): void;
-  /** Whether every member deduplicates a set in the owner's queue. */
-  hasOwnerSets(): boolean;
-  hasSiblingRoles(): boolean;
   /** Whether the set's read sees all that the check of a late put would (late-put.ts). */
   readCoversDelay(set: PutCommand): boolean;
   runAtOwner(command: UpdateCommand, answer: ResultCallback, caller?: CallerId): void;
@@ -131,13 +128,13 @@ export function coordinateSet(
         const { counted, versions } = stored!;
         const replaced = withExpiredCounts(counted, versions.siblings);
         put.counterBase = baseOfOverwrite(set.value, replaced, deps.wallTime());
-        if (deps.hasSiblingRoles() && countsReadFrom(counted)) put.hasExactBase = true;
+        if (countsReadFrom(counted)) put.hasExactBase = true;
       }
       if (!set.olderSiblings?.length && isDecimal(set.value)) put.role = "set";
       put.deadlineMs = remainingMs();
       deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten, caller);
     };
-    if (replacesCounter(set, found) && isNew() && deps.hasOwnerSets()) {
+    if (replacesCounter(set, found) && isNew()) {
       const deadlineMs = Math.max(deadlineMsMin, Math.min(ownerMsMax, remainingMs() >> 1));
       return deps.runAtOwner(
         toUpdate(set, deadlineMs),

@@ -48,7 +48,6 @@ export class WriteReplies {
     for (const write of this.#writes) {
       if (!write.repair && !this.#refused?.has(write)) stored.push(write.request);
     }
-    // A protocol 1 coordinator sends single writes, so it never receives a batch reply.
     if (stored.length === 1) this.#effects.send(this.#coordinator, storedReply(stored[0]!));
     else if (stored.length > 1)
       this.#effects.send(this.#coordinator, { kind: "write-batch-reply", stored });

@@ -71,7 +71,7 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
   const rebased = rebasedValues(plain, resets).map((value, i) =>
     value === plain[i]!.value ? plain[i]! : { ...plain[i]!, value },
   );
-  // Nodes before protocol 6 store no roles, and must return the same values as this one.
+  // Releases up to 0.5.0 stored no roles. Their records must read as they did in those releases.
   const { siblings, number } = stored.some(({ role }) => role !== undefined)
     ? foldStartValues(rebased)
     : { siblings: rebased, number: undefined };

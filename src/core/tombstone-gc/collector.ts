@@ -11,7 +11,6 @@
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { HintAddress, PartitionGcState } from "../events.ts";
 import type { GcMessage, MessageOf } from "../messages.ts";
-import { supports } from "../ring/features.ts";
 import { dataBearingMembers, isSoleMember } from "../ring/ring-state.ts";
 import { GcRound, type GcRoundDeps, type GcRoundResult, gcRoundDefaults } from "./round.ts";
 import {
@@ -321,7 +320,6 @@ export class TombstoneGc {
   /** Returns undefined if there are none. */
   #tooLargeHintsIn(partition: Partition): readonly HintAddress[] | undefined {
     const ring = this.#deps.ring();
-    if (!supports(ring.state, "unmergedKeys")) return undefined;
     const all = this.#deps.handoff?.tooLargeHints() ?? [];
     const hints = all.filter(({ key }) => ring.partitionOf(key) === partition);
     return hints.length > 0 ? hints : undefined;

@@ -16,7 +16,6 @@ import { isReadOnly } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { Forward, Forwarder, ForwardOutcome } from "../requests/forwarder.ts";
 import { consistentBucketsOf, homeOwnersOf, servingDcOf } from "../ring/consistent-buckets.ts";
-import { supports } from "../ring/features.ts";
 import { keysHeldFailure, type Transaction } from "./transaction.ts";
 
 export interface ForwardingDeps extends NodeContext {
@@ -139,7 +138,6 @@ export class Forwarding {
     const { names, command, isForwarded, arrivedAt } = transaction;
     const isContended = names.some((name) => this.#contended.has(name));
     if (isForwarded || !(isContended || this.#isSlowOrRemote(transaction))) return false;
-    if (!supports(this.#deps.ring().state, "groupCommit")) return false;
     // Other writes are checked against their send time, and would count as late after a wait here.
     const mayHaveWaited = command.redis !== undefined || isReadOnly(command);
     return (

@@ -5,8 +5,7 @@ import { overloaded } from "../base/failure.ts";
 import type { CallerId, Millis } from "../base/ids.ts";
 import { deadlineMsMin, requestsMax } from "../base/limits.ts";
 import { retryMs } from "../base/timeouts.ts";
-import { type AtomicCommand, isReadOnly, type ResultCallback } from "../commands.ts";
-import { supports } from "../ring/features.ts";
+import type { AtomicCommand, ResultCallback } from "../commands.ts";
 import { LimitShare } from "./limit-share.ts";
 import { ReadTransaction, type ReadTransactionDeps } from "./read-transaction.ts";
 import type { Transaction } from "./transaction.ts";
@@ -50,10 +49,6 @@ export class ReadTransactions {
 
   get isDrained(): boolean {
     return this.#waiting.size + this.#running.size === 0;
-  }
-
-  accepts(command: AtomicCommand): boolean {
-    return isReadOnly(command) && supports(this.#deps.ring().state, "lockFreeReads");
   }
 
   /** Calls `answer` exactly once, possibly synchronously. */

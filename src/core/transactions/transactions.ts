@@ -8,6 +8,7 @@ import { deadlineMsDefault, deadlineMsMin } from "../base/limits.ts";
 import { resendMs } from "../base/timeouts.ts";
 import {
   type AtomicCommand,
+  isReadOnly,
   type Result,
   type ResultCallback,
   shiftSendTime,
@@ -16,7 +17,6 @@ import {
 import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
 import { needsThread } from "../redis/run.ts";
 import { validateCommand } from "../requests/validate.ts";
-import { checkSupport, supports } from "../ring/features.ts";
 import { applyOperations, type TransactionInput } from "../updates/atomic.ts";
 import { applyParts } from "../updates/atomic-batch.ts";
 import type { TransactionStep } from "../updates/transaction-step.ts";
@@ -92,7 +92,7 @@ export class Transactions {
     const command = shiftSendTime(given, now, now);
     const refusal = this.#validate(command);
     if (refusal !== undefined) answer(refusal);
-    else if (this.#reads.accepts(command)) this.#reads.request(command, answer, caller);
+    else if (isReadOnly(command)) this.#reads.request(command, answer, caller);
     else this.#runWithLocks(this.#newTransaction(command, answer, caller));
   }
 
@@ -121,8 +121,7 @@ export class Transactions {
 
   #validate(command: AtomicCommand): Failed | undefined {
     const { state, partitions } = this.#deps.ring();
-    const refusal = command.partSizes && checkSupport(state, "transactionBatches", "a batch");
-    return refusal ?? validateCommand(command, { n: state.n, partitions });
+    return validateCommand(command, { n: state.n, partitions });
   }
 
   #runWithLocks(transaction: Transaction): void {
@@ -141,8 +140,7 @@ export class Transactions {
     const update = command.redis?.update;
     const mayBeSlow =
       update?.transactions.length === 1 && needsThread({ updates: [update], keys: [] });
-    if (!mayBeSlow && supports(this.#deps.ring().state, "groupCommit"))
-      transaction.groupSizeMax = versionsPerLock;
+    if (!mayBeSlow) transaction.groupSizeMax = versionsPerLock;
     return transaction;
   }
 

@@ -1,6 +1,6 @@
 /**
  * A transaction with an `Idempotency-Key` locks one more key. That key has no value. Its record stores
- * the transaction's response, which a repeated request receives instead of running. Needs protocol 6.
+ * the transaction's response, which a repeated request receives instead of running.
  */
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";

@@ -1,4 +1,4 @@
-/** The updates with which a transaction changes one key, and their results. They need protocol 4. */
+/** The updates with which a transaction changes one key, and their results. */
 import type { Millis } from "../base/ids.ts";
 import type { Operation } from "../versions/operations.ts";
 import type { IdempotentResponse } from "./idempotency.ts";
@@ -32,7 +32,7 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
     }
   /** Does nothing unless the attempt holds the lock. */
   | ({ readonly kind: "unlock" } & KeyChange)
-  /** Takes no lock, and waits for one as a get does. Needs protocol 5. */
+  /** Takes no lock, and waits for one as a get does. */
   | {
       readonly kind: "read";
       /** From an earlier read, or empty. If the key still has it, the outcome is `unchanged`. */
@@ -45,9 +45,9 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
 export interface KeyChange {
   /** Undefined if the transaction leaves the key unchanged. */
   readonly written: KeyState | undefined;
-  /** Those of the group's members that have written, and whose smallest key this is. Needs protocol 6. */
+  /** Those of the group's members that have written, and whose smallest key this is. */
   readonly receipts?: readonly NewReceipt[] | undefined;
-  /** Set for the additional key of a member with an idempotency key. Needs protocol 6. */
+  /** Set for the additional key of a member with an idempotency key. */
   readonly response?: IdempotentResponse | undefined;
 }
 

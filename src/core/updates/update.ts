@@ -17,7 +17,7 @@ export type Update =
     } & Expiry)
   | { readonly kind: "delete"; readonly condition: Condition | undefined }
   | ({ readonly kind: "increment"; readonly by: number } & KeptExpiry)
-  /** `fields` is the text of a JSON object. A field that is null is removed. Needs protocol 6. */
+  /** `fields` is the text of a JSON object. A field that is null is removed. */
   | ({ readonly kind: "patch"; readonly fields: Uint8Array } & KeptExpiry)
   /** `ttlMs` 0 removes the expiry. */
   | { readonly kind: "expire"; readonly ttlMs: number };
@@ -40,7 +40,7 @@ interface KeptExpiry extends Expiry {
  * and `present`.
  */
 export type Condition =
-  /** Only in an ordinary bucket: the owner's read has this `readDigestOf`. Needs protocol 4. */
+  /** Only in an ordinary bucket: the owner's read has this `readDigestOf`. */
   | { readonly kind: "unchanged"; readonly digest: string }
   | { readonly kind: "absent" | "present" }
   | { readonly kind: "version"; readonly versions: readonly string[] };

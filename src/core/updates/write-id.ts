@@ -1,4 +1,4 @@
-/** The identity of a consistent write, and the update that asks for its outcome. They need protocol 6. */
+/** The identity of a consistent write, and the update that asks for its outcome. */
 import type { Millis } from "../base/ids.ts";
 
 /** A key keeps one receipt for each sender and lane. */

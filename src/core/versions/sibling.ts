@@ -29,7 +29,7 @@ export interface Sibling {
 }
 
 /**
- * Says how a sibling merges with others. Needs protocol 6. The order is that of the stored codes.
+ * Says how a sibling merges with others. The order is that of the stored codes.
  *
  * - `set`, `modify`, `degraded`, `put`: how a decimal integer was written (updates/start-values.ts).
  * - `crdt`: the counts of a counter, or the state of another built-in CRDT.

@@ -1,7 +1,6 @@
 /** Tests how a coordinator groups the commands of one turn, and splits a batch whose keys diverge. */
 import { describe, expect, test } from "vitest";
 import { toMapKey } from "../../../src/core/base/key.ts";
-import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { remoteWrite } from "../../store/store-fixture.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
@@ -15,12 +14,8 @@ const rotations = [
   [3, 1, 2],
 ];
 
-function startCluster({
-  nodes = 3,
-  protocol = protocolVersionMax,
-  owners = [...rotations, [1, 2, 3]],
-} = {}) {
-  const ring = ringWith(membersOf(nodes), owners, { n: 3, protocol });
+function startCluster({ nodes = 3, owners = [...rotations, [1, 2, 3]] } = {}) {
+  const ring = ringWith(membersOf(nodes), owners, { n: 3 });
   return new QuorumCluster({ nodes, ring });
 }
 
@@ -62,12 +57,6 @@ describe("puts of one turn", () => {
     ]);
     expect(kindsOf(cluster)).toEqual(Array(600).fill("stored"));
     expect(cluster.node(1).coordinator.inFlight).toBe(0);
-  });
-
-  test("are sent one by one while the cluster uses protocol 1", () => {
-    const cluster = startCluster({ protocol: 1 });
-    putAll(cluster);
-    expect(sentBy(cluster, 1)).toHaveLength(2 * keys.length);
   });
 
   test("share a batch only with the same quorum and nearly the same deadline", () => {

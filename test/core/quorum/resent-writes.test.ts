@@ -1,6 +1,5 @@
 /** Tests how often the coordinator resends a write, and what DISK_FULL then reports. */
 import { expect, test } from "vitest";
-import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { membersOf, ringWith } from "../harness/rings.ts";
 import { keyNamed, QuorumCluster } from "./quorum-cluster.ts";
 
@@ -41,14 +40,11 @@ test("DISK_FULL says applied: maybe if a replica refuses a resent write that it 
   expect(cluster.results).toMatchObject([{ code: "DISK_FULL", applied: "maybe" }]);
 });
 
-test.each([
-  [4, 1],
-  [protocolVersionMax, 4],
-])("with protocol %i, a replica that never replies gets %i copies in 3.5 s", (protocol, copies) => {
-  const cluster = new QuorumCluster({ ring: ringWith(membersOf(3), [[1, 2, 3]], { protocol }) });
+test("a replica that never replies gets 4 copies in 3.5 s", () => {
+  const cluster = new QuorumCluster({ ring: ringWith(membersOf(3), [[1, 2, 3]]) });
   cluster.down(3);
   cluster.link(2, 1, "lost");
   cluster.request(1, cluster.put(cart, "milk"));
   cluster.run(3_500);
-  expect(cluster.log.filter((line) => line.startsWith("n1 > n2 write"))).toHaveLength(copies);
+  expect(cluster.log.filter((line) => line.startsWith("n1 > n2 write"))).toHaveLength(4);
 });
