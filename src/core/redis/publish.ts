@@ -1,7 +1,4 @@
-/** The limits of `PUBLISH`, and the form in which a leader returns the publications of scripts. */
-import { valueBytesMax } from "../base/limits.ts";
 import type { Publication } from "../base/pubsub-messages.ts";
-import { checkSupport } from "../ring/features.ts";
 import { limitError } from "./errors.ts";
 
 const channelBytesMax = 64 << 10;
@@ -19,19 +16,11 @@ export function checkChannelSize({ length }: string): void {
   throw limitError(`KEY_TOO_LARGE applied=no ${problem}; use a shorter name`);
 }
 
-export function checkPublicationSize(
-  { channel, message: { length } }: Publication,
-  allowsLargeMessages: boolean,
-): void {
+export function checkPublicationSize({ channel, message: { length } }: Publication): void {
   checkChannelSize(channel);
-  const bytesMax = allowsLargeMessages ? messageBytesMax : valueBytesMax;
-  if (length <= bytesMax) return;
-  const problem = `the message is ${length} bytes, over the limit of ${bytesMax}`;
-  const remedy =
-    length > messageBytesMax
-      ? "split it into several messages"
-      : checkSupport(undefined, "largeMessages", "this size")!.message;
-  throw limitError(`VALUE_TOO_LARGE applied=no ${problem}; ${remedy}`);
+  if (length <= messageBytesMax) return;
+  const problem = `the message is ${length} bytes, over the limit of ${messageBytesMax}`;
+  throw limitError(`VALUE_TOO_LARGE applied=no ${problem}; split it into several messages`);
 }
 
 /** Returns the three strings that represent a publication after its transaction's replies. */

@@ -8,7 +8,6 @@ import { decodeValue, encodeValue } from "../base/collections.ts";
 import type { Millis } from "../base/ids.ts";
 import { valueBytesMax } from "../base/limits.ts";
 import { seededRandom } from "../base/random.ts";
-import { checkSupport } from "../ring/features.ts";
 import type {
   Argv,
   RedisUpdate,
@@ -21,7 +20,6 @@ import {
   commandError,
   isUnsupported,
   LimitError,
-  limitError,
   quote,
   ReplyError,
   replyBytesMax,
@@ -284,13 +282,9 @@ export class RedisRun {
     const [name = "", channel = "", message = ""] = argv;
     checkArity(name, 3, argv);
     checkWriteAccess(name, update, caller);
-    if (update.channelPrefixes === undefined) {
-      const { code, message: problem } = checkSupport(undefined, "redisPubSub", "pub/sub")!;
-      throw limitError(`${code} applied=no ${problem}`);
-    }
-    if (!update.channelPrefixes.some((prefix) => channel.startsWith(prefix)))
+    if (!update.channelPrefixes?.some((prefix) => channel.startsWith(prefix)))
       throw new ReplyError("NOPERM this user has no permissions to access the channel");
-    checkPublicationSize({ channel, message }, update.allowsLargeMessages === true);
+    checkPublicationSize({ channel, message });
     const output = this.#output;
     output.bytes += channel.length + message.length + publicationOverheadBytes;
     if (output.bytes > replyBytesMax) throw replyTooLarge();

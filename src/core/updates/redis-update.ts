@@ -16,9 +16,9 @@ export interface RedisUpdate {
   readonly isReadOnly: boolean;
   /** The caller's key prefixes in this bucket. A script that names another key gets NOPERM. */
   readonly prefixes: readonly string[];
-  /** The prefixes of the channels to which a script may publish. Needs protocol 4. */
+  /** The prefixes of the channels to which a script may publish. */
   readonly channelPrefixes?: readonly string[] | undefined;
-  /** A script may publish messages of over 1 MiB. Needs protocol 5. */
+  /** Set with every script. Without it, a 0.6.0 leader refuses to publish a message of over 1 MiB. */
   readonly allowsLargeMessages?: boolean;
 }
 

@@ -130,7 +130,7 @@ function checkNames(session: Session, command: string, kind: SubscriptionKind, n
 }
 
 function checkPublication(session: Session, publication: Publication): void {
-  checkPublicationSize(publication, session.allowsLargeMessages);
+  checkPublicationSize(publication);
   checkProtocol(session);
 }
 
