@@ -54,7 +54,7 @@ export function parseCollection(name: string, json: string, bytesMax: number): U
     if (!isScore && valueJson[0] !== '"') return shape;
     const value: string = isScore ? valueJson : JSON.parse(valueJson);
     for (const text of hasPairs(type) ? [member, value] : [value]) {
-      if (/\p{Cs}/u.test(text))
+      if (!text.isWellFormed())
         return `"${name}" contains a lone surrogate, which UTF-8 cannot encode`;
       const decoded = name === type ? undefined : decode(text, "base64");
       if (name !== type && decoded === undefined) return `"${name}" has an item that is not base64`;

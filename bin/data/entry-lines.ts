@@ -433,9 +433,8 @@ function isInvalidLine(value: TextOrBytes | InvalidLine): value is InvalidLine {
 function validateField(name: string, value: TextOrBytes, max: number): InvalidLine | undefined {
   const bytes = typeof value === "string" ? Buffer.byteLength(value, "utf8") : value.length;
   if (bytes > max) return { problem: `${name} is ${bytes} bytes, limit ${max}` };
-  if (typeof value !== "string" || !/[\ud800-\udfff]/.test(value)) return undefined;
   // A JSON escape can produce a lone surrogate, which UTF-8 encoding would replace with U+FFFD.
-  if (Buffer.from(value, "utf8").toString("utf8") === value) return undefined;
+  if (typeof value !== "string" || value.isWellFormed()) return undefined;
   return { problem: `${name} contains a lone surrogate, which UTF-8 cannot encode` };
 }
 

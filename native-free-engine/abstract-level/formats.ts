@@ -9,9 +9,6 @@ export type LevelData = string | Buffer | Uint8Array;
 export type ScanConverter = (bytes: Uint8Array) => LevelData;
 export type LookupConverter = (bytes: Uint8Array | undefined) => LevelData | undefined;
 
-/** Node 20 has `isWellFormed`, but TypeScript declares it only from es2024. */
-type Es2024String = string & { isWellFormed(): boolean };
-
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
@@ -19,9 +16,7 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
  * U+FFFD as Level users expect. The surrogate check takes 8 ns for an ASCII string.
  */
 export function toBytesInput(data: LevelData): BytesInput {
-  if (typeof data === "string") {
-    return (data as Es2024String).isWellFormed() ? data : Buffer.from(data);
-  }
+  if (typeof data === "string") return data.isWellFormed() ? data : Buffer.from(data);
   return data instanceof Uint8Array ? data : viewToBytes(data);
 }
 

@@ -8,21 +8,9 @@ export function utf8Bytes(text: string): number {
   return bytes;
 }
 
-/** Returns the index of the first lone surrogate, or -1. */
-export function findLoneSurrogate(text: string): number {
-  for (let i = 0; i < text.length; i++) {
-    const unit = text.charCodeAt(i);
-    if (unit < 0xd800 || unit > 0xdfff) continue;
-    const next = text.charCodeAt(i + 1);
-    if (unit > 0xdbff || !(next >= 0xdc00 && next <= 0xdfff)) return i;
-    i++;
-  }
-  return -1;
-}
-
 export function rejectLoneSurrogates(text: string): void {
-  const at = findLoneSurrogate(text);
-  if (at === -1) return;
+  if (text.isWellFormed()) return;
+  const at = text.search(/\p{Surrogate}/u);
   throw new EngineError(
     "KEY_ENCODING",
     `string contains a lone surrogate at index ${at} and has no UTF-8 form; pass bytes instead`,

@@ -1,6 +1,6 @@
 /** The `valueEncoding` and `keyEncoding` options, shared by the engine and the cluster client. */
 
-import { Buffer, isUtf8 } from "node:buffer";
+import { type Buffer, isUtf8 } from "node:buffer";
 import { TextDecoder, types } from "node:util";
 import { argumentError, errorMessage } from "../errors.ts";
 import { asBuffer } from "./bytes.ts";
@@ -13,7 +13,7 @@ import {
   hasTaggedArray,
   isSpreadTaggedArray,
 } from "./structured.ts";
-import { describeType, findLoneSurrogate } from "./text.ts";
+import { describeType } from "./text.ts";
 
 /** A user-defined value encoding. Both functions must be synchronous. */
 export interface CustomEncoding<V> {
@@ -206,8 +206,7 @@ function checkEncoded(encoded: unknown): string | Uint8Array {
     if (types.isUint8Array(encoded)) return encoded;
     throw new Error(`encode() must return a string or a Uint8Array, got ${describeType(encoded)}`);
   }
-  const isAscii = Buffer.byteLength(encoded) === encoded.length;
-  if (isAscii || findLoneSurrogate(encoded) === -1) return encoded;
+  if (encoded.isWellFormed()) return encoded;
   throw new Error("the string contains a lone surrogate and has no UTF-8 form");
 }
 

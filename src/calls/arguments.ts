@@ -3,11 +3,7 @@
 import { types } from "node:util";
 import { expiryUnitProblem } from "../../native-free-engine/base/expiry-unit.ts";
 import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
-import {
-  describeType,
-  describeValue,
-  findLoneSurrogate,
-} from "../../native-free-engine/base/text.ts";
+import { describeType, describeValue } from "../../native-free-engine/base/text.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
 import { deadlineMsMin, expiresAtMax, keyBytesMax, ttlMsMax } from "../core/base/limits.ts";
 import { copyToSlab, slabAllocationBytesMax, tryEncodeAscii } from "../core/base/slab.ts";
@@ -26,7 +22,7 @@ export function copyInputBytes(input: string | Uint8Array, label: string): Uint8
   }
   const ascii = input.length <= loopCharactersMax ? tryEncodeAscii(input) : undefined;
   if (ascii !== undefined) return ascii;
-  if (/[\ud800-\udfff]/.test(input) && findLoneSurrogate(input) >= 0) {
+  if (!input.isWellFormed()) {
     throw new ClusterError(
       "KEY_ENCODING",
       `${label} contains a lone surrogate, which UTF-8 cannot encode; pass a Uint8Array`,

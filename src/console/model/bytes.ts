@@ -8,7 +8,7 @@ export type Bytes = Uint8Array<ArrayBuffer>;
 const encoder = new TextEncoder();
 
 export function encodeText(text: string): Bytes {
-  if (/\p{Cs}/u.test(text)) throw new Error("The text has an unpaired surrogate. Remove it.");
+  if (!text.isWellFormed()) throw new Error("The text has an unpaired surrogate. Remove it.");
   return encoder.encode(text);
 }
 

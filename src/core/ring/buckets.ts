@@ -38,5 +38,5 @@ export function validateBucketName(name: string): string | undefined {
     return `bucket name must be 1 to ${bucketBytesMax} bytes, got ${length}`;
   }
   if (/\p{Cc}/u.test(name)) return "bucket name must not contain control characters";
-  return /\p{Cs}/u.test(name) ? "bucket name must not contain unpaired surrogates" : undefined;
+  return name.isWellFormed() ? undefined : "bucket name must not contain unpaired surrogates";
 }

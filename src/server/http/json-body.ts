@@ -88,10 +88,9 @@ function parseJson(bytes: Uint8Array): unknown {
 
 /** Decodes a percent-encoded key. Characters that are not escaped stand for their UTF-8 bytes. */
 export function decodeKey(text: string): Uint8Array {
-  const bytes = Buffer.from(text);
-  if (bytes.toString() !== text)
+  if (!text.isWellFormed())
     throw new ClusterError("KEY_ENCODING", "a key has an unpaired surrogate");
-  return percentDecode(bytes.toString("latin1"));
+  return percentDecode(Buffer.from(text).toString("latin1"));
 }
 
 export function decodeValue(text: string, { valueEncoding = "base64" }: Query): Uint8Array {
