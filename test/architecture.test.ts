@@ -85,7 +85,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/(client|calls|files|process|settings)/|^src/(index|open/open|server/(serve|clock)|errors|core/base/(binary|collections|json-(limits|syntax)|limits|structured-text)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls|files|process|settings)/|^src/(index|open/open|server/(serve|clock)|errors|core/base/(binary|collections|json-(limits|syntax)|limits|quantities|structured-text)|core/admin/command-table|core/updates/(counter|patch)|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete|lost-actors|healing/quarantine-offline)\\.ts",
     "^native-free-engine/(index|inspect|(open|salvage)-local|env/(node-disk|platform)|base/(expiry-unit|file-names|lazy-package|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
@@ -229,6 +229,7 @@ describe("imports", () => {
       "src/core/base/json-limits.ts",
       "src/core/base/json-syntax.ts",
       "src/core/base/limits.ts",
+      "src/core/base/quantities.ts",
       "src/core/base/structured-text.ts",
       "src/core/crdt/crdt.ts",
       "src/core/crdt/pn-counter.ts",

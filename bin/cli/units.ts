@@ -1,15 +1,9 @@
 /** Parses durations and byte rates, and formats counts, sizes, durations and rates. */
 
+import { count, unitMs } from "../../src/core/base/quantities.ts";
 import { CommandError, usageError } from "./exit.ts";
 
-const unitMs: Readonly<Record<string, number>> = {
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-  w: 604_800_000,
-};
+export { count, formatTtl, plural } from "../../src/core/base/quantities.ts";
 
 /** Parses a TTL such as "90s", "1.5h" or "7d" to whole milliseconds. The unit is required. */
 export function parseDuration(text: string): number {
@@ -47,18 +41,6 @@ export function parseByteRate(text: string): number {
   throw usageError(`invalid --rate: ${JSON.stringify(text)}`, hint);
 }
 
-/** Formats an integer with thousands separators: "171,075". */
-export function count(value: number): string {
-  return Math.round(value)
-    .toString()
-    .replace(/\B(?=(\d{3})+$)/g, ",");
-}
-
-/** Formats a count with its noun: "1 table", "3 tables". */
-export function plural(value: number, one: string, many = `${one}s`): string {
-  return `${count(value)} ${value === 1 ? one : many}`;
-}
-
 /** Formats bytes in binary units: "0 B", "4.0 KiB", "16.2 MiB". */
 export function size(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
@@ -86,10 +68,4 @@ export function rate(amount: number, ms: number): string {
   const perSecond = ms <= 0 ? 0 : (amount / ms) * 1000;
   const step = perSecond < 1000 ? 1 : 10 ** (Math.floor(Math.log10(perSecond)) - 2);
   return `${count(Math.round(perSecond / step) * step)}/s`;
-}
-
-/** Formats a TTL in --ttl syntax, using the largest unit that divides it exactly. */
-export function formatTtl(ms: number): string {
-  const unit = ["d", "h", "m", "s"].find((name) => ms % parseDuration(`1${name}`) === 0) ?? "ms";
-  return `${ms / parseDuration(`1${unit}`)}${unit}`;
 }

@@ -1,4 +1,5 @@
 /** Formats numbers, times and types for display. */
+import { nounFor } from "../../core/base/quantities.ts";
 import type { ValueType } from "../../core/updates/value-type.ts";
 
 export const typeNames: Readonly<Record<NonNullable<ValueType["type"]>, string>> = {
@@ -20,12 +21,8 @@ export function formatNumber(value: number): string {
   return value.toLocaleString("en", precision);
 }
 
-export function plural(count: number, noun: string): string {
-  return `${formatNumber(count)} ${noun}${count === 1 ? "" : "s"}`;
-}
-
 export function formatSize(bytes: number): string {
-  if (bytes < 1024) return plural(bytes, "byte");
+  if (bytes < 1024) return `${formatNumber(bytes)} ${nounFor(bytes, "byte")}`;
   const units = ["KiB", "MiB", "GiB", "TiB"];
   const power = Math.min(units.length, Math.floor(Math.log2(bytes) / 10));
   return `${formatNumber(bytes / 1024 ** power)} ${units[power - 1]}`;
@@ -52,7 +49,8 @@ export function formatDuration(ms: number): string {
   if (ms < 60_000) return `${Math.ceil(ms / 1000)} s`;
   if (ms < 3_600_000) return `${formatNumber(ms / 60_000)} min`;
   if (ms < 86_400_000) return `${formatNumber(ms / 3_600_000)} h`;
-  return plural(ms / 86_400_000, "day");
+  const days = ms / 86_400_000;
+  return `${formatNumber(days)} ${nounFor(days, "day")}`;
 }
 
 export function capitalize(text: string): string {

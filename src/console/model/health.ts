@@ -1,8 +1,8 @@
 /** Derives cluster and partition health from the status and the ring. */
 
+import { plural } from "../../core/base/quantities.ts";
 import { findUnderReplicated, type RingState } from "../../core/ring/ring-state.ts";
 import type { Status } from "./api.ts";
-import { plural } from "./format.ts";
 
 export interface Cluster {
   readonly status: Status;

@@ -1,5 +1,6 @@
 /** Describes how many keys the key list shows, and how many its prefix has. */
-import { formatNumber, plural } from "./format.ts";
+import { plural } from "../../core/base/quantities.ts";
+import { formatNumber } from "./format.ts";
 
 interface ListCounts {
   /** The numbers of rows. */

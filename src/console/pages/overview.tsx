@@ -1,6 +1,7 @@
 /** The Overview page: health, nodes, request rates, the ring, events, hints and transfers. */
 
 import { useState } from "preact/hooks";
+import { plural } from "../../core/base/quantities.ts";
 import { Chart } from "../components/chart.tsx";
 import { Field } from "../components/controls.tsx";
 import { Events } from "../components/events.tsx";
@@ -16,7 +17,6 @@ import {
   formatKnown,
   formatNumber,
   formatSize,
-  plural,
 } from "../model/format.ts";
 import { type Cluster, describeHealth, severityTones } from "../model/health.ts";
 import { alignSamples, type History, pointsOf } from "../model/history.ts";

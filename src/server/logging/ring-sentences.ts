@@ -1,18 +1,11 @@
 /** Describes the difference between two rings for the console: one sentence for each change. */
 
+import { formatTtl, plural } from "../../core/base/quantities.ts";
 import { bucketDefaults } from "../../core/ring/bucket-changes.ts";
 import type { RingBucket, RingState, StagedChange } from "../../core/ring/ring-state.ts";
 import { countStartedMoves, describeClusterChanges } from "./ring-changes.ts";
 
 type BucketSettings = Pick<RingBucket, keyof typeof bucketDefaults>;
-
-const timeUnits = [
-  ["day", 86_400_000],
-  ["hour", 3_600_000],
-  ["minute", 60_000],
-  ["second", 1_000],
-  ["millisecond", 1],
-] as const;
 
 /** The rings may be several epochs apart. */
 export function ringSentences(before: RingState, after: RingState): string[] {
@@ -84,14 +77,4 @@ function describeSettings({ r, w, resolver, ttlMs }: BucketSettings): string[] {
     w === 0 ? "the default write quorum" : `a write quorum of ${w}`,
     ttlMs === 0 ? "no default TTL" : `a default TTL of ${formatTtl(ttlMs)}`,
   ];
-}
-
-/** Uses the largest unit that needs no rounding. */
-function formatTtl(ttlMs: number): string {
-  const [unit, unitMs] = timeUnits.find(([, ms]) => ttlMs % ms === 0) ?? timeUnits[4];
-  return plural(ttlMs / unitMs, unit);
-}
-
-function plural(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

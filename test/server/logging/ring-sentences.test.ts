@@ -29,8 +29,7 @@ const end = (isEmpty: boolean) => (ring: RingState) =>
   endCreation(ring, { name, epoch: ring.epoch, isEmpty });
 
 test("a consistent bucket is reported once, when its creation ends", () => {
-  const created =
-    'consistent bucket "b" was created in data centre dc1 with a default TTL of 90 seconds';
+  const created = 'consistent bucket "b" was created in data centre dc1 with a default TTL of 90s';
   expect(sentencesOf(begin)).toEqual([]);
   expect(sentencesOf(begin, end(true))).toEqual([created]);
   expect(sentencesOf(create, begin, end(true))).toEqual(['bucket "b" was created', created]);
@@ -50,7 +49,7 @@ test("a bucket's sentences name only the settings that changed", () => {
       (ring) => removeBucket(ring, { name }),
     ),
   ).toEqual([
-    'bucket "b" was created with the lww resolver, a write quorum of 1 and a default TTL of 1 day',
+    'bucket "b" was created with the lww resolver, a write quorum of 1 and a default TTL of 1d',
     'bucket "b" now has a read quorum of 3',
     'bucket "b" now has the default write quorum and no default TTL',
     'bucket "b" was dropped',

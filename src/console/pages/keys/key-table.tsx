@@ -23,7 +23,7 @@ export function KeyTable({ route, rows }: { route: Route; rows: readonly Row[] }
       isNumber: true,
       cell: (row) => !row.isFolder && formatKnown(row.bytes, formatSize),
     },
-    { title: "TTL", isNumber: true, cell: (row) => !row.isFolder && formatTtl(row) },
+    { title: "TTL", isNumber: true, cell: (row) => !row.isFolder && formatTimeLeft(row) },
   ];
   return (
     <div class="key-list">
@@ -70,7 +70,7 @@ function KeyType({ row: { isFolder, type, number, siblings = 1 } }: { row: Row }
   );
 }
 
-function formatTtl({ expiresAt }: Row): string {
+function formatTimeLeft({ expiresAt }: Row): string {
   if (expiresAt === undefined) return "None";
   return expiresAt > Date.now() ? formatDuration(expiresAt - Date.now()) : "Expired";
 }

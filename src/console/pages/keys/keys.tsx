@@ -1,11 +1,11 @@
 /** The Keys page: a filter and the key list beside the selected key. */
 
 import { useLayoutEffect, useState } from "preact/hooks";
+import { plural } from "../../../core/base/quantities.ts";
 import { Button, Field, Form } from "../../components/controls.tsx";
 import { ErrorNotice, Notice } from "../../components/feedback.tsx";
 import { Owners, selectedPartition } from "../../components/ring.tsx";
 import type { BucketList } from "../../model/api.ts";
-import { plural } from "../../model/format.ts";
 import type { Cluster } from "../../model/health.ts";
 import { escapeText, unescapeText } from "../../model/invisible.ts";
 import { openBucket } from "../../model/json-check.ts";

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { plural } from "../../../core/base/quantities.ts";
 import { formatStructured } from "../../../core/base/structured-text.ts";
 import { isPnCounter } from "../../../core/updates/counter.ts";
 import { decodeCollection, decodeText } from "../../../core/updates/value-type.ts";
@@ -9,7 +10,7 @@ import { Button, FormatPicker } from "../../components/controls.tsx";
 import { StoredText } from "../../components/stored-text.tsx";
 import { type Bytes, hexDump, indentJson } from "../../model/bytes.ts";
 import { countElements, formatCollection } from "../../model/collection.ts";
-import { formatSize, plural, typeNames } from "../../model/format.ts";
+import { formatSize, typeNames } from "../../model/format.ts";
 
 /** Longer text is truncated until the user asks for all of it, because its layout is slow. */
 const previewLength = 32_768;

@@ -1,0 +1,34 @@
+/** Formats counts and TTLs for the messages of kvctl, nodes and the console. */
+
+/** Formats an integer with thousands separators: "171,075". */
+export function count(value: number): string {
+  return Math.round(value)
+    .toString()
+    .replace(/\B(?=(\d{3})+$)/g, ",");
+}
+
+/** Returns the singular of a noun if `value` is 1, and otherwise its plural. */
+export function nounFor(value: number, one: string, many = `${one}s`): string {
+  return value === 1 ? one : many;
+}
+
+/** Formats a count with its noun: "1 table", "3 tables". */
+export function plural(value: number, one: string, many?: string): string {
+  return `${count(value)} ${nounFor(value, one, many)}`;
+}
+
+/** The length of each unit that kvctl accepts in a duration. */
+export const unitMs: Readonly<Record<string, number>> = {
+  ms: 1,
+  s: 1000,
+  m: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+  w: 604_800_000,
+};
+
+/** Formats a TTL in --ttl syntax, using the largest unit up to days that divides it exactly. */
+export function formatTtl(ms: number): string {
+  const unit = ["d", "h", "m", "s"].find((name) => ms % unitMs[name]! === 0) ?? "ms";
+  return `${ms / unitMs[unit]!}${unit}`;
+}
