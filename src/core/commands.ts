@@ -51,11 +51,8 @@ export type Command =
       readonly strict: boolean;
       readonly deadlineMs: number;
       readonly trace: boolean;
-      /**
-       * Whether the result's context includes the GC watermark, which sessions need. `implied` stands
-       * for a client that cannot say: one before 0.3.0, or on a protocol 1 connection.
-       */
-      readonly watermark?: "wanted" | "unwanted" | "implied" | undefined;
+      /** Whether the result's context includes the GC watermark, which sessions need. */
+      readonly watermark?: "wanted" | "unwanted" | undefined;
       /** The owner that applies the key's updates coordinates the read. Older nodes ignore it. */
       readonly atOwner?: true | undefined;
       /** Needs `atOwner` in an ordinary bucket. Sent from protocol 6. */

@@ -310,7 +310,6 @@ export class Node implements EffectSink {
       replicaState,
       r,
       w,
-      hasOlderPeers: () => peers.hasOlderPeers(),
       tuning: { ...quorumDefaults, ...options.quorumTuning },
       ...context,
     });

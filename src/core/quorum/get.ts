@@ -530,7 +530,7 @@ export class PendingGet extends PendingBatch {
     const isFromOwner = !degraded || !isDegradedRead(reads, merged, 1);
     const options = { now: wallTime, resolver, fastest, degraded, trace, wantsStored, isFromOwner };
     const found = toFoundResult(merged, options);
-    const watermark = wantsWatermark(deps, command) && watermarkOf(reads, merged);
+    const watermark = command.watermark === "wanted" && watermarkOf(reads, merged);
     answer(watermark ? { ...found, context: withWatermark(found.context, watermark) } : found);
     for (const { node } of stale) this.#sendReadRepair(node, id, command.key, merged);
     return merged;
@@ -594,19 +594,13 @@ export class PendingGet extends PendingBatch {
   }
 }
 
-/** Whether the result's context includes the GC watermark. */
-function wantsWatermark({ hasOlderPeers }: RequestDeps, { watermark }: GetCommand): boolean {
-  // An older node cannot add the watermark, so a session that has seen one would fail there.
-  return watermark === "wanted" || (watermark === "implied" && !hasOlderPeers?.());
-}
-
 /** Whether peers must send the watermark, because this node has no complete replica. */
 export function readsPeerWatermark(
   deps: RequestDeps,
   get: GetCommand,
   partition: Partition,
 ): boolean {
-  if (!wantsWatermark(deps, get)) return false;
+  if (get.watermark !== "wanted") return false;
   const isOwner = deps.ring().localOwners(partition).includes(deps.self);
   return !isOwner || deps.replicaState.of(partition) === "rebuilding";
 }

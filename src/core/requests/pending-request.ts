@@ -56,8 +56,6 @@ export interface CoordinatorDeps extends NodeContext {
   readonly r: number;
   readonly w: number;
   readonly tuning?: QuorumTuning;
-  /** Whether a member is known to run a release before 0.3.0. */
-  readonly hasOlderPeers?: () => boolean;
   /** Returns the error for a forwarded command that another owner should run. */
   readonly checkForward?: (command: Command) => Failed | undefined;
   /** Returns the newer ring that a full or stalled disk keeps this node from installing. */

@@ -286,7 +286,7 @@ class WebSocketRequest implements ClientRequest {
     this.command =
       command.kind === "atomic"
         ? { ...command, hasCallerClosed: () => connection.isClosed }
-        : withImpliedWatermark(command);
+        : command;
     this.context = signedContext;
     this.writeAges = writeAges;
     this.protocol = connection.protocolVersion;
@@ -326,10 +326,3 @@ class WebSocketRequest implements ClientRequest {
 
 const localPrincipal: Principal = { name: "a local opener", role: "admin", scopes: undefined };
 const joiningNodePrincipal: Principal = { name: "node", role: "newcomer", scopes: undefined };
-
-/** A released client does not say whether a read belongs to a session. */
-function withImpliedWatermark(command: Command): Command {
-  if (command.kind !== "get" || command.watermark !== undefined) return command;
-  const { kind, key, r, strict, deadlineMs, trace } = command;
-  return { kind, key, r, strict, deadlineMs, trace, watermark: "implied" };
-}
