@@ -17,7 +17,6 @@ import {
   type UpdateCommand,
 } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
-import { supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { WriteId } from "../core/updates/write-id.ts";
 import { newOperation } from "./operation-ids.ts";
@@ -41,11 +40,11 @@ export class WriteSender {
   readonly #lanes = new KeyTable<boolean[]>();
   #sequence = 0;
 
-  /** Returns undefined unless the command is a write of a consistent bucket that keeps receipts. */
+  /** Returns undefined unless the command is a write of a consistent bucket. */
   begin(command: Command, timeoutMs: Millis, ring: RingState | undefined): SentWrite | undefined {
     if (!isWrite(command) || ring === undefined) return undefined;
     const consistency = consistentBucketsOf(ring).get(command.key.bucket);
-    if (!consistency || isReadOnly(command) || !supports(ring, "receipts")) return undefined;
+    if (!consistency || isReadOnly(command)) return undefined;
     const lanes = this.#lanes.get(command.key) ?? [];
     if (lanes.length === 0) this.#lanes.set(command.key, lanes);
     const free = lanes.indexOf(false);

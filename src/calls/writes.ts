@@ -1,7 +1,3 @@
-/** Chooses the request that replaces or deletes a key's value, and builds its update. */
-
-import { supports } from "../core/ring/features.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
 import type { Condition, Update } from "../core/updates/update.ts";
 import { toWireExpiry, toWireTtl } from "./arguments.ts";
 
@@ -26,11 +22,11 @@ export interface WriteTraits {
  */
 export type WriteChoice = "update" | "put" | "read-then-put" | "queued-delete" | "set";
 
-export function chooseWrite(ring: RingState | undefined, write: WriteTraits): WriteChoice {
+export function chooseWrite(write: WriteTraits): WriteChoice {
   if (write.hasCondition || (write.isConsistent && !write.context?.length)) return "update";
   if (write.context !== undefined || write.isBlind) return "put";
   if (!write.mayReadAtNode) return "read-then-put";
-  return write.isDelete && supports(ring, "ownerUpdates") ? "queued-delete" : "set";
+  return write.isDelete ? "queued-delete" : "set";
 }
 
 export interface Expiry {

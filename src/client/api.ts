@@ -357,7 +357,7 @@ export interface ScanOptions {
   readonly limit?: number | undefined;
   /**
    * How many owners of each partition must reply. Fails with QUORUM_UNAVAILABLE if a partition has fewer.
-   * A consistent bucket always needs a majority. Needs cluster protocol 6. Default: the bucket's `r`.
+   * A consistent bucket always needs a majority. Default: the bucket's `r`.
    */
   readonly r?: number | undefined;
   /** Timeout for each page of results, not for the whole scan. Default: the client's timeout. */
@@ -514,7 +514,7 @@ export interface ExportOptions extends OrderedScanOptions {
   readonly allOwners?: boolean | undefined;
   /**
    * Reads the consistent buckets as they were at one instant, with whole transactions. They come
-   * first, each in key order. Needs cluster protocol 5, and a token that is not limited to prefixes.
+   * first, each in key order. Needs a token that is not limited to prefixes.
    * Finish or leave the loop to release the snapshot. A refused attempt is repeated for `timeoutMs`, at
    * most 30 s. Default: false.
    */
@@ -736,7 +736,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    *
    * Rejects with WRONG_TYPE if the value is no JSON object, with VALUE_TOO_LARGE beyond 1,000 fields or
    * 1 MiB, with VALUE_ENCODING for a field that cannot be encoded, and with INVALID_ARGUMENT if the
-   * bucket uses `lww`. Needs cluster protocol 6.
+   * bucket uses `lww`.
    */
   patch(
     key: BytesInput,

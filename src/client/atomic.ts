@@ -23,7 +23,6 @@ import {
   checkIncrement,
   isOptionsObject,
 } from "./input.ts";
-import { requireFeature } from "./key-requests.ts";
 import { laneOf } from "./lane.ts";
 import { callOverheadBytes } from "./queue-memory.ts";
 import { TransactionTask } from "./transaction-task.ts";
@@ -62,7 +61,6 @@ export async function runAtomic(
     codec: atIndex(index, () => checkedCodec(valueEncoding, codec)),
   }));
   throwIfFailed(checkTransactionSize(operations));
-  requireFeature(deps.ring(), "transactions", "a transaction");
   const keys = new Map<string, boolean>();
   let bytes = valueBytes;
   for (const { key, update } of operations) {

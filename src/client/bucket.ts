@@ -83,7 +83,7 @@ import {
   readsNumbers,
 } from "./input.ts";
 import { checkedKeyName, keyOfName } from "./key-names.ts";
-import { KeyRequests, type ReadWriter, requireFeature } from "./key-requests.ts";
+import { KeyRequests, type ReadWriter } from "./key-requests.ts";
 import { laneOf } from "./lane.ts";
 import { valueToModify } from "./modify.ts";
 import { overwriteCombiner } from "./overwrite.ts";
@@ -309,7 +309,6 @@ export class ClusterBucket
       checkOwnerUpdate(options);
       const codec = checkedOwnerCodec("patch", options.valueEncoding, this.#encodings.codec);
       const patch = checkedPatch(key, fields, codec);
-      requireFeature(this.#deps.ring(), "patches", "patch");
       const task = new CombinableTask(this.#target, patchCombiner, patch, copyOf(options));
       // A patch holds its fields as text and as bytes.
       const stored = this.#queue(name, "update", 2 * patch.bytes.length, options, task);

@@ -46,7 +46,6 @@ import { CallQueue, type CallSpec } from "./call-queue.ts";
 import { runRequest } from "./client-deps.ts";
 import { requireConsistent } from "./consistent-check.ts";
 import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
-import { Incrementer } from "./increment.ts";
 import {
   checkBucket,
   checkedBucketProperties,
@@ -59,7 +58,6 @@ import {
   lenientOptions,
   resolveConnectOptions,
 } from "./input.ts";
-import { requireFeature } from "./key-requests.ts";
 import { OutageRetries } from "./outage-retries.ts";
 import { ConnectionPool } from "./pool.ts";
 import { ResolvingCalls } from "./resolving-calls.ts";
@@ -179,7 +177,6 @@ class ClusterClient
       directReader: transport?.directReader,
       hasNodeInThread,
       checkClock: () => pool.clock.check(),
-      incrementer: new Incrementer(),
       watches: new ClientWatches(pool, local),
       wallTime: local?.wallTime,
     };
@@ -259,8 +256,6 @@ class ClusterClient
   ): Promise<void> {
     checkBucket(name);
     const checked = checkedNewBucketProperties(properties);
-    if (checked.consistent)
-      requireFeature(this.#pool.ring, "consistentBuckets", "a consistent bucket");
     const [ring, args] = [this.#pool.ring, { ...checked, name }];
     // A node that is cut off may still have a bucket that this client has seen dropped.
     const epoch = ring && !isBucketCreated(ring, args) ? ring.epoch : undefined;

@@ -9,11 +9,8 @@ import { replacementOf } from "../calls/writes.ts";
 import type { Key } from "../core/base/key.ts";
 import type { ExpiringValue, KeyCommand, PutCommand, Reservation } from "../core/commands.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
-import { checkSupport, type Feature, supports } from "../core/ring/features.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
 import { isDecimal } from "../core/updates/counter.ts";
 import type { Update } from "../core/updates/update.ts";
-import { ClusterError } from "../errors.ts";
 import type {
   Found,
   GetOptions,
@@ -27,7 +24,7 @@ import type { ClientDeps } from "./client-deps.ts";
 import { checkExpiry, checkedContext, checkedQuorum } from "./input.ts";
 import { applyCustomResolver, applyResolver, foundFromReply, storedFromReply } from "./results.ts";
 
-/** The options of a write, with the internal ones that `expire` and `set` use. */
+/** The options of a write, with the internal ones that `set`, `modify` and `update` use. */
 export type WriteOptions = PutOptions &
   Pick<PutCommand, "writtenAt" | "readFirst" | "role" | "reservationId">;
 
@@ -49,11 +46,11 @@ export interface UpdateResult {
 /** The operations from which all other key operations are built. Sessions implement them too. */
 export interface ReadWriter {
   /** Whether a put may use `readFirst`, which leaves the read of the context to the node. */
-  readonly supportsReadFirst: boolean;
+  readonly mayReadAtNode: boolean;
   /** Whether the bucket is consistent, according to the client's ring. The ring may be stale. */
   readonly isConsistent: boolean;
   get(key: Key, options: ReadOptions, call: CallScope): Promise<Found>;
-  /** Applies an update at the key's owner. Requires the feature `ownerUpdates`. */
+  /** Applies an update at the key's owner. */
   update(key: Key, update: Update, options: UpdateOptions, call: CallScope): Promise<UpdateResult>;
   /**
    * Takes a validated key and value, and does not copy them. An undefined value deletes the values
@@ -73,26 +70,14 @@ export interface ReadWriter {
   ): Promise<Stored>;
 }
 
-export function requireFeature(
-  ring: RingState | undefined,
-  feature: Feature,
-  subject: string,
-): void {
-  const refusal = checkSupport(ring, feature, subject);
-  if (refusal !== undefined) throw new ClusterError("PROTOCOL_UNSUPPORTED", refusal.message);
-}
-
 export class KeyRequests implements ReadWriter {
+  readonly mayReadAtNode = true;
   readonly #deps: ClientDeps;
   readonly #name: string;
 
   constructor(name: string, deps: ClientDeps) {
     this.#name = name;
     this.#deps = deps;
-  }
-
-  get supportsReadFirst(): boolean {
-    return supports(this.#deps.ring(), "readFirst");
   }
 
   /** The home data centre, if the bucket is consistent. */
@@ -206,7 +191,7 @@ export class KeyRequests implements ReadWriter {
       context: undefined,
       value,
       ttlMs: toWireTtl(options.ttlMs),
-      expiresAt: this.#checkedExpiresAt(options),
+      expiresAt: checkedExpiresAt(options),
       olderSiblings,
       writtenAt: options.writtenAt,
       readFirst: options.readFirst,
@@ -240,12 +225,10 @@ export class KeyRequests implements ReadWriter {
       signal,
     };
   }
+}
 
-  #checkedExpiresAt({ expiresAt, ttlMs }: PutOptions): number | undefined {
-    if (expiresAt === undefined) return undefined;
-    checkExpiry({ expiresAt, ttlMs });
-    const refusal = checkSupport(this.#deps.ring(), "explicitTimes", "expiresAt or putSiblings");
-    if (refusal === undefined) return toWireExpiry(expiresAt);
-    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${refusal.message}, or use ttlMs`);
-  }
+function checkedExpiresAt({ expiresAt, ttlMs }: PutOptions): number | undefined {
+  if (expiresAt === undefined) return undefined;
+  checkExpiry({ expiresAt, ttlMs });
+  return toWireExpiry(expiresAt);
 }

@@ -1,21 +1,19 @@
 /**
- * Changes a key in the client, with a read and then a put. It serves the callers' functions, sessions,
- * and clusters whose owners cannot apply an update.
+ * Changes a key in the client, with a read and then a put. It serves `modify`, `update` and sessions.
  */
 
-import { dateNow, performance } from "../../native-free-engine/base/real-timers.ts";
+import { performance } from "../../native-free-engine/base/real-timers.ts";
 import type { Context } from "../calls/context.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "../calls/resolvers.ts";
-import { expiryOf, findBucketResolver, writtenValues } from "../calls/siblings.ts";
+import { expiryOf, findBucketResolver } from "../calls/siblings.ts";
 import type { Expiry } from "../calls/writes.ts";
 import { lockTimeoutProblem } from "../core/base/failure.ts";
 import type { Key } from "../core/base/key.ts";
-import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
+import { deadlineMsMin } from "../core/base/limits.ts";
 import type { Reservation } from "../core/commands.ts";
 import { type Crdt, fromSiblings } from "../core/crdt/crdt.ts";
 import { pnCounter } from "../core/crdt/pn-counter.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
-import { supports } from "../core/ring/features.ts";
 import { isPnCounter, parseDecimal } from "../core/updates/counter.ts";
 import {
   formatKeyVersion,
@@ -23,21 +21,18 @@ import {
   isConsistentContext,
   noBallot,
 } from "../core/versions/ballots.ts";
-import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { BytesInput, Found, IncrementOptions, Stored } from "./api.ts";
 import type { ClientDeps } from "./client-deps.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
-import type { Outcome } from "./degraded.ts";
-import { checkedContext, checkedSiblings, checkedValue } from "./input.ts";
+import { checkedContext, checkedValue } from "./input.ts";
 import { conflictError } from "./key-errors.ts";
 import { hasLaterUpdate } from "./key-order.ts";
 import type { ReadWriter, WriteOptions } from "./key-requests.ts";
 import type { QueuedCall } from "./queued-call.ts";
 import { reservationAfter } from "./reservation.ts";
 import { withDegraded } from "./results.ts";
-import { scanForKey } from "./scan.ts";
 
 /** Maximum read-merge-write rounds of one update while other clients keep creating siblings. */
 const mergeRoundsMax = 16;
@@ -113,51 +108,6 @@ export class ReadThenWrite {
     return this.#mergeSiblings(stored, value, merge).catch(() => stored);
   }
 
-  /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
-  async expire(ttlMs: number): Promise<Outcome<boolean>> {
-    let degraded: boolean | undefined;
-    const rewrite = async (found: Found) => {
-      degraded = found.degraded;
-      const values = distinctValuesOldestFirst(found);
-      if (values.length === 0) return undefined;
-      const value = values.at(-1)!;
-      const options: WriteOptions = {
-        ...this.#writeOptions(found),
-        writtenAt: this.#timestampToKeep(found),
-      };
-      const expiresAt = dateNow() + ttlMs;
-      const siblings = values.map((value) => ({ value, expiresAt }));
-      const stored =
-        values.length === 1
-          ? await this.#bucketOrSession.put(this.#key, value, { ...options, ttlMs }, this.#call)
-          : await this.#bucketOrSession.putSiblings(
-              this.#key,
-              checkedSiblings(siblings, (value) => value),
-              options,
-              this.#call,
-            );
-      return { value, stored };
-    };
-    const written = await this.run(rewrite);
-    if (written === undefined) return { value: false, degraded };
-    if (this.#isLww) return { value: true, degraded };
-    // Clients that change the TTL concurrently each write a copy of the value, so merge the
-    // copies. Ignore a failure to merge, because the new TTL is already stored.
-    await this.#mergeSiblings(written.stored, written.value, mergeIdenticalValues).catch(
-      () => undefined,
-    );
-    return { value: true, degraded };
-  }
-
-  /**
-   * Under last-write-wins, `expire` keeps the winner's timestamp. With a new timestamp, the
-   * rewritten value would hide a value that another client wrote after the read.
-   */
-  #timestampToKeep({ written }: Found): number | undefined {
-    if (!this.#isLww || !supports(this.#deps.ring(), "explicitTimes")) return undefined;
-    return Math.max(0, ...written.map(({ time }) => time));
-  }
-
   /** In a consistent bucket, the `context` option acts as `ifVersion`. */
   #checkContext(found: Found): void {
     const { context } = this.#options;
@@ -214,8 +164,7 @@ export class ReadThenWrite {
           const marginMs = deadlineMsMin + 2 * Math.min(roundMs, usualRoundMsMax);
           if (this.remainingMs() <= marginMs) throw versionConflictError(this.#key, error);
           this.#lostRounds += 1;
-          if (supports(this.#deps.ring(), "reservations"))
-            this.#reservation = reservationAfter(this.#lostRounds, changeMs);
+          this.#reservation = reservationAfter(this.#lostRounds, changeMs);
           // The first reservation of an ordinary key does not delay the sets that have already begun.
           if (this.#reservation !== undefined && this.#lostRounds <= 2) continue;
         } else if (!isContentionError(error) || this.remainingMs() <= deadlineMsMin) throw error;
@@ -276,7 +225,6 @@ export class ReadThenWrite {
   #isBesideIncrements(written: Uint8Array, { values }: Found): boolean {
     const number = parseDecimal(written);
     if (number === undefined || values.length < 2) return false;
-    if (!supports(this.#deps.ring(), "counterBases")) return false;
     const others = values.filter((value) => !isPnCounter(value));
     return others.length < 2 && others.every((value) => parseDecimal(value) === number);
   }
@@ -327,8 +275,7 @@ export class ReadThenWrite {
    */
   async write(value: Uint8Array | undefined, found: Found, expiry?: Expiry): Promise<Stored> {
     // A delete has no expiry.
-    const { ttlMs, expiresAt } =
-      value === undefined ? {} : (expiry ?? (await this.defaultExpiry(found)));
+    const { ttlMs, expiresAt } = value === undefined ? {} : (expiry ?? this.defaultExpiry(found));
     const rank = expiry === undefined ? this.#rankOfChange(found) : ({ role: "set" } as const);
     const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt };
     return withDegraded(
@@ -340,8 +287,8 @@ export class ReadThenWrite {
   /** A change must lose to a value that its read could not reach. */
   #rankOfChange(found: Found): Pick<WriteOptions, "role" | "writtenAt"> {
     if (!found.degraded) return { role: "modify" };
-    const timestamp = this.#timestampToKeep(found);
-    if (timestamp !== undefined) return { writtenAt: timestamp + 1 };
+    if (this.#isLww)
+      return { writtenAt: Math.max(0, ...found.written.map(({ time }) => time)) + 1 };
     return { role: found.values.some(isPnCounter) ? "modify" : "degraded" };
   }
 
@@ -350,26 +297,17 @@ export class ReadThenWrite {
     return { w, strict, trace, context, reservationId: this.takeReservationId() };
   }
 
-  async expiresAt(found: Found): Promise<number | undefined> {
-    // Under cluster protocol 1, `get` returns no expiry times. Read them with a scan instead.
-    const source = found.expiries
-      ? found
-      : await scanForKey(this.#deps, this.#key, () => this.remainingMs(), this.#call.signal);
-    return source && expiryOf(source, this.#isLww);
+  /** Call only for a key that has values. Infinity means no expiry. */
+  expiresAt(found: Found): number {
+    return expiryOf(found, this.#isLww);
   }
 
-  async defaultExpiry(found: Found): Promise<Expiry> {
+  /** The expiry that the options set. Without one, an existing key keeps its expiry time. */
+  defaultExpiry(found: Found): Expiry {
     const setsExpiry = this.#options.ttlMs !== undefined || this.#options.expiresAt !== undefined;
     if (setsExpiry || found.values.length === 0) return this.#options;
-    const ring = this.#deps.ring();
-    const expiresAt = await this.expiresAt(found).catch(throwExpiryLookupError);
-    if (expiresAt === undefined) {
-      const problem = "the key expired, was deleted or has not reached its owners yet";
-      throw conflictError(this.#key.bytes, `${problem}; retry the update, or pass ttlMs`);
-    }
-    if (expiresAt === Number.POSITIVE_INFINITY) return { ttlMs: expiresAt };
-    if (supports(ring, "explicitTimes")) return { expiresAt };
-    return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - dateNow())) };
+    const expiresAt = this.expiresAt(found);
+    return expiresAt === Number.POSITIVE_INFINITY ? { ttlMs: expiresAt } : { expiresAt };
   }
 
   backOff(roundStartedAt: number, yields = false): Promise<void> {
@@ -404,21 +342,6 @@ function versionConflictError(key: Key, cause: ClusterError): ClusterError {
   return conflictError(key.bytes, `${problem}; retry, or raise timeoutMs`, { cause });
 }
 
-/** Keeps the newest of identical values, so the last-write-wins winner comes last. */
-function distinctValuesOldestFirst(found: Found): Uint8Array[] {
-  const values = [...writtenValues(found)]
-    .sort((a, b) => Number(isLaterWrite(a, b)) - Number(isLaterWrite(b, a)))
-    .map(({ value }) => value);
-  return values.filter(
-    (value, i) => !values.some((other, j) => j > i && Buffer.compare(value, other) === 0),
-  );
-}
-
-function mergeIdenticalValues(found: Found): Uint8Array | undefined {
-  const values = distinctValuesOldestFirst(found);
-  return values.length === 1 ? values[0] : undefined;
-}
-
 function crdtMergeFor(value: Uint8Array): SiblingMerger | undefined {
   const crdt = crdts.find((type) => type.decode(value) !== undefined);
   if (crdt === undefined) return undefined;
@@ -432,10 +355,4 @@ function crdtMergeFor(value: Uint8Array): SiblingMerger | undefined {
 function throwAsApplied(error: unknown): never {
   if (!isClusterError(error)) throw error;
   throw new ClusterError(error.code, error.message, { applied: "yes", cause: error.cause });
-}
-
-function throwExpiryLookupError(cause: unknown): never {
-  if (!isClusterError(cause)) throw cause;
-  const problem = `cannot read the key's expiry from a 0.1.0 node: ${cause.message}`;
-  throw new ClusterError(cause.code, `${problem}; pass ttlMs`, { applied: "no", cause });
 }

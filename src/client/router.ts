@@ -3,9 +3,7 @@
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
 import { unresponsiveMs } from "../core/base/timeouts.ts";
-import type { Command } from "../core/commands.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
-import { isPnCounter, parseDecimal } from "../core/updates/counter.ts";
 import { type CallRequest, isServedByFirstOwner, type NodeConnection } from "./call.ts";
 import type { Connection } from "./connection.ts";
 import {
@@ -169,14 +167,14 @@ export class Router {
    * Replaces the preferred owner with one that has an open frame. Otherwise the contexts of concurrent
    * puts split them among all owners, and each part needs its own frames and fsyncs.
    */
-  #preferredOwner({ preferred, command }: RoutedRequest, owners: readonly NodeId[]): NodeId {
+  #preferredOwner({ preferred }: RoutedRequest, owners: readonly NodeId[]): NodeId {
     const own = preferred === 0 ? undefined : this.#endpointOf(preferred)?.connection;
     if (own === undefined || own.hasOpenFrame) return preferred;
     for (const owner of owners) {
       const other = this.#endpointOf(owner)?.connection;
       if (!other?.hasOpenFrame || other.latencyMs > sharedFrameDiscount * own.latencyMs) continue;
       if (!this.#dcSelector.isLocal(owner) || this.#downNodes.has(owner)) continue;
-      return mayReplaceCounts(command) ? preferred : owner;
+      return owner;
     }
     return preferred;
   }
@@ -321,13 +319,4 @@ export class Router {
     if (endpoint === undefined) this.#options.dial(address);
     return endpoint?.connection?.isUsable ? endpoint.connection : undefined;
   }
-}
-
-/**
- * True unless the command puts a value that is not a counter. Under protocol 5, only the replica that
- * served the read is sure to know the counts that a number, a counter or a delete replaces.
- */
-function mayReplaceCounts(command: Command | undefined): boolean {
-  if (command?.kind !== "put" || command.value === undefined) return true;
-  return parseDecimal(command.value) !== undefined || isPnCounter(command.value);
 }

@@ -7,11 +7,8 @@ import {
   fallsBackToTokenOrder,
   requiresKeyOrder,
   startsInKeyOrder,
-  tokenOrderCommand,
 } from "../calls/pages.ts";
-import { type Key, partitionOf } from "../core/base/key.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
-import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
 import type { PageEntry } from "../core/commands.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import { ClusterError, invalidArgument } from "../errors.ts";
@@ -19,7 +16,6 @@ import type {
   BytesInput,
   ExportedEntry,
   ExportOptions,
-  Found,
   KeyScanOptions,
   OrderedScanOptions,
   ResumableScan,
@@ -39,13 +35,11 @@ import {
 } from "./input.ts";
 import { NameRange } from "./key-names.ts";
 import type { QueuedCall } from "./queued-call.ts";
-import { foundFromScan } from "./results.ts";
 import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
 import {
   keyCountOf,
   keyOrderPages,
   type Pages,
-  requestPage,
   type ScanSpec,
   tokenOrderPages,
 } from "./scan-pages.ts";
@@ -264,25 +258,4 @@ export function toScanSpec(
     timeoutMs: checkedOptionalTimeout(options.timeoutMs),
     signal: checkedSignal(options.signal),
   };
-}
-
-/** Finds one key by scanning its partition, which is far slower than a `get`. */
-export async function scanForKey(
-  deps: ClientDeps,
-  key: Key,
-  remainingMs: () => number,
-  signal: AbortSignal | undefined,
-): Promise<Found | undefined> {
-  const partition = partitionOf(key, deps.ring()?.owners.length ?? partitionsDefault);
-  const { bucket, bytes: prefix } = key;
-  const bounds = { limit: pageKeysMax, deadlineMs: 0 };
-  let after: Key | undefined;
-  do {
-    const command = tokenOrderCommand({ bucket, prefix }, { partition, after }, bounds);
-    const page = await requestPage(deps, { timeoutMs: remainingMs(), signal }, command, key);
-    const entry = page.entries.find((one) => one.key.bytes.length === prefix.length);
-    if (entry !== undefined) return foundFromScan(entry);
-    after = page.next;
-  } while (after !== undefined);
-  return undefined;
 }

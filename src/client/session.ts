@@ -33,7 +33,7 @@ export interface ClusterSessionDeps {
 
 export class ClusterSession implements ReadWriter {
   /** A session reads for itself, to check that the context includes the writes it has seen. */
-  readonly supportsReadFirst = false;
+  readonly mayReadAtNode = false;
   readonly #deps: ClusterSessionDeps;
   /** The causal contexts seen so far, by hex key. Later reads must include the writes in them. */
   readonly #contextsByKey = new Map<string, readonly Context[]>();

@@ -11,7 +11,6 @@ import {
   transactionLimits,
 } from "../core/base/limits.ts";
 import { atomicCommand, type ResultOf } from "../core/commands.ts";
-import { supports } from "../core/ring/features.ts";
 import {
   groupKeysMaxFor,
   type KeyOperation,
@@ -56,8 +55,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
 
   run(first: QueuedCall): undefined {
     // Alone, a read-only transaction needs no locks.
-    const mayBatch = first.access !== "read" && supports(this.#deps.ring(), "transactionBatches");
-    const parts = mayBatch ? this.#takeBatch(first) : [];
+    const parts = first.access === "read" ? [] : this.#takeBatch(first);
     void (parts.length > 1 ? this.#runBatch(parts) : this.#runAlone(first));
   }
 

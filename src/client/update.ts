@@ -5,8 +5,6 @@ import { toWireTtl } from "../calls/arguments.ts";
 import { chooseWrite, type Expiry, replacementOf, wireExpiryOf } from "../calls/writes.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
-import { pnCounter } from "../core/crdt/pn-counter.ts";
-import { supports } from "../core/ring/features.ts";
 import { addToDecimal, isPnCounter } from "../core/updates/counter.ts";
 import { readDigestOf } from "../core/updates/read-digest.ts";
 import type { Condition, Update } from "../core/updates/update.ts";
@@ -14,11 +12,10 @@ import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import type { Found, IncrementOptions, Stored } from "./api.ts";
 import type { ClientDeps } from "./client-deps.ts";
 import type { Outcome } from "./degraded.ts";
-import type { Incrementer } from "./increment.ts";
 import { checkedContext, checkedQuorum } from "./input.ts";
 import { conflictError, counterError } from "./key-errors.ts";
 import { keyOfName } from "./key-names.ts";
-import { type ReadWriter, requireFeature, type UpdateResult } from "./key-requests.ts";
+import type { ReadWriter, UpdateResult } from "./key-requests.ts";
 import type { QueuedCall } from "./queued-call.ts";
 import {
   type ChangeFunction,
@@ -29,7 +26,6 @@ import {
 import type { ClientWatches } from "./watch.ts";
 
 export interface UpdateDeps extends ClientDeps {
-  readonly incrementer: Incrementer;
   readonly watches: ClientWatches;
   /** Returns false if the client's wall clock is too far from that of the nodes for `readFirst`. */
   checkClock(): boolean;
@@ -90,12 +86,11 @@ export class KeyUpdate {
     );
   }
 
-  /** In a consistent bucket, the context is the condition. Below protocol 4, there is no other. */
+  /** In a consistent bucket, the context is the condition. In an ordinary one, a digest of the read is. */
   async #writeIfUnchanged(value: Uint8Array | undefined, found: Found): Promise<Stored> {
-    if (!supports(this.#deps.ring(), "ownerSets") || isFromConsistentKey(found.context))
-      return this.#inClient.write(value, found);
+    if (isFromConsistentKey(found.context)) return this.#inClient.write(value, found);
     const condition = { kind: "unchanged", digest: readDigestOf(found) } as const;
-    const expiry = value === undefined ? {} : await this.#inClient.defaultExpiry(found);
+    const expiry = value === undefined ? {} : this.#inClient.defaultExpiry(found);
     // Another node may disagree with the owner for long, for example about whether a value expired.
     this.#inClient.readsAtOwner = true;
     const { stored } = await this.#applyAtOwner(replacementOf(value, expiry, condition)).catch(
@@ -115,31 +110,16 @@ export class KeyUpdate {
   }
 
   async #increment(by: number): Promise<Outcome<number>> {
-    const ring = this.#deps.ring();
-    const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
-    if (initialTtlMs !== undefined) requireFeature(ring, "ownerUpdates", "initialTtlMs");
     const { context } = this.#options;
     if (
       context &&
       (this.#bucketOrSession.isConsistent || isFromConsistentKey(checkedContext(context)!))
     )
       return { value: await this.#incrementIfUnchanged(by) };
-    if (supports(ring, "ownerUpdates")) {
-      const update = {
-        kind: "increment",
-        by,
-        initialTtlMs,
-        ...wireExpiryOf(this.#options),
-      } as const;
-      const { count, stored } = await this.#applyAtOwner(update);
-      return { value: count, degraded: stored.degraded };
-    }
-    let counter = pnCounter.empty;
-    const { degraded } = await this.#inClient.changeAndMerge(({ values }) => {
-      counter = this.#deps.incrementer.add(this.#call.keyName, values, by, this.#key.bytes);
-      return pnCounter.encode(counter);
-    });
-    return { value: pnCounter.value(counter), degraded };
+    const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
+    const update = { kind: "increment", by, initialTtlMs, ...wireExpiryOf(this.#options) } as const;
+    const { count, stored } = await this.#applyAtOwner(update);
+    return { value: count, degraded: stored.degraded };
   }
 
   /** `fields` is a JSON object. */
@@ -179,19 +159,17 @@ export class KeyUpdate {
     expiry: Expiry,
     condition?: Condition,
   ): Promise<Overwritten> {
-    const ring = this.#deps.ring();
-    if (condition !== undefined) requireFeature(ring, "ownerUpdates", "a conditional write");
     const resultOf = (stored: Stored, existed: boolean): Overwritten =>
       value === undefined ? { ...stored, existed } : stored;
     const atOwner = async (): Promise<Overwritten> => {
       const { stored, count } = await this.#applyAtOwner(replacementOf(value, expiry, condition));
       return resultOf(stored, count > 0);
     };
-    const choice = chooseWrite(ring, {
+    const choice = chooseWrite({
       isDelete: value === undefined,
       hasCondition: condition !== undefined,
       isConsistent: this.#bucketOrSession.isConsistent,
-      mayReadAtNode: this.#bucketOrSession.supportsReadFirst,
+      mayReadAtNode: this.#bucketOrSession.mayReadAtNode,
     });
     if (choice === "update" || choice === "queued-delete") return atOwner();
     // A delete always reads first. A retry with `readFirst` may supersede nothing, and would then
@@ -202,7 +180,7 @@ export class KeyUpdate {
     const stored = isSet && !hasWrongClock && (await this.#trySetAtNode(value, expiry));
     if (stored) return stored;
     return this.#inClient.run(async (found) => {
-      if (!found.values.some(isPnCounter) || !supports(ring, "ownerSets"))
+      if (!found.values.some(isPnCounter))
         return resultOf(await this.#inClient.write(value, found, expiry), found.values.length > 0);
       // Outside the owner's queue, a concurrent increment would keep all the earlier counts. Only a
       // node can bypass an owner that does not answer.
@@ -221,19 +199,11 @@ export class KeyUpdate {
       .catch((error: unknown) => (isContentionError(error) ? undefined : Promise.reject(error)));
   }
 
-  /** Rewrites the key's values with a new TTL. Returns false if the key is absent. */
+  /** Gives the key a new TTL. Returns false if the key is absent. */
   async expire(ttlMs: number): Promise<Outcome<boolean>> {
-    if (!this.#mayExpireAtOwner) return this.#inClient.expire(ttlMs);
     const update = { kind: "expire", ttlMs: toWireTtl(ttlMs)! } as const;
     const { count, stored } = await this.#applyAtOwner(update);
     return { value: count > 0, degraded: stored.degraded };
-  }
-
-  /** Before protocol 6, a session rewrites the values that it has read. */
-  get #mayExpireAtOwner(): boolean {
-    if (supports(this.#deps.ring(), "siblingRoles")) return true;
-    const { supportsReadFirst, isConsistent } = this.#bucketOrSession;
-    return supports(this.#deps.ring(), "ownerUpdates") && (supportsReadFirst || isConsistent);
   }
 
   /** Starts again after a contention error, as `ReadThenWrite.run` does. */
@@ -257,7 +227,7 @@ export class KeyUpdate {
   /** Returns the ms until the key expires, or undefined if it is absent. */
   async readTtl(): Promise<Outcome<number | undefined>> {
     const found = await this.#inClient.read();
-    const expiresAt = found.values.length === 0 ? undefined : await this.#inClient.expiresAt(found);
+    const expiresAt = found.values.length === 0 ? undefined : this.#inClient.expiresAt(found);
     // The node's clock decides expiry. Report at least 1 ms even if the client's clock is ahead.
     const { wallTime = dateNow } = this.#deps;
     const value = expiresAt === undefined ? undefined : Math.max(1, expiresAt - wallTime());
@@ -272,7 +242,7 @@ function throwUncertainAsConflict(key: Key, cause: unknown): never {
   throw conflictError(key.bytes, `${problem}; read the key`, { applied: "maybe", cause });
 }
 
-/** The released code of `increment` is INVALID_ARGUMENT, so WRONG_TYPE is the cause. */
+/** `increment` reports a value that is no counter as INVALID_ARGUMENT, with the node's error as the cause. */
 function throwWrongTypeAsInvalidArgument(cause: unknown): never {
   if (!isClusterError(cause, "WRONG_TYPE")) throw cause;
   throw new ClusterError("INVALID_ARGUMENT", cause.message, { cause });

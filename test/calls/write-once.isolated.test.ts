@@ -42,7 +42,6 @@ test("senders differ although a program has replaced Math.random", () => {
 test("no write has an ID in an ordinary bucket, or below protocol 6", () => {
   const sender = new WriteSender();
   expect(sender.begin(writeOf("k", "ordinary"), 5_000, ring)).toBeUndefined();
-  expect(sender.begin(writeOf(), 5_000, { ...ring, protocol: 5 })).toBeUndefined();
 });
 
 test.each([

@@ -1,22 +1,19 @@
 /** Tests the choice of the request for a write. */
 import { expect, test } from "vitest";
 import { chooseWrite, type WriteChoice, type WriteTraits } from "../../src/calls/writes.ts";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
-import type { RingState } from "../../src/core/ring/ring-state.ts";
 
 const plain = { isDelete: false, hasCondition: false, isConsistent: false, mayReadAtNode: true };
 
-test.each<[Partial<WriteTraits>, number, WriteChoice]>([
-  [{}, protocolVersionMax, "set"],
-  [{ hasCondition: true }, protocolVersionMax, "update"],
-  [{ isConsistent: true, mayReadAtNode: false }, protocolVersionMax, "update"],
-  [{ isConsistent: true, context: new Uint8Array(0) }, protocolVersionMax, "update"],
-  [{ isConsistent: true, context: Uint8Array.of(1) }, protocolVersionMax, "put"],
-  [{ context: new Uint8Array(0) }, protocolVersionMax, "put"],
-  [{ isBlind: true }, protocolVersionMax, "put"],
-  [{ isDelete: true }, protocolVersionMax, "queued-delete"],
-  [{ isDelete: true }, 2, "set"],
-  [{ isDelete: true, mayReadAtNode: false }, protocolVersionMax, "read-then-put"],
-])("a write with %j under protocol %i is a %s", (traits, protocol, choice) => {
-  expect(chooseWrite({ protocol } as RingState, { ...plain, ...traits })).toBe(choice);
+test.each<[Partial<WriteTraits>, WriteChoice]>([
+  [{}, "set"],
+  [{ hasCondition: true }, "update"],
+  [{ isConsistent: true, mayReadAtNode: false }, "update"],
+  [{ isConsistent: true, context: new Uint8Array(0) }, "update"],
+  [{ isConsistent: true, context: Uint8Array.of(1) }, "put"],
+  [{ context: new Uint8Array(0) }, "put"],
+  [{ isBlind: true }, "put"],
+  [{ isDelete: true }, "queued-delete"],
+  [{ isDelete: true, mayReadAtNode: false }, "read-then-put"],
+])("a write with %j is a %s", (traits, choice) => {
+  expect(chooseWrite({ ...plain, ...traits })).toBe(choice);
 });

@@ -210,12 +210,6 @@ test.for([
   expect(node.commands.map(({ kind }) => kind)).toContain("get");
 });
 
-test("a patch is not sent to an older cluster", async () => {
-  const { node, db } = await connectToFake(5);
-  expect(await codeOf(db.patch("k", { a: 1 }))).toBe("PROTOCOL_UNSUPPORTED");
-  expect(node.commands).toEqual([]);
-});
-
 const cycle: Record<string, unknown> = {};
 cycle["self"] = cycle;
 // Just over the limit. With the smaller stack of Windows, 2,000 levels fail in `JSON.stringify`.

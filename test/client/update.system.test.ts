@@ -1,6 +1,7 @@
 /** Tests `update`, `increment` and `putSiblings` on a real three-node cluster. */
+
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Incrementer } from "../../src/client/increment.ts";
+import { counterOf } from "../../src/core/updates/counter.ts";
 import { type Client, fromSiblings, pnCounter, resolvers } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
@@ -68,15 +69,6 @@ test("increment counts exactly and refuses other values", async () => {
   expect(text((await client.get("name")).value)).toBe("Ada");
 });
 
-test("an increment before protocol 3 loses nothing after a stale read", () => {
-  const increments = new Incrementer();
-  const written = [];
-  for (const count of [0, 1, 1])
-    written.push(pnCounter.encode(increments.add("key", written.slice(0, count), 1)));
-  expect(totalOf(written)).toBe(3);
-  expect(fromSiblings(pnCounter, written).up.size).toBe(2);
-});
-
 test.each(["plain", "sessions"])(
   "update keeps the expiry unless it sets one (%s)",
   async (name) => {
@@ -123,9 +115,9 @@ test("putSiblings stores a set over the limits of put, but cannot add to one", a
   await expect(added).rejects.toMatchObject({ code: "TOO_MANY_SIBLINGS" });
 });
 
-test("the counter resolver and an increment before protocol 3 accept a decimal start", () => {
+test("the counter resolver accepts a decimal start", () => {
   const start = Buffer.from("5");
-  const counter = pnCounter.encode(new Incrementer().add("key", [start], 1));
+  const counter = pnCounter.encode(pnCounter.add(counterOf([start]), { by: 1, writer: "a" }));
   const siblings = [start, counter].map((value) => ({ value, time: 0, actor: "" }));
   expect(totalOf([resolvers.counter(siblings)])).toBe(6);
 });

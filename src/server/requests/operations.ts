@@ -290,7 +290,7 @@ export class Operations {
   async write(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
     const { key, value, ttlMs, context, condition } = write;
     if (isLongTtl(ttlMs)) this.#requireFeature("explicitTimes", "a TTL over ten years");
-    const choice = chooseWrite(this.#requests.node.ring(), {
+    const choice = chooseWrite({
       isDelete: value === undefined,
       hasCondition: condition !== undefined,
       isConsistent: this.#idempotentCall !== undefined || this.isConsistent(key.bucket),

@@ -62,7 +62,7 @@ function createSimBucket(cluster: SimCluster, random: Random): ReadWriter {
     },
     put: (key, value, options) => write(textOf(key.bytes), value, options.context),
     putSiblings: unsupported,
-    supportsReadFirst: false,
+    mayReadAtNode: false,
   };
 }
 
