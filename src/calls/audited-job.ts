@@ -34,7 +34,7 @@ export async function runAuditedJob<T>(
   { name, subject, run, summarize }: AuditedJob<T>,
 ): Promise<T> {
   const job = randomUUID();
-  // A failed report does not fail the job. Nodes before 0.3.0 refuse the command.
+  // A failed report does not fail the job.
   const send = (report: JobReport): Promise<unknown> =>
     client.admin(`audit-${name}`, report, { timeoutMs: reportTimeoutMs }).catch(() => {});
   await send({ job, detail: subject });

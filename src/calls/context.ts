@@ -41,6 +41,3 @@ export class Context {
 Object.defineProperty(Context.prototype, Symbol.for("nodejs.util.inspect.custom"), {
   value: () => "[Context]",
 });
-
-/** The context of an entry that a node before release 0.4.0 listed. */
-export const missingScanContext: Context = new Context(new Uint8Array(0));

@@ -31,9 +31,12 @@ export async function dropBucket(
   options: AdminOptions,
 ): Promise<DroppedBucket> {
   const { name } = bucket;
-  // Check the caller's role and the cluster's version before deleting anything.
-  const dryRun = client.admin("bucket-drop", { name, dryRun: true }, options);
-  const seen = (await dryRun.catch(rethrowUnknownCommand)) as BucketSettings;
+  // Check the caller's role before deleting anything.
+  const seen = (await client.admin(
+    "bucket-drop",
+    { name, dryRun: true },
+    options,
+  )) as BucketSettings;
   return runAuditedJob(client, {
     name: "bucket-drop",
     subject: { name },
@@ -85,10 +88,4 @@ async function dropSettings(
     const args = { name, epoch: settings.epoch };
     settings = (await client.admin("bucket-drop", args, options)) as BucketSettings;
   } while (settings.buckets.some((one) => one.name === name));
-}
-
-function rethrowUnknownCommand(cause: unknown): never {
-  if (!isClusterError(cause) || !cause.message.includes("there is no command")) throw cause;
-  const message = "the node is too old to drop buckets; upgrade every node first";
-  throw new ClusterError("PROTOCOL_UNSUPPORTED", message, { cause });
 }

@@ -33,7 +33,6 @@ import { pageKeysMax } from "../core/base/limits.ts";
 import { type LogPosition, pollReplyMs } from "../core/base/watch-poll.ts";
 import type { CommandOf, Result, ResultOf } from "../core/commands.ts";
 import { consistentBucketsOf, majorityOf } from "../core/ring/consistent-buckets.ts";
-import { checkSupport, supports } from "../core/ring/features.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { dcToFollow, ownersIn } from "../core/watch/owners.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
@@ -170,8 +169,6 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   }
 
   start(sink: ChangeSink): void {
-    const refusal = checkSupport(this.#host.ring(), "watches", "a watch");
-    if (refusal !== undefined) throw toError(refusal);
     this.#sink = sink;
     if (this.#phase === "starting") this.#takePositions();
     else this.#evaluate();
@@ -317,8 +314,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       keys: Array.from(keys, fromLatin1),
       position,
       epoch: this.#epoch,
-      wantsStates:
-        (this.#isCaughtUp || mode === "wait") && supports(this.#host.ring(), "watchStates"),
+      wantsStates: this.#isCaughtUp || mode === "wait",
       deadlineMs: pollReplyMs,
     };
   }

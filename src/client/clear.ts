@@ -4,7 +4,6 @@
  */
 import { AsyncResource } from "node:async_hooks";
 import { deleteScannedKeys } from "../calls/clear.ts";
-import { listingQuorumOfClear } from "../calls/pages.ts";
 import { type Key, toMapKey } from "../core/base/key.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { ClearOptions, Deleted } from "./api.ts";
@@ -35,8 +34,7 @@ export class Clear implements PendingClear, Task<number> {
   #hasDeleted = false;
 
   constructor(deps: ClientDeps, bucket: string, options: ClearOptions, deleteKey: DeleteKey) {
-    const r = listingQuorumOfClear(deps.ring(), options.r);
-    this.#scan = { ...toScanSpec(deps, bucket, { ...options, r }), bucket, keysOnly: true };
+    this.#scan = { ...toScanSpec(bucket, options), bucket, keysOnly: true };
     this.range = new NameRange(bucket, this.#scan.range);
     this.#deps = deps;
     // A delete must not count as a call of the function whose call has caused it.

@@ -1,7 +1,6 @@
 /** Implements `count`: adds up the key counts of a listing's pages. */
 
 import { setImmediate } from "../../native-free-engine/base/real-timers.ts";
-import { supports } from "../core/ring/features.ts";
 import type { CountOptions } from "./api.ts";
 import type { ClientDeps } from "./client-deps.ts";
 import { keylessLane } from "./lane.ts";
@@ -15,8 +14,7 @@ export function countKeys(
   bucket: string,
   options: CountOptions,
 ): Promise<number> {
-  const countOnly = supports(deps.ring(), "pageCounts");
-  const scan = { ...toScanSpec(deps, bucket, options), keysOnly: true, countOnly };
+  const scan = { ...toScanSpec(bucket, options), keysOnly: true, countOnly: true };
   const run = async (call: QueuedCall): Promise<number> => {
     if (scan.limit === 0) return 0;
     await waitForEarlierWrites(deps, scan, bucket, call);

@@ -8,7 +8,7 @@ import {
   valueEncodingRule,
 } from "../../native-free-engine/base/value-encoding.ts";
 import { copyInputBytes, toWireExpiry, toWireTtl } from "../calls/arguments.ts";
-import { Context, missingScanContext } from "../calls/context.ts";
+import { Context } from "../calls/context.ts";
 import { resolverNameOf } from "../calls/resolvers.ts";
 import {
   bucketBytesMax,
@@ -174,11 +174,6 @@ export function checkedContext(input: Context | undefined): Context | undefined 
   if (input === undefined) return undefined;
   if (!(input instanceof Context)) {
     throw invalidType("context must be a Context returned by get, put or Context.parse");
-  }
-  if (input === missingScanContext) {
-    const problem =
-      "the node that served the scan returns no contexts, so the write would replace no value";
-    throw new ClusterError("CONTEXT_INVALID", `${problem}; get the key first, or upgrade the node`);
   }
   if (input.bytes.length <= contextBytesMax) return input;
   const message = `context is ${input.bytes.length} bytes, over the limit of ${contextBytesMax}`;

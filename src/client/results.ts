@@ -3,7 +3,7 @@
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { copyInputBytes } from "../calls/arguments.ts";
-import { Context, missingScanContext } from "../calls/context.ts";
+import { Context } from "../calls/context.ts";
 import type { Resolver } from "../calls/resolvers.ts";
 import { writtenValues } from "../calls/siblings.ts";
 import type { PageEntry, Result } from "../core/commands.ts";
@@ -56,7 +56,7 @@ export function foundFromScan(
   );
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  const context = signedContext ? new Context(copyForCaller(signedContext)) : missingScanContext;
+  const context = new Context(copyForCaller(signedContext ?? noBytes));
   const dot = siblings.at(-1)?.dot;
   const version = dot !== undefined && isBallot(dot.actor) ? formatKeyVersion(dot) : undefined;
   return new FoundValues(

@@ -11,7 +11,7 @@ import { invalidArgument } from "../errors.ts";
 import type { ScanSpec } from "./scan-pages.ts";
 
 export interface ScanPosition {
-  /** Release 0.2.0 scans in token order, and so does any client of a cluster without key indexes. */
+  /** A scan that starts while a node builds its key index is in token order, and so are its cursors. */
   order: "key" | "token";
   /** The last yielded key, or undefined at the start of the scan. */
   after: Key | undefined;

@@ -7,7 +7,7 @@ import type { KeyRange } from "../core/base/key-range.ts";
 import { pageKeysMax, partitionsDefault } from "../core/base/limits.ts";
 import type { SnapshotPlan } from "../core/base/snapshot.ts";
 import type { Command, ResultOf } from "../core/commands.ts";
-import { ClusterError, isClusterError } from "../errors.ts";
+import { isClusterError } from "../errors.ts";
 import type { CallRequest } from "./call.ts";
 import { type ClientDeps, runRequest } from "./client-deps.ts";
 import { unexpectedReplyError } from "./results.ts";
@@ -26,11 +26,11 @@ export interface ScanSpec {
   readonly ordinaryOnly?: boolean;
   /** Only for scans in key order. */
   readonly snapshot?: SnapshotPlan;
-  /** Asks the node to omit values. A protocol 1 node sends them anyway. */
+  /** Asks the node to omit values. */
   readonly keysOnly?: boolean;
-  /** Asks the node for each entry's signed context. Nodes before release 0.4.0 send none. */
+  /** Asks the node for each entry's signed context. */
   readonly wantsContexts?: boolean;
-  /** Asks the node for the number of keys in each page. A node before protocol 6 sends the keys. */
+  /** Asks the node for the number of keys in each page. */
   readonly countOnly?: boolean;
   /** The read quorum of ordinary buckets. Default: that of the bucket. */
   readonly r?: number | undefined;
@@ -149,16 +149,7 @@ export async function requestPage(
     () => runRequest(deps, { command, position }, { timeoutMs, signal }),
     (error, attempts) =>
       attempts <= retries && isClusterError(error, "READ_TIMEOUT") ? 0 : undefined,
-  ).catch((error: unknown) => Promise.reject(toPageError(error)));
+  );
   if (result.kind !== "page") throw unexpectedReplyError(result);
   return result;
-}
-
-/** Returns PROTOCOL_UNSUPPORTED if the node does not know `scan-buckets`, and otherwise `cause`. */
-function toPageError(cause: unknown): unknown {
-  if (!isClusterError(cause, "INVALID_ARGUMENT")) return cause;
-  if (!cause.message.includes("there is no command")) return cause;
-  const message =
-    "a node is too old to scan all buckets; upgrade it or connect to an upgraded node";
-  return new ClusterError("PROTOCOL_UNSUPPORTED", message, { cause });
 }

@@ -2,12 +2,7 @@
 
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
 import { decodeUtf8Key, type KeyEncoding } from "../../native-free-engine/base/value-encoding.ts";
-import {
-  checkedListingQuorum,
-  fallsBackToTokenOrder,
-  requiresKeyOrder,
-  startsInKeyOrder,
-} from "../calls/pages.ts";
+import { fallsBackToTokenOrder, requiresKeyOrder } from "../calls/pages.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
 import type { PageEntry } from "../core/commands.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
@@ -60,7 +55,7 @@ export function scanBucket<T>(
   const keysOnly = content === "keys";
   // A spread that adds properties makes V8 create a hidden class for each scan, and for each copy.
   const fields = { bucket, keysOnly, wantsContexts: !keysOnly, after: undefined };
-  const scan = Object.assign(toScanSpec(deps, bucket, options), fields);
+  const scan = Object.assign(toScanSpec(bucket, options), fields);
   const position = parseCursor(scan, options.cursor);
   const progress: ScanProgress<T> = { scan, position, isComplete: false, collected: undefined };
   const items = scanItems(deps, bucket, progress, keyEncoding, convert);
@@ -151,7 +146,7 @@ export function exportEntries(
   if (bucket !== undefined) checkBucket(bucket);
   if (bucket !== undefined && allBuckets)
     throw invalidArgument("set bucket or allBuckets, not both");
-  const spec = toScanSpec(deps, allBuckets ? undefined : (bucket ?? ""), options);
+  const spec = toScanSpec(allBuckets ? undefined : (bucket ?? ""), options);
   if (allBuckets && spec.needsKeyOrder)
     throw invalidArgument("gt, gte, lt, lte and reverse apply to one bucket; omit allBuckets");
   const scan = { ...spec, allOwners, retries: exportRetries };
@@ -198,7 +193,7 @@ async function* toExportedEntries(pages: Pages, limit: number): AsyncGenerator<E
 
 export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): Promise<string[]> {
   checkOptions("bucketsWithData", options);
-  const scan = { ...toScanSpec(deps, undefined, options), namesOnly: true, retries: exportRetries };
+  const scan = { ...toScanSpec(undefined, options), namesOnly: true, retries: exportRetries };
   const names = new Set<string>();
   for await (const { entries } of tokenOrderPages(deps, scan))
     for (const { key } of entries) names.add(key.bucket);
@@ -206,7 +201,7 @@ export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): P
 }
 
 /**
- * Yields a bucket's pages in key order. During an upgrade the nodes have no key index yet. A scan
+ * Yields a bucket's pages in key order. A node may still be building its key index. A scan
  * that has not started and does not need key order then changes `position.order` to token order.
  */
 export async function* bucketPages(
@@ -217,7 +212,7 @@ export async function* bucketPages(
 ): Pages {
   const resumed = { ...scan, after: position.after };
   const needsKeyOrder = (): boolean => scan.needsKeyOrder || position.after !== undefined;
-  if (position.order === "key" && startsInKeyOrder(deps.ring(), needsKeyOrder())) {
+  if (position.order === "key") {
     let hasYielded = false;
     try {
       for await (const page of keyOrderPages(deps, resumed, bucket)) {
@@ -233,11 +228,7 @@ export async function* bucketPages(
   yield* tokenOrderPages(deps, resumed);
 }
 
-export function toScanSpec(
-  deps: ClientDeps,
-  bucket: string | undefined,
-  options: OrderedScanOptions,
-): ScanSpec {
+export function toScanSpec(bucket: string | undefined, options: OrderedScanOptions): ScanSpec {
   const reverse = checkedFlag("reverse", options.reverse);
   const prefix = checkedBound(options.prefix, "prefix") ?? new Uint8Array(0);
   const bounds = {
@@ -254,7 +245,7 @@ export function toScanSpec(
     reverse,
     needsKeyOrder: requiresKeyOrder(bounds, reverse),
     limit: checkedLimit(options.limit),
-    r: checkedListingQuorum(deps.ring(), checkedQuorum("r", options.r)),
+    r: checkedQuorum("r", options.r),
     timeoutMs: checkedOptionalTimeout(options.timeoutMs),
     signal: checkedSignal(options.signal),
   };

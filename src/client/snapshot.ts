@@ -17,9 +17,8 @@ import {
   snapshotLimits,
 } from "../core/base/snapshot.ts";
 import { consistentBucketsOf } from "../core/ring/consistent-buckets.ts";
-import { checkSupport } from "../core/ring/features.ts";
 import type { Entry } from "../core/versions/versions.ts";
-import { ClusterError, isClusterError } from "../errors.ts";
+import { isClusterError } from "../errors.ts";
 import type { SnapshotOptions } from "./api.ts";
 import { type ClientDeps, runRequest } from "./client-deps.ts";
 import { unexpectedReplyError } from "./results.ts";
@@ -33,7 +32,7 @@ const closeMs = 1_000;
 const backoffMsMin = 50;
 const backoffMsMax = 1_000;
 /** After these errors of an open or a page, the current data may still be readable. */
-const refusalCodes = new Set(["SNAPSHOT_UNAVAILABLE", "PROTOCOL_UNSUPPORTED", "FORBIDDEN"]);
+const refusalCodes = new Set(["SNAPSHOT_UNAVAILABLE", "FORBIDDEN"]);
 const lossCodes = new Set(["SNAPSHOT_UNAVAILABLE", "READ_TIMEOUT"]);
 
 /**
@@ -90,8 +89,6 @@ function isOrdinary(deps: ClientDeps, { bucket }: ScanSpec): boolean {
 }
 
 async function open(deps: ClientDeps, scan: ScanSpec): Promise<OpenedSnapshot> {
-  const refusal = checkSupport(deps.ring(), "snapshots", "a snapshot");
-  if (refusal !== undefined) throw new ClusterError(refusal.code, refusal.message);
   const waitMs = Math.min(scan.timeoutMs ?? deps.timeoutMs, openMsMax);
   const deadline = performance.now() + waitMs;
   const json = await retry(

@@ -5,10 +5,8 @@ import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { connect } from "../../src/client/client.ts";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Client, RunningNode } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
-import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { sized } from "../support/test-size.ts";
 import { FakeNode, refusal } from "./fake-node.ts";
@@ -99,7 +97,7 @@ test("a scan spans pages, and its cursor resumes it in both directions", async (
   await expect(bucket.clear({ lt: undefined })).rejects.toThrow("option lt is undefined");
 });
 
-test("a cursor of release 0.2.0 resumes in token order", async () => {
+test("a cursor of a scan in token order resumes in that order", async () => {
   const keys = Array.from({ length: 30 }, (_, i) => `old${i}`);
   expectStored(await client.putMany(keys.map((key) => [key, "v"])));
   const token = (key) => createHash("md5").update(key).digest("hex");
@@ -112,28 +110,22 @@ test("a cursor of release 0.2.0 resumes in token order", async () => {
   expect(await collect(rest)).toEqual(keys.slice(15));
 });
 
-test.each([
-  [2, "PROTOCOL_UNSUPPORTED"],
-  [protocolVersionMax, "INDEX_BUILDING"],
-])(
-  "without key indexes, under protocol %i, only a scan that needs key order fails",
-  async (protocol, code) => {
-    const node = await FakeNode.open();
-    node.ring = ringOf([node.address], { protocol });
-    node.answer = ({ kind }) =>
-      kind === "range" ? refusal("INDEX_BUILDING") : { kind: "page", entries: [], next: undefined };
-    const old = await connect(node.address);
-    try {
-      expect(await collect(old.keys({ prefix: "a" }))).toEqual([]);
-      expect(node.commands.at(-1).kind).toBe("scan");
-      await expect(collect(old.keys({ reverse: true }))).rejects.toMatchObject({ code });
-      await expect(collect(old.keys({ gte: "a" }))).rejects.toMatchObject({ code });
-    } finally {
-      await old.close();
-      await node.close();
-    }
-  },
-);
+test("without key indexes, only a scan that needs key order fails", async () => {
+  const code = "INDEX_BUILDING";
+  const node = await FakeNode.open();
+  node.answer = ({ kind }) =>
+    kind === "range" ? refusal("INDEX_BUILDING") : { kind: "page", entries: [], next: undefined };
+  const old = await connect(node.address);
+  try {
+    expect(await collect(old.keys({ prefix: "a" }))).toEqual([]);
+    expect(node.commands.at(-1).kind).toBe("scan");
+    await expect(collect(old.keys({ reverse: true }))).rejects.toMatchObject({ code });
+    await expect(collect(old.keys({ gte: "a" }))).rejects.toMatchObject({ code });
+  } finally {
+    await old.close();
+    await node.close();
+  }
+});
 
 test("a scan is complete while a node is down", async () => {
   const bucket = client.bucket("down");

@@ -1,8 +1,5 @@
 /** The client refuses a call that would lose data, and applies every option that it accepts. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { foundFromScan } from "../../src/client/results.ts";
-import { keyOf } from "../../src/core/base/key.ts";
-import { noVersions } from "../../src/core/versions/versions.ts";
 import { type Database, open, type WriteResult } from "../../src/index.ts";
 
 let db: Database;
@@ -47,16 +44,6 @@ describe.each(["main", "ordinary"])("in the bucket %s", (name) => {
       expect(found.map(({ value }) => value)).toEqual([1, { a: 1 }]);
     },
   );
-});
-
-test("a write refuses the empty context of an older node's scan", async () => {
-  const bucket = db.client.bucket("ordinary");
-  await bucket.set("scanned", 1);
-  const { context } = foundFromScan({ key: keyOf("", Uint8Array.of(1)), versions: noVersions });
-  const refusal = { code: "CONTEXT_INVALID" };
-  await expect(bucket.put("scanned", 2, { context })).rejects.toMatchObject(refusal);
-  await expect(bucket.delete("scanned", { context })).rejects.toMatchObject(refusal);
-  expect((await bucket.get("scanned")).values).toEqual([1]);
 });
 
 test("putSiblings refuses a sibling's ttlMs, which it would ignore", async () => {

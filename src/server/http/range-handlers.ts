@@ -86,7 +86,7 @@ export async function* scanKeys(
   let cursor: string | undefined;
   do {
     if (message.socket.destroyed) throw new ClusterError("ABORTED", "the connection was closed");
-    const page = await operations.listPage({ ...listing, cursor, isForDelete: true });
+    const page = await operations.listPage({ ...listing, cursor });
     for (const { key } of page.entries) yield key;
     cursor = page.next;
   } while (cursor !== undefined);

@@ -1,18 +1,15 @@
 /**
  * Fills the pages of a listing for callers that have no Everwrite client. Keys are in key order.
- * Token order serves the cursors of release 0.2.0, and clusters that have no key index yet.
+ * A listing that starts while a node builds its key index is in token order.
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { deadlineAfter } from "../../calls/arguments.ts";
 import {
-  checkedListingQuorum,
   fallsBackToTokenOrder,
   keyOrderCommand,
-  listingQuorumOfClear,
   type PageBounds,
   requiresKeyOrder,
-  startsInKeyOrder,
   tokenOrderCommand,
 } from "../../calls/pages.ts";
 import { describeRange, type KeyBounds, keyRangeOf } from "../../core/base/key-range.ts";
@@ -34,8 +31,6 @@ export interface Listing extends KeyBounds {
   readonly limit: number;
   readonly cursor?: string | undefined;
   readonly r?: number | undefined;
-  /** Set if the keys are listed to delete them. */
-  readonly isForDelete?: boolean;
   readonly timeoutMs: number;
 }
 
@@ -61,12 +56,8 @@ export async function listPage(
   read: ReadPage,
   listing: Listing,
 ): Promise<ListingPage> {
-  const { bucket, prefix = new Uint8Array(0), reverse = false, keysOnly, cursor } = listing;
+  const { bucket, prefix = new Uint8Array(0), reverse = false, keysOnly, cursor, r } = listing;
   const { activeKeys } = node.contextKeys;
-  const r = (listing.isForDelete ? listingQuorumOfClear : checkedListingQuorum)(
-    node.ring(),
-    listing.r,
-  );
   const range = keyRangeOf(listing);
   const needsKeyOrder = requiresKeyOrder(listing, reverse);
   const tokenOrder: CursorScope = { bucket, prefix };
@@ -117,12 +108,10 @@ export async function listPage(
       "invalid cursor; pass the `next` of a page with the same bucket and prefix, bounds and direction",
     );
   }
-  if (startsInKeyOrder(node.ring(), needsKeyOrder)) {
-    try {
-      return await fill(keyOrder, stepInKeyOrder, start);
-    } catch (error) {
-      if (!fallsBackToTokenOrder(error, needsKeyOrder)) throw error;
-    }
+  try {
+    return await fill(keyOrder, stepInKeyOrder, start);
+  } catch (error) {
+    if (!fallsBackToTokenOrder(error, needsKeyOrder)) throw error;
   }
   return fill(tokenOrder, stepInTokenOrder, start);
 }
