@@ -5,23 +5,16 @@
  */
 
 import { assert } from "../../native-free-engine/base/assert.ts";
-import { dateNow, performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
+import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { EventLoopMonitor } from "../core/base/event-loop.ts";
 import { failed } from "../core/base/failure.ts";
 import { deadlineMsMax } from "../core/base/limits.ts";
 import { NumberTable } from "../core/base/number-table.ts";
 import { checkClusterProtocol } from "../core/base/protocol-version.ts";
 import { SilenceTimer } from "../core/base/silence.ts";
-import {
-  type Command,
-  type CommandOf,
-  isKeyCommand,
-  type Result,
-  versionRequiredByCommand,
-} from "../core/commands.ts";
+import { type Command, type CommandOf, isKeyCommand, type Result } from "../core/commands.ts";
 import type { ClientMessage, Message, MessageOf } from "../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
-import { protocolSupports, supports } from "../core/ring/features.ts";
 import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
 import { Redialer } from "../transport/redialer.ts";
@@ -85,8 +78,6 @@ export class Connection {
     if (pipe) pipe.send(message);
     else this.#encode(message);
   });
-  /** True once the connection and the cluster use protocol 3. */
-  #supportsBatches = false;
   readonly #redialer: Redialer;
   /** `watch-ring` serves as the ping. It omits the time, which a frozen node would read late. */
   readonly #loop = new EventLoopMonitor();
@@ -129,7 +120,7 @@ export class Connection {
         if (pipe) pipe.onMessages = (messages) => this.#receive(messages);
         this.#openedAt = performance.now();
         this.#stallCount = keepAlive.stallCount(this.#openedAt);
-        this.#enqueue({ kind: "watch-ring", wallTime: dateNow(), clock: this.#openedAt });
+        this.#enqueue({ kind: "watch-ring", clock: this.#openedAt });
       },
       onMessage: (bytes) => this.#receiveFrame(bytes),
       onClose: (reason, code) => this.#onClose(reason, code),
@@ -196,17 +187,7 @@ export class Connection {
   #sendRequest(command: Command, signedContext: Uint8Array | undefined): number {
     this.#lastRequestId = (this.#lastRequestId % 0xffffffff) + 1;
     const request = this.#lastRequestId;
-    if (versionRequiredByCommand(command) <= this.#frameWriter.version) {
-      this.#enqueue({ kind: "request", request, command, signedContext });
-    } else {
-      // The node's protocol is too old for this command, because the node was downgraded during a
-      // cluster upgrade. Fail the attempt with NOT_READY, so that the call tries another node.
-      const result = failed("NOT_READY", `${this.address} runs an older Everwrite; upgrade it`);
-      setImmediate(() => {
-        this.lastReceivedAt = performance.now();
-        this.#onMessage({ kind: "result", request, result, signedContext: undefined });
-      });
-    }
+    this.#enqueue({ kind: "request", request, command, signedContext });
     return request;
   }
 
@@ -304,7 +285,7 @@ export class Connection {
     const isDelayed = now - this.#firstUnsentAt > stallThresholdMs;
     for (const queued of this.#takeUnsent()) {
       const message = isDelayed ? this.#refreshed(queued, now) : queued;
-      if (this.#supportsBatches && message?.kind === "request" && isKeyCommand(message.command))
+      if (message?.kind === "request" && isKeyCommand(message.command))
         this.#batcher.add(message, message.command);
       else if (message !== undefined) {
         // Messages keep their order.
@@ -364,9 +345,6 @@ export class Connection {
       case "ring-news":
         if (this.#refuseOldCluster(message.state)) return;
         this.#hasRing = true;
-        this.#supportsBatches =
-          protocolSupports(this.#socket.version, "requestBatches") &&
-          supports(message.state, "requestBatches");
         this.#minRoundTripMs = Math.min(this.#minRoundTripMs, performance.now() - this.#openedAt);
         this.#deps.onRingUpdate(message);
         if (this.#awaitsRing) this.#flush();

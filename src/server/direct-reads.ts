@@ -12,7 +12,6 @@ import { oldGenerationBytes } from "../../native-free-engine/base/old-generation
 import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { EventLoopBudget, log2BytesPerWorkUnit } from "../../native-free-engine/online-repair.ts";
 import type { Key } from "../core/base/key.ts";
-import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import type { ResultOf } from "../core/commands.ts";
 import type { RequestStats } from "./metrics/request-metrics.ts";
 import { sealContext } from "./requests/client-results.ts";
@@ -62,7 +61,7 @@ export class DirectReads {
     const startedAt = performance.now();
     const result = requests.isDraining || this.#isFull ? undefined : read(key);
     if (result === undefined) return undefined;
-    const signedContext = sealContext(requests.node, result, key, protocolVersionMax);
+    const signedContext = sealContext(requests.node, result, key);
     const bytes = result.values[0]?.length ?? 0;
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
     if (this.#isTurnUsedUp) this.#waitingBytes += resultOverheadBytes + bytes;

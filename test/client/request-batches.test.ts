@@ -47,16 +47,6 @@ test("a batch is split at the key limit and the byte limit", async () => {
   expect(node.batchSizes).toEqual([requestsPerBatchMax, 2, 3, 2]);
 });
 
-test("a cluster below protocol 3 gets single requests until it is upgraded", async () => {
-  const { node, client } = await start(1, 2);
-  await client.putMany(entriesOf(3));
-  expect(node.batchSizes).toEqual([]);
-  node.broadcastRing({ epoch: 2, protocol: 3 });
-  await client.get("after the ring update");
-  await client.putMany(entriesOf(3));
-  expect(node.batchSizes).toEqual([3]);
-});
-
 test("only the refused key of a batch is retried, under its operation ID", async () => {
   const { node, client } = await start(1);
   node.answer = ({ key, operation }) =>

@@ -80,7 +80,6 @@ async function sendRequests(network: ClientNetwork, random: () => number): Promi
       receivedAt: performance.now(),
       writeAges: requests.newWriteAgeEstimator(),
       concealsNextKey: false,
-      protocol: protocolVersionMax,
       answer: (result, signedContext) => {
         new FrameWriter(protocolVersionMax).add({
           kind: "result",

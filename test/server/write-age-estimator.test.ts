@@ -15,7 +15,7 @@ const deps = {
 function checksAt(arrivals: readonly number[], value = Uint8Array.of(1)) {
   const pauses = new PauseDetector();
   pauses.stop();
-  const estimator = new WriteAgeEstimator(pauses, 0, 0);
+  const estimator = new WriteAgeEstimator(pauses, 0);
   estimator.setMonotonicClock(0, 0);
   return arrivals.map((now, nonce) => {
     const write: UpdateCommand = {

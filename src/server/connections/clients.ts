@@ -191,8 +191,6 @@ export class Clients {
     }
     if (message.kind !== "watch-ring") return `clients may not send ${message.kind} messages`;
     connection.isWatchingRing = true;
-    if (message.wallTime !== undefined)
-      client.writeAges.setClientClock(message.wallTime, performance.now());
     if (message.clock !== undefined)
       client.writeAges.setMonotonicClock(message.clock, performance.now());
     connection.send(this.#ringNews());
@@ -228,7 +226,7 @@ export class Clients {
       polls.delete(poll);
       connection.send({ kind: "result", request, result, signedContext: undefined });
     };
-    this.#deps.requests.poll(caller, poll, answer, connection.protocolVersion);
+    this.#deps.requests.poll(caller, poll, answer);
   }
 
   #endPoll({ caller }: ConnectedClient, poll: CommandOf<"changes">): void {
@@ -267,7 +265,6 @@ class WebSocketRequest implements ClientRequest {
   readonly receivedAt: number;
   readonly writeAges: WriteAgeEstimator;
   readonly concealsNextKey = false;
-  readonly protocol: number;
   readonly #connection: ClientConnection;
   readonly #id: RequestId;
   /** Undefined for a joining node, which is not a client. */
@@ -289,7 +286,6 @@ class WebSocketRequest implements ClientRequest {
         : command;
     this.context = signedContext;
     this.writeAges = writeAges;
-    this.protocol = connection.protocolVersion;
     this.#connection = connection;
     this.#id = request;
     this.#stats = caller.principal.role === "newcomer" ? undefined : stats[opOf(command)];

@@ -29,7 +29,7 @@ export function monitoringRoutes(monitor: NodeMonitor): Route[] {
   return [
     probe("/livez", "Fails if the node needs a restart", checkLiveness),
     probe("/readyz", "Fails if the node cannot serve requests", () => monitor.readiness),
-    // Release 0.1.0 answered 200 on every path, so existing health checks may use these two.
+    // Aliases for the default paths of common health checks.
     probe("/health", "Alias of /livez", checkLiveness),
     probe("/healthz", "Alias of /livez", checkLiveness),
     {

@@ -1,4 +1,4 @@
-/** Converts the core's results for a client: signs their contexts, and adapts them to older protocols. */
+/** Converts the core's results for a client: replaces each causal context with a signed one. */
 
 import type { Millis } from "../../core/base/ids.ts";
 import { type Key, keyOf } from "../../core/base/key.ts";
@@ -7,7 +7,6 @@ import { contextFor } from "../../core/consistent/register.ts";
 import type { ContextPayload } from "../../core/protocol/signed-context.ts";
 import { valuesOf } from "../../core/requests/visible.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { protocolSupports, supports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { isDecimal } from "../../core/updates/counter.ts";
 import {
@@ -16,7 +15,6 @@ import {
   siblingsOfRead,
 } from "../../core/updates/counter-base.ts";
 import { readDigestOf } from "../../core/updates/read-digest.ts";
-import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import type { ContextKeys } from "../auth/context-keys.ts";
 
@@ -32,21 +30,10 @@ type Read = Pick<ResultOf<"found">, "context" | "fastest" | "counts"> &
 /** Keeps a context within the 4 KiB that proxies allow for a response's headers. */
 const countsBytesMax = 2 << 10;
 
-/** `protocol` is the client's. */
-export function sealContext(node: Signer, read: Read, key: Key, protocol: number): Uint8Array {
+export function sealContext(node: Signer, read: Read, key: Key): Uint8Array {
   const { context, fastest, counts } = read;
-  if (counts && protocolSupports(protocol, "siblingRoles") && supports(node.ring(), "siblingRoles"))
-    return node.contextKeys.seal(
-      { context, fastest, counter: counterPayloadOf(read, counts) },
-      key,
-    );
-  // An older client's session requires each context to include those that it has seen. The context
-  // of a consistent key holds only the newest version, so the session must not decode it.
-  const isOpaque =
-    !protocolSupports(protocol, "consistentBuckets") &&
-    isConsistentContext(context) &&
-    supports(node.ring(), "opaqueContexts");
-  return node.contextKeys.seal({ context, fastest, isOpaque }, key);
+  const counter = counts && counterPayloadOf(read, counts);
+  return node.contextKeys.seal({ context, fastest, counter }, key);
 }
 
 function counterPayloadOf(read: Read, counts: CountsRead): ContextPayload["counter"] {
@@ -74,33 +61,27 @@ export function withSignedStates(
   node: Signer,
   changes: ResultOf<"changes">,
   bucket: string,
-  protocol: number,
 ): Result {
   const { keys, report } = changes;
   if (report === undefined) return changes;
   const states = report.states.map((state, index) => {
     if (state?.found === undefined) return state;
     const { digest, found, stamp } = state;
-    const signedContext = sealContext(node, found, keyOf(bucket, keys[index]!), protocol);
+    const signedContext = sealContext(node, found, keyOf(bucket, keys[index]!));
     return { digest, found: { ...found, context: emptyContext }, stamp, signedContext };
   });
   return { ...changes, report: { ...report, states } };
 }
 
 /** Gives each entry the context that a get with the same versions would return. */
-export function withContexts(
-  node: Signer,
-  page: ResultOf<"page">,
-  bucket: string,
-  protocol: number,
-): Result {
+export function withContexts(node: Signer, page: ResultOf<"page">, bucket: string): Result {
   const consistency = consistentBucketsOf(node.ring()).get(bucket);
   const isConsistent = consistency !== undefined && !consistency.pending;
   const entries = page.entries.map(({ key, versions, number, counts }) => {
     const { siblings } = versions;
     const context = isConsistent ? contextFor(siblings.at(-1)) : contextOf(versions);
     const read = { context, fastest: 0, counts, ...(counts && valuesOf(siblings)) };
-    return { key, versions, number, signedContext: sealContext(node, read, key, protocol) };
+    return { key, versions, number, signedContext: sealContext(node, read, key) };
   });
   return { kind: "page", entries, next: page.next };
 }
@@ -125,10 +106,4 @@ export function withoutContext(result: ResultWithContext): Result {
   }
   const { values, degraded, written, expiries, number } = result;
   return { kind, values, context, fastest, degraded, written, expiries, number, version, trace };
-}
-
-/** An older client reports PRECONDITION_FAILED as INTERNAL. After CONFLICT, it reads the key again. */
-export function withOlderCode(result: Result): Result {
-  const isRefused = result.kind === "failed" && result.code === "PRECONDITION_FAILED";
-  return isRefused ? { ...result, code: "CONFLICT" } : result;
 }

@@ -1,7 +1,7 @@
 /**
- * Makes this node the sender of the consistent writes that arrive without an ID: those of HTTP, Redis and
- * older clients. Each of these callers repeats a refused write while it still waits, so a cancelled
- * write is only refused.
+ * Makes this node the sender of the consistent writes that arrive without an ID: those of HTTP, of
+ * Redis, and of a client in the node's own thread. Each of these callers repeats a refused write while it
+ * still waits, so the node reports a cancelled write as refused, and does not send it again.
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";

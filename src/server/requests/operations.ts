@@ -32,7 +32,6 @@ import {
   requestsPerBatchMax,
   ttlMsMax,
 } from "../../core/base/limits.ts";
-import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import type {
   Command,
   CommandOf,
@@ -46,7 +45,6 @@ import type {
 import { atomicCommand, isReadOnly } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { checkSupport, type Feature } from "../../core/ring/features.ts";
 import type { KeyOperation, OperationResult } from "../../core/updates/atomic.ts";
 import type { RedisAtomic, RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
@@ -114,7 +112,7 @@ export interface Patch extends Change {
 export interface Read extends SignedResult<"found"> {
   /** The result of the bucket's resolver. Undefined if the key is absent or its siblings conflict. */
   readonly value: Uint8Array | undefined;
-  /** Infinity for no expiry. Undefined if the key is absent or the replicas did not say. */
+  /** Infinity for no expiry. Undefined if the key is absent. */
   readonly ttlMs: number | undefined;
   readonly expiresAt: number | undefined;
 }
@@ -160,7 +158,6 @@ export class Operations {
         'omit the header, or create one under an unused name with "kvctl bucket create NAME --consistent"';
       throw invalidArgument(`Idempotency-Key needs a consistent bucket; ${remedy}`);
     }
-    this.#requireFeature("receipts", "Idempotency-Key");
     return new Operations(this.#requests, this.#caller, call);
   }
 
@@ -288,8 +285,7 @@ export class Operations {
    * has. In a consistent bucket a context is a condition, and no write is repeated or merged.
    */
   async write(write: Write, options: CallOptions): Promise<SignedResult<"stored">> {
-    const { key, value, ttlMs, context, condition } = write;
-    if (isLongTtl(ttlMs)) this.#requireFeature("explicitTimes", "a TTL over ten years");
+    const { key, value, context, condition } = write;
     const choice = chooseWrite({
       isDelete: value === undefined,
       hasCondition: condition !== undefined,
@@ -317,13 +313,11 @@ export class Operations {
 
   /** The result's `count` is the new total. */
   async increment(increment: Increment, options: CallOptions): Promise<SignedResult<"stored">> {
-    this.#requireFeature("ownerUpdates", "an increment over HTTP");
     const update: Update = { kind: "increment", by: increment.by, ...expiryOfChange(increment) };
     return this.#update(increment, update, options);
   }
 
   async patch(patch: Patch, options: CallOptions): Promise<SignedResult<"stored">> {
-    this.#requireFeature("patches", "a patch");
     const update: Update = { kind: "patch", fields: patch.fields, ...expiryOfChange(patch) };
     return this.#update(patch, update, options);
   }
@@ -334,7 +328,6 @@ export class Operations {
     ttlMs: number,
     options: CallOptions,
   ): Promise<SignedResult<"stored">> {
-    this.#requireFeature("ownerUpdates", "a change of TTL over HTTP");
     return this.#update(target, { kind: "expire", ttlMs: toWireTtl(ttlMs)! }, options);
   }
 
@@ -344,7 +337,6 @@ export class Operations {
     hasCallerClosed: () => boolean,
     options: CallOptions,
   ): Promise<readonly OperationResult[]> {
-    this.#requireFeature("transactions", "a transaction");
     const command = atomicCommand(operations, newOperation(), timeoutMsOf(options));
     const target = { key: command.key, hasCallerClosed };
     const sent = this.#sendTimeOf(target, options);
@@ -445,11 +437,6 @@ export class Operations {
     return statusJson(await this.admin("status", { skipSlowNodes: true }));
   }
 
-  #requireFeature(feature: Feature, subject: string): void {
-    const refusal = checkSupport(this.#requests.node.ring(), feature, subject);
-    if (refusal !== undefined) throw toError(refusal);
-  }
-
   /** Reads the key and supersedes the values that it finds. */
   async #overwrite(
     write: Write,
@@ -493,7 +480,7 @@ export class Operations {
     return this.#requests.sendTimeOf(timeoutMsOf(options), hasCallerClosed?.() === true);
   }
 
-  /** `expiresAt` is Infinity for never, and undefined if the key is absent or the replicas did not say. */
+  /** `expiresAt` is Infinity for never, and undefined if the key is absent. */
   #resolve(bucket: string, found: Pick<ResultOf<"found">, "values" | "written" | "expiries">) {
     const { values, written } = found;
     const ring = this.#requests.node.ring();
@@ -572,7 +559,6 @@ export class Operations {
       idempotentCall:
         this.#idempotentCall && isReadOnly(command) ? undefined : this.#idempotentCall,
       concealsNextKey: true,
-      protocol: protocolVersionMax,
       answer,
     });
   }

@@ -18,7 +18,6 @@ import { type Command, isReadOnly, type KeyCommand, type Result } from "../../co
 import { ordinaryBucketRefusal } from "../../core/owner/to-owner-command.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { checkSupport } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 
 export interface RedisDatabasesDeps {
@@ -125,9 +124,7 @@ export class RedisDatabases {
     // A pending bucket needs no second request.
     if (record !== undefined) return record.consistency ? undefined : ordinaryBucketRefusal(name);
     if (!isDue(this.#nextCreationAt, name)) return ordinaryBucketRefusal(name);
-    const refusal =
-      checkSupport(ring, "consistentBuckets", "a Redis database") ??
-      (await this.#checkEmpty(name, by));
+    const refusal = await this.#checkEmpty(name, by);
     // Another node may have created the bucket, and written the value that the scan found.
     if (findBucket(this.#deps.ring() ?? ring, name) !== undefined) return undefined;
     if (refusal !== undefined) return refusal;

@@ -68,18 +68,11 @@ export class PauseDetector {
   }
 }
 
-/** An offset that lasts this long is a difference between the clocks, not a delay. */
-const offsetWindowMs = 2_000;
 const refusalsMax = 1_024;
 /** The slowest link that delivers the largest value within about the default timeout. */
 const bytesPerMsMin = 200;
 
-/**
- * Estimates the age of the writes on one connection, from the client's monotonic clock.
- *
- * Clients before 0.4.0 send only the start times in their operation IDs, by their wall clocks. The
- * lowest recent offset between start and arrival then stands for a write without delay.
- */
+/** Estimates the age of the writes on one connection, from the client's monotonic clock. */
 export class WriteAgeEstimator {
   readonly #pauses: PauseDetector;
   readonly #connectedAt: Millis;
@@ -87,60 +80,38 @@ export class WriteAgeEstimator {
   #lastWriteAt = Number.NEGATIVE_INFINITY;
   /** Since this time, writes have arrived at intervals of at most `silentOwnerMs`. */
   #busySince = Number.NEGATIVE_INFINITY;
-  #baseOffsetMs: Millis;
-  #windowOffsetMs = Number.POSITIVE_INFINITY;
-  #windowEndsAt = Number.POSITIVE_INFINITY;
   /** The recently refused operations by nonce, oldest first. */
   readonly #refusals = new Map<number, { operationAt: Millis; refusedAt: Millis }>();
 
-  /** Until it knows better, the estimator assumes that the client's clock shows `wallTime`. */
-  constructor(pauses: PauseDetector, now: Millis, wallTime: Millis) {
+  constructor(pauses: PauseDetector, now: Millis) {
     this.#pauses = pauses;
     this.#connectedAt = now;
-    this.#baseOffsetMs = now - wallTime;
   }
 
   /** The result's times are relative to `now`. */
   sendTimeOf(write: WriteCommand, now: Millis): SendTime {
     const { operation, deadlineMs, clientClock } = write;
+    // The field is optional on the wire. Without it, only a pause of this node can make a write late.
+    if (clientClock === undefined) return sendTime(this.#pausedMs(now), deadlineMs, "first");
     const refusal = this.#refusals.get(operation.nonce);
     const refusedAt = refusal?.operationAt === operation.at ? refusal.refusedAt : undefined;
     // A client repeats an operation on a connection only after the reply.
-    if (clientClock !== undefined) {
-      if (refusedAt === undefined) this.#clientClock.recordMessage(clientClock, now);
-      else this.#clientClock.recordReply(clientClock, refusedAt, now);
-      const ageMs = now - clientClock - this.#clientClock.offsetMs;
-      const firstByteAt = now - valueBytesOf(write) / bytesPerMsMin;
-      if (firstByteAt - this.#lastWriteAt > silentOwnerMs) this.#busySince = firstByteAt;
-      this.#lastWriteAt = now;
-      // The write was large or queued behind others, so a slow link explains the delay, not a silence.
-      // Refusing all such writes would only lengthen the queue.
-      if (ageMs > silentOwnerMs && this.#busySince - (now - ageMs) <= silentOwnerMs)
-        return sendTime(ageMs, deadlineMs, "waiting");
-      return sendTime(ageMs, deadlineMs, refusedAt === undefined ? "first" : "repeat");
-    }
-    const offsetMs = now - operation.at;
-    if (refusedAt !== undefined && now - refusedAt <= deadlineMs) {
-      this.#baseOffsetMs = offsetMs;
-      return { ...sendTime(0, deadlineMs, "waiting"), isAwaited: true };
-    }
-    this.#recordOffset(offsetMs, now);
-    const delayMs = Math.max(offsetMs - this.#baseOffsetMs, this.#pauses.backlogAgeMs(now));
-    const ageMs = Math.min(delayMs, now - this.#connectedAt);
-    return sendTime(ageMs, deadlineMs, ageMs > deadlineMs ? "unknown" : "waiting");
+    if (refusedAt === undefined) this.#clientClock.recordMessage(clientClock, now);
+    else this.#clientClock.recordReply(clientClock, refusedAt, now);
+    const ageMs = now - clientClock - this.#clientClock.offsetMs;
+    const firstByteAt = now - valueBytesOf(write) / bytesPerMsMin;
+    if (firstByteAt - this.#lastWriteAt > silentOwnerMs) this.#busySince = firstByteAt;
+    this.#lastWriteAt = now;
+    // The write was large or queued behind others, so a slow link explains the delay, not a silence.
+    // Refusing all such writes would only lengthen the queue.
+    if (ageMs > silentOwnerMs && this.#busySince - (now - ageMs) <= silentOwnerMs)
+      return sendTime(ageMs, deadlineMs, "waiting");
+    return sendTime(ageMs, deadlineMs, refusedAt === undefined ? "first" : "repeat");
   }
 
   /** Records the monotonic time that the client reported when it connected. */
   setMonotonicClock(clientTime: Millis, now: Millis): void {
-    // The message may itself have waited for a pause to end.
-    const waitedMs = Math.min(this.#pauses.backlogAgeMs(now), now - this.#connectedAt);
-    this.#clientClock.recordMessage(clientTime, now - waitedMs);
-  }
-
-  /** Records the time that the client reported when it connected. Clients before 0.3.0 do not. */
-  setClientClock(clientTime: Millis, now: Millis): void {
-    this.#baseOffsetMs = now - clientTime;
-    this.#recordOffset(this.#baseOffsetMs, now);
+    this.#clientClock.recordMessage(clientTime, now - this.#pausedMs(now));
   }
 
   /** Records that the node asked the client to retry the operation. */
@@ -149,15 +120,9 @@ export class WriteAgeEstimator {
     setBounded(this.#refusals, operation.nonce, refusal, refusalsMax);
   }
 
-  #recordOffset(offsetMs: Millis, now: Millis): void {
-    if (now >= this.#windowEndsAt) {
-      this.#baseOffsetMs = this.#windowOffsetMs;
-      this.#windowOffsetMs = Number.POSITIVE_INFINITY;
-    }
-    if (this.#windowOffsetMs === Number.POSITIVE_INFINITY)
-      this.#windowEndsAt = now + offsetWindowMs;
-    this.#windowOffsetMs = Math.min(this.#windowOffsetMs, offsetMs);
-    this.#baseOffsetMs = Math.min(this.#baseOffsetMs, offsetMs);
+  /** How long a message of this connection that is read now may have waited for a pause to end. */
+  #pausedMs(now: Millis): Millis {
+    return Math.min(this.#pauses.backlogAgeMs(now), now - this.#connectedAt);
   }
 }
 

@@ -15,7 +15,6 @@ import type { CallerId, Millis, NodeId, RequestId } from "../../core/base/ids.ts
 import type { Key } from "../../core/base/key.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
-import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import type { PubSubCall } from "../../core/base/pubsub-messages.ts";
 import {
   type Command,
@@ -35,7 +34,6 @@ import type { BatchedRequest } from "../../core/events.ts";
 import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { protocolSupports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { isDecimal } from "../../core/updates/counter.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
@@ -56,7 +54,6 @@ import {
   sealContext,
   withContexts,
   withCountOnly,
-  withOlderCode,
   withoutContext,
   withSignedStates,
 } from "./client-results.ts";
@@ -111,8 +108,6 @@ export interface ClientRequest {
   readonly idempotentCall?: IdempotentCall | undefined;
   /** True if the caller does not see the `next` key of a scan, which may be outside its scope. */
   readonly concealsNextKey: boolean;
-  /** The client's protocol version, which decides the layout of its contexts and its error codes. */
-  readonly protocol: number;
   /** Receives the result, whose causal context is removed and passed signed, in `context`. */
   answer(result: Result, context: Uint8Array | undefined): void;
 }
@@ -263,12 +258,7 @@ export class RequestService {
   }
 
   /** Runs the poll of a watch. May call `answer` synchronously. */
-  poll(
-    caller: Caller,
-    command: CommandOf<"changes">,
-    answer: ResultCallback,
-    protocol: number = protocolVersionMax,
-  ): void {
+  poll(caller: Caller, command: CommandOf<"changes">, answer: ResultCallback): void {
     const refusal = this.#state === "closed" ? stoppedFailure() : this.authorize(caller, command);
     if (refusal !== undefined) {
       answer(refusal);
@@ -276,9 +266,7 @@ export class RequestService {
     }
     this.#polls.add(++this.#lastRequestId, (result) =>
       answer(
-        result.kind === "changes"
-          ? withSignedStates(this.node, result, command.bucket, protocol)
-          : result,
+        result.kind === "changes" ? withSignedStates(this.node, result, command.bucket) : result,
       ),
     );
     this.node.submit(this.#lastRequestId, command, caller.by);
@@ -391,7 +379,7 @@ export class RequestService {
 
   /** Returns the estimator for a new connection whose client chooses its own operation IDs. */
   newWriteAgeEstimator(): WriteAgeEstimator {
-    return new WriteAgeEstimator(this.#pauses, performance.now(), this.wallTime());
+    return new WriteAgeEstimator(this.#pauses, performance.now());
   }
 
   /** How long a request that is read now may have waited in its socket while this node was paused. */
@@ -460,7 +448,7 @@ export class RequestService {
   }
 
   #answer(request: ClientRequest, given: Result): void {
-    const { command, protocol, idempotentCall: call } = request;
+    const { command, idempotentCall: call } = request;
     const result =
       call && isWrite(command)
         ? fromIdempotentResult(command, given, call, this.node.ring())
@@ -468,13 +456,12 @@ export class RequestService {
     if (result.kind === "failed" && result.code === "NOT_READY" && isWrite(command))
       request.writeAges?.recordRefusal(command.operation, performance.now());
     if (hasContext(result) && "key" in command)
-      request.answer(withoutContext(result), sealContext(this.node, result, command.key, protocol));
+      request.answer(withoutContext(result), sealContext(this.node, result, command.key));
     else if (result.kind === "page" && "countOnly" in command && command.countOnly)
       request.answer(withCountOnly(result), undefined);
     else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
-      request.answer(withContexts(this.node, result, command.bucket, protocol), undefined);
-    else if (protocolSupports(protocol, "consistentBuckets")) request.answer(result, undefined);
-    else request.answer(withOlderCode(result), undefined);
+      request.answer(withContexts(this.node, result, command.bucket), undefined);
+    else request.answer(result, undefined);
   }
 }
 
