@@ -2,7 +2,6 @@
 import { keyBytesMax, transactionLimits } from "../../core/base/limits.ts";
 import type { Publication } from "../../core/base/pubsub-messages.ts";
 import { keysOf, type RedisKeyCommand } from "../../core/redis/commands/command.ts";
-import { protocol4Names } from "../../core/redis/commands/table.ts";
 import {
   commandError,
   LimitError,
@@ -15,14 +14,13 @@ import { decodePublications } from "../../core/redis/publish.ts";
 import { checkValueSize } from "../../core/redis/redis-key.ts";
 import { isEncodedError } from "../../core/redis/reply.ts";
 import { isScript } from "../../core/redis/run.ts";
-import { checkSupport } from "../../core/ring/features.ts";
 import type { Argv, TransactionReplies } from "../../core/updates/redis-update.ts";
 import { bytesOf } from "./batches.ts";
-import { errorReply, failureError } from "./failures.ts";
+import { errorReply } from "./failures.ts";
 import type { Fallback, RunRequest } from "./key-pipeline.ts";
 import { compileErrorText, sha1Of } from "./script-text.ts";
 import type { Session } from "./session.ts";
-import { type LockedKeys, mayUseTransaction, TransactionKeys } from "./transaction-keys.ts";
+import { type LockedKeys, TransactionKeys } from "./transaction-keys.ts";
 
 export interface KeyCall {
   readonly command: RedisKeyCommand;
@@ -103,16 +101,9 @@ export function checkKeyCall(
     if (length === 0) throw commandError(`KEY_EMPTY ${limits}`);
     if (length > keyBytesMax) throw commandError(`KEY_TOO_LARGE ${limits}`);
   }
-  if (!hasSeveralKeys(call)) {
-    const refusal =
-      protocol4Names.has(name) &&
-      checkSupport(session.server.requests.node.ring(), "redisSortAndAlgebra", `'${name}'`);
-    if (refusal) throw failureError(refusal);
-    return call;
-  }
+  if (!hasSeveralKeys(call)) return call;
   if (hasFallback(call)) {
-    const { splitsMulti, requests } = session.server;
-    if (splitsMulti || !mayUseTransaction(requests, command.access === "read")) return call;
+    if (session.server.splitsMulti) return call;
     const distinct = new Set(keys);
     if (distinct.size <= transactionLimits.keys) call.locked = { bucket, keys: [...distinct] };
     return call;

@@ -20,7 +20,6 @@ import { deadlineMsDefault, deadlineMsMin } from "../../core/base/limits.ts";
 import type { ResultOf } from "../../core/commands.ts";
 import { keyCommands } from "../../core/redis/commands/table.ts";
 import { isScript } from "../../core/redis/run.ts";
-import { supports } from "../../core/ring/features.ts";
 import {
   type RedisUpdate,
   type TransactionReplies,
@@ -38,7 +37,6 @@ import {
   selectBatch,
 } from "./batches.ts";
 import { failureError } from "./failures.ts";
-import { mayUseTransaction } from "./transaction-keys.ts";
 import {
   isTransactionFaster,
   type PendingWrites,
@@ -47,8 +45,7 @@ import {
 } from "./write-order.ts";
 
 /** What an update needs to know about the connection. */
-export interface PipelineSession
-  extends Pick<RedisUpdate, "resp" | "channelPrefixes" | "allowsLargeMessages"> {
+export interface PipelineSession extends Pick<RedisUpdate, "resp" | "channelPrefixes"> {
   readonly caller: Caller;
   readonly closedAt: number | undefined;
   /** Set to start no further command. */
@@ -109,11 +106,7 @@ const retryMs = 25;
 /** A command can outlast one earlier command's timeout, so a busy key does not fail other keys. */
 const withoutSuccessMsMax = 2 * deadlineMsDefault;
 /** The errors of a transaction that its commands may avoid key by key. Contention causes none. */
-const fallbackCodes: ReadonlySet<string> = new Set([
-  "VALUE_TOO_LARGE",
-  "DISK_FULL",
-  "PROTOCOL_UNSUPPORTED",
-]);
+const fallbackCodes: ReadonlySet<string> = new Set(["VALUE_TOO_LARGE", "DISK_FULL"]);
 /**
  * A leader refuses a write that has waited longer, as for an election or in the socket of a paused
  * node. The write is then repeated only if its client is still connected.
@@ -276,15 +269,11 @@ export class KeyPipeline {
     this.#writes = this.#writes.filter(({ isDone }) => !isDone);
     if (this.#writes.length === 0) return;
     const pending = this.#pendingWrites();
-    const mayShare = !this.#isOrderedRunning && mayUseTransaction(this.#requests, false);
-    if (mayShare && isTransactionFaster(pending)) {
+    if (!this.#isOrderedRunning && isTransactionFaster(pending)) {
       this.#moveWritesToOrdered();
       return;
     }
-    const { isReady } = this.#requests;
-    // A write group needs the field that names a reservation.
-    const hasGroups = isReady && supports(this.#requests.node.ring(), "reservations");
-    const { writes, isGroup } = selectWrites(pending, hasGroups ? this.#groupSizeMax : 1);
+    const { writes, isGroup } = selectWrites(pending, this.#groupSizeMax);
     if (writes.length === 0) return;
     const lastPositions = new Map(writes.map(({ queue, position }) => [queue!, position]));
     const updates = [...lastPositions].map(
@@ -366,8 +355,7 @@ export class KeyPipeline {
   #selectOrdered(): Entry[] {
     const { entries } = this.#ordered;
     if (entries[0]!.isFence) return entries.slice(0, 1);
-    const mayShare = mayUseTransaction(this.#requests, entries[0]!.request.isReadOnly);
-    return selectBatch(entries, mayShare ? this.#batchCountMax : 1);
+    return selectBatch(entries, this.#batchCountMax);
   }
 
   #submit(queue: Queue, sent: readonly Entry[], now: number, group?: WriteGroup): void {
@@ -380,7 +368,7 @@ export class KeyPipeline {
         ? [...new Set(sent.flatMap(({ request }) => request.keys))]
         : first.keys;
     const keys = names.map((name) => keyOf(bucket, toBytes(name)));
-    const isAtomic = keys.length > 1 || (isFence && mayUseTransaction(this.#requests, false));
+    const isAtomic = keys.length > 1 || isFence;
     const transactions = (first.commands ? sent : []).map(({ request }) => ({
       commands: request.commands!,
       revision: isAtomic ? undefined : request.watched?.get(names[0]!),
@@ -393,7 +381,7 @@ export class KeyPipeline {
       isReadOnly: sent.every(({ request }) => request.isReadOnly),
       prefixes: this.#session.prefixesIn(bucket),
       channelPrefixes: hasScript ? this.#session.channelPrefixes : undefined,
-      allowsLargeMessages: hasScript && this.#session.allowsLargeMessages === true,
+      allowsLargeMessages: hasScript,
     };
     const isShared = isAtomic && sent.length > 1;
     // A shared transaction leaves time to run its requests one by one.

@@ -132,7 +132,6 @@ export async function listenForRedis(
     drain: () => {
       // Stop listening at once, so that the TCP check of a load balancer fails.
       void port.close();
-      shared.sharedScripts.handOver();
       for (const connection of connections) connection.finish();
     },
     close: () => {

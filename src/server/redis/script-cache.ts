@@ -57,11 +57,6 @@ export class ScriptCache {
     return [...this.#sources.keys()];
   }
 
-  /** Returns the most recently used scripts that fit in one message, oldest first. */
-  newestForMessage(): string[] {
-    return this.takeForMessage(this.digests().reverse()).reverse();
-  }
-
   /** Removes leading digests from `queue`, and returns their scripts for one message. */
   takeForMessage(queue: string[]): string[] {
     const sources: string[] = [];

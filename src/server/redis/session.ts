@@ -4,7 +4,6 @@ import { toBinary, utf8 } from "../../core/base/binary.ts";
 import type { SubscriptionKind } from "../../core/pubsub/subscriptions.ts";
 import { ReplyError } from "../../core/redis/errors.ts";
 import { literalPrefixOf } from "../../core/redis/glob.ts";
-import { type Feature, supports } from "../../core/ring/features.ts";
 import type { Resp, Transaction, TransactionReplies } from "../../core/updates/redis-update.ts";
 import type { Authenticator, ClientGrant, ConnectionSource } from "../auth/authenticator.ts";
 import { type Caller, callerOf, type Principal } from "../auth/authorization.ts";
@@ -112,13 +111,9 @@ export class Session {
     this.#refuse(command, `is limited to key prefixes that do not allow access to ${what}`);
   }
 
-  /** The prefixes of the channels to which a script may publish. Undefined before protocol 4. */
-  get channelPrefixes(): readonly string[] | undefined {
-    return this.#mayUse("redisPubSub") ? this.prefixesIn(channelBucket) : undefined;
-  }
-
-  get allowsLargeMessages(): boolean {
-    return this.#mayUse("largeMessages");
+  /** The prefixes of the channels to which a script may publish. */
+  get channelPrefixes(): readonly string[] {
+    return this.prefixesIn(channelBucket);
   }
 
   mayAccessChannel(kind: SubscriptionKind, name: string): boolean {
@@ -136,13 +131,13 @@ export class Session {
 
   /** Runs scripts without a key on this node. */
   async evaluate(transaction: Transaction): Promise<TransactionReplies> {
-    const { resp, mayWrite, bucket, channelPrefixes, allowsLargeMessages } = this;
+    const { resp, mayWrite, bucket, channelPrefixes } = this;
     const update = {
       resp,
       isReadOnly: !mayWrite,
       prefixes: this.prefixesIn(bucket),
       channelPrefixes,
-      allowsLargeMessages,
+      allowsLargeMessages: true,
     };
     const { results } = await this.server.scripts.evaluate({
       keys: [],
@@ -154,12 +149,6 @@ export class Session {
       updates: [{ kind: "redis", transactions: [transaction], ...update }],
     });
     return results[0]!.replies[0];
-  }
-
-  /** A starting node does not know the cluster's protocol, so `publish` checks it again. */
-  #mayUse(feature: Feature): boolean {
-    const { requests } = this.server;
-    return !requests.isReady || supports(requests.node.ring(), feature);
   }
 
   #refuse(command: string, problem: string): never {

@@ -73,15 +73,6 @@ export class SharedScripts {
     return batch.done;
   }
 
-  /**
-   * Call just before the node drains. Before protocol 5, a restarted peer is offered no scripts, so a
-   * rolling restart would otherwise lose them. One message bounds the delay of the shutdown.
-   */
-  handOver(): void {
-    const add = this.#cache.newestForMessage();
-    if (add.length > 0) void this.#ask({ flush: false, add, find: [] });
-  }
-
   #batch(): Batch {
     if (this.#next !== undefined) return this.#next;
     this.#last = this.#last.then(() => this.#send(this.#next!));

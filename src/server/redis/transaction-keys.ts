@@ -1,13 +1,9 @@
 /** Collects the keys of a command, a `WATCH` or a `MULTI`, and decides whether they need a transaction. */
 import { transactionLimits } from "../../core/base/limits.ts";
 import { commandError, severalDatabasesError } from "../../core/redis/errors.ts";
-import { checkSupport, supports } from "../../core/ring/features.ts";
 import type { Argv } from "../../core/updates/redis-update.ts";
-import type { RequestService } from "../requests/request-service.ts";
-import { failureError } from "./failures.ts";
 
 interface TransactionSettings {
-  readonly requests: RequestService;
   readonly splitsMulti: boolean;
 }
 
@@ -15,15 +11,6 @@ interface TransactionSettings {
 export interface LockedKeys {
   readonly bucket: string;
   readonly keys: Argv;
-}
-
-/**
- * Whether commands that could run without a transaction may use one. Reads may not while they would
- * always lock, which would multiply the writes during an upgrade. A starting node assumes support.
- */
-export function mayUseTransaction(requests: RequestService, isReadOnly: boolean): boolean {
-  const feature = isReadOnly ? "lockFreeReads" : "transactions";
-  return !requests.isReady || supports(requests.node.ring(), feature);
 }
 
 export class TransactionKeys {
@@ -71,11 +58,6 @@ export class TransactionKeys {
       const problem = "a command on the whole database cannot be atomic";
       throw commandError(`unsupported MULTI over several keys: ${problem}; ${this.#remedy}`);
     }
-    if (this.#keys.size < 2) return;
-    const { requests } = this.#server;
-    const subject = `${what} over several keys`;
-    const refusal = requests.isReady && checkSupport(requests.node.ring(), "transactions", subject);
-    if (refusal) throw failureError(refusal);
     if (this.#keys.size <= transactionLimits.keys) return;
     const problem = `${what} has more keys than a transaction's limit of ${transactionLimits.keys}`;
     throw commandError(`INVALID_ARGUMENT applied=no ${problem}; ${this.#remedy}`);

@@ -37,12 +37,6 @@ export const keyCommands: ReadonlyMap<string, RedisKeyCommand> = new Map(
   Object.values(keyCommandGroups).flatMap((group) => Object.entries(group)),
 );
 
-/** The commands that a leader before protocol 4 does not know. */
-export const protocol4Names: ReadonlySet<string> = new Set([
-  ...Object.keys({ ...sortCommands, ...setAlgebraCommands, ...sortedSetAlgebraCommands }),
-  ...["copy", "rename", "renamenx", "smove", "zrangestore"],
-]);
-
 /** A command that needs neither a key nor a connection. */
 export interface KeylessCommand {
   readonly arity: number;

@@ -10,7 +10,6 @@ import type { SubscriptionKind } from "../../../core/pubsub/subscriptions.ts";
 import { commandError, limitError, tooMany } from "../../../core/redis/errors.ts";
 import { checkChannelSize, checkPublicationSize } from "../../../core/redis/publish.ts";
 import type { Reply } from "../../../core/redis/reply.ts";
-import { checkSupport } from "../../../core/ring/features.ts";
 import type { Argv } from "../../../core/updates/redis-update.ts";
 import { failureError } from "../failures.ts";
 import type { Session } from "../session.ts";
@@ -32,7 +31,7 @@ export const pubsubCommands: SessionCommands = {
     access: "write",
     check: (session, [channel = "", message = ""]) => {
       session.checkChannelAccess("publish", "channel", channel);
-      checkPublication(session, { channel, message });
+      checkPublicationSize({ channel, message });
     },
     run: (session, [channel = "", message = ""]) => {
       session.subscriber.markPublisher();
@@ -65,7 +64,7 @@ export async function publish(
   { channel, message }: Publication,
   applied?: "maybe",
 ): Promise<number> {
-  checkPublication(session, { channel, message });
+  checkPublicationSize({ channel, message });
   return new Promise((done, reject) =>
     session.server.requests.callPubSub({ kind: "publish", channel, message, done }, (failure) =>
       reject(failureError({ ...failure, applied: applied ?? failure.applied })),
@@ -76,7 +75,6 @@ export async function publish(
 function subscribeCommand(command: string, kind: SubscriptionKind): SessionCommand {
   return {
     ...connectionCommand(-2, (session, names) => {
-      checkProtocol(session);
       checkRoomFor(session, kind, names);
       return confirmEach(names, (name) => {
         session.subscriber.add(kind, name);
@@ -126,23 +124,9 @@ function checkNames(session: Session, command: string, kind: SubscriptionKind, n
   checkCount(kind, names);
   for (const name of names) session.checkChannelAccess(command, kind, name);
   names.forEach(checkChannelSize);
-  checkProtocol(session);
-}
-
-function checkPublication(session: Session, publication: Publication): void {
-  checkPublicationSize(publication);
-  checkProtocol(session);
-}
-
-/** A starting node does not know the cluster's protocol, so each command checks again when it runs. */
-function checkProtocol({ server: { requests } }: Session): void {
-  if (!requests.isReady) return;
-  const refusal = checkSupport(requests.node.ring(), "redisPubSub", "pub/sub");
-  if (refusal !== undefined) throw failureError(refusal);
 }
 
 function query(session: Session, what: SubscriptionQuery): Promise<readonly PubSubAnswer[]> {
-  checkProtocol(session);
   return new Promise((done, reject) =>
     session.server.requests.callPubSub({ kind: "query", ...what, done }, (failure) =>
       reject(failureError(failure)),
