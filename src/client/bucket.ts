@@ -79,7 +79,6 @@ import {
   checkOwnerUpdate,
   checkSiblingList,
   copyOptions,
-  lenientOptions,
   readsNumbers,
 } from "./input.ts";
 import { checkedKeyName, keyOfName } from "./key-names.ts";
@@ -139,7 +138,10 @@ export class ClusterBucket
 
   // Most calls are not async functions, which saves about 300 bytes for each waiting call.
   get(key: BytesInput, options: ReadValueOptions = noOptions): Promise<Found<unknown>> {
-    return rejecting(() => this.#get(key, copyOf(lenientOptions("get", options))));
+    return rejecting(() => {
+      checkOptions("get", options);
+      return this.#get(key, copyOf(options));
+    });
   }
 
   put(
@@ -147,9 +149,10 @@ export class ClusterBucket
     value: unknown,
     options: WithEncoding<PutOptions> = noOptions,
   ): Promise<Stored> {
-    return rejecting(() =>
-      this.#prepareWrite("put", key, value, copyOf(lenientOptions("put", options))).send(),
-    );
+    return rejecting(() => {
+      checkOptions("put", options);
+      return this.#prepareWrite("put", key, value, copyOf(options)).send();
+    });
   }
 
   set(
@@ -166,9 +169,10 @@ export class ClusterBucket
 
   delete(key: BytesInput, rawOptions: DeleteOptions = noOptions): Promise<Deleted> {
     return rejecting(() => {
-      const options = copyOf(lenientOptions("delete", rawOptions));
+      checkOptions("delete", rawOptions);
+      const options = copyOf(rawOptions);
       const name = this.#nameOf(key);
-      if (checkedCondition(options) || options.context === undefined || options.context === null)
+      if (checkedCondition(options) || options.context === undefined)
         return reportIfDegraded(this.#deleteAll(name, options), key, options);
       return this.#put(name, undefined, options).then((stored) => ({
         ...stored,
@@ -249,9 +253,9 @@ export class ClusterBucket
   async update(
     key: BytesInput,
     merge: UpdateFunction<unknown>,
-    rawOptions: WithEncoding<GetOptions<unknown> & PutOptions> = noOptions,
+    options: WithEncoding<GetOptions<unknown> & PutOptions> = noOptions,
   ): Promise<Updated<unknown>> {
-    const options = lenientOptions("update", rawOptions);
+    checkOptions("update", options);
     checkFunction("update", merge);
     const codec = this.#codecOf(options);
     let written: Uint8Array | undefined;
@@ -344,7 +348,8 @@ export class ClusterBucket
     keys: readonly BytesInput[],
     rawOptions: ReadValueOptions = {},
   ): Promise<Found<unknown>[]> {
-    const options = { ...lenientOptions("getMany", rawOptions) };
+    checkOptions("getMany", rawOptions);
+    const options = copyOf(rawOptions);
     const inputs = checkedKeyList(keys);
     const memory = newBatchMemory();
     const names = inputs.map((key) => {
@@ -413,12 +418,12 @@ export class ClusterBucket
   }
 
   scan(
-    rawOptions: WithEncoding<
+    options: WithEncoding<
       KeyScanOptions<KeyEncoding> &
         Partial<NumberOption> & { readonly values?: boolean | undefined }
     > = {},
   ): ResumableScan<[key: BytesInput, found: Found<unknown> | undefined]> {
-    const options = lenientOptions("scan", rawOptions);
+    checkOptions("scan", options);
     const codec = this.#codecOf(options);
     const asNumbers = readsNumbers(options);
     const { values = true } = options;
@@ -655,8 +660,6 @@ function withByteResolver(
 ): GetOptions & PutOptions {
   const { resolve } = options;
   if (resolve === undefined) return options as Omit<typeof options, "resolve">;
-  // Release 0.1.0 accepts null and false, as in `resolve: shouldMerge && merge`.
-  if (!resolve) return { ...copyOf(options), resolve: undefined };
   if (!isCustomResolver(resolve)) return { ...copyOf(options), resolve: resolverNameOf(resolve) };
   const decode = (bytes: Uint8Array) => decodeToModify(codec, bytes, key);
   return {

@@ -282,7 +282,7 @@ export class CallQueue {
     const { lane, deadline, isInBatch } = call;
     const { ready } = this.#lanes[lane]!;
     const isBlocked = call.blockedCount > 0;
-    // Released clients accept any number of updates of one key, which share requests.
+    // Waiting updates of one key share requests, so they do not count against `requestsMax`.
     call.isCounted = !isInBatch && !(isBlocked && call.access === "update");
     const refusal = isInBatch ? undefined : this.checkRoom(lane, call.isCounted);
     const hasRoom = isInBatch ? this.#hasRoom(lane) : !this.#dispatcher.isSaturated(lane);

@@ -55,7 +55,7 @@ import {
   checkedNewBucketProperties,
   checkedTimeout,
   checkOptions,
-  lenientOptions,
+  copyOptions,
   resolveConnectOptions,
 } from "./input.ts";
 import { OutageRetries } from "./outage-retries.ts";
@@ -106,7 +106,8 @@ export async function openClient(
   outageRetries?: OutageRetries,
   transport?: Transport,
 ): Promise<Client> {
-  const options = lenientOptions("connect", rawOptions);
+  checkOptions("connect", rawOptions);
+  const options = copyOptions(rawOptions);
   const encodings = checkedEncodings(options, { codec: viewCodec, keyEncoding: "view" });
   const client = new ClusterClient(
     // The endpoint of a local database only names it in messages.
@@ -239,9 +240,9 @@ class ClusterClient
     });
   }
 
-  bucket(name: string, rawOptions: BucketOptions & EncodingOptions = {}): ClusterBucket {
+  bucket(name: string, options: BucketOptions & EncodingOptions = {}): ClusterBucket {
     checkBucket(name);
-    const options = lenientOptions("bucket", rawOptions);
+    checkOptions("bucket", options);
     const encodings = checkedEncodings(options, this.#encodings);
     if (!checkedFlag("consistent", options.consistent))
       return new ClusterBucket(name, this.#deps, encodings);
@@ -302,8 +303,8 @@ class ClusterClient
     return bucketsWithData(this.#deps, options);
   }
 
-  async admin(name: string, args: object = {}, rawOptions: CallOptions = {}): Promise<unknown> {
-    const options = lenientOptions("admin", rawOptions);
+  async admin(name: string, args: object = {}, options: CallOptions = {}): Promise<unknown> {
+    checkOptions("admin", options);
     if (typeof name !== "string")
       throw invalidType(`command name must be a string, got ${typeof name}`);
     const text = encodeAdminArguments(args);

@@ -262,30 +262,6 @@ function checkCallback(name: string, input: unknown): void {
 }
 
 /**
- * Checks the options of a call that exists in release 0.1.0, which accepts any value without unknown
- * properties: `keys.map(db.get, db)`, for example, passes an index. Returns a plain
- * object, so that inherited options and getters survive a spread.
- */
-export function lenientOptions<T extends object>(
-  call: keyof typeof optionNamesByMethod,
-  input: T,
-): Partial<T> {
-  if (input && Object.getPrototypeOf(input) === Object.prototype) {
-    checkOptions(call, input);
-    return input;
-  }
-  if (typeof input === "string" && input !== "") checkOptions(call, input);
-  const options: Partial<T> = {};
-  for (const name in input) options[name] = input[name];
-  checkOptions(call, options);
-  if (!isOptionsObject(input)) return options;
-  for (const name in optionNamesByMethod[call]) {
-    if (name in input) Reflect.set(options, name, Reflect.get(input, name));
-  }
-  return options;
-}
-
-/**
  * Copies checked options, because the caller may change them while the call waits. A spread alone would
  * drop an inherited option or a class's getter, such as the `prefix` of a `clear` or a condition.
  */

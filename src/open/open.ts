@@ -10,7 +10,8 @@ import {
   checkedFlag,
   checkedKeyEncoding,
   checkedOptionalTimeout,
-  lenientOptions,
+  checkOptions,
+  copyOptions,
   resolveConnectOptions,
 } from "../client/input.ts";
 import type { OutageRetries } from "../client/outage-retries.ts";
@@ -23,7 +24,8 @@ import { openInMemory } from "./memory.ts";
 import { ReadOnlyDirectory } from "./read-only-directory.ts";
 
 export async function open(location: Location, rawOptions: OpenOptions = {}): Promise<Database> {
-  const { bucket = "main", node, readOnly, ...others } = lenientOptions("open", rawOptions);
+  checkOptions("open", rawOptions);
+  const { bucket = "main", node, readOnly, ...others } = copyOptions(rawOptions);
   const { valueEncoding = "json", keyEncoding = "utf8" } = others;
   checkBucket(bucket);
   const options = { ...others, valueEncoding, keyEncoding };

@@ -274,27 +274,33 @@ test.each(["json", "utf8"] as const)("fromSiblings reads %s values", async (valu
   expect(pnCounter.value(fromSiblings(pnCounter, values)!)).toBe(3);
 });
 
-test("calls of release 0.1.0 ignore an options argument without properties", async () => {
-  for (const options of [null, 60, false, "", [], () => {}]) {
-    const db = client.bucket("lenient", options);
-    await db.put("k", 1, options);
-    await db.update("k", ([n]) => n + 1, options);
-    expect((await db.get("k", options)).value).toBe(2);
-    expect(await db.getMany(["k"], options)).toMatchObject([{ values: [2] }]);
-    expect(db.scan(options).cursor).toBeDefined();
-    await db.delete("k", options);
-    expect(await client.buckets(options)).toMatchObject([{ name: "latest" }]);
-  }
-});
+test.each([[null], [60], [false], [""], [[]]])(
+  "the options argument %j is refused",
+  async (options) => {
+    const db = newBucket();
+    const refusal = { code: "INVALID_ARGUMENT", applied: "no" };
+    await expect(db.put("k", 1, options)).rejects.toMatchObject(refusal);
+    await expect(db.update("k", () => 1, options)).rejects.toMatchObject(refusal);
+    await expect(db.get("k", options)).rejects.toMatchObject(refusal);
+    await expect(db.getMany(["k"], options)).rejects.toMatchObject(refusal);
+    await expect(db.delete("k", options)).rejects.toMatchObject(refusal);
+    await expect(client.buckets(options)).rejects.toMatchObject(refusal);
+    expect(() => db.scan(options)).toThrow("scan takes an options object");
+    expect(() => client.bucket("other", options)).toThrow("bucket takes an options object");
+  },
+);
 
-test("options may be inherited, and resolve and a delete's context may be null", async () => {
+test("options may be inherited, but resolve and context may not be null", async () => {
   const db = newBucket().session();
   await db.set("k", 1);
   const inherited = Object.create({ signal: AbortSignal.abort() });
   await expect(db.delete("k", inherited)).rejects.toEqual(failure("ABORTED"));
-  expect((await db.get("k", { resolve: null })).value).toBe(1);
-  await db.delete("k", { context: null });
-  expect(await db.has("k")).toBe(false);
+  await expect(db.getMany(["k"], inherited)).rejects.toEqual(failure("ABORTED"));
+  await expect(db.update("k", () => 2, inherited)).rejects.toEqual(failure("ABORTED"));
+  const refusal = { code: "INVALID_ARGUMENT" };
+  await expect(db.get("k", { resolve: null })).rejects.toMatchObject(refusal);
+  await expect(db.delete("k", { context: null })).rejects.toMatchObject(refusal);
+  expect((await db.get("k")).value).toBe(1);
 });
 
 test.each([1, 3])("expire keeps the timestamps of %i values in an lww bucket", async (count) => {
