@@ -39,7 +39,7 @@ test("senders differ although a program has replaced Math.random", () => {
   expect(new Set(senders.filter(Number.isSafeInteger)).size).toBe(2);
 });
 
-test("no write has an ID in an ordinary bucket, or below protocol 6", () => {
+test("no write has an ID in an ordinary bucket", () => {
   const sender = new WriteSender();
   expect(sender.begin(writeOf("k", "ordinary"), 5_000, ring)).toBeUndefined();
 });

@@ -3,14 +3,12 @@
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../src/client/client.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
-import { ringOf } from "../server/network-fixture.ts";
 import { FakeNode, page, refusal } from "./fake-node.ts";
 
 const counted = (count: number, next?: string) => ({ ...page("", [], next), count }) as Result;
 
-async function scripted(protocol: number, answer: (command: Command) => Result | "silence") {
+async function scripted(answer: (command: Command) => Result | "silence") {
   const node = await FakeNode.open(answer);
-  node.ring = ringOf([node.address], { protocol });
   const client = await connect(node.address);
   onTestFinished(async () => {
     await client.close();
@@ -21,25 +19,15 @@ async function scripted(protocol: number, answer: (command: Command) => Result |
 
 test("each request asks for at most 1,000 keys, and for no more than the limit leaves", async () => {
   const pages = [counted(1_000, "a"), counted(0, "b"), counted(200, "c")];
-  const { node, client } = await scripted(6, () => pages.shift()!);
+  const { node, client } = await scripted(() => pages.shift()!);
   expect(await client.count({ limit: 1_200, r: 1 })).toBe(1_200);
   expect(node.commands).toMatchObject(
     [1_000, 200, 200].map((limit) => ({ limit, r: 1, keysOnly: true, countOnly: true })),
   );
 });
 
-test.each([5, 6])(
-  "the client counts the keys that a node lists under protocol %i",
-  async (protocol) => {
-    const pages = [page("", ["a", "b"], "b"), page("", ["c"])];
-    const { node, client } = await scripted(protocol, () => pages.shift()!);
-    expect(await client.count()).toBe(3);
-    expect("countOnly" in node.commands[0]!).toBe(protocol === 6);
-  },
-);
-
 test("without key indexes, a count of a prefix uses token order", async () => {
-  const { node, client } = await scripted(6, ({ kind }) =>
+  const { node, client } = await scripted(({ kind }) =>
     kind === "range" ? refusal("INDEX_BUILDING") : counted(2),
   );
   expect(await client.count({ prefix: "a" })).toBe(2 * node.ring.owners.length);
@@ -49,14 +37,14 @@ test("without key indexes, a count of a prefix uses token order", async () => {
 
 test("a count that has counted keys does not start again in token order", async () => {
   const pages = [counted(2, "b"), refusal("INDEX_BUILDING")];
-  const { client } = await scripted(6, () => pages.shift()!);
+  const { client } = await scripted(() => pages.shift()!);
   await expect(client.count()).rejects.toMatchObject({ code: "INDEX_BUILDING" });
 });
 
 test("a signal ends a count between its pages", async () => {
   const controller = new AbortController();
   const pages = [counted(2, "b")];
-  const { client } = await scripted(6, () => {
+  const { client } = await scripted(() => {
     if (pages.length === 0) controller.abort();
     return pages.shift() ?? "silence";
   });

@@ -3,7 +3,6 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { type Client, connect, type RunningNode } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { send } from "../server/http/http-client.ts";
-import { ringOf } from "../server/network-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { sized } from "../support/test-size.ts";
 import { eventsUntil, nextEvent } from "../support/watch-events.ts";
@@ -178,16 +177,15 @@ test("an lww bucket refuses a patch", async () => {
   expect(await codeOf(client.bucket("lww").patch("k", { a: 1 }))).toBe("INVALID_ARGUMENT");
 });
 
-async function connectToFake(protocol: number) {
+async function connectToFake() {
   const node = await FakeNode.open(() => (node.commands.length === 1 ? "cut" : stored));
-  node.ring = ringOf([node.address], { protocol });
   const db = await connect(node.address, options);
   onTestFinished(() => db.close().finally(() => node.close()));
   return { node, db };
 }
 
 test("a patch is repeated under its operation ID after a lost connection", async () => {
-  const { node, db } = await connectToFake(6);
+  const { node, db } = await connectToFake();
   await db.patch("k", { a: 1 });
   const [first, second] = node.commands.map(({ operation }) => operation);
   expect(second).toEqual({ ...first, retried: true });
@@ -197,7 +195,7 @@ test.for([
   ["a replica that is behind", false],
   ["a degraded read", true],
 ] as const)("%s does not refuse patches for which the object has room", async ([, degraded]) => {
-  const { node, db } = await connectToFake(6);
+  const { node, db } = await connectToFake();
   const full = JSON.stringify({ ...range(1_000) });
   node.answer = (command) => {
     if (command.kind === "get")

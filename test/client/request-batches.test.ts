@@ -3,7 +3,6 @@ import { afterEach, expect, test, vi } from "vitest";
 import { connect } from "../../src/client/client.ts";
 import { RequestWindow } from "../../src/client/request-window.ts";
 import { requestBatchBytesMax, requestsPerBatchMax } from "../../src/core/base/limits.ts";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { ringOf, until } from "../server/network-fixture.ts";
 import { FakeNode, refusal, stored, text } from "./fake-node.ts";
 
@@ -12,11 +11,11 @@ afterEach(async () => {
   for (const close of closers.splice(0).reverse()) await close();
 });
 
-async function start(count: number, protocol = protocolVersionMax) {
+async function start(count: number) {
   const nodes = await Promise.all(Array.from({ length: count }, () => FakeNode.open()));
   const addresses = nodes.map(({ address }) => address);
   for (const node of nodes) {
-    node.ring = ringOf(addresses, { protocol });
+    node.ring = ringOf(addresses);
     closers.push(() => node.close());
   }
   const client = await connect(addresses);
