@@ -136,8 +136,8 @@ const setBuildId = {
   },
 };
 
-function licenseComment(name, licensedAs = name) {
-  const license = readFileSync(join(root, "node_modules", licensedAs, "LICENSE"), "utf8");
+function licenseComment(name, path = `${name}/LICENSE`) {
+  const license = readFileSync(join(root, "node_modules", path), "utf8");
   return `/*! Includes ${name}.\n${license}*/`;
 }
 
@@ -147,6 +147,8 @@ function licenseComment(name, licensedAs = name) {
  *   call may be the first to need it. As a package, it would add 9 modules to each start.
  * - Of bloom-filters, only the formulas are bundled, so that a flush needs no file of a package.
  * - Of @exodus/bytes, only getBOMEncoding is bundled, because the package has no CommonJS build.
+ * - jsonc-parser is published as UMD, whose `require` calls an application's bundler cannot follow,
+ *   and as ES modules without file extensions, which Node cannot load. The ES modules are bundled.
  * - The bundler adds Oxc's helpers for syntax that Node 20 lacks. It does not install their package,
  *   which has the licence of Oxc's other packages.
  */
@@ -154,7 +156,8 @@ const licenses = {
   devalue: licenseComment("devalue"),
   "bloom-filters": licenseComment("bloom-filters"),
   "@exodus": licenseComment("@exodus/bytes"),
-  "@oxc-project": licenseComment("@oxc-project/runtime", "@oxc-project/types"),
+  "jsonc-parser": licenseComment("jsonc-parser", "jsonc-parser/LICENSE.md"),
+  "@oxc-project": licenseComment("@oxc-project/runtime", "@oxc-project/types/LICENSE"),
 };
 
 function licensesOfChunk({ moduleIds }) {
@@ -172,9 +175,10 @@ const sharedOptions = {
   // bundler also asks about resolved paths, which can start with a lower-case drive letter.
   external: (id) =>
     !isAbsolute(id) &&
-    /^(?!@oxc-project\/|devalue$|bloom-filters\/dist\/formulas|@exodus\/bytes\/(?!encoding\.js))[@a-z]/.test(
+    /^(?!@oxc-project\/|devalue$|jsonc-parser$|bloom-filters\/dist\/formulas|@exodus\/bytes\/(?!encoding\.js))[@a-z]/.test(
       id,
     ),
+  resolve: { alias: { "jsonc-parser": "jsonc-parser/lib/esm/main.js" } },
   transform: { target: "es2023" },
   // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },

@@ -25,6 +25,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "bloom-filters": ["native-free-engine/sstable/bloom-filter.ts"],
   piscina: ["native-free-engine/compaction/thread-workers.ts"],
   devalue: ["native-free-engine/base/value-graph.ts"],
+  "jsonc-parser": ["src/server/config/strict-json.ts"],
   preact: ["src/console/"],
   "eventsource-parser": ["src/console/"],
   commander: ["bin/program.ts"],

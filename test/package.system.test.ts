@@ -101,11 +101,11 @@ describe("the tarball", () => {
 
   test("declares exactly the dependencies that the source imports", () => {
     const shipped = readSources(["bin", "src", "native-free-engine"]);
-    // devalue and the console's dependencies are bundled, and the build script is not shipped.
+    // The build script is not shipped. devalue, jsonc-parser and the console's packages are bundled.
     const unbundled = shipped.filter(({ path }) => !/^(src\/console\/|bin\/build\.mjs)/.test(path));
     const imported = unbundled
       .flatMap(({ packages }) => packages)
-      .filter((name) => name !== "devalue");
+      .filter((name) => name !== "devalue" && name !== "jsonc-parser");
     // Only the WebAssembly file of this package is loaded.
     const external = ["wasmoon-lua5.1", ...imported.filter((name) => !name.startsWith("node:"))];
     expect([...new Set(external)].sort()).toEqual(Object.keys(manifest.dependencies).sort());

@@ -184,6 +184,7 @@ test("a chunk has the licence of each package that it includes", () => {
     ["function _usingCtx(", "@oxc-project/runtime"],
     ["function optimalFilterSize(", "bloom-filters"],
     ["function unflatten(", "devalue"],
+    ["function printParseErrorCode(", "jsonc-parser"],
   ] as const)
     expect(chunks.find((text) => text.includes(code))).toContain(`/*! Includes ${name}.`);
 });

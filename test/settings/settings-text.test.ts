@@ -66,7 +66,9 @@ test("a file may be UTF-16 with a BOM, as Windows PowerShell writes it", async (
 
 test("a configuration file may have a BOM but no comments", () => {
   expect(readConfigFile(fileWith('\ufeff{"data":"Bücher"}\r\n'))).toEqual({ data: "Bücher" });
-  expect(() => readConfigFile(fileWith("{\n// note\n}"))).toThrow("line 2 is a comment");
+  expect(() => readConfigFile(fileWith("{\n// note\n}"))).toThrow(
+    "remove the comment (line 2, column 1)",
+  );
 });
 
 test("invalid UTF-8 in a node's environment is refused", () => {
