@@ -11,7 +11,7 @@ export const checksumBytes = 32;
 /** Distinguishes the manifest from the entry lines before it. */
 export const manifestPrefix = '{"manifest":';
 
-/** The `resolver` of a consistent bucket. Release 0.2.0 refuses it, but ignores unknown fields. */
+/** The manifest stores this as the `resolver` of a consistent bucket. */
 export const consistentResolver = "consistent";
 
 export function manifestLine(manifest: Manifest): string {

@@ -62,7 +62,7 @@ export async function hasOnlyConsistentData(
     const isReported = silent.length === 0 || findProblem(status) !== undefined;
     return isReported && findProblem({ ...status, nodes }) === undefined;
   } catch (error) {
-    // Older nodes refuse the command.
+    // A token that is limited to key prefixes may not run the command.
     if (!isClusterError(error)) throw error;
     return false;
   }
@@ -86,7 +86,7 @@ async function resumes({ invocation }: BackupJob, address: string): Promise<bool
 export function findProblem(status: Status): string | undefined {
   const { rebuilding, transfers } = status;
   // No wait delivers the hints of a key that cannot be merged, so the backup warns of that key instead.
-  const hintsPending = status.hintsPending - (status.hintsUnmerged ?? 0);
+  const hintsPending = status.hintsPending - status.hintsUnmerged;
   const silent = membersOf(status).find(({ live, version }) => !live || version === null);
   if (silent !== undefined) return `node ${silent.id} (${silent.address}) is not responding`;
   // Such a node takes no hints, and its ring may lack the newest buckets.

@@ -4,7 +4,7 @@ import type { NodeStatus, Status } from "../../src/index.ts";
 
 /** True if every owner is live, no node has a fault, no disk is full, no table is damaged and every key can be merged. */
 export function isHealthy(status: Status): boolean {
-  const { underReplicated, nodes, damagedTables = [], healthIssues = [] } = status;
+  const { underReplicated, nodes, damagedTables, healthIssues } = status;
   if (status.unmergedKeys?.length) return false;
   if (damagedTables.length > 0 || healthIssues.some(({ severity }) => severity === "fault"))
     return false;
@@ -16,7 +16,7 @@ export function isHealthy(status: Status): boolean {
  * transfers, rebuilds, leaves or address changes are pending, and all Merkle roots match.
  */
 export function isConverged(status: Status): boolean {
-  const { nodes, rootsAgree, missingLinks = [] } = status;
+  const { nodes, rootsAgree, missingLinks } = status;
   if (nodes.some(({ health }) => needsRelay(health))) return false;
   const isChanging = status.addressChangePending || nodes.some(({ state }) => state === "leaving");
   return areReplicasComplete(status) && rootsAgree && missingLinks.length === 0 && !isChanging;

@@ -5,14 +5,10 @@ import type { Invocation } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
 import { type AdminReply, sendAdminRequest } from "./connection.ts";
 
-/** The statistics that nodes before 0.3.0 omit. */
-type NewerStats = "sortedRuns" | "blobFiles" | "blobBytes" | "blobGarbageBytes";
-
 /** Engine statistics as JSON, in which the error is a message. */
-export type EngineStatsJson = Omit<EngineStats, "backgroundError" | NewerStats> &
-  Partial<Pick<EngineStats, NewerStats>> & {
-    readonly backgroundError?: string | undefined;
-  };
+export type EngineStatsJson = Omit<EngineStats, "backgroundError"> & {
+  readonly backgroundError?: string | undefined;
+};
 
 /** The core passes the engine's statistics on without knowing their type. */
 interface StorageReply extends AdminReply<"storage"> {

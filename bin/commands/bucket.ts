@@ -87,7 +87,6 @@ async function bucket(invocation: Invocation): Promise<number> {
 async function listBuckets(invocation: Invocation): Promise<number> {
   if (invocation.args[1] !== undefined) throw usageError('"bucket list" takes no name');
   const { output } = invocation;
-  // Release 0.1.0 lists only the created buckets, and omits `complete`.
   const reply = await withClient(invocation, (client) =>
     sendAdminRequest(invocation, client, "bucket-list", { withData: true, withUsage: true }),
   );
@@ -96,7 +95,7 @@ async function listBuckets(invocation: Invocation): Promise<number> {
   const defaultBucket = "defaultBucket" in reply ? reply.defaultBucket : undefined;
   await output.result({ buckets, defaultBucket, complete }, listingText(buckets, defaultBucket));
   if (!complete && !output.json) {
-    const cause = "a node is down, starting or not upgraded, or there are too many buckets";
+    const cause = "a node is down or starting, or there are too many buckets";
     output.note(`warning: buckets that were never created may be missing: ${cause}`);
   }
   return exitCodes.ok;

@@ -160,9 +160,7 @@ async function exportCluster(invocation: Invocation): Promise<number> {
     if (bucket !== undefined && settings === undefined && done === 0)
       await warnIfBucketIsUnknown(invocation, client, bucket);
   };
-  // Nodes on release 0.1.0 cannot coordinate --all-buckets. Routing mode "any" contacts only the
-  // nodes listed in -e, which lets the user choose an upgraded coordinator.
-  await withBulkClient(invocation, run, allBuckets ? "any" : "aware");
+  await withBulkClient(invocation, run, "aware");
   return lacksSnapshot ? exitCodes.partial : exitCodes.ok;
 }
 
@@ -211,7 +209,7 @@ function resolveForExport(
 
 /**
  * Lists the buckets that were created or hold data, without reading keys. The export has finished,
- * so a failure only makes the list incomplete. Release 0.1.0 lists only the created buckets.
+ * so a failure only makes the list incomplete.
  */
 async function listBuckets(invocation: Invocation, client: Client, only?: string[]) {
   try {
@@ -234,7 +232,7 @@ async function warnOfOmittedBuckets(
   const { output } = invocation;
   const listing = await listBuckets(invocation, client);
   if (!listing.isComplete) {
-    const cause = "a node is down, starting or not upgraded, or there are too many buckets";
+    const cause = "a node is down or starting, or there are too many buckets";
     const message = `other buckets may hold data that was not exported: ${cause}`;
     warn(output, { code: "BUCKETS_NOT_LISTED", message });
   }

@@ -52,11 +52,7 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
     progress.finish();
   }
   const nodes = [...totals.values()].sort((a, b) => a.node - b.node);
-  const { damagedTables = [], unmergedKeys = [] } = await sendAdminRequest(
-    invocation,
-    client,
-    "status",
-  );
+  const { damagedTables, unmergedKeys = [] } = await sendAdminRequest(invocation, client, "status");
   const damage = [...damageLines(damagedTables), ...unmergedLines(unmergedKeys)].map(
     (line) => `${line}\n`,
   );

@@ -48,11 +48,7 @@ async function clusterStats(invocation: Invocation): Promise<number> {
   return reply.missing.length === 0 ? exitCodes.ok : exitCodes.partial;
 }
 
-function blobFilesText({
-  blobFiles = 0,
-  blobBytes = 0,
-  blobGarbageBytes = 0,
-}: EngineStatsJson): string {
+function blobFilesText({ blobFiles, blobBytes, blobGarbageBytes }: EngineStatsJson): string {
   if (blobFiles === 0) return "0";
   return `${count(blobFiles)}, ${size(blobBytes)}, of which ${size(blobGarbageBytes)} is garbage`;
 }
@@ -74,7 +70,7 @@ function statsText(stats: EngineStatsJson): string {
     ["memtable", `${size(memtableBytes)}, ${size(flushQueueBytes)} waiting for a flush`],
     ["WAL", size(stats.logBytes)],
     ["write amplification", stats.userBytes === 0 ? "-" : stats.writeAmplification.toFixed(2)],
-    ["sorted runs", stats.sortedRuns === undefined ? "-" : count(stats.sortedRuns)],
+    ["sorted runs", count(stats.sortedRuns)],
     ["cache", `${size(stats.cacheBytes)} of ${size(stats.cacheBytesMax)}`],
     ["cache hit rate", reads === 0 ? "-" : `${((100 * cacheHits) / reads).toFixed(1)} %`],
     ["replayed on open", `${plural(recovery.entries, "entry", "entries")} from the WAL`],

@@ -62,7 +62,7 @@ function isLocalDatabase({ isLocalNode }: Invocation, { nodes }: Status): boolea
   return isLocalNode === true && nodes.length === 1;
 }
 
-function hasWarning({ nodes, healthIssues = [] }: Status): boolean {
+function hasWarning({ nodes, healthIssues }: Status): boolean {
   return nodes.some(isSkewed) || healthIssues.some(({ severity }) => severity === "warning");
 }
 
@@ -106,7 +106,6 @@ export function statusText(cluster: Status): string {
     "share of replicas": (node) =>
       owned === 0 ? "-" : `${((100 * node.partitions) / owned).toFixed(1)}%`,
     "pending hints": (node) => count(node.hints),
-    // Nodes running release 0.1.0 do not report a software version.
     version: (node) => node.version ?? "-",
     keys: ({ usage }) => formatKnown(usage?.keys, count),
     data: ({ usage }) => formatKnown(usage?.bytes, size),
@@ -134,7 +133,7 @@ function healthLines(cluster: Status): string[] {
   const lines = [...damageLines(cluster.damagedTables), ...unmergedLines(cluster.unmergedKeys)];
   const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = cluster;
   const { transfers, timeLeftMs, staged, nodes, membershipLock, clusterProtocol } = cluster;
-  const { healthIssues = [], singleRackPartitions = 0 } = cluster;
+  const { healthIssues, singleRackPartitions } = cluster;
   for (const { severity, message, remedy } of healthIssues)
     lines.push(`${severity === "info" ? " " : "!"} ${message}; ${remedy}`);
   const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);
@@ -162,7 +161,7 @@ function healthLines(cluster: Status): string[] {
     lines.push(`  upgrade in progress: the cluster uses protocol ${clusterProtocol} ${until}`);
   }
   const cuts = healthIssues.filter(({ cause }) => cause === "partly-connected");
-  for (const { from, to } of cluster.missingLinks ?? []) {
+  for (const { from, to } of cluster.missingLinks) {
     const isListed = cuts.some(({ node, peers }) => node === from && peers.includes(to));
     if (!isListed) lines.push(`! node ${from} cannot reach node ${to}`);
   }

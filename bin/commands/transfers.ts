@@ -74,8 +74,7 @@ async function watchTransfers(invocation: Invocation, client: Client): Promise<v
 
 function transfersText(reply: AdminReply<"transfers">): string {
   const nodesByRate = new Map<number, number[]>();
-  // Releases before 0.3.0 omit `rateLimits`.
-  for (const { node, bytesPerSecond } of reply.rateLimits ?? [])
+  for (const { node, bytesPerSecond } of reply.rateLimits)
     nodesByRate.set(bytesPerSecond, [...(nodesByRate.get(bytesPerSecond) ?? []), node]);
   const limits = [...nodesByRate].map(
     ([rate, nodes]) =>

@@ -4,9 +4,9 @@
  * share one request per node.
  */
 
-import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";
+import type { Bucket, Client } from "../../src/client/api.ts";
 import { checkBucket } from "../../src/client/input.ts";
-import { siblingBytesMax, siblingsMax, valueBytesMax } from "../../src/core/base/limits.ts";
+import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isPnCounter } from "../../src/core/updates/counter.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
@@ -203,16 +203,7 @@ export class ClusterWriter {
       this.#counts.expired += 1;
       return;
     }
-    try {
-      await bucket.putSiblings(key, siblings, options);
-    } catch (error) {
-      if (!isClusterError(error, "PROTOCOL_UNSUPPORTED")) throw error;
-      // Nodes on release 0.1.0 lack putSiblings, so write each sibling separately. In a
-      // last-write-wins bucket, write only the newest sibling: each put gets a new timestamp, so a
-      // different sibling could otherwise win.
-      const kept = settings?.resolver === "lww" ? siblings.slice(-1) : siblings;
-      await putSeparately(bucket, key, kept, options);
-    }
+    await bucket.putSiblings(key, siblings, options);
   }
 
   /** Passes no context, which would make the write conditional. */
@@ -267,30 +258,6 @@ function liveSiblings(
     else if (bucket?.resolver === "lww") live = [];
   }
   return live;
-}
-
-/**
- * Writes each sibling with a separate put, for nodes that run release 0.1.0. Checks the sibling
- * limits first, so that an oversized set is not partly written.
- */
-async function putSeparately(
-  bucket: Bucket,
-  key: string | Uint8Array,
-  siblings: readonly Sibling[],
-  options: PutOptions,
-): Promise<void> {
-  const bytes = totalBytes(siblings.map(({ value }) => value));
-  if (siblings.length > siblingsMax || bytes > siblingBytesMax) {
-    throw new ClusterError(
-      "TOO_MANY_SIBLINGS",
-      `${siblings.length} siblings of ${bytes} bytes exceed the limit of 0.1.0 nodes ` +
-        `(${siblingsMax} siblings, ${siblingBytesMax} bytes); upgrade every node and import again`,
-    );
-  }
-  // All puts use the same causal context, so the cluster stores their values as siblings.
-  for (const { value, expiresAt = Number.POSITIVE_INFINITY } of siblings) {
-    await bucket.put(key, value, { ...options, ttlMs: Math.max(1, expiresAt - Date.now()) });
-  }
 }
 
 function valuesOf({ value, siblings = [] }: EntryLine): (string | Uint8Array)[] {

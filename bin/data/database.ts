@@ -94,9 +94,8 @@ export function requireDatabasePath({ db, endpoints }: Invocation): string {
   );
 }
 
-/** Nodes older than 0.3.0 report no `blobBytes`. */
-type DiskStats = Pick<EngineStats, "levels" | "logBytes"> & { readonly blobBytes?: number };
+type DiskStats = Pick<EngineStats, "levels" | "logBytes" | "blobBytes">;
 
-export function diskBytes({ levels, logBytes, blobBytes = 0 }: DiskStats): number {
+export function diskBytes({ levels, logBytes, blobBytes }: DiskStats): number {
   return levels.reduce((sum, { bytes }) => sum + bytes, logBytes + blobBytes);
 }

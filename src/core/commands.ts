@@ -53,9 +53,9 @@ export type Command =
       readonly trace: boolean;
       /** Whether the result's context includes the GC watermark, which sessions need. */
       readonly watermark?: "wanted" | "unwanted" | undefined;
-      /** The owner that applies the key's updates coordinates the read. Older nodes ignore it. */
+      /** The owner that applies the key's updates coordinates the read. */
       readonly atOwner?: true | undefined;
-      /** Needs `atOwner` in an ordinary bucket. Sent from protocol 6. */
+      /** Needs `atOwner` in an ordinary bucket. */
       readonly reservation?: Reservation | undefined;
       /** Asks for `stored` in the result. Not sent. */
       readonly wantsStored?: true | undefined;
@@ -73,11 +73,11 @@ export type Command =
       readonly value: Uint8Array | undefined;
       /** Time to live. 0 means no expiry, and undefined selects the bucket's TTL. */
       readonly ttlMs: number | undefined;
-      /** Absolute expiry time, 0 for never. Overrides `ttlMs`. Needs protocol 2. */
+      /** Absolute expiry time, 0 for never. Overrides `ttlMs`. */
       readonly expiresAt?: Millis | undefined;
-      /** More values to write atomically as siblings, oldest first. Needs protocol 2. */
+      /** More values to write atomically as siblings, oldest first. */
       readonly olderSiblings?: readonly ExpiringValue[] | undefined;
-      /** Last-write-wins timestamp to store if it is in the past. Not sent under protocol 1. */
+      /** Last-write-wins timestamp to store if it is in the past. */
       readonly writtenAt?: Millis | undefined;
       /** Set by the node that read the counter. Sent only in a forwarded write. */
       readonly counterBase?: CounterBase | undefined;
@@ -91,7 +91,7 @@ export type Command =
       readonly kept?: Versions | undefined;
       /** Changes some siblings of `kept`, in place of a value. Not sent. */
       readonly edit?: Edit | undefined;
-      /** Makes this put a set: the node reads the context with quorum `r`. Needs protocol 2. */
+      /** Makes this put a set: the node reads the context with quorum `r`. */
       readonly readFirst?: ReadFirst | undefined;
       /** Set by the node that received the request. Sent only in a forwarded write. */
       readonly sent?: SendTime | undefined;
@@ -99,7 +99,7 @@ export type Command =
       readonly clientClock?: Millis | undefined;
       /** The reservation that this write uses and ends. */
       readonly reservationId?: number | undefined;
-      /** Lets the sender resolve the outcome in a consistent bucket. Needs protocol 6, and `sent`. */
+      /** Lets the sender resolve the outcome in a consistent bucket. Needs `sent`. */
       readonly writeId?: WriteId | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
@@ -108,7 +108,7 @@ export type Command =
       readonly deadlineMs: number;
       readonly trace: boolean;
     }
-  /** An operation that the key's first usable owner applies. Needs protocol 3. */
+  /** An operation that the key's first usable owner applies. */
   | {
       readonly kind: "update";
       readonly key: Key;
@@ -127,13 +127,13 @@ export type Command =
       readonly deadlineMs: number;
       readonly trace: boolean;
     }
-  /** Operations on keys of one consistent bucket, which apply together. Needs protocol 4. */
+  /** Operations on keys of one consistent bucket, which apply together. */
   | {
       readonly kind: "atomic";
       /** The smallest of the keys. Its leader coordinates with the fewest messages. */
       readonly key: Key;
       readonly operations: readonly KeyOperation[];
-      /** For a batch of transactions, the number of operations of each. Needs protocol 6. */
+      /** For a batch of transactions, the number of operations of each. */
       readonly partSizes?: readonly number[] | undefined;
       /** Runs in place of `operations`, which are then one get for each key. Sent only between nodes. */
       readonly redis?: RedisAtomic | undefined;
@@ -155,30 +155,30 @@ export type Command =
       readonly limit: number;
       readonly bucket: string;
       readonly prefix: Uint8Array;
-      /** Return entries without their versions. Not sent on a protocol 1 connection. */
+      /** Return entries without their versions. */
       readonly keysOnly?: boolean | undefined;
       /** Asks the listener for each entry's `signedContext`. */
       readonly wantsContexts?: boolean | undefined;
       /** Asks the listener for the page's `count` instead of its entries. */
       readonly countOnly?: boolean | undefined;
-      /** Replaces the read quorum of an ordinary bucket. Needs protocol 6. */
+      /** Replaces the read quorum of an ordinary bucket. */
       readonly r?: number | undefined;
       readonly deadlineMs: number;
     }
-  /** One page of a key range, in key order. Needs protocol 3. */
+  /** One page of a key range, in key order. */
   | ({
       readonly kind: "range";
-      /** Reads this snapshot. The page then includes the locks of transactions. Needs protocol 5. */
+      /** Reads this snapshot. The page then includes the locks of transactions. */
       readonly snapshot?: SnapshotPlan | undefined;
       readonly wantsContexts?: boolean | undefined;
       readonly countOnly?: boolean | undefined;
       /** Makes the listing ask a majority in this data centre, and include deleted keys. */
       readonly watchDc?: string | undefined;
-      /** Replaces the read quorum of an ordinary bucket. Needs protocol 6. */
+      /** Replaces the read quorum of an ordinary bucket. */
       readonly r?: number | undefined;
       readonly deadlineMs: number;
     } & RangeQuery)
-  /** Asks for the keys that have changed on one node. `deadlineMs` excludes the wait. Needs protocol 4. */
+  /** Asks for the keys that have changed on one node. `deadlineMs` excludes the wait. */
   | ({ readonly kind: "changes"; readonly deadlineMs: number } & Poll)
   /** An admin command such as `status` or `repair`. Its arguments and result are JSON. */
   | {
@@ -273,7 +273,7 @@ export type Result =
       readonly degraded: boolean;
       /** The write time (by the coordinator's clock) and actor of each value. */
       readonly written: readonly { readonly time: Millis; readonly actor: Actor }[];
-      /** The expiry time of each value, 0 for never. Absent in protocol 1. */
+      /** The expiry time of each value, 0 for never. */
       readonly expiries?: readonly Millis[] | undefined;
       /** Set if the values are decimal integers that do not merge by their text alone. */
       readonly number?: NumberVerdict | undefined;
@@ -323,7 +323,7 @@ export type Result =
     }
   | ({
       readonly kind: "step";
-      /** The size of the value, if that alone has refused a lock or a read. Absent from 0.4.0. */
+      /** The size of the value, if that alone has refused a lock or a read. */
       readonly valueBytes?: number | undefined;
     } & StepResult)
   | { readonly kind: "answer"; readonly json: string }

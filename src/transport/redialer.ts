@@ -3,7 +3,6 @@
  * It ends with one `onClose` call. Reconnecting after that is up to the caller.
  */
 
-import { protocolSupports } from "../core/ring/features.ts";
 import type { KeepAlive } from "./keep-alive.ts";
 import { RedialPolicy } from "./redial-policy.ts";
 import type { DialOptions, Socket } from "./sockets.ts";
@@ -119,7 +118,6 @@ export class Redialer {
     }
     this.#isOpen = true;
     this.#use(socket);
-    if (!protocolSupports(socket.version, "redials")) this.#stopChecks();
     this.#deps.onOpen(headers);
   }
 

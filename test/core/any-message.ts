@@ -168,6 +168,7 @@ export const anyRing: fc.Arbitrary<RingState> = fc.integer({ min: 1, max: 4 }).c
     }),
     buckets: fc.array(bucketRecord, { maxLength: 3 }),
     staged: fc.array(staged, { maxLength: 3 }),
+    protocol: fc.constant(protocolVersionMax),
   }),
 );
 
@@ -175,7 +176,6 @@ export const anyConsistentRing: fc.Arbitrary<RingState> = fc
   .tuple(anyRing, fc.array(consistentBucket, { minLength: 1, maxLength: 2 }))
   .map(([ring, more]) => ({
     ...ring,
-    protocol: protocolVersionMax,
     buckets: [...ring.buckets, ...more],
   }));
 

@@ -1,21 +1,22 @@
 /**
  * Fuzz targets for the wire encoding of frames, rings, votes and incarnations. Accepted input must
- * re-encode to the same bytes, except where protocol 2 lets the decoder skip unknown content.
+ * re-encode to the same bytes, except where the decoder skips unknown content or migrates a ring.
  */
 import fc from "fast-check";
 import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
+import { protocolVersionMin, savedRingVersion } from "../../src/core/base/protocol-version.ts";
 import { voteRecord } from "../../src/core/consensus/vote.ts";
 import type { Message } from "../../src/core/messages.ts";
 import {
   ownIncarnationsRecord,
   peerIncarnationsRecord,
 } from "../../src/core/peers/incarnations.ts";
-import { decodeFrame, type FrameHeader, FrameWriter } from "../../src/core/protocol/codec.ts";
-import { versionRequiredBy } from "../../src/core/protocol/extensions.ts";
+import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import { WireReader } from "../../src/core/protocol/reader.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import { anyMessageOf, anyRing, everyKind } from "../core/any-message.ts";
+import { checkCanonical } from "../core/protocol/canonical-frame.ts";
 import { type FuzzSample, mutateSample, type NumericField } from "./bytes-mutator.ts";
 import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";
 
@@ -30,42 +31,33 @@ const sampleBytesMax = 1200;
 const sampleSeed = 1;
 
 export const wireDecoders: readonly FuzzTarget[] = [
-  { name: "frames", weight: 320_000, prepare: () => frameCases(1) },
-  { name: "frames-v2", weight: 160_000, prepare: () => frameCases(2) },
-  { name: "frames-v3", weight: 160_000, prepare: () => frameCases(3) },
+  { name: "frames", weight: 320_000, prepare: frameCases },
   { name: "rings", weight: 30_000, prepare: ringCases },
   { name: "votes", weight: 20_000, prepare: voteCases },
   { name: "lives", weight: 30_000, prepare: incarnationCases },
 ];
 
-function frameCases(version: number): CaseGenerator {
+function frameCases(): CaseGenerator {
   const messages = everyKind.flatMap((kind) => {
     const generated = fc.sample(anyMessageOf(kind), { seed: sampleSeed, numRuns: 40 });
-    const short = generated.filter(
-      (message) =>
-        versionRequiredBy(message) <= version &&
-        frameOf([message], version).length < sampleBytesMax,
-    );
-    const extended = version === 1 ? [] : short.flatMap(withExtensions).slice(0, 5);
+    const short = generated.filter((message) => frameOf([message]).length < sampleBytesMax);
+    const extended = short.flatMap(withExtensions).slice(0, 5);
     return [...short.slice(0, 5), ...extended];
   });
-  const single = messages.map((message) => frameSample([message], version));
+  const single = messages.map((message) => frameSample([message]));
   const several = Array.from({ length: 60 }, (_, i) =>
-    frameSample(
-      [0, 1, 2].flatMap((k) => messages[(i * 37 + k * 101) % messages.length] ?? []),
-      version,
-    ),
+    frameSample([0, 1, 2].flatMap((k) => messages[(i * 37 + k * 101) % messages.length] ?? [])),
   );
   const samples = [...single, ...single, ...several];
   return (random) => {
     const bytes = mutateSample(random, samples);
     if (random() < 0.7) fixLengthPrefix(bytes);
-    return bytesCase(bytes, () => checkFrame(bytes, version));
+    return bytesCase(bytes, () => checkFrame(bytes));
   };
 }
 
 /**
- * Returns a copy of the message with its protocol 2 extension fields set. Returns [] if this kind
+ * Returns a copy of the message with its extension fields set. Returns [] if this kind
  * of message has no such fields.
  */
 function withExtensions(message: Message): Message[] {
@@ -81,52 +73,41 @@ function withExtensions(message: Message): Message[] {
     const expiries = message.result.values.map(() => expiresAt);
     return [{ ...message, result: { ...message.result, expiries } }];
   }
-  if (message.kind === "ring" || message.kind === "ring-news" || message.kind === "accept") {
-    return [{ ...message, state: { ...message.state, protocol: 2 } }];
-  }
   return [];
 }
 
 /**
- * Returns whether the frame decodes, and checks that a protocol 1 frame re-encodes to the same
+ * Returns whether the frame decodes, and checks that its messages re-encode to the same
  * bytes. `decodeFrame` must never throw, so any exception fails the case.
  */
-function checkFrame(bytes: Uint8Array, version: number): boolean {
-  const frame = decodeFrame(bytes, version);
+function checkFrame(bytes: Uint8Array): boolean {
+  const frame = decodeFrame(bytes);
   if (frame.kind === "invalid") {
     if (!(frame.at >= 0 && frame.at <= bytes.length))
       throw new Error(`error offset ${frame.at} is outside the frame`);
     if (frame.why === "") throw new Error("frame rejected without a reason");
     return false;
   }
-  // Protocol 2 skips unknown messages and fields, so its frames do not round-trip.
-  if (version > 1) return true;
-  mark = frame;
-  for (const message of frame.messages) {
-    if (!writer.add(message)) throw new Error("accepted message cannot be re-encoded");
-  }
-  const [encoded = bytes.subarray(0, headerBytes), ...more] = writer.take();
-  if (more.length > 0) throw new Error("one frame re-encoded as several");
-  expectSameBytes(encoded, bytes);
+  checkCanonical(bytes);
   return true;
 }
 
-let mark: FrameHeader = { clusterTag: 0, epoch: 0 };
-const writer = new FrameWriter(1, () => mark);
-
-function frameOf(messages: readonly Message[], version: number): Uint8Array {
-  const sampleWriter = new FrameWriter(version, () => ({ clusterTag: 0x12345678, epoch: 7 }));
+function frameOf(messages: readonly Message[]): Uint8Array {
+  const sampleWriter = new FrameWriter(protocolVersionMin, () => ({
+    clusterTag: 0x12345678,
+    epoch: 7,
+  }));
   for (const message of messages) sampleWriter.add(message);
   return sampleWriter.take()[0] ?? new Uint8Array(0);
 }
 
-function frameSample(messages: readonly Message[], version: number): FuzzSample {
-  const bytes = frameOf(messages, version);
+function frameSample(messages: readonly Message[]): FuzzSample {
+  const bytes = frameOf(messages);
   const lengths: NumericField[] = [];
   for (let at = headerBytes; at < bytes.length; at += lengthBytes + readU32(bytes, at)) {
     lengths.push({ at, end: at + lengthBytes, form: "u32" });
   }
-  return annotateSample(bytes, () => decodeFrame(bytes, version), lengths);
+  return annotateSample(bytes, () => decodeFrame(bytes), lengths);
 }
 
 /**
@@ -157,7 +138,7 @@ function ringCases(): CaseGenerator {
     return bytesCase(bytes, () => {
       const ring = decodeRing(bytes);
       if (ring === undefined) return false;
-      expectSameBytes(encodeRing(ring), bytes);
+      if (savedRingVersion(bytes) >= protocolVersionMin) expectSameBytes(encodeRing(ring), bytes);
       checkRing(ring);
       if (first !== undefined) checkSuccessor(first, ring);
       return true;
@@ -179,7 +160,10 @@ function voteCases(): CaseGenerator {
     return bytesCase(bytes, () => {
       const vote = voteRecord.decode(bytes);
       if (vote === undefined) return false;
-      expectSameBytes(voteRecord.encode(vote), bytes);
+      // The ring is the end of the record, and only a migration changes its first byte.
+      const encoded = voteRecord.encode(vote);
+      const ringAt = encoded.length - (vote.accepted ? encodeRing(vote.accepted.state).length : 0);
+      if (encoded[ringAt] === bytes[ringAt]) expectSameBytes(encoded, bytes);
       return true;
     });
   };

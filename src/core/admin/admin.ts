@@ -12,7 +12,7 @@ import { votersOf } from "../consensus/proposer.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
 import { fromWireFailure } from "../protocol/failure.ts";
-import { checkSupport, supports } from "../ring/features.ts";
+import { checkSupport } from "../ring/features.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
 import { type BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
 import { bucketSettingsOf, createExistingBucket, isBucketCreated } from "./buckets.ts";
@@ -127,7 +127,6 @@ export class Admin {
     const voters = votersOf(ring().state);
     const isVoter = voters.includes(self);
     if (isVoter && !load.hasSlowDisk) return undefined;
-    if (!supports(ring().state, "passedCommands")) return undefined;
     // A leaving voter may lose its vote first. The voter's data centre is a new bucket's default home.
     const rank = ({ id, state, dc }: Member): number =>
       4 * Number(state === "leaving") +
@@ -154,7 +153,7 @@ export class Admin {
 
   #run(command: PassedCommand, send: ResultCallback): void {
     const { name, deadlineMs } = command;
-    const { feature, unsupportedCode, run } = adminCommandEntry(name);
+    const { feature, run } = adminCommandEntry(name);
     const refusal = feature && checkSupport(this.#deps.ring().state, feature, "this command");
     const now = this.#deps.now();
     const args = tryParseJson(command.arguments || "{}");
@@ -163,10 +162,9 @@ export class Admin {
       const detail = excess === undefined ? "" : `, but this one ${excess}; send a smaller one`;
       send(failed("INVALID_ARGUMENT", `the arguments of ${name} must be a JSON object${detail}`));
     } else if (run === undefined) {
-      // Keep this text: clients match it to detect an older server (client/scan-pages.ts).
       send(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(name)}`));
     } else if (refusal !== undefined) {
-      send({ ...refusal, code: unsupportedCode ?? refusal.code });
+      send(refusal);
     } else {
       run(this.#handlerDeps, { now, deadlineMs, args, answer: (value) => send(toResult(value)) });
     }

@@ -18,14 +18,14 @@ export interface BucketsQuestion {
   readonly ask: "buckets";
   /** Looks for data only in these buckets. Created buckets are always listed. */
   readonly only?: readonly string[] | undefined;
-  /** Asks for `keyCounts`. Releases before 0.3.0 ignore this field. */
+  /** Asks for `keyCounts`. */
   readonly withUsage?: boolean;
 }
 
 export interface BucketsReport {
   readonly names: readonly string[];
   readonly complete: boolean;
-  /** True if the default bucket may have data. Absent before release 0.5.0. */
+  /** True if the default bucket may have data. Absent if the node could not read its data. */
   readonly hasDefault?: boolean;
   readonly keyCounts?: KeyCountReport;
 }

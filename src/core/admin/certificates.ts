@@ -2,7 +2,6 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
-import { supports } from "../ring/features.ts";
 import type { MemberCertificate, RingState } from "../ring/ring-state.ts";
 import type { AdminRequest } from "./handler.ts";
 import type { MembershipDeps } from "./membership.ts";
@@ -28,9 +27,6 @@ export function bindCertificate(
   node: NodeId,
   certificate: MemberCertificate | undefined,
 ): RingState | Failed {
-  if (!supports(state, "memberCertificates")) {
-    return failed("NOT_READY", "recording certificates requires protocol 2; upgrade every node");
-  }
   const member = state.members.find((one) => one.id === node && one.state !== "left");
   if (member === undefined) return failed("NODE_UNKNOWN", `node ${node} is not a member`);
   const { certificate: old, ...rest } = member;

@@ -29,8 +29,6 @@ export interface AdminCommandEntry<Reply = object> {
   readonly needsVoter?: true;
   /** The command runs only once the cluster supports this feature. */
   readonly feature?: Feature;
-  /** Replaces PROTOCOL_UNSUPPORTED, for a command released with another code. */
-  readonly unsupportedCode?: "NOT_READY";
   /** The server receives the command instead of the core (server/requests/local-commands.ts). */
   readonly isServerCommand?: true;
   readonly run?: Handler<Reply>;

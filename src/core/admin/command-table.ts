@@ -6,7 +6,6 @@
 import { failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { setBucket } from "../ring/bucket-changes.ts";
-import { supports } from "../ring/features.ts";
 import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
 import type { ActivityReply } from "./activity.ts";
 import type { BucketListing } from "./bucket-listing.ts";
@@ -36,17 +35,12 @@ import { transfersReply } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { snapshotCoverageOf } from "./snapshot-coverage.ts";
 import { buildStatus } from "./status.ts";
-import { membersSince, selectMembers, storageReply } from "./storage.ts";
+import { selectMembers, storageReply } from "./storage.ts";
 import type { ScriptsAnswer } from "./survey-schema.ts";
 import { parseQuestion, previousStatusOf } from "./survey-schema.ts";
 
-const scrubFeature = { feature: "storageSurveys", unsupportedCode: "NOT_READY" } as const;
 /** A snapshot delays the writes of all consistent buckets, and a lock has the values of other keys. */
-const snapshotAccess = {
-  role: "read",
-  unscopedAction: "use snapshots",
-  feature: "snapshots",
-} as const;
+const snapshotAccess = { role: "read", unscopedAction: "use snapshots" } as const;
 
 const adminCommands = {
   // The cluster's state.
@@ -70,7 +64,6 @@ const adminCommands = {
       question: ({ args }) =>
         parseQuestion("activity", { lastMs: args["lastMs"] }) ??
         failed("INVALID_ARGUMENT", '"lastMs" must be a number of milliseconds'),
-      recipients: ({ deps, state }) => membersSince("activitySurveys", state, deps.self),
       reply: (reports, { args }): ActivityReply => ({
         nodes: byNode(reports).map(({ node, samples, events }) =>
           args["withEvents"] === false ? { node, samples } : { node, samples, events },
@@ -111,7 +104,6 @@ const adminCommands = {
   "transfer-rate": {
     role: "admin",
     audit: true,
-    feature: "transferRate",
     run: survey({
       question: ({ args }) =>
         parseQuestion("transfer-rate", { bytesPerSecond: args["bytesPerSecond"] }) ??
@@ -157,26 +149,19 @@ const adminCommands = {
     role: "admin",
     audit: true,
     run: survey({
-      // In protocol 1, all partitions are repaired, and the reply has no `partitions`.
-      question: ({ args, state }) =>
-        parseQuestion("repair", {
-          partitions: supports(state, "partialRepair") ? args["partitions"] : undefined,
-        }) ?? failed("INVALID_ARGUMENT", '"partitions" must be a list of partition numbers'),
+      question: ({ args }) =>
+        parseQuestion("repair", { partitions: args["partitions"] }) ??
+        failed("INVALID_ARGUMENT", '"partitions" must be a list of partition numbers'),
       reply: (reports, { question }) => ({
         nodes: byNode(reports),
         partitions: question.partitions,
       }),
     }),
   },
-  storage: { role: "admin", feature: "storageSurveys", run: storageSurvey({ compact: false }) },
-  compact: {
-    role: "admin",
-    audit: true,
-    feature: "storageSurveys",
-    run: storageSurvey({ compact: true }),
-  },
-  scrub: { role: "admin", audit: true, ...scrubFeature, run: scrubSurvey("start") },
-  "scrub-progress": { role: "admin", ...scrubFeature, run: scrubSurvey("poll") },
+  storage: { role: "admin", run: storageSurvey({ compact: false }) },
+  compact: { role: "admin", audit: true, run: storageSurvey({ compact: true }) },
+  scrub: { role: "admin", audit: true, run: scrubSurvey("start") },
+  "scrub-progress": { role: "admin", run: scrubSurvey("poll") },
   checkpoint: {
     role: "admin",
     audit: true,
@@ -227,7 +212,6 @@ const adminCommands = {
     unscopedAction: "drop buckets",
     audit: true,
     needsVoter: true,
-    feature: "bucketDrops",
     run: dropBucket,
   },
 

@@ -24,7 +24,6 @@ export interface KeyCountReport {
 /** `isCurrent` is false for a replica that may be waiting for hints. */
 type ReplicaSize = readonly [partition: Partition, keys: number, bytes: number, isCurrent: boolean];
 
-/** Releases before 0.3.0 omit `keyCounts`. */
 type KeyCountReports = ReadonlyMap<
   NodeId,
   { readonly keyCounts?: KeyCountReport | undefined; readonly diskFull?: boolean }

@@ -3,11 +3,11 @@
  * replicas that can be counted, and a second one asks one replica of each partition for its sizes.
  */
 import { failed } from "../base/failure.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
 import { type BucketListing, buildBucketListing, withBucketSizes } from "./bucket-listing.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import type { AdminRequest } from "./handler.ts";
 import { bucketSizesQuestion, combineBucketSizes } from "./key-counts.ts";
-import { membersSince } from "./storage.ts";
 import { isBucketList, parseQuestion } from "./survey-schema.ts";
 
 export function listBuckets(
@@ -23,7 +23,7 @@ export function listBuckets(
     return;
   }
   const timeoutMs = withUsage ? deadlineMs / 2 : deadlineMs;
-  const members = membersSince("storageSurveys", state, deps.self).map(({ id }) => id);
+  const members = currentMemberIds(state);
   deps.runSurvey(
     question,
     timeoutMs,
@@ -32,7 +32,6 @@ export function listBuckets(
       const listing = buildBucketListing(state, question, reports);
       if (!withUsage) return answer(listing);
       const sizes = bucketSizesQuestion(state, reports);
-      // Only nodes that reported key counts are asked, so each of them knows the question.
       const counters = members.filter((id) => sizes.countedBy.includes(id));
       deps.runSurvey(
         sizes,

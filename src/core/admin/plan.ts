@@ -9,16 +9,14 @@ import { md5Hex } from "../base/md5.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { applyChanges } from "../ring/membership-changes.ts";
-import { moveSyncOf } from "../ring/move-rule.ts";
 import { findRackConflicts, findSingleRackPartitions, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
 import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
-import { Ring, type RingView } from "../ring/ring.ts";
+import type { RingView } from "../ring/ring.ts";
 import {
   countPartitionsByNode,
   currentMemberIds,
   type Member,
-  type Move,
   type RingState,
   type StagedChange,
   withoutCertificates,
@@ -187,13 +185,6 @@ function collectWarnings(input: PlanInput, next: RingState, moves: PlannedMove[]
     const count = staying.filter((member) => member.dc === dc).length;
     if (count >= next.n) continue;
     warnings.push(`data centre ${dc} has ${count} of the ${next.n} nodes needed for n = ${next.n}`);
-  }
-  const ring = new Ring(next, 0);
-  const awaitsUpgrade = ({ partition, to }: Move): boolean =>
-    to.some((node) => moveSyncOf(ring, partition, node)?.awaitsUpgrade);
-  if (ring.activeMoves.some(awaitsUpgrade)) {
-    const problem = "a consistent bucket moves to another data centre, which needs protocol 4";
-    warnings.push(`${problem}; the moves wait until every node is upgraded`);
   }
   const target = targetOwners(next);
   const inOneRack = findSingleRackPartitions(next.members, target).length;

@@ -4,7 +4,7 @@
  * upgrade, because it may restart with the old release.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
-import { firstRelease, protocolVersionMax } from "../base/protocol-version.ts";
+import { protocolVersionMax } from "../base/protocol-version.ts";
 import { peerPollIntervalMs } from "../base/timeouts.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import { clusterProtocolOf, currentMemberIds, type RingState } from "../ring/ring-state.ts";
@@ -45,9 +45,7 @@ export function withCommonProtocol(
   state: RingState,
   reports: ReadonlyMap<NodeId, Pick<StateReport, "protocol">>,
 ): RingState {
-  const supported = currentMemberIds(state).map(
-    (id) => reports.get(id)?.protocol ?? firstRelease.protocol,
-  );
+  const supported = currentMemberIds(state).map((id) => reports.get(id)?.protocol ?? 0);
   const protocol = Math.min(...supported);
   if (protocol <= clusterProtocolOf(state)) return state;
   return { ...state, epoch: state.epoch + 1, protocol };

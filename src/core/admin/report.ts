@@ -32,7 +32,7 @@ export interface PartitionSelection {
 }
 
 export interface StateQuestion extends PartitionSelection {
-  /** Asks for `keyCounts` and `resources`. Releases before 0.3.0 ignore this field. */
+  /** Asks for `keyCounts` and `resources`. */
   readonly withUsage?: boolean;
   /** The node that asks does not wait for slow or unresponsive nodes. */
   readonly skipSlowNodes?: boolean;
@@ -47,15 +47,15 @@ export interface CertificateExpiry {
 }
 
 export interface StateReport extends CertificateExpiry {
-  /** The Everwrite release that the node runs. Release 0.1.0 omits this field and `protocol`. */
-  readonly version?: string;
-  readonly protocol?: number;
+  /** The Everwrite release that the node runs. */
+  readonly version: string;
+  /** The newest protocol version that the node supports. */
+  readonly protocol: number;
   readonly epoch: number;
-  /** Members that the node suspects or is not connected to. Release 0.1.0 omits this field. */
-  readonly unreachable?: readonly NodeId[];
-  /** Releases before 0.5.0 omit this field. */
-  readonly health?: NodeHealth;
-  readonly addressChangePending?: boolean;
+  /** Members that the node suspects or is not connected to. */
+  readonly unreachable: readonly NodeId[];
+  readonly health: NodeHealth;
+  readonly addressChangePending: boolean;
   /** True if the node lost its Paxos votes and cannot vote until it recovers them from peers. */
   readonly hasForgottenVotes: boolean;
   readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
@@ -67,7 +67,6 @@ export interface StateReport extends CertificateExpiry {
   readonly bytes: number;
   /** True while the node rejects writes for lack of disk space. */
   readonly diskFull: boolean;
-  /** Release 0.1.0 omits this field. */
   readonly damagedTables?: readonly DamagedTable[] | undefined;
   /** Keys that are too large to merge, in records or hints. Absent if there are none. */
   readonly unmergedKeys?: readonly KeyName[] | undefined;
@@ -89,8 +88,8 @@ export type VersionsReport =
 
 export interface TransfersReport {
   readonly transfers: readonly TransferReport[];
-  /** The node's rate limit, or 0 for none. Releases before 0.3.0 omit this field. */
-  readonly bytesPerSecond?: number;
+  /** The node's rate limit, or 0 for none. */
+  readonly bytesPerSecond: number;
 }
 
 export interface ReportDeps extends NodeContext {

@@ -7,10 +7,9 @@ import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsDefault } from "../base/limits.ts";
 import { connectMsMax } from "../base/timeouts.ts";
-import { supports } from "../ring/features.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import type { AdminRequest } from "./handler.ts";
-import { membersSince } from "./storage.ts";
 import { type AnswerDeps, parseQuestion, type ScriptsAnswer } from "./survey-schema.ts";
 
 /** Limit on concurrent offers, which count towards the limit on surveys. */
@@ -35,9 +34,7 @@ export class ScriptSharing {
 
   tick(now: Millis): void {
     const { self, ring, peers } = this.#deps;
-    const others = membersSince("sharedScripts", ring().state, self)
-      .map(({ id }) => id)
-      .filter((id) => id !== self);
+    const others = currentMemberIds(ring().state).filter((id) => id !== self);
     // A peer drops its answer until it has its own connection to this node.
     const isConnecting = (peer: NodeId): boolean => peers.isUp(peer) && !peers.isConnected(peer);
     this.#connectDeadline ??= now + connectMsMax;
@@ -64,7 +61,6 @@ export class ScriptSharing {
 
   #startOffer(peer: NodeId): void {
     if (this.#offeringTo.has(peer) || this.#offeringTo.size >= offersMax) return;
-    if (!supports(this.#deps.ring().state, "scriptOffers")) return;
     this.#nextOfferAt.set(peer, Number.POSITIVE_INFINITY);
     this.#sendOffer(peer, [], this.#deps.scriptCache?.digests() ?? []);
   }

@@ -5,7 +5,6 @@
 import type { DamagedTable } from "../base/damage.ts";
 import type { HealthCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import { firstRelease } from "../base/protocol-version.ts";
 import { type UnmergedKey, unmergedKeyRemedy } from "../base/unmerged-keys.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { HealthView } from "../peers/health.ts";
@@ -34,8 +33,8 @@ export interface NodeStatus extends CertificateExpiry {
   readonly weight: number;
   readonly state: Member["state"];
   readonly live: boolean;
-  /** Why the node is unhealthy; null if it is healthy. Absent if an older release answers. */
-  readonly health?: HealthCause | null;
+  /** Why the node is unhealthy; null if it is healthy. */
+  readonly health: HealthCause | null;
   /** The Everwrite release that the node runs; null if the node did not answer. */
   readonly version: string | null;
   /** The newest protocol version that the node supports; null if the node did not answer. */
@@ -53,13 +52,13 @@ export interface NodeStatus extends CertificateExpiry {
   readonly partitions: number;
   /** Number of hints that other nodes have stored for this node. */
   readonly hints: number;
-  /** Absent for a token that is limited to key prefixes, and if an older release answers. */
+  /** Absent for a token that is limited to key prefixes. */
   readonly usage?: NodeUsage;
 }
 
 /**
  * A node's data and resources. `keys` and `bytes` cover all its replicas. A field is null if the
- * node is down, is still counting or runs a release that does not report it.
+ * node is down or is still counting.
  */
 export interface NodeUsage extends KeyCount {
   /** Estimated size of the node's data on disk. */
@@ -84,11 +83,11 @@ export interface Status {
   readonly w: number;
   /** Number of keys awaiting hinted handoff in the cluster. */
   readonly hintsPending: number;
-  /** How many of `hintsPending` wait for the remedy of `unmergedKeys`. Absent if an older release answers. */
-  readonly hintsUnmerged?: number;
+  /** How many of `hintsPending` wait for the remedy of `unmergedKeys`. */
+  readonly hintsUnmerged: number;
   /**
    * Keys whose concurrent values are too large to merge, up to 100 from each node. Absent for a token
-   * that is limited to key prefixes, and if an older release answers.
+   * that is limited to key prefixes.
    */
   readonly unmergedKeys?: readonly UnmergedKey[];
   /** Number of unfinished partition transfers. */
@@ -103,19 +102,19 @@ export interface Status {
   readonly underReplicated: number;
   /**
    * Number of partitions whose replicas in some data centre are all in one rack, although it has
-   * several. Absent if an older release answers.
+   * several.
    */
-  readonly singleRackPartitions?: number;
+  readonly singleRackPartitions: number;
   /** True until the ring lists a moved member's address. */
-  readonly addressChangePending?: boolean;
+  readonly addressChangePending: boolean;
   /** Running members where `from` cannot reach `to`. */
-  readonly missingLinks?: readonly { readonly from: NodeId; readonly to: NodeId }[];
-  /** What is wrong with running nodes, and the remedies. Absent if an older release answers. */
-  readonly healthIssues?: readonly HealthIssue[];
+  readonly missingLinks: readonly { readonly from: NodeId; readonly to: NodeId }[];
+  /** What is wrong with running nodes, and the remedies. */
+  readonly healthIssues: readonly HealthIssue[];
   /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
   /** Damaged tables that are not repaired yet. */
-  readonly damagedTables?: readonly (DamagedTable & { readonly node: NodeId })[];
+  readonly damagedTables: readonly (DamagedTable & { readonly node: NodeId })[];
   /**
    * True if every member answered and the replicas' Merkle roots match. If the request included an
    * earlier status result, only the partitions that differed in that result are compared.
@@ -157,10 +156,8 @@ export function buildStatus(
     for (const { target, keys } of hints) hintsFor.set(target, (hintsFor.get(target) ?? 0) + keys);
   }
   const estimates = [...reports.values()].map((report) => report.timeLeftMs);
-  const healthOf = (node: NodeId): NodeHealth => {
-    const report = reports.get(node);
-    return report === undefined ? { cause: deps.health.causeOf(node) } : (report.health ?? {});
-  };
+  const healthOf = (node: NodeId): NodeHealth =>
+    reports.get(node)?.health ?? { cause: deps.health.causeOf(node) };
   const running = present.filter(({ id }) => isLive(id) || deps.health.relayFor(id) !== undefined);
   const differing = findDifferingPartitions(state, reports, earlier);
   return {
@@ -177,7 +174,8 @@ export function buildStatus(
       state: role === "member" && isJoining(state, id, owned) ? "joining" : role,
       live: isLive(id),
       health: healthOf(id).cause ?? null,
-      ...releaseAndProtocolOf(reports.get(id)),
+      version: reports.get(id)?.version ?? null,
+      protocol: reports.get(id)?.protocol ?? null,
       hasForgottenVotes: reports.get(id)?.hasForgottenVotes === true,
       diskFull: reports.get(id)?.diskFull === true,
       ...certificateExpiryOf(reports.get(id)),
@@ -200,7 +198,7 @@ export function buildStatus(
     singleRackPartitions: findSingleRackPartitions(state.members, state.owners).length,
     rebuilding: [...reports.values()].reduce((sum, { rebuilding }) => sum + rebuilding, 0),
     addressChangePending: [...reports.values()].some((report) => report.addressChangePending),
-    missingLinks: [...reports].flatMap(([from, { unreachable = [] }]) =>
+    missingLinks: [...reports].flatMap(([from, { unreachable }]) =>
       unreachable.filter((to) => reports.has(to)).map((to) => ({ from, to })),
     ),
     healthIssues: running.flatMap(({ id }) => issuesOf(id, healthOf(id))),
@@ -259,12 +257,6 @@ export function buildLocalStatus(
     unreachableMembers: present.length - liveMembers,
     hintsPending,
   };
-}
-
-function releaseAndProtocolOf(report?: StateReport): Pick<NodeStatus, "version" | "protocol"> {
-  if (report === undefined) return { version: null, protocol: null };
-  const { version = firstRelease.version, protocol = firstRelease.protocol } = report;
-  return { version, protocol };
 }
 
 function redisUrlOf(report?: StateReport): Pick<NodeStatus, "redisUrl"> {

@@ -3,7 +3,6 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { StorageReport } from "../events.ts";
-import { type Feature, supports } from "../ring/features.ts";
 import { currentMembers, type Member, type RingState } from "../ring/ring-state.ts";
 import { quoteArgument } from "./handler.ts";
 
@@ -16,13 +15,6 @@ export function selectMembers(state: RingState, node?: unknown): readonly Member
   );
   if (named.length > 0) return named;
   return failed("NODE_UNKNOWN", `node ${quoteArgument(node)} is not a member of the cluster`);
-}
-
-/** Returns the recipients of a question that needs `feature`: all members, or before that only `self`. */
-export function membersSince(feature: Feature, state: RingState, self: NodeId): readonly Member[] {
-  return supports(state, feature)
-    ? currentMembers(state)
-    : state.members.filter(({ id }) => id === self);
 }
 
 export function storageReply(

@@ -97,7 +97,7 @@ export interface ScriptsQuestion {
   readonly add: readonly string[];
   /** SHA-1 digests in hex. */
   readonly find: readonly string[];
-  /** Digests of scripts that the sender can supply. Needs protocol 5. */
+  /** Digests of scripts that the sender can supply. */
   readonly offer?: readonly string[];
 }
 
@@ -180,18 +180,16 @@ const isResourceReport = fields({
 });
 
 const isStateReport = fields({
-  version: optional((text) => isString(text) && /^[\w.+-]{1,64}$/.test(text)),
-  protocol: optional(Number.isInteger),
+  version: (text) => isString(text) && /^[\w.+-]{1,64}$/.test(text),
+  protocol: Number.isInteger,
   epoch: isNonNegative,
-  unreachable: optional(listOf(isNonNegative)),
-  health: optional(
-    fields({
-      cause: optional(oneOf(...healthCauses)),
-      unreachable: listOf(isNonNegative),
-      congested: listOf(isNonNegative),
-      hasSlowSync: isBoolean,
-    }),
-  ),
+  unreachable: listOf(isNonNegative),
+  health: fields({
+    cause: optional(oneOf(...healthCauses)),
+    unreachable: listOf(isNonNegative),
+    congested: listOf(isNonNegative),
+    hasSlowSync: isBoolean,
+  }),
   hasForgottenVotes: isBoolean,
   hints: listOf(fields({ target: isNonNegative, keys: isNonNegative })),
   rebuilding: isNonNegative,

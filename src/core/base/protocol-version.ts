@@ -21,9 +21,6 @@ export function checkClusterProtocol(protocol: number): string | undefined {
   return `${problem}; ${fullStopRemedy}`;
 }
 
-/** The release and protocol versions assumed for a node that reports neither. */
-export const firstRelease = { version: "0.1.0", protocol: 1 } as const;
-
 /** Returns the protocol version in the first byte of a ring that `encodeRing` encoded. */
 export function savedRingVersion(bytes: Uint8Array): number {
   return bytes[0] ?? 0;

@@ -5,12 +5,12 @@
 
 import { failed } from "../base/failure.ts";
 import { frameBytesMax, frameBytesTarget } from "../base/limits.ts";
-import { protocolVersionMax } from "../base/protocol-version.ts";
+import { protocolVersionMax, protocolVersionMin } from "../base/protocol-version.ts";
 import type { Message } from "../messages.ts";
 import { backgroundCodec } from "./background-messages.ts";
 import { readOwnerMessage, writeOwnerMessage } from "./ballot.ts";
 import { readClientMessage, writeClientMessage } from "./client.ts";
-import { readExtensions, versionRequiredBy, writeExtensions } from "./extensions.ts";
+import { readExtensions, writeExtensions } from "./extensions.ts";
 import { kinds, kindsByCode, type MessageKind } from "./kinds.ts";
 import { decodeReadBatch, encodeReadBatch } from "./read-batch.ts";
 import { MalformedError, UnsupportedError, WireReader } from "./reader.ts";
@@ -61,7 +61,7 @@ export class FrameWriter {
   #finishedBytes = 0;
 
   /** `version` is the connection's protocol version. `getHeader` is called once per frame. */
-  constructor(version = 1, getHeader: () => FrameHeader = () => emptyHeader) {
+  constructor(version = protocolVersionMax, getHeader: () => FrameHeader = () => emptyHeader) {
     this.version = version;
     this.#getHeader = getHeader;
   }
@@ -70,10 +70,9 @@ export class FrameWriter {
     return this.#finishedBytes + this.#writer.at;
   }
 
-  /** Returns false and adds nothing if the message is too long or needs a newer protocol. */
+  /** Returns false and adds nothing if the message is too long. */
   add(message: Message): boolean {
     const version = this.version;
-    if (version < protocolVersionMax && versionRequiredBy(message) > version) return false;
     const writer = this.#writer;
     if (writer.at === 0) this.#beginFrame();
     const start = writer.at;
@@ -83,7 +82,7 @@ export class FrameWriter {
       else {
         writer.u32(0);
         writeMessage(writer, message);
-        if (version > 1) writeExtensions(writer, message);
+        writeExtensions(writer, message);
       }
     } catch (error) {
       writer.at = this.#messageCount === 0 ? 0 : start;
@@ -149,7 +148,7 @@ export class FrameWriter {
  */
 export function decodeFrame(
   bytes: Uint8Array,
-  versionMax = 1,
+  versionMax = protocolVersionMax,
   elementsMax = Number.POSITIVE_INFINITY,
 ): Frame {
   const reader = new WireReader(bytes, true);
@@ -160,7 +159,7 @@ export function decodeFrame(
     if (bytes.length > frameBytesMax)
       reader.fail(`frame is ${bytes.length} bytes, limit ${frameBytesMax}`);
     const version = reader.u8();
-    if (version < 1 || version > versionMax) {
+    if (version < protocolVersionMin || version > versionMax) {
       reader.fail(`frame version ${version} on a version ${versionMax} connection`, 0);
     }
     reader.u8Below(1, "flag");
@@ -180,16 +179,14 @@ export function decodeFrame(
       reader.setRange(bytes, start, at);
       const code = reader.u8();
       const kind = messageKinds.get(code);
-      if (version > 1 && kind === undefined) continue;
+      if (kind === undefined) continue;
       try {
-        const message = readMessage(reader, kind ?? reader.fail(`unknown message kind ${code}`));
-        if (version > 1) readExtensions(reader, message);
-        else if (versionRequiredBy(message) > 1)
-          reader.fail(`${message.kind} needs protocol 2`, start);
+        const message = readMessage(reader, kind);
+        readExtensions(reader, message);
         reader.finish();
         messages.push(message);
       } catch (error) {
-        if (version === 1 || !(error instanceof UnsupportedError)) throw error;
+        if (!(error instanceof UnsupportedError)) throw error;
         reader.setRange(bytes, start + 1, at);
         const reply = buildUnsupportedReply(reader, code, error);
         if (reply !== undefined) rejections.push(reply);

@@ -140,9 +140,8 @@ export const extensionFields: readonly Field[] = [
     },
     read: (r) => {
       const [at, deadlineAt] = [r.varint(), r.varint()];
-      // Releases before 0.4.0 omit the caller, and send no time to wait if it may have given up.
-      const caller = deadlineAt > at ? "waiting" : "unknown";
-      return { at, deadlineAt, arrivedAt: at, caller, isAwaited: false } as const;
+      // Field 37 follows, and replaces the caller.
+      return { at, deadlineAt, arrivedAt: at, caller: "unknown", isAwaited: false } as const;
     },
   }),
   property(15, command("get"), "watermark", {
@@ -327,7 +326,7 @@ export function commandOf(message: Message): Command | undefined {
   return message.kind === "request" || message.kind === "forward" ? message.command : undefined;
 }
 
-export function ringStateOf(message: Message): RingState | undefined {
+function ringStateOf(message: Message): RingState | undefined {
   switch (message.kind) {
     case "promise":
       return message.accepted?.state;

@@ -1,21 +1,13 @@
 /**
- * Extension fields. From protocol version 2, any message may end with fields of the form
+ * Extension fields. Any message may end with fields of the form
  * (varint tag, length-prefixed bytes), in ascending tag order. A receiver skips an unknown odd tag.
  * An even tag changes the meaning of the message, so a receiver that does not know it must not
  * act on the message.
  */
 
-import { versionRequiredByCommand } from "../commands.ts";
 import type { Message } from "../messages.ts";
-import { clusterProtocolOf } from "../ring/ring-state.ts";
-import {
-  commandOf,
-  extensionFields,
-  type Field,
-  resultOf,
-  ringStateOf,
-} from "./extension-fields.ts";
-import { isInGroup, type MessageKind } from "./kinds.ts";
+import { commandOf, extensionFields, type Field, resultOf } from "./extension-fields.ts";
+import type { MessageKind } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { WireWriter } from "./writer.ts";
 
@@ -26,27 +18,6 @@ const fieldsByKinds = new Map<MessageKind, Map<string, readonly Field[]>>();
 const scratchBytesMax = 64 << 10;
 /** Holds a field until its length is known. Reusing it saves an allocation in most messages. */
 let scratch = new WireWriter();
-
-/**
- * Returns the oldest protocol version that can carry the message without changing its meaning. A
- * ring sent between nodes needs the cluster's protocol, because voters must see identical rings. A
- * ring sent to a client needs only version 1, because the client uses it only for routing.
- */
-export function versionRequiredBy(message: Message): number {
-  if (message.kind === "write-batch" || message.kind === "write-batch-reply") return 2;
-  if (message.kind === "read-batch" || message.kind === "read-batch-reply") return 2;
-  if (message.kind === "handover-ask" || message.kind === "handover") return 5;
-  if (message.kind === "request-batch" || isInGroup(message, "owner")) return 3;
-  if (message.kind === "range" && message.snapshot !== undefined) return 5;
-  if (message.kind === "range" || message.kind === "range-reply") return 3;
-  if (isInGroup(message, "pubsub")) return message.kind === "publish-fragment" ? 5 : 4;
-  if (isInGroup(message, "marker") || message.kind === "caller-closed") return 5;
-  if (message.kind === "key-contended") return 6;
-  const command = commandOf(message);
-  if (command !== undefined) return versionRequiredByCommand(command);
-  const ring = message.kind === "ring-news" ? undefined : ringStateOf(message);
-  return ring === undefined ? 1 : clusterProtocolOf(ring);
-}
 
 export function writeExtensions(writer: WireWriter, message: Message): void {
   for (const field of fieldsOf(message)) {

@@ -5,7 +5,7 @@ import { defaultRetryAction, type Failed, type RetryAction } from "../base/failu
 
 export type WireFailure = Omit<Failed, "code" | "retry"> & { readonly code: string };
 
-/** Before protocol 5, any delay prevents a takeover, and NOT_READY with a delay means "repeat". */
+/** Each of these pairs of a code and a delay stands for a retry action, not for a wait. */
 const reservedDelays: readonly { retry: RetryAction; code: ClusterCode; delayMs: number }[] = [
   { retry: "repeat", code: "NOT_READY", delayMs: 1 },
   { retry: "reroute", code: "NOT_READY", delayMs: 2 },

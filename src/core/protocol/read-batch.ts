@@ -1,4 +1,4 @@
-/** Encodes and decodes batches of replica reads and their replies (protocol 2). */
+/** Encodes and decodes batches of replica reads and their replies. */
 import { readsPerBatchMax } from "../base/limits.ts";
 import type { ReadBatchMessage } from "../messages.ts";
 import { encodedKeyBytesMin } from "./key.ts";

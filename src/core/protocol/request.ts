@@ -1,4 +1,4 @@
-/** Encodes and decodes client requests, and batches of them (protocol 3). */
+/** Encodes and decodes client requests, and batches of them. */
 import { requestsPerBatchMax } from "../base/limits.ts";
 import { isKeyCommand } from "../commands.ts";
 import type { MessageOf } from "../messages.ts";

@@ -1,4 +1,4 @@
-/** Encodes and decodes batches of replica writes and their acknowledgements (protocol 2). */
+/** Encodes and decodes batches of replica writes and their acknowledgements. */
 import type { NodeId } from "../base/ids.ts";
 import { writesPerBatchMax } from "../base/limits.ts";
 import type { MessageOf, WriteBatchMessage } from "../messages.ts";

@@ -4,17 +4,15 @@
  * chunk costs only a retry.
  *
  * Progress is not saved. After a restart, the transfer skips the Merkle leaves that equal the
- * source's. Before protocol 3 it skips all non-empty leaves, and anti-entropy completes them.
+ * source's.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { leavesPerTree } from "../anti-entropy/merkle.ts";
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { backgroundTimeoutMs } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 import { countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
 import type { TransferThrottle } from "./throttle.ts";
@@ -49,11 +47,6 @@ interface ChunkRequest {
   readonly bufferedChunks: Map<number, Chunk>;
 }
 
-/**
- * Before protocol 3, a bulk transfer needs this many empty local Merkle leaves. With fewer, the
- * replica is assumed to have most of its data.
- */
-const emptyLeavesMin = leavesPerTree / 4;
 const requestAttemptsMax = 3;
 const noLeaves = new Uint8Array(0);
 
@@ -97,10 +90,7 @@ export class InboundTransfer {
       this.#localMerkleRoot = outcome.root;
       this.#skippedLeaves = outcome.leaves;
       this.#leafHashes = undefined;
-      const occupied = countSetLeaves(outcome.leaves);
-      if (occupied > 0 && supports(this.#deps.ring().state, "transferLeaves"))
-        this.#probeLeaves(source);
-      else if (leavesPerTree - occupied < emptyLeavesMin) this.#end(now, "skipped");
+      if (countSetLeaves(outcome.leaves) > 0) this.#probeLeaves(source);
       else this.#sendRequest(now);
     });
   }

@@ -11,7 +11,6 @@ import { groupBy } from "../base/group-by.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { CompletenessView, NodeContext, Propose } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 import { finishLeaves, finishMoves } from "../ring/membership-changes.ts";
 import { moveSyncOf } from "../ring/move-rule.ts";
 import {
@@ -153,11 +152,8 @@ export class MoveCoordinator {
   #blockingNodes(now: Millis, { partition, to }: Move): readonly NodeId[] {
     const { isReadyToOwn, peers } = this.#deps;
     const ring = this.#deps.ring();
-    // An older release reports a complete replica although the move must wait for the upgrade.
-    const mayAwaitUpgrade = !supports(ring.state, "servingDcMoves");
     return to.filter((node) => {
-      if (isReadyToOwn(now, node, partition))
-        return mayAwaitUpgrade && moveSyncOf(ring, partition, node)?.awaitsUpgrade === true;
+      if (isReadyToOwn(now, node, partition)) return false;
       if (peers.isUp(node, "disk") || !ring.owners(partition).includes(node)) return true;
       return moveSyncOf(ring, partition, node) !== undefined;
     });

@@ -31,14 +31,8 @@ import type {
   UnfencedRebuild,
 } from "../node-context.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
-import {
-  type MoveSync,
-  moveSyncOf,
-  mustRebuildAfterRemoval,
-  type OwnerGroup,
-} from "../ring/move-rule.ts";
+import { type MoveSync, moveSyncOf, type OwnerGroup } from "../ring/move-rule.ts";
 import { replicaEpochOf } from "../ring/replica-epochs.ts";
-import { Ring } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { CatchUp } from "./catch-up.ts";
 import { decodeReplicaState, encodeReplicaState } from "./replica-state-record.ts";
@@ -293,20 +287,12 @@ export class ReplicaState implements ReplicaStateView {
     // `epochsPerGeneration`; the modulo discounts that jump.
     const epochGap = (ring.state.epoch - epoch) % epochsPerGeneration;
     const isConsistent = consistentBucketsOf(ring.state).size > 0;
-    const previous = isConsistent && before !== undefined ? new Ring(before, ring.self) : undefined;
     // Earlier exchanges were not fenced. A rolled-back node may have served ballots nonetheless.
-    if (previous && consistentBucketsOf(previous.state).size === 0) this.#rebuilds.clear();
-    const mustRebuild = (partition: Partition): boolean => {
-      const replicaEpoch = replicaEpochOf(ring, partition, ring.self);
-      if (replicaEpoch !== undefined) return replicaEpoch > epoch;
-      if (previous && mustRebuildAfterRemoval(previous, ring, partition, ring.self)) return true;
-      // Before protocol 5, a node that skipped epochs cannot tell whether it lost and regained the
-      // partition. That takes an owner with no planned move three epochs: plan the move, complete
-      // it, and regain ownership.
-      if (epochGap !== 2) return epochGap > 2;
-      const isOwner = ring.owners(partition).includes(ring.self);
-      return !isOwner || !wasStableOwner(before, partition, ring.self);
-    };
+    if (isConsistent && before !== undefined && consistentBucketsOf(before).size === 0)
+      this.#rebuilds.clear();
+    // A cluster's first ring has no replica epochs, and all its replicas are new.
+    const mustRebuild = (partition: Partition): boolean =>
+      (replicaEpochOf(ring, partition, ring.self) ?? ring.state.epoch) > epoch;
     for (let partition = 0; partition < ring.partitions; partition++) {
       const mayLackWrites = !ring.holds(partition) || mustRebuild(partition);
       if (mayLackWrites) {
@@ -439,10 +425,10 @@ export class ReplicaState implements ReplicaStateView {
     return this.#completeFlags?.[partition] === 1;
   }
 
-  /** Returns the sources of a move sync that is unfinished and can run. */
+  /** Returns the sources of a move sync that is unfinished. */
   #moveSourcesOf(partition: Partition): readonly OwnerGroup[] {
     const sync = this.#moveSyncs.get(partition);
-    return sync === undefined || sync.isDone || sync.awaitsUpgrade ? [] : sync.sources;
+    return sync === undefined || sync.isDone ? [] : sync.sources;
   }
 
   /** A rebuild copies from all other owners, and a move sync only from its sources. */
@@ -485,11 +471,4 @@ export class ReplicaState implements ReplicaStateView {
       this.#saveRetryAt = later + backgroundRetryMs;
     });
   }
-}
-
-/** True if the node owns the partition in `ring` and will still own it after any planned move. */
-function wasStableOwner(ring: RingState | undefined, partition: Partition, self: NodeId): boolean {
-  const move = ring?.moves.find((one) => one.partition === partition);
-  const isOwner = ring?.owners[partition]?.includes(self) ?? false;
-  return isOwner && (move === undefined || move.to.includes(self));
 }

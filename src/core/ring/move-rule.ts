@@ -10,9 +10,7 @@
  */
 
 import type { NodeId, Partition } from "../base/ids.ts";
-import { isSameSet } from "./check-ring.ts";
 import { consistentBucketsOf, homeOwnersOf, servingDcOf } from "./consistent-buckets.ts";
-import { supports } from "./features.ts";
 import type { RingView } from "./ring.ts";
 
 /** The owners or pending owners of a partition in one data centre. */
@@ -29,8 +27,6 @@ export interface MoveSync {
   /** Equal in two consecutive rings if a finished sync is still valid in the second. */
   readonly id: string;
   readonly sources: readonly OwnerGroup[];
-  /** Before protocol 4, a leader may acknowledge writes without the next serving data centre. */
-  readonly awaitsUpgrade: boolean;
 }
 
 interface DcChange {
@@ -118,12 +114,11 @@ export function moveSyncOf(
   const dcs = [...new Set(owners.map((owner) => ring.dcOf(owner)))].filter(isSource);
   if (dcs.length === 0) return undefined;
   const sources = dcs.map((other) => inDc(ring, owners, other).toSorted());
-  const awaitsUpgrade = changes.length > 0 && !supports(ring.state, "servingDcMoves");
   // The writes of a bucket that is leaving this data centre bypass its pending owners.
   const departures = servingDcChangesOf(ring, partition).filter(({ from }) => from === dc);
   const pending = inDc(ring, next, dc).toSorted();
-  const id = JSON.stringify([sources, pending, changes, departures, awaitsUpgrade]);
-  return { id, sources, awaitsUpgrade };
+  const id = JSON.stringify([sources, pending, changes, departures]);
+  return { id, sources };
 }
 
 /**
@@ -141,9 +136,6 @@ export function mustRebuildAfterRemoval(
   const former = inDc(before, before.owners(partition), dc);
   const owners = inDc(after, after.owners(partition), dc);
   if (!owners.includes(node) || former.every((owner) => after.isMember(owner))) return false;
-  // Before protocol 5, a node that skips an epoch can see a leave complete and its node go at once.
-  const next = inDc(before, before.pendingOwners(partition) ?? none, dc);
-  if (after.state.epoch === before.state.epoch + 2 && isSameSet(next, owners)) return false;
   return !former.includes(node) || former.length >> 1 > owners.length >> 1;
 }
 

@@ -15,7 +15,6 @@ import {
   withBucket,
 } from "./bucket-changes.ts";
 import { findBucket } from "./buckets.ts";
-import { checkSupport, supports } from "./features.ts";
 import type { RingState } from "./ring-state.ts";
 
 /**
@@ -28,8 +27,6 @@ export function beginCreation(
   defaultHome: string,
 ): RingState | Failed {
   const { name, r = 0, w = 0, resolver = "siblings", ttlMs = 0, home = defaultHome } = update;
-  const refusal = checkSupport(state, "consistentBuckets", "a consistent bucket");
-  if (refusal !== undefined) return refusal;
   const consistency = { home };
   const error = validateBucket(state, { name, r, w, resolver, ttlMs, consistency });
   if (error !== undefined) return error;
@@ -68,6 +65,6 @@ export function endCreation(
   if (!isEmpty)
     return pending?.hadRecord ? withBucket(state, earlier) : removeBucket(state, record);
   const ttlMs = pending?.ttlMs ?? 0;
-  const created = supports(state, "transactions") ? { home, createdIn: epoch } : { home };
+  const created = { home, createdIn: epoch };
   return withBucket(state, { name, ...bucketDefaults, ttlMs, consistency: created });
 }

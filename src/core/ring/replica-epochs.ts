@@ -4,20 +4,18 @@
  */
 import type { NodeId, Partition } from "../base/ids.ts";
 import { consistentBucketsOf } from "./consistent-buckets.ts";
-import { supports } from "./features.ts";
 import { mustRebuildAfterRemoval } from "./move-rule.ts";
 import { Ring, type RingView } from "./ring.ts";
 import type { RingState } from "./ring-state.ts";
 
 /** Returns `next`, the direct successor of `before`, with updated `replicaEpochs`. */
 export function withReplicaEpochs(before: RingView, next: RingState): RingState {
-  if (!supports(next, "replicaEpochs")) return next;
   const after = new Ring(next, before.self);
   const isConsistent = consistentBucketsOf(next).size > 0;
   const epochOf = (partition: Partition, node: NodeId): number => {
     if (!before.replicas(partition).includes(node)) return next.epoch;
     if (isConsistent && mustRebuildAfterRemoval(before, after, partition, node)) return next.epoch;
-    // Without a record, the replica may have been new in the previous ring.
+    // A cluster's first ring has no replica epochs, and all its replicas are new.
     return replicaEpochOf(before, partition, node) ?? before.state.epoch;
   };
   const replicaEpochs = next.owners.map((_, partition) =>

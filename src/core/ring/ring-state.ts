@@ -67,8 +67,8 @@ export interface Consistency {
   /** The data centre whose owners lead the keys. The others hold asynchronous copies. */
   readonly home: string;
   /**
-   * The epoch of the bucket's creation, if that was under protocol 4. It tells the bucket's locks
-   * from those that a dropped bucket of the same name has left.
+   * The epoch of the bucket's creation. It tells the bucket's locks from those that a dropped bucket
+   * of the same name has left. Absent while the bucket is pending, and if release 0.3.0 created it.
    */
   readonly createdIn?: number;
   /** Present while the bucket is being created. It then refuses all reads and writes of keys. */
@@ -116,7 +116,7 @@ export interface RingState {
   readonly protocol?: number;
   /**
    * For each partition, the epoch in which each replica last had to rebuild: first the owners, then
-   * the new owners of an active move. Absent in a cluster's first ring, and before protocol 5.
+   * the new owners of an active move. Absent in a cluster's first ring.
    */
   readonly replicaEpochs?: readonly (readonly number[])[];
 }

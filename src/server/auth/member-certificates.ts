@@ -6,7 +6,6 @@
 import { createHash, type X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import type { NodeId } from "../../core/base/ids.ts";
-import { supports } from "../../core/ring/features.ts";
 import type { Member, MemberCertificate, RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
 import type { Refusal } from "../../transport/refusal.ts";
@@ -49,14 +48,12 @@ export function checkMemberCertificate(
   // An unknown node may have joined in an epoch that this node has not received yet.
   if (member === undefined || certificate.covers(member.address)) return undefined;
   const bound = member.certificate;
-  if (bound?.name === certificate.name || bound?.keyHash === certificate.keyHash) return undefined;
-  // A member may turn on TLS and change its address in one restart, and then records its
-  // certificate. Protocol 1 has no such records, so there the address must always match.
-  if (bound === undefined && supports(ring, "memberCertificates")) return undefined;
-  const alternative = bound === undefined ? "" : ` or has the name ${bound.name}`;
+  // A member may turn on TLS and change its address in one restart, and then records its certificate.
+  if (bound === undefined) return undefined;
+  if (bound.name === certificate.name || bound.keyHash === certificate.keyHash) return undefined;
   return refusal(
     `certificate ${certificate.name} does not belong to node ${node}; ` +
-      `use one that lists the host of ${member.address}${alternative}`,
+      `use one that lists the host of ${member.address} or has the name ${bound.name}`,
   );
 }
 

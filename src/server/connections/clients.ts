@@ -60,7 +60,7 @@ const retryAfterMs = 50;
 export class Clients {
   readonly #deps: ClientsDeps;
   readonly #connections = new Map<ClientConnection, ConnectedClient>();
-  /** The ring for clients. It has no certificates, which protocol 1 clients cannot decode. */
+  /** The ring for clients. It omits the certificates, which only nodes need. */
   #ring: RingState;
   #downNodes: readonly NodeId[] = [];
 

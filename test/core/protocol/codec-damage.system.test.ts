@@ -5,15 +5,15 @@
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, type Frame, FrameWriter } from "../../../src/core/protocol/codec.ts";
-import { versionRequiredBy } from "../../../src/core/protocol/extensions.ts";
 import { kinds } from "../../../src/core/protocol/kinds.ts";
-import { hex } from "../../support/format-page.ts";
 import { mutate } from "../../support/fuzz.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { isLongRun, sized } from "../../support/test-size.ts";
 import { anyMessageOf, everyKind } from "../any-message.ts";
+import { checkCanonical } from "./canonical-frame.ts";
 
 const headerBytes = 10;
 
@@ -26,27 +26,21 @@ const samples = everyKind.flatMap((kind) => {
 });
 
 function frameOf(...messages: readonly Message[]): Uint8Array {
-  const writer = new FrameWriter(Math.max(1, ...messages.map(versionRequiredBy)));
+  const writer = new FrameWriter();
   for (const message of messages) writer.add(message);
   return writer.take()[0] ?? new Uint8Array(0);
 }
 
 /** Asserts that the frame is rejected at a valid offset or re-encodes to the same bytes. */
-function checkDecode(bytes: Uint8Array, versionMax = 6): Frame {
-  const frame = decodeFrame(bytes, versionMax);
+function checkDecode(bytes: Uint8Array): Frame {
+  const frame = decodeFrame(bytes);
   if (frame.kind === "invalid") {
     expect(frame.at).toBeGreaterThanOrEqual(0);
     expect(frame.at).toBeLessThanOrEqual(bytes.length);
     expect(frame.why).not.toBe("");
     return frame;
   }
-  // Version 2 skips unknown messages and fields, so its frames may re-encode to fewer bytes.
-  if (bytes[0] !== 1) return frame;
-  const writer = new FrameWriter(1, () => frame);
-  for (const message of frame.messages) writer.add(message);
-  const [again = bytes.subarray(0, headerBytes)] = writer.take();
-  // Re-encoding must reproduce the input, because each message has only one valid encoding.
-  expect(hex(again)).toBe(hex(bytes));
+  checkCanonical(bytes);
   return frame;
 }
 
@@ -86,13 +80,11 @@ test.each(samples)("$kind is rejected with a trailing byte", ({ frame }) => {
 test(`3,000 mutated multi-message frames are rejected or round-trip (SEED=${seed})`, () => {
   const random = randomFrom(seed);
   for (let round = 0; round < 3000; round++) {
-    let version = 1;
     const parts = Array.from({ length: 1 + pick(random, 3) }, () => {
       const sample = samples[pick(random, samples.length)];
-      version = Math.max(version, sample?.frame[0] ?? 1);
       return [...(sample?.frame.subarray(headerBytes) ?? [])];
     });
-    const whole = Uint8Array.from([version, ...headerOf().slice(1), ...parts.flat()]);
+    const whole = Uint8Array.from([...headerOf(), ...parts.flat()]);
     expect(checkDecode(whole).kind).toBe("frame");
     checkDecode(mutate(random, whole));
   }
@@ -115,22 +107,8 @@ describe("the decoder rejects", () => {
     return frame.kind === "invalid" ? `${frame.at - headerBytes - 4}: ${frame.why}` : "taken";
   };
 
-  test("an unknown kind", () => {
-    expect(decodeOutcome(0x7f)).toBe("1: unknown message kind 127");
-    expect(decodeOutcome(0x0f, 0)).toBe("1: unknown message kind 15");
-  });
-
-  test("another version of the protocol", () => {
-    const frame = checkDecode(Uint8Array.from([2, ...headerOf().slice(1)]), 1);
-    expect(frame).toEqual({
-      kind: "invalid",
-      at: 0,
-      why: "frame version 2 on a version 1 connection",
-    });
-  });
-
   test("a reserved flag", () => {
-    const frame = checkDecode(Uint8Array.from([1, 1, ...headerOf().slice(2)]));
+    const frame = checkDecode(Uint8Array.from([protocolVersionMax, 1, ...headerOf().slice(2)]));
     expect(frame).toMatchObject({ kind: "invalid", at: 1 });
   });
 
@@ -253,5 +231,5 @@ test("decoding a malformed 1 MiB message of every kind takes under 5 seconds", (
 });
 
 function headerOf(): number[] {
-  return [1, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+  return [protocolVersionMax, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 }

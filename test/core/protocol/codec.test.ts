@@ -9,7 +9,6 @@ import { frameBytesTarget } from "../../../src/core/base/limits.ts";
 import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
-import { versionRequiredBy } from "../../../src/core/protocol/extensions.ts";
 import { kinds, laneOf } from "../../../src/core/protocol/kinds.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { listLengthMax } from "../../../src/core/protocol/writer.ts";
@@ -26,7 +25,7 @@ import {
 const seed = 20251121;
 
 function frameOf(...messages: readonly Message[]): Uint8Array {
-  const writer = new FrameWriter(Math.max(1, ...messages.map(versionRequiredBy)));
+  const writer = new FrameWriter();
   for (const message of messages) expect(writer.add(message)).toBe(true);
   const [frame, ...more] = writer.take();
   if (frame === undefined || more.length > 0) throw new Error("expected exactly one frame");
@@ -38,12 +37,6 @@ function messagesIn(frame: Uint8Array): readonly Message[] {
   if (decoded.kind === "invalid") throw new Error(`at byte ${decoded.at}: ${decoded.why}`);
   return decoded.messages;
 }
-
-test("a batch is neither written to nor read from a protocol 1 connection", () => {
-  const batch = { kind: "write-batch-reply", stored: [1, 2] } as const;
-  expect(new FrameWriter(1).add(batch)).toBe(false);
-  expect(decodeFrame(frameOf(batch).with(0, 1), 1).kind).toBe("invalid");
-});
 
 describe("round trips", () => {
   test.each(everyKind)("%s", (kind) => {

@@ -1,23 +1,20 @@
-/**
- * Tests the extension fields of protocol version 2, and how messages with those fields are encoded
- * for version 1 connections.
- */
+/** Tests the rules that let a protocol be extended, and the choice of the cluster protocol. */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { withCommonProtocol } from "../../../src/core/admin/protocol-upgrade.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { releaseVersion } from "../../../src/core/base/protocol-version.ts";
+import {
+  protocolVersionMax,
+  protocolVersionMin,
+  releaseVersion,
+} from "../../../src/core/base/protocol-version.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
-import { versionRequiredBy } from "../../../src/core/protocol/extensions.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { emptyContext } from "../../../src/core/versions/versions.ts";
 import { ringOf } from "../../server/network-fixture.ts";
 import { anyMessageOf, everyKind } from "../any-message.ts";
 
-/** A ring of protocol 1 has no `protocol` field. */
-const { protocol: _, ...oldRing } = ringOf(["127.0.0.1:1", "127.0.0.1:2"]);
-const ring = { ...oldRing, protocol: 2 };
+const ring = ringOf(["127.0.0.1:1", "127.0.0.1:2"]);
 const ballot = { round: 1, node: 1 };
 const ping = { kind: "ping", sequence: 9 };
 const put = {
@@ -29,16 +26,8 @@ const put = {
   trace: false,
   deadlineMs: 100,
 };
-const found = {
-  kind: "found",
-  values: [Uint8Array.of(1)],
-  written: [{ time: 1, actor: "0123456789abcdef" }],
-  context: emptyContext,
-  fastest: 1,
-  degraded: false,
-};
 const olderSiblings = [{ value: Uint8Array.of(3), expiresAt: 7 }];
-const needVersion2 = [
+const withExtensions = [
   { kind: "ring", state: ring },
   { kind: "accept", epoch: 2, ballot, state: ring },
   { kind: "promise", epoch: 2, ballot, accepted: { ballot, state: ring } },
@@ -46,17 +35,17 @@ const needVersion2 = [
   { kind: "forward", request: 1, started: 1, receiver: 1, command: { ...put, olderSiblings } },
 ];
 
-function encode(version, message) {
-  const writer = new FrameWriter(version);
+function encode(message) {
+  const writer = new FrameWriter();
   writer.add(message);
   return writer.take()[0];
 }
 
-const bodyOf = (message) => [...encode(2, message).subarray(14)];
+const bodyOf = (message) => [...encode(message).subarray(14)];
 
 function frameOf(...bodies) {
   const messages = bodies.flatMap((body) => [body.length, 0, 0, 0, ...body]);
-  return Uint8Array.of(2, ...new Array(9).fill(0), ...messages);
+  return Uint8Array.of(protocolVersionMax, ...new Array(9).fill(0), ...messages);
 }
 
 test("the release version is that of package.json", () => {
@@ -74,52 +63,42 @@ test("the example Dockerfile installs this release", () => {
 
 test("every message round-trips with extension fields", () => {
   const roundTrips = (message) => {
-    const version = Math.max(2, versionRequiredBy(message));
-    expect(decodeFrame(encode(version, message), version).messages).toEqual([message]);
+    expect(decodeFrame(encode(message)).messages).toEqual([message]);
   };
   fc.assert(fc.property(fc.oneof(...everyKind.map(anyMessageOf)), roundTrips), { numRuns: 300 });
-  for (const message of needVersion2) roundTrips(message);
+  for (const message of withExtensions) roundTrips(message);
   expect(decodeRing(encodeRing(ring))).toEqual(ring);
 });
 
-test("a request batch needs version 3, and holds only single-key commands", () => {
+test("a request batch holds only single-key commands", () => {
   const batchOf = (command) => ({
     kind: "request-batch",
     requests: [{ kind: "request", request: 1, command, signedContext: undefined }],
   });
-  expect(new FrameWriter(2).add(batchOf(put))).toBe(false);
   const admin = { kind: "admin", name: "status", arguments: "{}", deadlineMs: 100 };
-  expect(decodeFrame(encode(3, batchOf(admin)), 3)).toMatchObject({
+  expect(decodeFrame(encode(batchOf(admin)))).toMatchObject({
     kind: "invalid",
     why: "a batch may not contain a command of kind admin",
   });
 });
 
-test("a message that would change its meaning is not sent in version 1", () => {
-  for (const message of needVersion2) expect(new FrameWriter(1).add(message)).toBe(false);
-});
-
-test.each([
-  [{ kind: "ring-news", state: ring, down: [] }, { state: oldRing }],
-  [{ kind: "result", request: 1, result: { ...found, expiries: [8] } }, { result: found }],
-])("a message sent to both versions is encoded for each (%#)", (message, inVersion1) => {
-  const writers = [2, 1, 2].map((version) => new FrameWriter(version));
-  for (const writer of writers) writer.add(message);
-  const received = writers.map((one) => decodeFrame(one.take()[0], one.version).messages[0]);
-  expect(received).toEqual([message, { ...message, ...inVersion1 }, message]);
-});
+test.each([protocolVersionMin - 1, protocolVersionMax + 1])(
+  "a frame of version %i is invalid",
+  (version) => {
+    expect(decodeFrame(encode(ping).with(0, version))).toMatchObject({ kind: "invalid", at: 0 });
+  },
+);
 
 test("unknown message kinds and optional fields are skipped", () => {
   const frame = frameOf([0xf0, 1, 2], [0x0f], [...bodyOf(ping), 99, 2, 7, 7]);
-  expect(decodeFrame(frame, 2).messages).toEqual([ping]);
-  expect(decodeFrame(frame, 1).kind).toBe("invalid");
+  expect(decodeFrame(frame).messages).toEqual([ping]);
 });
 
 test("a request with an unknown command or required field is rejected, not executed", () => {
   const request = bodyOf({ kind: "request", request: 4, command: put });
   const frame = frameOf([0x60, 3, 0, 77], [...request, 98, 0], [0x05, 5, 0, 0, 77], bodyOf(ping));
   const result = { code: "PROTOCOL_UNSUPPORTED", applied: "no" };
-  expect(decodeFrame(frame, 2)).toMatchObject({
+  expect(decodeFrame(frame)).toMatchObject({
     messages: [ping],
     rejections: [
       { kind: "result", request: 3, result },
@@ -132,15 +111,15 @@ test("a request with an unknown command or required field is rejected, not execu
 test("malformed extension fields invalidate the frame", () => {
   const request = bodyOf({ kind: "request", request: 4, command: put });
   for (const fields of [[99], [99, 5, 1], [99, 0, 97, 0], [4, 2, 1, 1], [4, 0, 1], [6, 1, 9]]) {
-    expect(decodeFrame(frameOf([...request, ...fields]), 2).kind).toBe("invalid");
+    expect(decodeFrame(frameOf([...request, ...fields])).kind).toBe("invalid");
   }
 });
 
 test("the cluster protocol is the newest that every member reports", () => {
-  const after = (...reports) =>
-    withCommonProtocol(oldRing, new Map(reports.map((report, i) => [i + 1, report])));
-  expect(after({ protocol: 2 })).toBe(oldRing);
-  expect(after({ protocol: 2 }, {})).toBe(oldRing);
-  expect(after({ protocol: 2 }, { protocol: 3 })).toEqual({ ...ring, epoch: ring.epoch + 1 });
-  expect(after({ protocol: 3 }, { protocol: 3 })).toMatchObject({ protocol: 3 });
+  const after = (...protocols) =>
+    withCommonProtocol(ring, new Map(protocols.map((protocol, i) => [i + 1, { protocol }])));
+  const next = ring.protocol + 1;
+  expect(after(next)).toBe(ring);
+  expect(after(next, ring.protocol)).toBe(ring);
+  expect(after(next, next + 1)).toEqual({ ...ring, epoch: ring.epoch + 1, protocol: next });
 });

@@ -359,19 +359,6 @@ describe("a new owner", () => {
     expect(areCurrent(cluster, 2, 3)).toBe(true);
   });
 
-  test("before protocol 5, rebuilds after missing two epochs, but not one", () => {
-    const cluster = new ReplicaCluster({ nodes: 3, protocol: 4 });
-    cluster.start();
-    runUntilCurrent(cluster, 1, 2, 3);
-    const { epoch } = cluster.state;
-    cluster.change(() => ({ epoch: epoch + 2 }));
-    expect(areCurrent(cluster, 1, 2, 3)).toBe(true);
-    cluster.change(() => ({ epoch: epoch + 5 }));
-    expect([...statusesOf(cluster, 1)]).toEqual(["rebuilding"]);
-    runUntilCurrent(cluster, 1, 2, 3);
-    expect(areCurrent(cluster, 1, 2, 3)).toBe(true);
-  });
-
   test("rebuilds only the partition that it lost and regained in missed epochs", () => {
     const cluster = new ReplicaCluster({ nodes: 3 });
     cluster.start();
@@ -382,29 +369,6 @@ describe("a new owner", () => {
       state = withReplicaEpochs(new Ring(state, 2), next);
     }
     cluster.change(() => state);
-    expect(cluster.services(1).replicaState.of(0)).toBe("rebuilding");
-    expect(cluster.services(1).replicaState.of(1)).toBe("current");
-    expect(areCurrent(cluster, 2, 3)).toBe(true);
-  });
-
-  test("before protocol 5, rebuilds a partition that was moving away before a missed epoch", () => {
-    const cluster = new ReplicaCluster({ nodes: 3, protocol: 4 });
-    cluster.start();
-    runUntilCurrent(cluster, 1, 2, 3);
-    const { epoch } = cluster.state;
-    cluster.change(({ members }) => ({
-      members: [...members, memberOf(4)],
-      moves: [{ partition: 0, to: [2, 3, 4] }],
-    }));
-    expect(areCurrent(cluster, 1, 2, 3)).toBe(true);
-    // Make the nodes miss an epoch, in which partition 0 could have moved from node 1 to node 4.
-    // Node 1 is an owner in the new ring, but must rebuild the partition because it may have missed
-    // writes.
-    cluster.change(({ members }) => ({
-      members: members.slice(0, 3),
-      moves: [],
-      epoch: epoch + 3,
-    }));
     expect(cluster.services(1).replicaState.of(0)).toBe("rebuilding");
     expect(cluster.services(1).replicaState.of(1)).toBe("current");
     expect(areCurrent(cluster, 2, 3)).toBe(true);

@@ -157,15 +157,6 @@ describe("a transfer", () => {
     },
   );
 
-  test("sends no leaf hashes before protocol 3", () => {
-    const cluster = startJoin({ protocol: 2 });
-    const entries = [...cluster.store(2).data.values()];
-    for (const entry of entries.slice(0, keys / 2)) cluster.store(4).mergeEntry(entry);
-    runUntilRebuilt(cluster);
-    expect(cluster.store(4).data.size).toBe(keys);
-    expect(cluster.sent.filter(({ message }) => "leafHashes" in message)).toEqual([]);
-  });
-
   test("slows down when the background budget is low", () => {
     const [idleMs, busyMs] = [1, 0.1].map((share) => {
       const cluster = startJoin({ partitions: 2 }, 6_000);
