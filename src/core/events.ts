@@ -488,6 +488,8 @@ export type StoreOutcome =
   | { readonly kind: "watermark"; readonly watermark: WatermarkUpdate; readonly promised: number }
   | { readonly kind: "meta"; readonly bytes: Uint8Array | undefined }
   /** The write would exceed a sibling limit and was not applied. */
+  /** A put of a number was refused, because its context is too old (updates/derived-base.ts). */
+  | { readonly kind: "counter-changed" }
   | { readonly kind: "too-many-siblings"; readonly siblings: number; readonly bytes: number }
   /** A storage engine error. `applied` says whether the write may have taken effect. */
   | Failure;

@@ -24,7 +24,6 @@ import {
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { ActorTable } from "./actor-table.ts";
-import { CounterHistory, historyKeyOf } from "./counter-history.ts";
 import { headerRecordBytesMin } from "./key-index.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { isFatal } from "./outcomes.ts";
@@ -64,10 +63,6 @@ const stalledWriteOverheadBytes = 2 << 10;
 
 export class RecordStore {
   readonly cache: RecordCache;
-  readonly counterHistory = new CounterHistory({
-    encode: (versions) => this.#encode(versions),
-    decode: (record) => this.decode(record),
-  });
   readonly unmerged = new UnmergedRecords();
   /** If false, `write` ignores `skipsSync`. */
   maySkipSyncs = false;
@@ -131,7 +126,6 @@ export class RecordStore {
   ): void {
     const { key, state: before, lastWrite: previous } = cached;
     const versions = this.#strip(key, cached.target, next);
-    this.counterHistory.recordChange(historyKeyOf(key, cached.target), before.versions, versions);
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
     const usesReserve = this.#mayUseReserve(cause, before, versions, record.length);

@@ -13,15 +13,7 @@ import type {
   StoreOutcome,
   StoreWorkOf,
 } from "../core/events.ts";
-import { isDecimal, isPnCounter } from "../core/updates/counter.ts";
-import {
-  baseAfterDelete,
-  baseOfOverwrite,
-  baseOfReset,
-  baseOfRewrite,
-  isBesideReset,
-  isCounter,
-} from "../core/updates/counter-base.ts";
+import { deriveCounterBase, isStaleNumberPut } from "../core/updates/derived-base.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../core/versions/ballots.ts";
 import { isSameHash } from "../core/versions/digest.ts";
 import { applyEdit } from "../core/versions/edit.ts";
@@ -39,18 +31,15 @@ import {
   type AppliedWrite,
   applyWrite,
   type Change,
-  type CounterBase,
   isDeleted,
   isEmpty,
   isNoOpMerge,
-  isTombstone,
   merge,
   noVersions,
   type Versions,
 } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";
-import { historyKeyOf } from "./counter-history.ts";
 import { selfTarget } from "./keyspace.ts";
 import type { OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
 import type { CachedRecord } from "./record-cache.ts";
@@ -260,7 +249,7 @@ export class StoreWriter {
     // result with the current GC round number and assume that the round was applied to it.
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
     const round = targets.length === 0 ? watermark.round : hintGcRound;
-    const counterBase = this.#deriveCounterBase(work, current);
+    const counterBase = work.derivesCounterBase ? deriveCounterBase(work, current) : undefined;
     const apply = (to: Versions, one: Change): AppliedWrite =>
       applyWrite(
         to,
@@ -275,6 +264,8 @@ export class StoreWriter {
           dotAllocator.nextDot(partition, targets),
         )
       : apply(base, change);
+    if (work.derivesCounterBase && !written.isDuplicate && isStaleNumberPut(work, current))
+      return { kind: "counter-changed" };
     let versions = withoutFutureOperations(written.versions, now, change);
     const limited = withoutFields(versions.siblings);
     const siblings = limited.length;
@@ -299,30 +290,6 @@ export class StoreWriter {
         this.#deps.records.write(record, versions, cause);
     const { isDuplicate, context: seen } = written;
     return { kind: "written", versions, context: seen, isDuplicate, round };
-  }
-
-  /** If the context has no counts, the local replica supplies those that the write replaces. */
-  #deriveCounterBase(work: ClientWrite, current: Versions): CounterBase | undefined {
-    const { change, context, olderChanges, derivesCounterBase } = work;
-    if (!derivesCounterBase) return undefined;
-    const key = historyKeyOf(work.key, work.targets[0] ?? selfTarget);
-    const { value, time, counterBase } = change;
-    if (value !== undefined && isTombstone(current) && !olderChanges?.length) {
-      const deleted = this.#deps.records.counterHistory.deletedSiblings(context, key);
-      return baseAfterDelete({ value, time, counterBase }, deleted);
-    }
-    const siblings = withoutFields(current.siblings);
-    if (counterBase || !siblings.some(isCounter)) return undefined;
-    const known = this.#deps.records.counterHistory.siblingsReadBy(context, key, siblings);
-    // A counter that is put after a delete, as by a restore, can hold the deleted counts again.
-    const read = known?.length ? known : siblings.filter(({ role }) => role === "delete");
-    if (value === undefined) return baseOfReset(value, read, time);
-    if (olderChanges?.length) return baseOfRewrite(read, siblings, time);
-    // A counter that was put beside a reset, and not derived from it, counts from 0.
-    if (isPnCounter(value) && isBesideReset(read, siblings)) return undefined;
-    // The number follows the stored increments, as a set would. It must not be added to all of them.
-    if (known === undefined && isDecimal(value)) return baseOfReset(value, siblings, time);
-    return baseOfOverwrite(value, read, time);
   }
 
   #highestCollectedBallot(key: Key): Ballot {

@@ -316,8 +316,12 @@ describe.each(releasedVersions.filter(hasProtocol5))("data of release %s", (vers
 
     // The release issued this context at 42, so the increment above is concurrent with the put.
     const saved = readFileSync(join(fixtures, "counter-context.txt"), "utf8");
-    await client.put("increment", "50", { w: 2, context: everwrite.Context.parse(saved) });
-    expect(await client.getNumber("increment", { r: 2 })).toBe(51);
+    const put = client.put("increment", "50", { w: 2, context: everwrite.Context.parse(saved) });
+    // A context has the counts that were read from protocol 6 on.
+    if (releases[version].protocol >= 6) await put;
+    else await expect(put).rejects.toMatchObject({ code: "PRECONDITION_FAILED", applied: "no" });
+    const expected = releases[version].protocol >= 6 ? 51 : 43;
+    expect(await client.getNumber("increment", { r: 2 })).toBe(expected);
 
     for (const key of Object.keys(totals)) {
       await client.delete(key, both);

@@ -60,7 +60,6 @@ import {
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { type Consistency, isSoleMember } from "../ring/ring-state.ts";
-import { parseDecimal } from "../updates/counter.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 import { WatchRequests, type WatchRequestsDeps } from "../watch/watch-requests.ts";
 import { admissionOf, commandWaiter, taskWaiter } from "./admission.ts";
@@ -470,9 +469,7 @@ export class Coordinator {
           origin.caller,
           () => admission && this.#writeShedder.checkBeforeWrite(this.#now, admission),
         );
-    } else if (command.kind === "put" && origin.mayForward && this.#needsReplicaOfRead(command))
-      this.#forward(now, command, answer, origin.caller);
-    else if (command.kind === "put" && this.#contendedKeys.has(command.key))
+    } else if (command.kind === "put" && this.#contendedKeys.has(command.key))
       this.#routeContendedPut(now, command, answer, origin);
     else this.#routeRequest(now, command, answer, origin);
   }
@@ -679,19 +676,6 @@ export class Coordinator {
     if (load.hasSlowDisk && peers.firstOwnerOf(partition) !== ring.self) return false;
     const isOwner = ring.owners(partition).includes(ring.self);
     return isOwner && this.#deps.replicaState.of(partition) !== "rebuilding";
-  }
-
-  /**
-   * A number may replace a counter. If the context has no counts, only the replica that served the
-   * read knows them, and this one may not have received them yet (store/counter-history.ts).
-   */
-  #needsReplicaOfRead({ key, value, fastest, operation, hasExactBase }: PutCommand): boolean {
-    const { self, peers } = this.#deps;
-    if (hasExactBase || !fastest || fastest === self || operation.retried) return false;
-    if (value === undefined || parseDecimal(value) === undefined) return false;
-    const ring = this.#deps.ring();
-    const isLocalOwner = ring.localOwners(ring.partitionOf(key)).includes(fastest);
-    return isLocalOwner && peers.isWorthWaiting(fastest, "disk");
   }
 
   backPressureWaits(node: NodeId): number {

@@ -175,6 +175,9 @@ export class PendingPut extends PendingWrite {
       const reason = `${problem}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes`;
       const remedy = "overwrite with set(), pass the context of a read, or use an lww bucket";
       this.#fail(failed("TOO_MANY_SIBLINGS", `${reason}; ${remedy}`));
+    } else if (first.kind === "counter-changed") {
+      const problem = "the key's counter has changed since the read, and the context has no counts";
+      this.#fail(failed("PRECONDITION_FAILED", `${problem}; read the key again, or use set()`));
     } else if (first.kind === "failed")
       this.#fail(failed(first.code, first.message, { applied: first.applied }));
   }

@@ -26,12 +26,7 @@ import {
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
 import { isDecimal, isPnCounter } from "../updates/counter.ts";
-import {
-  baseOfOverwrite,
-  countsReadFrom,
-  isCounter,
-  withExpiredCounts,
-} from "../updates/counter-base.ts";
+import { baseOfOverwrite, isCounter, withExpiredCounts } from "../updates/counter-base.ts";
 import { isPatchOf } from "../updates/fields.ts";
 import { isStartValue } from "../updates/start-values.ts";
 import type { Condition } from "../updates/update.ts";
@@ -128,7 +123,7 @@ export function coordinateSet(
         const { counted, versions } = stored!;
         const replaced = withExpiredCounts(counted, versions.siblings);
         put.counterBase = baseOfOverwrite(set.value, replaced, deps.wallTime());
-        if (countsReadFrom(counted)) put.hasExactBase = true;
+        put.hasExactBase = true;
       }
       if (!set.olderSiblings?.length && isDecimal(set.value)) put.role = "set";
       put.deadlineMs = remainingMs();

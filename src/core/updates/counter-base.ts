@@ -30,8 +30,6 @@ export interface CountsRead {
 
 /** Above this number, a reset forgets the writers that have not counted since the previous reset. */
 const replacedWritersMax = 256;
-/** The same limit for a delete before protocol 6. */
-const deletedWritersMax = 8;
 /** The size limits of a key count only values. Above this size, a base keeps fewer writers. */
 const replacedBytesMax = 32 << 10;
 const noBytes = new Uint8Array(0);
@@ -149,26 +147,6 @@ export function baseOfRewrite(
   return isLive ? base : asEnded(base);
 }
 
-/** Adds the counts of a deleted counter to the base of the key's next value, before protocol 6. */
-export function baseAfterDelete(
-  next: CounterSibling,
-  deleted: readonly CounterSibling[],
-): CounterBase | undefined {
-  if (deleted.length === 0 || !(hasBase(next) || isDecimal(next))) return next.counterBase;
-  // An increment that is concurrent with the delete still holds the counts that it read.
-  const held = writersOf(countsOf(next));
-  const counts = filterWriters(totalsOfAll(deleted), (one) => isNodeWriter(one) && !held.has(one));
-  // Each delete adds a writer, so a key that is deleted often must forget the earlier ones.
-  const active = writersOf(mergeAll(deleted.map(countsOf)));
-  const recent =
-    writersOf(counts).size > deletedWritersMax
-      ? filterWriters(counts, (one) => active.has(one))
-      : counts;
-  const resetTimes = isDecimal(next) ? deleted.map((one) => setAtOf(one) + 1) : [];
-  const setAt = Math.max(setAtOf(next), ...resetTimes);
-  return asEnded(toBase(setAt, pnCounter.merge(replacedBy(next), recent)));
-}
-
 /** Whether siblings without a base were read, and are still stored beside one that has a base. */
 export function isBesideReset(
   read: readonly CounterSibling[],
@@ -216,7 +194,7 @@ export function rebasedValues(
   const start = latestStartOf(counters, siblings.slice(visible.length));
   return visible.map((one) => {
     if (!counters.includes(one)) return one.value;
-    // From protocol 6, a counter without a base was put whole, and is no increment of a read.
+    // A counter with a role but no base was put whole by an application, so no reset applies to it.
     if (one.role === "crdt" && !hasBase(one)) return one.value;
     // An application's own writer counts from 0 after a reset, under the same name.
     const known = hasBase(one) ? replaced : filterWriters(replaced, isNodeWriter);
