@@ -278,7 +278,8 @@ export class UpdatePlanner {
       isModify,
     };
     const put = this.#putFor(tasks.slice(0, outcomes.length), found, replacement);
-    // A duplicate must store a deleted counter again as it is.
+    // A duplicate stores the values that it read again, under their own dots. Under its operation ID,
+    // replicas that know that ID as superseded would drop them. A deleted counter's base counts as a value.
     const isKept =
       put.value !== undefined || stored.versions.siblings.some(({ role }) => role === "delete");
     if (last === undefined && isKept)
@@ -314,8 +315,7 @@ export class UpdatePlanner {
     const { vector, dots, operations } = found.context;
     // Several updates get an ID of their own. The store would skip them all if one was a duplicate.
     const at = Math.floor(wallTime(now()));
-    // So does a duplicate: replicas that know its ID as superseded would drop the rewritten value.
-    const isAlone = tasks.length === 1 && !containsOperation(operations, operation);
+    const isAlone = tasks.length === 1;
     const id = isAlone
       ? (plan.operations[0] ?? operation)
       : { at, nonce: random.below(2 ** 32), retried: false };
