@@ -8,10 +8,11 @@
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import type { Actor, Millis, Partition } from "../core/base/ids.ts";
+import { tryDecode } from "../core/protocol/reader.ts";
 import { emptyWatermark, type GcWatermark, toSortedDots } from "../core/versions/gc-watermark.ts";
 import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
-import { RecordReader, RecordWriter } from "./record-io.ts";
+import { RecordWriter } from "./record-writer.ts";
 
 /**
  * A partition's GC state. Every write reads this object, so do not create it with object spread: V8
@@ -26,7 +27,6 @@ interface WatermarkState {
 }
 
 const writer = new RecordWriter();
-const reader = new RecordReader();
 const formatVersion = 1;
 const initialState: WatermarkState = { watermark: emptyWatermark, promised: 0, pending: undefined };
 
@@ -160,18 +160,16 @@ function encodeState({ watermark, promised }: WatermarkState, actors: ActorTable
 }
 
 function decodeState(bytes: Uint8Array, actors: ActorTable): WatermarkState | undefined {
-  reader.reset(bytes);
-  if (reader.byte() !== formatVersion) return undefined;
-  const round = reader.varint();
-  const promised = reader.varint();
-  const expiredBefore = reader.varint();
-  const events = new Map<Actor, number>();
-  for (let left = reader.checkCount(reader.varint()); left > 0; left--) {
-    const actor = actors.actorAt(reader.varint());
-    const counter = reader.varint();
-    if (actor === undefined) reader.fail("an unknown actor index");
-    else events.set(actor, counter);
-  }
-  if (reader.finish() !== undefined) return undefined;
-  return { watermark: { round, events, expiredBefore }, promised, pending: undefined };
+  return tryDecode(bytes, (reader) => {
+    if (reader.u8() !== formatVersion) reader.fail("unknown format version");
+    const round = reader.varint();
+    const promised = reader.varint();
+    const expiredBefore = reader.varint();
+    const events = new Map<Actor, number>();
+    for (let left = reader.varint(); left > 0; left--) {
+      const actor = actors.actorAt(reader.varint()) ?? reader.fail("unknown actor index");
+      events.set(actor, reader.varint());
+    }
+    return { watermark: { round, events, expiredBefore }, promised, pending: undefined };
+  });
 }

@@ -17,6 +17,7 @@
  * has about 12 bytes of overhead.
  */
 import { append } from "../core/base/append.ts";
+import { MalformedError, WireReader } from "../core/protocol/reader.ts";
 import { noOperations, type Operation, type OperationList } from "../core/versions/operations.ts";
 import {
   hasOptionalFields,
@@ -27,7 +28,7 @@ import {
 import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
 import { type Dot, type Sibling, type Versions, withReceipts } from "../core/versions/versions.ts";
 import type { ActorIndex } from "./actor-table.ts";
-import { RecordReader, RecordWriter } from "./record-io.ts";
+import { RecordWriter } from "./record-writer.ts";
 
 export type DecodedRecord =
   | { readonly kind: "versions"; readonly versions: Versions }
@@ -61,8 +62,8 @@ const recordWriter = new RecordWriter();
 const headerWriter = new RecordWriter();
 /** The writer of the running call. */
 let writer = recordWriter;
-const reader = new RecordReader();
 const noBytes = new Uint8Array(0);
+const reader = new WireReader(noBytes);
 const noDots: readonly Dot[] = [];
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -118,12 +119,22 @@ function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions):
 
 /** Decodes a key's versions. The values are views of `bytes` and keep its buffer alive. */
 export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedRecord {
-  reader.reset(bytes);
-  const header = reader.byte();
-  if ((header & headerTag) === 0) {
-    return { kind: "invalid", why: `a record with unknown header byte ${header}` };
+  reader.setRange(bytes, 0, bytes.length);
+  try {
+    return { kind: "versions", versions: readRecord(actors) };
+  } catch (error) {
+    if (!(error instanceof MalformedError)) throw error;
+    return { kind: "invalid", why: `a damaged record (at byte ${error.offset}: ${error.message})` };
+  } finally {
+    // The reader is reused, and must not keep the last record's buffer alive.
+    reader.setRange(noBytes, 0, 0);
   }
-  const receipts = (header & hasReceipts) === 0 ? undefined : reader.bytes(reader.varint());
+}
+
+function readRecord(actors: ActorIndex): Versions {
+  const header = reader.u8();
+  if ((header & headerTag) === 0) reader.fail(`unknown header byte ${header}`, 0);
+  const receipts = (header & hasReceipts) === 0 ? undefined : reader.view(reader.varint());
   const vector = (header & hasVector) === 0 ? emptyVector : readVector(actors);
   const dots = (header & hasDots) === 0 ? noDots : readDots(actors);
   const operations = (header & hasOperations) === 0 ? noOperations : readOperations();
@@ -131,12 +142,8 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
     (header & isSingleSibling) === 0
       ? readSiblings(actors)
       : [readSibling(actors, (header & ~headerTagMask) >> singleFlagsShift, true)];
-  const why = reader.finish();
-  if (why !== undefined) return { kind: "invalid", why };
-  return {
-    kind: "versions",
-    versions: withReceipts({ vector, dots, operations, siblings }, receipts),
-  };
+  reader.finish();
+  return withReceipts({ vector, dots, operations, siblings }, receipts);
 }
 
 /**
@@ -242,7 +249,7 @@ function writeBlock(bytes: Uint8Array): void {
 function readVector(actors: ActorIndex): Vector {
   const packed = reader.varint();
   const hasTimes = (packed & 1) === 1;
-  const count = reader.checkCount(Math.floor(packed / 2));
+  const count = Math.floor(packed / 2);
   let vector: VectorEntry[] = [];
   for (let i = 0; i < count; i++) {
     const actor = readActor(actors);
@@ -254,14 +261,14 @@ function readVector(actors: ActorIndex): Vector {
 
 function readDots(actors: ActorIndex): readonly Dot[] {
   const dots: Dot[] = [];
-  const count = reader.checkCount(reader.varint());
+  const count = reader.varint();
   for (let i = 0; i < count; i++) dots.push(readDot(actors));
   return dots;
 }
 
 function readOperations(): OperationList {
   const operations: Operation[] = [];
-  const count = reader.checkCount(reader.varint());
+  const count = reader.varint();
   let at = 0;
   for (let i = 0; i < count; i++) {
     const packed = reader.varint();
@@ -276,9 +283,9 @@ function readOperations(): OperationList {
 
 function readSiblings(actors: ActorIndex): readonly Sibling[] {
   const siblings: Sibling[] = [];
-  const count = reader.checkCount(reader.varint());
+  const count = reader.varint();
   for (let i = 0; i < count; i++) {
-    const flags = reader.byte();
+    const flags = reader.u8();
     if (flags >= 2 * siblingHasSince) reader.fail(`unknown sibling flags ${flags}`);
     siblings.push(readSibling(actors, flags, false));
   }
@@ -293,23 +300,22 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
   const expirySetAt = (flags & siblingHasExpirySetAt) !== 0 ? reader.varint() : undefined;
   const counterBase =
     (flags & siblingHasCounterBase) !== 0
-      ? { setAt: reader.varint(), replaced: reader.bytes(reader.varint()) }
+      ? { setAt: reader.varint(), replaced: reader.view(reader.varint()) }
       : undefined;
   const field =
-    (flags & siblingHasField) !== 0 ? decoder.decode(reader.bytes(reader.varint())) : undefined;
+    (flags & siblingHasField) !== 0 ? decoder.decode(reader.view(reader.varint())) : undefined;
   const role = (flags & siblingHasRole) !== 0 ? readRole() : undefined;
   const since = (flags & siblingHasSince) !== 0 ? time - reader.varint() : undefined;
-  if (since !== undefined && since < 0) reader.fail("a key created before time 0");
-  const value = reader.bytes(isSingle ? reader.remainingBytes : reader.varint());
+  if (since !== undefined && since < 0) reader.fail("key was created before time 0");
+  const value = reader.view(isSingle ? reader.end - reader.at : reader.varint());
   const sibling = { dot, operation, time, expiresAt, value };
   if (flags < siblingHasExpirySetAt) return sibling;
   return withOptionalFields(sibling, { expirySetAt, counterBase, field, role, since });
 }
 
-function readRole(): SiblingRole | undefined {
-  const code = reader.byte();
-  if (code >= siblingRoles.length) reader.fail(`unknown sibling role ${code}`);
-  return siblingRoles[code];
+function readRole(): SiblingRole {
+  const code = reader.u8();
+  return siblingRoles[code] ?? reader.fail(`unknown sibling role ${code}`);
 }
 
 function readDot(actors: ActorIndex): Dot {
@@ -324,7 +330,5 @@ function readOperation(): Operation {
 
 function readActor(actors: ActorIndex): string {
   const index = reader.varint();
-  const actor = actors.actorAt(index);
-  if (actor === undefined) reader.fail(`unknown actor index ${index}`);
-  return actor ?? "";
+  return actors.actorAt(index) ?? reader.fail(`unknown actor index ${index}`);
 }

@@ -16,10 +16,9 @@ import { decodeIdentity, encodeIdentity, newMacKey } from "../../src/server/memb
 import { ActorTable } from "../../src/store/actor-table.ts";
 import { GcWatermarks } from "../../src/store/gc-watermarks.ts";
 import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
-import { RecordReader } from "../../src/store/record-io.ts";
 import { detectStoreFormat } from "../../src/store/store-format.ts";
 import { anyContext, anyMessageOf } from "../core/any-message.ts";
-import { type FuzzSample, mutateSample, type NumericField } from "./bytes-mutator.ts";
+import { type FuzzSample, mutateSample } from "./bytes-mutator.ts";
 import type { CaseGenerator, FuzzCase, FuzzTarget } from "./fuzzer.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
 import { annotateSample, bytesCase, expectSameBytes } from "./wire-decoders.ts";
@@ -138,7 +137,7 @@ function recordCases(): CaseGenerator {
   const samples = versions.flatMap((one) => {
     return [true, false].map((keepTimes): FuzzSample => {
       const bytes = encodeRecord(one, actors, { keepTimes }).slice();
-      return { bytes, fields: findRecordFields(bytes, () => decodeRecord(bytes, actors)) };
+      return annotateSample(bytes, () => decodeRecord(bytes, actors));
     });
   });
   const short = samples.filter(({ bytes }) => bytes.length < 1500);
@@ -155,24 +154,6 @@ function recordCases(): CaseGenerator {
       return true;
     });
   };
-}
-
-/** Finds a record's varints by instrumenting RecordReader during `decode`. */
-function findRecordFields(bytes: Uint8Array, decode: () => unknown): readonly NumericField[] {
-  const fields: NumericField[] = [];
-  const { varint } = RecordReader.prototype;
-  RecordReader.prototype.varint = function (this: RecordReader): number {
-    const at = bytes.length - this.remainingBytes;
-    const value = varint.call(this);
-    fields.push({ at, end: bytes.length - this.remainingBytes, form: "varint" });
-    return value;
-  };
-  try {
-    decode();
-  } finally {
-    RecordReader.prototype.varint = varint;
-  }
-  return fields;
 }
 
 /** Generates fuzz cases for store metadata: the format marker and the GC watermarks. */

@@ -1,6 +1,6 @@
 /**
- * A bounds-checked reader for the wire format. Truncated or non-canonical input throws
- * `MalformedError`, which the decoders convert to a result.
+ * A bounds-checked reader for the wire format and for stored records. Truncated or non-canonical
+ * input throws `MalformedError`, which the decoders convert to a result.
  *
  * A view of a frame would retain the whole 64 KiB socket buffer. The first `block()` call therefore
  * copies the rest of the message (into a slab if small), and all blocks are views of that copy. A
@@ -37,7 +37,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const float64Scratch = new Float64Array(1);
 const float64ScratchBytes = new Uint8Array(float64Scratch.buffer);
 const emptyBytes = new Uint8Array(0);
-const invalidVarint = "varint exceeds 53 bits or is not minimally encoded";
+const endOfInput = "unexpected end of input";
 
 /**
  * A direct-mapped cache of actor IDs, which avoids formatting the same hex string repeatedly. Each
@@ -65,6 +65,8 @@ export class WireReader {
   #inputOffsetDelta = 0;
   /** The buffer behind `bytes`, from the first block of the current message on. */
   #blockBuffer: ArrayBufferLike | undefined;
+  /** Caches the input's `buffer` for `view`, because that getter is a call into the V8 runtime. */
+  #inputBuffer: ArrayBufferLike | undefined;
   readonly #isInputImmutable: boolean;
 
   constructor(bytes: Uint8Array, isInputImmutable = false) {
@@ -85,7 +87,7 @@ export class WireReader {
 
   /** Throws if the message has unread bytes. */
   finish(): void {
-    if (this.at !== this.end) this.fail(`message has ${this.end - this.at} trailing bytes`);
+    if (this.at !== this.end) this.fail(`input has ${this.end - this.at} trailing bytes`);
   }
 
   setRange(frame: Uint8Array, at: number, end: number): void {
@@ -94,10 +96,11 @@ export class WireReader {
     this.end = end;
     this.#inputOffsetDelta = 0;
     this.#blockBuffer = undefined;
+    this.#inputBuffer = undefined;
   }
 
   u8(): number {
-    if (this.at >= this.end) this.fail("unexpected end of message");
+    if (this.at >= this.end) this.fail(endOfInput);
     return this.bytes[this.at++]!;
   }
 
@@ -127,33 +130,26 @@ export class WireReader {
 
   varint(): number {
     const first = this.u8();
-    if (first < 0x80) return first;
-    const start = this.offset - 1;
-    let value = first & 0x7f;
-    // Decode the first 28 bits with integer operators, so that V8 does not box small results.
-    for (let shift = 7; shift < 28; shift += 7) {
-      const byte = this.u8();
-      if (byte === 0) this.fail(invalidVarint, start);
-      value |= (byte & 0x7f) << shift;
-      if (byte < 0x80) return value;
-    }
-    return this.#finishLongVarint(value, start);
+    return first < 0x80 ? first : this.#finishVarint(first & 0x7f);
   }
 
-  #finishLongVarint(low28Bits: number, start: number): number {
-    let value = low28Bits;
-    let scale = 2 ** 28;
-    for (;;) {
-      const byte = this.u8();
-      value += (byte & 0x7f) * scale;
-      if (byte < 0x80) {
-        if (byte !== 0 && value <= Number.MAX_SAFE_INTEGER) return value;
-        break;
-      }
-      scale *= 128;
-      if (scale > 2 ** 49) break;
+  /** Decodes two 28-bit halves with integer operators, so that V8 does not box small results. */
+  #finishVarint(low7Bits: number): number {
+    const { bytes, end } = this;
+    let { at } = this;
+    let low = low7Bits;
+    let high = 0;
+    for (let shift = 7; shift < 56; shift += 7) {
+      if (at >= end) this.fail(endOfInput, at + this.#inputOffsetDelta);
+      const byte = bytes[at++]!;
+      if (shift < 28) low |= (byte & 0x7f) << shift;
+      else high |= (byte & 0x7f) << (shift - 28);
+      if (byte >= 0x80) continue;
+      if (byte === 0 || high >= 2 ** 25) break;
+      this.at = at;
+      return high === 0 ? low : low + high * 2 ** 28;
     }
-    return this.fail(invalidVarint, start);
+    return this.fail("varint exceeds 53 bits or is not minimally encoded", this.offset - 1);
   }
 
   /** Reads a list length and checks that the elements, at `bytesMin` each, fit in the message. */
@@ -214,6 +210,16 @@ export class WireReader {
     return new Uint8Array(this.#blockBuffer, this.at - length, length);
   }
 
+  /** Reads `length` bytes without copying them. The result keeps the input's whole buffer alive. */
+  view(length: number): Uint8Array {
+    const { bytes, at } = this;
+    if (this.end - at < length) this.fail(endOfInput);
+    this.at = at + length;
+    this.#inputBuffer ??= bytes.buffer;
+    // Constructing the view directly is three times as fast as `subarray`.
+    return new Uint8Array(this.#blockBuffer ?? this.#inputBuffer, bytes.byteOffset + at, length);
+  }
+
   text(): string {
     const start = this.offset;
     const length = this.length();
@@ -250,7 +256,7 @@ export class WireReader {
   }
 
   #requireBytes(length: number): void {
-    if (this.end - this.at < length) this.fail("unexpected end of message");
+    if (this.end - this.at < length) this.fail(endOfInput);
   }
 
   /** Moves the reader to the input's whole buffer and returns it, unless the message needs a copy. */
