@@ -7,7 +7,7 @@
 import { performance, queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import type { SentWrite } from "../calls/write-once.ts";
 import { backoffMs, withJitter } from "../core/base/backoff.ts";
-import { type Failed, lockTimeoutProblem } from "../core/base/failure.ts";
+import type { Failed } from "../core/base/failure.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import { silentMsMax, unresponsiveMs } from "../core/base/timeouts.ts";
 import {
@@ -38,6 +38,7 @@ import {
   isRepeatableCall,
   isServedByFirstOwner,
   type NodeConnection,
+  reasonOf,
   retryPolicyOf,
   silentNodeError,
   unhealthyNodeError,
@@ -158,7 +159,7 @@ export class CallDispatcher {
     const { code, message } = describeWait(timeoutMs, this.#connections.describeFailures());
     return {
       code,
-      message: this.#connections.explain?.({ code, message, applied: "no" }) ?? message,
+      message: this.#connections.explain?.({ code, message, applied: "no", timeoutMs }) ?? message,
     };
   }
 
@@ -322,7 +323,7 @@ export class CallDispatcher {
       this.#tryDispatch(call, now);
       return;
     }
-    const isOverload = failed.retry === "back-off" && !failed.message.includes(lockTimeoutProblem);
+    const isOverload = failed.retry === "back-off" && failed.reason !== "lock-timeout";
     const retryAfterMs = isOverload
       ? this.#onOverloaded(call, attempt, failed, now)
       : failed.retryAfterMs;
@@ -373,7 +374,7 @@ export class CallDispatcher {
       call.mayBeApplied = true;
       this.#cancelAttempts(call);
     } else this.#finish(call);
-    call.reject(this.#explained(error));
+    call.reject(this.#explained(call, error));
   }
 
   /** Like `fail`, but a transaction that awaits a reply also stays pending until that arrives. */
@@ -381,7 +382,7 @@ export class CallDispatcher {
     if (call.attempts.length > 0 && this.#abandoned.add(call)) {
       // This also prevents further attempts.
       call.mayBeApplied = true;
-      call.reject(this.#explained(error));
+      call.reject(this.#explained(call, error));
     } else this.#fail(call, error);
   }
 
@@ -507,8 +508,11 @@ export class CallDispatcher {
     return callTimeoutError(call, this.#connections.describeFailures());
   }
 
-  #explained(error: ClusterError): ClusterError {
-    return withMessage(error, this.#connections.explain?.(error) ?? error.message);
+  #explained(call: Call, error: ClusterError): ClusterError {
+    const { code, message, applied } = error;
+    const { timeoutMs } = call.request.deadline;
+    const failure = { code, message, applied, reason: reasonOf(error), timeoutMs };
+    return withMessage(error, this.#connections.explain?.(failure) ?? message);
   }
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { SentWrite } from "../calls/write-once.ts";
-import { type Failed, failed, isTransient } from "../core/base/failure.ts";
+import { type Failed, type FailureReason, failed, isTransient } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
@@ -77,9 +77,15 @@ export interface ConnectionSource {
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */
   describeFailures(): ConnectFailure | undefined;
   /** Gives the message for a failure, which differs for a local database. */
-  explain?(error: Pick<ClusterError, "code" | "message" | "applied">): string;
+  explain?(failure: CallFailure): string;
   /** When the starting node of a local database last made progress. */
   readonly startProgressAt?: number | undefined;
+}
+
+/** What is known about a call that fails. */
+export interface CallFailure extends Pick<ClusterError, "code" | "message" | "applied"> {
+  readonly reason?: FailureReason | undefined;
+  readonly timeoutMs: number;
 }
 
 export interface ConnectFailure {
@@ -281,19 +287,29 @@ export function connectionLostFailure(call: Call, message: string): Failed {
   return failed("CONNECTION_LOST", message, { applied });
 }
 
+/** The reasons are internal, so they are not a property of the errors that callers see. */
+const reasons = new WeakMap<ClusterError, FailureReason>();
+
+/** Returns the reason of the node's failure from which the error was built, if that had one. */
+export function reasonOf(error: ClusterError): FailureReason | undefined {
+  return reasons.get(error);
+}
+
 /** Converts a failure reply to an error. The error's `applied` field accounts for all attempts. */
 export function callFailedError(call: Call, failure: Failed): ClusterError {
-  const { code, message, applied, index } = failure;
+  const { code, message, applied, index, reason } = failure;
   const knownCode = isClusterCode(code) ? code : "INTERNAL";
   const { command } = call.request;
   const isAboutValues = (code === "CONFLICT" || code === "WRONG_TYPE") && "key" in command;
   const namesKey = isAboutValues && command.kind !== "atomic";
   const detail = namesKey ? withKey(command.key.bytes, message) : message;
   const text = knownCode === code ? detail : `${code}: ${detail}`;
-  return new ClusterError(knownCode, withSlowFailure(call, text), {
+  const error = new ClusterError(knownCode, withSlowFailure(call, text), {
     applied: applied === "no" ? appliedStatusOf(call) : applied,
     index,
   });
+  if (reason !== undefined) reasons.set(error, reason);
+  return error;
 }
 
 /** The attempts after a slow one may fail only for lack of time, so their errors omit the cause. */

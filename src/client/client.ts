@@ -340,7 +340,8 @@ class ClusterClient
       this.#pool.describeFailures() ?? {};
     const problem = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
     const message = `${problem}: ${reason}`;
-    return new ClusterError(code, this.#pool.explain({ code, message, applied: "no" }));
+    const { timeoutMs } = this.#deps;
+    return new ClusterError(code, this.#pool.explain({ code, message, applied: "no", timeoutMs }));
   }
 }
 

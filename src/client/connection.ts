@@ -18,12 +18,7 @@ import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
 import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
 import type { KeepAlive } from "../transport/keep-alive.ts";
 import { Redialer } from "../transport/redialer.ts";
-import {
-  type DialOptions,
-  type DialTls,
-  isNodeShutdown,
-  type Socket,
-} from "../transport/sockets.ts";
+import type { CloseDetails, DialOptions, DialTls, Socket } from "../transport/sockets.ts";
 import { stallThresholdMs } from "./call-clock.ts";
 import { laneCount } from "./lane.ts";
 import { canJoinFrame, routingCostOf } from "./node-ranking.ts";
@@ -51,7 +46,7 @@ export interface ConnectionDeps {
   readonly tls: DialTls | undefined;
   readonly keepAlive: KeepAlive;
   /** Called on close. `code` is the node's error code or TLS_FAILED, if either applies. */
-  onClose(reason: string, code: string | undefined): void;
+  onClose(reason: string, code: string | undefined, details?: CloseDetails): void;
   onRingUpdate(news: MessageOf<"ring-news">): void;
 }
 
@@ -123,7 +118,7 @@ export class Connection {
         this.#enqueue({ kind: "watch-ring", clock: this.#openedAt });
       },
       onMessage: (bytes) => this.#receiveFrame(bytes),
-      onClose: (reason, code) => this.#onClose(reason, code),
+      onClose: (reason, code, details) => this.#onClose(reason, code, details),
     });
   }
 
@@ -365,7 +360,7 @@ export class Connection {
     return problem !== undefined;
   }
 
-  #onClose(reason: string, code?: string): void {
+  #onClose(reason: string, code?: string, details?: CloseDetails): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     const unsent = this.#takeUnsent().map((message) =>
@@ -374,11 +369,11 @@ export class Connection {
     const sent = [this.#pendingRequests, this.#polls].flatMap((table) =>
       table.keys().map((request) => table.take(request)),
     );
-    this.#deps.onClose(reason, code);
+    this.#deps.onClose(reason, code, details);
     this.#refuse(unsent, failed("CONNECTION_LOST", reason, { retry: "later" }));
     // A stopping node answers every request that it accepted before it sends its close frame. The
     // others crossed its go-away message and were not applied, so any of them can be sent again.
-    if (this.#hasGoAway && isNodeShutdown(reason))
+    if (this.#hasGoAway && details?.isShutdown)
       this.#refuse(sent, failed("CLOSED", `${this.address} has shut down`));
     else for (const listener of sent) listener?.onDisconnect(reason);
   }

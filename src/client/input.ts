@@ -145,6 +145,8 @@ const optionNamesByMethod = {
   admin: callOptionNames,
 } as const;
 
+type Method = keyof typeof optionNamesByMethod;
+
 const allOptionNames = new Set(Object.values(optionNamesByMethod).flatMap(Object.keys));
 
 export function checkedKeyList(keys: readonly BytesInput[]): readonly BytesInput[] {
@@ -239,20 +241,29 @@ export function checkedLimit(input: number | undefined): number {
   throw new ClusterError("RANGE_INVALID", message);
 }
 
-/** Rejects unknown options. Otherwise a misspelt `prefix`, for example, would scan all keys. */
-export function checkOptions(call: keyof typeof optionNamesByMethod, options: object): void {
-  const names: Readonly<Record<string, true>> = optionNamesByMethod[call];
+/**
+ * Rejects unknown options. Otherwise a misspelt `prefix`, for example, would scan all keys. The options
+ * in `unlisted` are accepted, but an error does not suggest them.
+ */
+export function checkOptions(call: Method, options: unknown, unlisted?: readonly string[]): void {
   if (!isOptionsObject(options)) {
-    const example = `{ ${Object.keys(names).join(", ")} }`;
+    const example = `{ ${listOptions(call, unlisted)} }`;
     const message = `${call} takes an options object ${example}, got ${describeType(options)}`;
     throw options === null ? invalidType(message) : invalidArgument(message);
   }
+  const names: Readonly<Record<string, true>> = optionNamesByMethod[call];
   for (const name in options) {
     if (name === "onDegraded") checkCallback(name, Reflect.get(options, name));
     if (names[name] === true) continue;
-    const message = `${call} has no option ${name}; valid options: ${Object.keys(names).join(", ")}`;
-    throw invalidArgument(message);
+    throw invalidArgument(
+      `${call} has no option ${name}; valid options: ${listOptions(call, unlisted)}`,
+    );
   }
+}
+
+function listOptions(call: Method, unlisted: readonly string[] = []): string {
+  const names = Object.keys(optionNamesByMethod[call]);
+  return names.filter((name) => !unlisted.includes(name)).join(", ");
 }
 
 /** A callback that runs only during a fault would otherwise fail for the first time then. */

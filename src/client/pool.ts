@@ -17,7 +17,7 @@ import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { type ClusterCode, type ClusterError, messageOf } from "../errors.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { dial } from "../transport/sockets.ts";
-import type { ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
+import type { CallFailure, ConnectFailure, ConnectionSource, NodeConnection } from "./call.ts";
 import { ClockCheck } from "./clock-check.ts";
 import { Connection } from "./connection.ts";
 import type { CredentialSource, Credentials } from "./credentials.ts";
@@ -46,12 +46,12 @@ const permanentErrorCodes: readonly ClusterCode[] = [
   "INSECURE_PERMISSIONS",
 ];
 
-const firstDialReason = "connecting";
-
 interface EndpointState extends RoutedEndpoint {
   readonly address: string;
   /** True while a connection attempt waits for the `token` or `tls` function. */
   isLoadingCredentials: boolean;
+  /** True until the first connection attempt has failed or has received the ring. */
+  isFirstDial: boolean;
   /** The number of times that the reconnect delay has doubled. */
   backoffCount: number;
   reconnectTimer: NodeJS.Timeout | undefined;
@@ -130,17 +130,17 @@ export class ConnectionPool implements ConnectionSource {
   }
 
   get isDialing(): boolean {
-    return [...this.#endpoints.values()].some(({ reason }) => reason === firstDialReason);
+    return [...this.#endpoints.values()].some(({ isFirstDial }) => isFirstDial);
   }
 
   get startProgressAt(): number | undefined {
     return this.#options.transport?.local?.startProgressAt;
   }
 
-  explain(error: Pick<ClusterError, "code" | "message" | "applied">): string {
+  explain(failure: CallFailure): string {
     const local = this.#options.transport?.local;
-    if (local === undefined) return error.message;
-    return localMessageOf(error, {
+    if (local === undefined) return failure.message;
+    return localMessageOf(failure, {
       name: this.#options.endpoints[0]!,
       holderPid: local.holderPid,
       openFailure: this.#openFailure,
@@ -214,7 +214,8 @@ export class ConnectionPool implements ConnectionSource {
       isLoadingCredentials: false,
       backoffCount: 0,
       reconnectTimer: undefined,
-      reason: firstDialReason,
+      isFirstDial: true,
+      reason: "connecting",
       code: undefined,
       down: undefined,
     };
@@ -251,7 +252,10 @@ export class ConnectionPool implements ConnectionSource {
         headers,
         tls,
         keepAlive: this.#keepAlive,
-        onClose: (reason, code) => this.#onClose(endpoint, reason, code),
+        onClose: (reason, code, details) => {
+          if (code === "DATA_DIR_LOCKED") this.#openFailure = details?.refusal;
+          this.#onClose(endpoint, reason, code);
+        },
         onRingUpdate: (news) => this.#onRingUpdate(endpoint, news),
       });
     } catch (error) {
@@ -264,9 +268,9 @@ export class ConnectionPool implements ConnectionSource {
 
   #onClose(endpoint: EndpointState, reason: string, code?: string): void {
     endpoint.connection = undefined;
+    endpoint.isFirstDial = false;
     endpoint.reason = reason;
     endpoint.code = code;
-    if (code === "DATA_DIR_LOCKED") this.#openFailure = reason.replace(`${endpoint.address}: `, "");
     endpoint.down = undefined;
     if (this.#isClosed || this.#endpoints.get(endpoint.address) !== endpoint) return;
     if (this.#isMemberOrEndpoint(endpoint.address)) {
@@ -300,6 +304,7 @@ export class ConnectionPool implements ConnectionSource {
     }
     // Reset the backoff here, not on open: a failing node may accept connections and drop them.
     endpoint.backoffCount = 0;
+    endpoint.isFirstDial = false;
     endpoint.reason = "connected";
     endpoint.code = undefined;
     const isReconnect = endpoint.down === undefined;

@@ -7,7 +7,6 @@ import type { Context } from "../calls/context.ts";
 import { builtInResolver, isCustomResolver, lww, type Resolver } from "../calls/resolvers.ts";
 import { expiryOf, findBucketResolver } from "../calls/siblings.ts";
 import type { Expiry } from "../calls/writes.ts";
-import { lockTimeoutProblem } from "../core/base/failure.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMin } from "../core/base/limits.ts";
 import type { Reservation } from "../core/commands.ts";
@@ -23,6 +22,7 @@ import {
 } from "../core/versions/ballots.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { BytesInput, Found, IncrementOptions, Stored } from "./api.ts";
+import { reasonOf } from "./call.ts";
 import type { ClientDeps } from "./client-deps.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
@@ -334,7 +334,7 @@ export function isContentionError(error: unknown): boolean {
 /** Whether the rest of the timeout was too short for a request's wait in a queue or for a lock. */
 function isQueueTimeout(error: unknown): error is ClusterError {
   if (!isClusterError(error) || error.applied !== "no") return false;
-  return error.code === "OVERLOADED" || error.message.includes(lockTimeoutProblem);
+  return error.code === "OVERLOADED" || reasonOf(error) === "lock-timeout";
 }
 
 function versionConflictError(key: Key, cause: ClusterError): ClusterError {

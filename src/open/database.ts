@@ -1,19 +1,23 @@
 /** Implements `Database`: passes each call to a bucket, and lets `close` wait for the pending ones. */
 import type { Client, WriteResult } from "../client/api.ts";
 import { waitForCalls } from "../client/client.ts";
-import { rethrowWithLocalOptions } from "../client/local-errors.ts";
+import { checkOptions } from "../client/input.ts";
 import { ClusterError } from "../errors.ts";
 import type { Database } from "./api.ts";
 
-type Call = Exclude<keyof Database, "client" | "close" | "scan" | "keys" | "watch" | symbol>;
+type Call = Exclude<keyof Database, "client" | "close" | Listing | symbol>;
+type Listing = "scan" | "keys" | "watch";
 type Method = (...args: unknown[]) => Promise<unknown>;
+
+/** A local database accepts these options, but has no replicas, so its errors do not suggest them. */
+const replicationOptions = ["r", "w", "strict", "onDegraded"];
 
 export function databaseOf(client: Client, name: string, isLocal: boolean): Database {
   const bucket = client.bucket(name, { consistent: true });
   let closing: Promise<void> | undefined;
-  const bound = (call: Call | "scan" | "keys" | "watch"): ((...args: unknown[]) => unknown) => {
+  const bound = (call: Call | Listing): ((...args: unknown[]) => unknown) => {
     const method = (bucket[call] as Method).bind(bucket);
-    return isLocal ? withLocalOptions(method, optionsIndexOf(call)) : method;
+    return isLocal ? withLocalOptions(call, method) : method;
   };
   const forward = (call: Call, finish?: (results: WriteResult[]) => WriteResult[]): Method => {
     const method = bound(call) as Method;
@@ -65,18 +69,20 @@ function optionsIndexOf(call: string): number {
 }
 
 function withLocalOptions(
+  call: Call | Listing,
   method: (...args: unknown[]) => unknown,
-  optionsIndex: number,
 ): typeof method {
+  const optionsIndex = optionsIndexOf(call);
   return (...args) => {
-    // A call without options needs no further promise, which each call of a burst would hold.
-    if (args[optionsIndex] === undefined) return method(...args);
+    const options = args[optionsIndex];
     try {
-      const result = method(...args);
-      return result instanceof Promise ? result.catch(rethrowWithLocalOptions) : result;
+      if (options !== undefined) checkOptions(call, options, replicationOptions);
     } catch (error) {
-      rethrowWithLocalOptions(error);
+      // These three return an iterator, and the other calls a promise.
+      if (call === "scan" || call === "keys" || call === "watch") throw error;
+      return Promise.reject(error);
     }
+    return method(...args);
   };
 }
 

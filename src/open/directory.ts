@@ -119,8 +119,8 @@ export class SharedDirectory implements Transport, LocalDatabase {
     const named: DialOptions = {
       ...options,
       // The holder may be changing, so every failure is worth another attempt, unless it cannot share.
-      onClose: (reason, code) =>
-        options.onClose(reason, code === "DATA_DIR_LOCKED" ? code : "NOT_READY"),
+      onClose: (reason, code, details) =>
+        options.onClose(reason, code === "DATA_DIR_LOCKED" ? code : "NOT_READY", details),
     };
     if (this.#node !== undefined) return dialInProcess(named, this.#node.admitLocalClient());
     const [holder, stream] = [this.#holder, this.#stream];

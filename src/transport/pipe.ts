@@ -2,6 +2,7 @@
  * Connects a client to a node in the same thread. Frames are passed on without a copy. Requests of keys,
  * their results and pages are not even encoded, because each end copies or validates what it keeps.
  */
+
 import { queueMicrotask } from "../../native-free-engine/base/real-timers.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import type { Message } from "../core/messages.ts";
@@ -12,6 +13,7 @@ import type {
   Socket,
   SocketEvents,
 } from "./sockets.ts";
+import { isShutdownFrame } from "./sockets.ts";
 
 export function dialInProcess(options: DialOptions, admitted: AdmittedConnection): Socket {
   const [client, node] = [new PipeEnd(options.address), new PipeEnd(options.address)];
@@ -72,9 +74,10 @@ class PipeEnd implements Socket {
   close(code: number, reason: string): void {
     if (this.#isClosed) return;
     const message = `${this.#name}: closed with ${code} (${reason})`;
+    const isShutdown = isShutdownFrame(code, reason);
     for (const end of [this, this.#other]) {
       end.#isClosed = true;
-      queueMicrotask(() => end.#events.onClose(message, undefined));
+      queueMicrotask(() => end.#events.onClose(message, undefined, { isShutdown }));
     }
   }
 

@@ -93,11 +93,11 @@ export class Redialer {
       onMessage: (bytes) => {
         if (socket === this.#socket) this.#deps.onMessage(bytes);
       },
-      onClose: (reason, code, clock) => {
+      onClose: (reason, code, details) => {
         if (socket === this.#socket) {
           this.#stopChecks();
           this.#deps.keepAlive.delete(socket);
-          this.#deps.onClose(reason, code, clock);
+          this.#deps.onClose(reason, code, details);
         } else if (this.#attempts.includes(socket)) {
           this.#attempts = this.#attempts.filter((other) => other !== socket);
           this.#policy.restartDialling();

@@ -83,10 +83,19 @@ export interface SocketEvents {
   onMessage(bytes: Uint8Array): void;
   /**
    * Called exactly once, even if the connection never opened. If the remote node refused the
-   * connection, `code` is its error code and `clock` may be its time. After a TLS error, `code` is
-   * TLS_FAILED.
+   * connection, `code` is its error code. After a TLS error, `code` is TLS_FAILED.
    */
-  onClose(reason: string, code: string | undefined, clock?: number): void;
+  onClose(reason: string, code: string | undefined, details?: CloseDetails): void;
+}
+
+/** The facts about a closed connection that code needs. Its `reason` is only for messages. */
+export interface CloseDetails {
+  /** The message of a node that refused the connection. */
+  readonly refusal?: string;
+  /** The time that a node sent with its refusal. */
+  readonly clock?: number | undefined;
+  /** True if the close frame was that of a stopping node. */
+  readonly isShutdown?: boolean;
 }
 
 /** TLS options of an outbound connection. Certificates and keys are PEM-encoded. */
@@ -187,7 +196,7 @@ export function dial(options: DialOptions): Socket {
   socket.on("unexpected-response", (_request, response) => {
     void readRefusal(response).then(({ code, message, clock }) => {
       const remedy = code === "PROTOCOL_UNSUPPORTED" ? `; ${olderNodeRemedy}` : "";
-      connection.reportClose(`${address}: ${message}${remedy}`, code, clock);
+      connection.reportClose(`${address}: ${message}${remedy}`, code, { refusal: message, clock });
       socket.terminate();
     });
   });
@@ -317,7 +326,9 @@ class WebSocketConnection implements Socket {
       const detail = reason.length === 0 ? "" : ` (${reason.toString()})`;
       const message = failure?.message ?? `closed with ${code}${detail}`;
       // OS error messages often include the address already.
-      this.reportClose(message.includes(remote) ? message : `${remote}: ${message}`, failure?.code);
+      const text = message.includes(remote) ? message : `${remote}: ${message}`;
+      const isShutdown = failure === undefined && isShutdownFrame(code, reason.toString());
+      this.reportClose(text, failure?.code, { isShutdown });
     });
   }
 
@@ -403,17 +414,17 @@ class WebSocketConnection implements Socket {
   }
 
   /** Calls `onClose` at most once. */
-  reportClose(reason: string, code: string | undefined, clock?: number): void {
+  reportClose(reason: string, code: string | undefined, details?: CloseDetails): void {
     if (this.#isCloseReported) return;
     this.#isCloseReported = true;
-    this.#events.onClose(reason, code, clock);
+    this.#events.onClose(reason, code, details);
   }
 }
 
-/** The text of the close frame that a stopping node sends to its clients, with the status 1001. */
+/** The text of the close frame that a stopping node sends to its clients, with the status 1001. It is part of the protocol. */
 export const shutdownCloseText = "the node is shutting down";
 
-/** Whether the `reason` of `onClose` reports that frame. A proxy may also close with 1001. */
-export function isNodeShutdown(reason: string): boolean {
-  return reason.endsWith(`closed with 1001 (${shutdownCloseText})`);
+/** The status alone does not identify that frame, because a proxy may also close with 1001. */
+export function isShutdownFrame(status: number, text: string): boolean {
+  return status === 1001 && text === shutdownCloseText;
 }

@@ -130,26 +130,24 @@ test("a local database lists no option of replication", async () => {
 });
 
 test.each([
-  [
-    "DISK_FULL",
-    "the write did not reach a majority of the key's owners (node 1: DISK_FULL)",
-    "the disk that holds /db is full",
-  ],
-  [
-    "WRITE_TIMEOUT",
-    "the write did not reach a majority of the key's owners (node 1: IO)",
-    "failed with IO",
-  ],
-  ["WRITE_TIMEOUT", "the node did not reply within 200 ms", "did not answer within 200 ms"],
-  ["READ_TIMEOUT", "0 of 1 required owners answered", "did not answer in time"],
-  ["QUORUM_UNAVAILABLE", "too few of the key's owners answered", "did not answer in time"],
-  ["CONNECTION_LOST", "/db: closed with 1006", "the process that held /db exited"],
-  ["NO_ENDPOINT", "no node is reachable: /db: closed with 1006", "did not answer in time"],
-  ["NOT_READY", "node 1 is not the key's first owner; retry", "is still opening"],
-  ["OVERLOADED", "node 1 has too many requests", "the database has too many requests"],
-] as const)("a local %s for %j speaks of files and processes", (code, message, expected) => {
-  const context = { name: "/db", holderPid: undefined, openFailure: undefined, hasPeers: false };
-  const text = localMessageOf({ code, message, applied: "no" }, context);
-  expect(text).toContain(expected);
-  expect(text).not.toMatch(/owner|quorum|majority|node|1006/i);
-});
+  ["DISK_FULL", undefined, "the disk that holds /db is full"],
+  ["WRITE_TIMEOUT", "IO", "a file operation in /db failed with IO"],
+  ["WRITE_TIMEOUT", undefined, "did not answer within 200 ms"],
+  ["READ_TIMEOUT", undefined, "did not answer within 200 ms"],
+  ["QUORUM_UNAVAILABLE", undefined, "did not answer in time"],
+  ["CONNECTION_LOST", undefined, "the process that held /db exited"],
+  ["NO_ENDPOINT", undefined, "did not answer in time"],
+  ["NOT_READY", undefined, "is still opening"],
+  ["CLOSED", undefined, "/db was closed"],
+  ["INDEX_BUILDING", undefined, "/db is building its key index"],
+  ["CORRUPTION", "damaged-owners", "damaged in the files of the database"],
+] as const)(
+  "a local %s with the reason %s speaks of files and processes",
+  (code, reason, expected) => {
+    const context = { name: "/db", holderPid: undefined, openFailure: undefined, hasPeers: false };
+    const message = "node 1 reached no majority of the key's owners within 150 ms (CORRUPTION)";
+    const text = localMessageOf({ code, message, reason, applied: "no", timeoutMs: 200 }, context);
+    expect(text).toContain(expected);
+    expect(text).not.toMatch(/owner|majority|node/i);
+  },
+);

@@ -13,6 +13,7 @@ export function damagedOwners(owners: readonly NodeId[]): Failed {
   return failed(
     "CORRUPTION",
     `the read needs keys that are damaged in the files of ${nodes}; ${damageRemedy}`,
+    { reason: "damaged-owners" },
   );
 }
 

@@ -17,6 +17,17 @@ export type RetryAction =
   /** Too many owners lack disk space, so another leader would fail too. */
   | "free-space";
 
+/** The storage errors of a replica that can make a request time out or miss its quorum. */
+export const storageReasons = ["IO", "LOG_FAILED", "CORRUPTION"] as const;
+
+/** Tells apart the causes that share an error code. Code decides by this, never by the message. */
+export type FailureReason =
+  /** Transactions kept the key locked until the request's deadline. */
+  | "lock-timeout"
+  /** Every owner's copy of the requested keys is damaged. */
+  | "damaged-owners"
+  | (typeof storageReasons)[number];
+
 /** An error without a retry action, as the store reports it. The message is not a stable API. */
 export interface Failure {
   readonly kind: "failed";
@@ -33,6 +44,7 @@ export interface Failed extends Failure {
   readonly retry: RetryAction;
   /** The minimum delay before a retry. */
   readonly retryAfterMs: number;
+  readonly reason?: FailureReason | undefined;
 }
 
 const defaultActions: ReadonlyMap<string, RetryAction> = new Map<ClusterCode, RetryAction>([
@@ -55,14 +67,17 @@ export function defaultRetryAction(code: string): RetryAction {
 export function failed(
   code: ClusterCode,
   message: string,
-  options: { readonly applied?: Applied; readonly retry?: RetryAction } = {},
+  options: Partial<Pick<Failed, "applied" | "retry" | "reason">> = {},
 ): Failed {
-  const { applied = "no", retry = defaultRetryAction(code) } = options;
-  return { kind: "failed", code, message, applied, retry, retryAfterMs: 0 };
+  const { applied = "no", retry = defaultRetryAction(code), reason } = options;
+  const failure: Failed = { kind: "failed", code, message, applied, retry, retryAfterMs: 0 };
+  return reason === undefined ? failure : { ...failure, reason };
 }
 
-/** Clients recognize this text, because the released codes of a lock timeout have other causes too. */
-export const lockTimeoutProblem = "other transactions did not release the key";
+/** Returns a storage error among the error codes that replicas reported, if there is one. */
+export function storageReasonOf(codes: readonly (string | undefined)[]): FailureReason | undefined {
+  return storageReasons.find((reason) => codes.includes(reason));
+}
 
 export function overloaded(message: string, retryAfterMs: number): Failed {
   return { ...failed("OVERLOADED", message, { retry: "back-off" }), retryAfterMs };

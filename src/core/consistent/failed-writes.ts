@@ -1,5 +1,5 @@
 /** Explains why a leader's write missed its majority, and whether it can still take effect. */
-import { type Failed, failed } from "../base/failure.ts";
+import { type Failed, failed, storageReasonOf } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { refusalWaitMs } from "../base/timeouts.ts";
 import type { PeerView } from "../node-context.ts";
@@ -68,9 +68,9 @@ export function writeFailureOf(round: Round): Failed {
 /** Like `writeFailureOf`, for a write that some owner may have stored. */
 export function uncertainWriteFailureOf(round: Round): Failed {
   const uncertain = `${describeMissedMajority(round)}; it may still be applied`;
-  return isShortOfSpace(round)
-    ? diskFullFailure(uncertain, "maybe")
-    : failed("WRITE_TIMEOUT", uncertain, { applied: "maybe" });
+  if (isShortOfSpace(round)) return diskFullFailure(uncertain, "maybe");
+  const reason = storageReasonOf(round.votes.map(({ reply }) => reply?.failure));
+  return failed("WRITE_TIMEOUT", uncertain, { applied: "maybe", reason });
 }
 
 /** Returns the error for requests that changed nothing, but needed a restamp. */

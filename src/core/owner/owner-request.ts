@@ -6,14 +6,7 @@
  * cannot reach the first owner, or has an older verdict, does not make a second one.
  */
 
-import {
-  allowsTakeover,
-  asUncertain,
-  type Failed,
-  failed,
-  lockTimeoutProblem,
-  overloaded,
-} from "../base/failure.ts";
+import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { retryMs, unresponsiveMs } from "../base/timeouts.ts";
@@ -340,8 +333,9 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 }
 
 function lockTimeoutFailure(command: OwnerCommand, when: string): Failed {
-  const message = `${lockTimeoutProblem} ${when}; retry, or raise the timeout`;
-  if (isLockOrReadStep(command)) return failed("CONFLICT", message);
-  if (isReadOnly(command)) return failed("READ_TIMEOUT", message);
-  return overloaded(message, retryMs);
+  const message = `other transactions did not release the key ${when}; retry, or raise the timeout`;
+  const reason = "lock-timeout";
+  if (isLockOrReadStep(command)) return failed("CONFLICT", message, { reason });
+  if (isReadOnly(command)) return failed("READ_TIMEOUT", message, { reason });
+  return { ...overloaded(message, retryMs), reason };
 }

@@ -9,7 +9,7 @@
 
 import { damagedOwners } from "../base/damage.ts";
 import type { ClusterCode } from "../base/error-codes.ts";
-import { type Failed, failed } from "../base/failure.ts";
+import { type Failed, failed, storageReasonOf } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { notReadyRetryMs } from "../base/timeouts.ts";
@@ -328,7 +328,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     const got = quorum - missing[partition]!;
     const problem = `${got} of ${quorum} required owners ${condition}${details}`;
     const remedy = code === "QUORUM_UNAVAILABLE" ? this.#remedyFor(missing) : undefined;
-    this.reply(failed(code, remedy === undefined ? problem : `${problem}; ${remedy}`));
+    const reason = storageReasonOf(this.#queries.map(({ reply }) => reply?.failure));
+    this.reply(failed(code, remedy === undefined ? problem : `${problem}; ${remedy}`, { reason }));
   }
 
   /** Returns undefined if a quorum is missing that `r` does not decide. */

@@ -6,7 +6,7 @@ import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Result, ResultOf } from "../commands.ts";
 import { operationResults } from "./atomic.ts";
-import { fromWireFailure, wireDelayMs } from "./failure.ts";
+import { fromWireFailure, wireDelayMs, wireMessageOf } from "./failure.ts";
 import { readKey, writeKey } from "./key.ts";
 import { kindsByCode } from "./kinds.ts";
 import type { WireReader } from "./reader.ts";
@@ -66,7 +66,7 @@ export function writeResult(writer: WireWriter, result: Result): void {
     case "failed":
       writer.u8(appliedStates.indexOf(result.applied));
       writer.text(result.code);
-      writer.text(result.message);
+      writer.text(wireMessageOf(result));
       writer.millis(wireDelayMs(result));
       break;
     default:

@@ -12,7 +12,7 @@
 
 import { damagedOwners } from "../base/damage.ts";
 import type { ClusterCode } from "../base/error-codes.ts";
-import { failed } from "../base/failure.ts";
+import { failed, storageReasonOf } from "../base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { notReadyRetryMs, peerTimeoutMs } from "../base/timeouts.ts";
@@ -332,7 +332,8 @@ export class PendingGet extends PendingBatch {
   #failDamaged(code: ClusterCode, condition: string): void {
     const damaged = this.reads.filter(isDamagedOwner).map(({ node }) => node);
     const problem = `the key is damaged on node ${damaged.join(", ")} (CORRUPTION)`;
-    this.#fail(failed(code, `${problem}, and no owner with an intact copy ${condition}`));
+    const message = `${problem}, and no owner with an intact copy ${condition}`;
+    this.#fail(failed(code, message, { reason: "CORRUPTION" }));
   }
 
   #onDeadline(now: Millis): void {
@@ -584,7 +585,8 @@ export class PendingGet extends PendingBatch {
     const role = this.isStrict ? "owners" : "replicas";
     const details = reasons.length === 0 ? "" : ` (${reasons.join(", ")})`;
     const message = `${got} of ${this.quorum.size} required ${role} ${condition}${details}`;
-    this.#fail(failed(code, message));
+    const reason = storageReasonOf(this.reads.map(({ failure }) => failure));
+    this.#fail(failed(code, message, { reason }));
   }
 
   #fail(result: Result): void {

@@ -4,7 +4,7 @@
  * on `w` replicas. Replication continues until each owner has them or a hint exists for that owner.
  */
 
-import { failed } from "../base/failure.ts";
+import { failed, storageReasonOf } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { requestBatchBytesMax, siblingBytesMax, siblingsMax } from "../base/limits.ts";
 import type { PutCommand, Result } from "../commands.ts";
@@ -337,7 +337,8 @@ export class PendingPut extends PendingWrite {
       ({ node, code }) => `, the write failed on node ${node} with ${code}`,
     );
     const message = `${shortfall} ${reason}${errors.join("")}; the write may still be applied`;
-    this.#reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
+    const cause = storageReasonOf(this.replicaErrors.map(({ code }) => code));
+    this.#reply(failed("WRITE_TIMEOUT", message, { applied: "maybe", reason: cause }));
   }
 
   #failUnavailable(): void {

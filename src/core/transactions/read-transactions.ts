@@ -143,8 +143,6 @@ export class ReadTransactions {
 
   #refuse(answer: ResultCallback): void {
     const count = this.#waiting.size + this.#running.size;
-    answer(
-      overloaded(`the node has ${count} unfinished read-only transactions; retry later`, retryMs),
-    );
+    answer(overloaded(`${count} read-only transactions are unfinished; retry later`, retryMs));
   }
 }

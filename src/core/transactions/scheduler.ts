@@ -343,10 +343,7 @@ export class Scheduler implements GroupScheduler {
   }
 
   #overloadedError(): Failed {
-    return overloaded(
-      `${this.#waiting.size} transactions are waiting on the node; retry later`,
-      retryMs,
-    );
+    return overloaded(`${this.#waiting.size} transactions are waiting; retry later`, retryMs);
   }
 }
 

@@ -104,7 +104,8 @@ export class Transactions {
       const transaction = this.#newTransaction(command, answer, caller);
       transaction.isForwarded = true;
       if (!this.#scheduler.isSaturatedFor(transaction)) this.#scheduler.add(transaction);
-      else transaction.answer(failed("OVERLOADED", "the node runs too many transactions"));
+      else
+        transaction.answer(failed("OVERLOADED", "too many transactions are running; retry later"));
     }
   }
 

@@ -210,8 +210,8 @@ export class PeerConnection {
         }
       },
       onMessage,
-      onClose: (reason, code, clock) => {
-        if (clock !== undefined) this.#clockOffsetMs = clock - now();
+      onClose: (reason, code, details) => {
+        if (details?.clock !== undefined) this.#clockOffsetMs = details.clock - now();
         onClose(reason, code);
       },
     });

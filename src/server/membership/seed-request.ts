@@ -68,10 +68,10 @@ function sendOnce(
           );
       },
       onMessage: (bytes) => settle(decodeResponse(bytes, socket.version)),
-      onClose: (reason, code, clock) =>
+      onClose: (reason, code, details) =>
         settle(
           failed(code !== undefined && isClusterCode(code) ? code : "CONNECTION_LOST", reason),
-          clock,
+          details?.clock,
         ),
     });
   });

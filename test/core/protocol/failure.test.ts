@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { type Failed, failed, overloaded } from "../../../src/core/base/failure.ts";
-import { fromWireFailure, wireDelayMs } from "../../../src/core/protocol/failure.ts";
+import { fromWireFailure, wireDelayMs, wireMessageOf } from "../../../src/core/protocol/failure.ts";
 
 const cases: [Failed, number][] = [
   [failed("CONFLICT", ""), 0],
@@ -20,3 +20,41 @@ for (const [failure, delayMs] of cases) {
     expect(fromWireFailure({ ...fields, retryAfterMs: delayMs })).toEqual(failure);
   });
 }
+
+const lockTimeout =
+  "other transactions did not release the key within 50 ms; retry, or raise the timeout";
+
+test.each([
+  ["OVERLOADED", lockTimeout, "lock-timeout"],
+  ["READ_TIMEOUT", `the read before the write failed: ${lockTimeout}`, "lock-timeout"],
+  ["WRITE_TIMEOUT", "the write did not reach a majority of the key's owners (node 1: IO)", "IO"],
+  [
+    "WRITE_TIMEOUT",
+    "0 of 1 acks in time, the write failed on node 1 with LOG_FAILED",
+    "LOG_FAILED",
+  ],
+  ["QUORUM_UNAVAILABLE", "the key is damaged on node 1 (CORRUPTION)", "CORRUPTION"],
+  ["CORRUPTION", "the read needs keys that are damaged in the files of node 1", "damaged-owners"],
+  ["OVERLOADED", "the connection is at its limit of 1024 requests in flight", undefined],
+  ["INVALID_ARGUMENT", 'bucket "IO" is invalid', undefined],
+])("%s with the message %j of a 0.6.0 node has the reason %s", (code, message, reason) => {
+  const failure = fromWireFailure({
+    kind: "failed",
+    code,
+    message,
+    applied: "no",
+    retryAfterMs: 0,
+  });
+  expect(failure.reason).toBe(reason);
+  expect(wireMessageOf(failure)).toBe(message);
+});
+
+test.each([
+  ["CONFLICT", "lock-timeout"],
+  ["CORRUPTION", "damaged-owners"],
+  ["WRITE_TIMEOUT", "IO"],
+] as const)("%s keeps the reason %s on the wire if its message is reworded", (code, reason) => {
+  const failure = failed(code, "new wording", { reason });
+  const { reason: _, ...fields } = failure;
+  expect(fromWireFailure({ ...fields, message: wireMessageOf(failure) }).reason).toBe(reason);
+});
