@@ -72,7 +72,7 @@ type ReplicaBody =
       /** Expected start time of the receiver's process. The command fails if it has restarted. */
       readonly receiver: Millis;
       readonly command: Command;
-      /** The sender's monotonic time. Without it, the command's send time is on a wall clock. */
+      /** The sender's monotonic time, which the command's send time refers to. */
       readonly clock?: Millis | undefined;
       /** Lets the receiver pass the request on to the first owner. */
       readonly path?: ForwardPath | undefined;
@@ -157,7 +157,7 @@ export type OwnerMessage =
       readonly kind: "probe";
       readonly started: Millis;
       readonly isDraining: boolean;
-      /** The sender's monotonic time. Releases before 0.4.0 omit it. */
+      /** The sender's monotonic time. */
       readonly clock?: Millis;
     }
   /** `isDraining` repeats that of the probe. */
@@ -379,14 +379,11 @@ export type GossipMessage =
       readonly kind: "pong";
       readonly sequence: number;
       readonly health?: HealthReport | undefined;
-      /** The sender's wall-clock time. Releases before 0.3.0 omit it. */
+      /** The sender's wall-clock time. Only a pong that answers a ping has the two times. */
       readonly wallTime?: Millis;
-      /** The sender's monotonic time. Releases before 0.4.0 omit it. */
+      /** The sender's monotonic time. */
       readonly clock?: Millis;
-    }
-  /** Asks if the receiver can reach `target`. Only releases before 0.6.0 send it. */
-  | { readonly kind: "ping-for"; readonly sequence: number; readonly target: NodeId }
-  | { readonly kind: "pong-for"; readonly sequence: number; readonly target: NodeId };
+    };
 
 /** A query that an admin command sends to every live node. */
 export type SurveyMessage =
@@ -418,7 +415,7 @@ export type ClientMessage =
       readonly kind: "watch-ring";
       /** The client's clock, which also stamps its operation IDs. */
       readonly wallTime?: Millis;
-      /** The client's monotonic time. Releases before 0.4.0 omit it. */
+      /** The client's monotonic time. */
       readonly clock?: Millis;
     }
   | {

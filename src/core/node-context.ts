@@ -82,7 +82,7 @@ export interface PeerView {
   hasSpace(node: NodeId): boolean;
   /** The first owner in this node's data centre. */
   firstOwnerOf(partition: Partition): NodeId | undefined;
-  /** The rank of the node's verdict. It is 0 if the node is healthy, or a member cannot exchange verdicts. */
+  /** The rank of the node's verdict. It is 0 if the node is healthy. */
   rankOf(node: NodeId): number;
   /** True if `other` has a fault now, and `node` has a better verdict. */
   isHealthier(node: NodeId, other: NodeId): boolean;

@@ -612,8 +612,6 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
   "gossip-reply": { heartbeats },
   ping: sequence,
   pong: sequence,
-  "ping-for": { ...sequence, target: small },
-  "pong-for": { ...sequence, target: small },
   "lives-ask": { started: safeInteger, lives },
   lives: { started: safeInteger, forgotten: lives },
   survey: { request: safeInteger, question: text },

@@ -235,16 +235,15 @@ export class Health implements LoadView {
     for (const peer of peers) if (this.#judgePeer(peer, peers)) hasChanged = true;
     if (this.#judgeSelf()) hasChanged = true;
     for (const peer of [this.#own, ...peers]) peer.isPassedOver = this.#isPassedOver(peer);
-    if (this.#table.isShared)
-      for (const peer of peers)
-        if (peer.hasContact && peer.announced !== this.#newsFor(peer)) this.ping(peer);
+    for (const peer of peers)
+      if (peer.hasContact && peer.announced !== this.#newsFor(peer)) this.ping(peer);
     if (hasChanged) this.#deps.onChange();
   }
 
   /** Returns the report for a ping or pong that is about to be sent. */
   reportFor(node: NodeId): HealthReport | undefined {
     const peer = this.#peers.get(node);
-    if (peer === undefined || !this.#table.isShared) return undefined;
+    if (peer === undefined) return undefined;
     peer.announced = this.#newsFor(peer);
     const { fullUntil = 0 } = this.#own;
     return {
@@ -412,15 +411,15 @@ export class Health implements LoadView {
       const bytes = new Uint8Array(1);
       this.#deps.effects.store({ kind: "save-meta", name: "disk-probe", bytes }, () => {});
     }
-    if (this.#table.isShared) this.#links.sample(now, near);
+    this.#links.sample(now, near);
   }
 
   #isPassedOver(peer: Peer): boolean {
-    const rank = rankOf(this.#table, peer);
+    const rank = rankOf(peer);
     if (rank === 0) return false;
     const ring = this.#deps.ring();
     const isBetter = (other: Peer): boolean =>
-      rankOf(this.#table, other) < rank && ring.dcOf(other.id) === ring.dcOf(peer.id);
+      rankOf(other) < rank && ring.dcOf(other.id) === ring.dcOf(peer.id);
     return [this.#own, ...this.#peers.values()].some(isBetter);
   }
 

@@ -12,7 +12,6 @@ import { recheckIntervalMs } from "../base/timeouts.ts";
 import type { StoreOutcome, StoreWork } from "../events.ts";
 import type { MarkerMessage, MessageOf } from "../messages.ts";
 import type { LaneStatus, MarkedLane, MarkerView, NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 
 /** Once a marker has waited this long for the store, further ones are answered with `isStalled`. */
 const storeWaitMsMax = 6_000;
@@ -68,8 +67,8 @@ export class Markers implements MarkerView {
   poll(now: Millis, node: NodeId, lane: MarkedLane, dueAt: Millis): LaneStatus {
     if (now < dueAt) return "pending";
     const { effects, ring, started } = this.#deps;
-    // Older releases and former members answer no marker, so the timeout alone decides.
-    if (!supports(ring().state, "markers") || !ring().isMember(node)) return "cleared";
+    // A former member answers no marker, so the timeout alone decides.
+    if (!ring().isMember(node)) return "cleared";
     const times = this.#times[lane].get(node) ?? new MarkerTimes();
     if (times.cleared >= dueAt) return "cleared";
     if (now - times.sent >= recheckIntervalMs) {

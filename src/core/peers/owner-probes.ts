@@ -7,7 +7,6 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { pingIntervalMs, silentOwnerMs } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { supports } from "../ring/features.ts";
 import type { Peer } from "./peer.ts";
 import type { PeerTable } from "./peer-table.ts";
 
@@ -79,8 +78,7 @@ export class OwnerProbes {
 
   /** Tells the peers to forward no more updates. */
   drain(now: Millis): void {
-    const { table, started, ring } = this.#deps;
-    if (!supports(ring().state, "ownerUpdates")) return;
+    const { table, started } = this.#deps;
     const up = [...table.members.values()].filter(({ isUp }) => isUp);
     table.own.draining = started;
     this.#drain = { endsAt: now + tuning.drainMs, unconfirmed: new Set(up.map(({ id }) => id)) };

@@ -2,7 +2,6 @@
 
 import type { EventLoopView } from "../base/event-loop.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import { supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import { currentMemberIds } from "../ring/ring-state.ts";
 import { Peer } from "./peer.ts";
@@ -19,8 +18,6 @@ export class PeerTable {
   neighbours: readonly Peer[] = [];
   /** The peers whose replies to this node are overdue. */
   missing: readonly NodeId[] = [];
-  /** True if every member exchanges verdicts. */
-  isShared = false;
   /** The peers that owe a reply. */
   readonly due = new Set<Peer>();
   /** A link or a heartbeat can name a joining node before the ring does. */
@@ -65,7 +62,6 @@ export class PeerTable {
     this.neighbours = [...this.members.values()]
       .sort((a, b) => distanceOf(a) - distanceOf(b) || a.id - b.id)
       .slice(0, neighboursMax);
-    this.isShared = supports(ring.state, "nodeHealth");
   }
 
   /** Starts a member's silence clock, unless it is running. */

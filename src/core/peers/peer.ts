@@ -41,8 +41,6 @@ export class Peer {
   // The fields of `Pings` and `OwnerProbes`.
   /** Several can be in flight on a slow link. */
   unansweredPings: readonly { readonly sequence: number; readonly at: Millis }[] = [];
-  /** Its last pong had no wall-clock time, which every release from 0.3.0 sends. */
-  isOlder = false;
   /** The start time in the last probe reply on the current connection. */
   probedStart: Millis | undefined;
   probedAt: Millis = Number.NEGATIVE_INFINITY;

@@ -78,7 +78,7 @@ export class Peers implements PeerView {
   }
 
   rankOf(node: NodeId): number {
-    return rankOf(this.#table, this.#table.of(node));
+    return rankOf(this.#table.of(node));
   }
 
   isHealthier(node: NodeId, other: NodeId): boolean {
@@ -116,12 +116,6 @@ export class Peers implements PeerView {
 
   get contactVersion(): number {
     return this.health.contactVersion;
-  }
-
-  /** Whether a member is known to run a release before 0.3.0. */
-  hasOlderPeers(): boolean {
-    for (const { isOlder } of this.#table.members.values()) if (isOlder) return true;
-    return false;
   }
 
   /** The nodes that are up, but that clients should try last. Best first. */
@@ -186,8 +180,6 @@ export class Peers implements PeerView {
     peer.heardAt = now;
     peer.isOverdue = false;
     if (showsFullDisk(message)) this.health.onFullDisk(peer);
-    // Without reports, only a pong shows that the link works in both directions.
-    if (!this.#table.isShared && message.kind !== "pong") return;
     if (this.#table.members.has(from)) this.health.onMessage(now, peer, message);
     if (!peer.isOneWay) this.liveness.onReply(peer);
   }

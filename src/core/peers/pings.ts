@@ -22,7 +22,7 @@ export interface PingsDeps extends NodeContext {
   reportedSuspects(): ReadonlySet<NodeId>;
 }
 
-export type PingMessage = MessageOf<"ping" | "pong" | "ping-for" | "pong-for">;
+export type PingMessage = MessageOf<"ping" | "pong">;
 
 const intervalMs = 1_000;
 const randomPeerCount = 2;
@@ -42,15 +42,12 @@ export class Pings {
   }
 
   receive(now: Millis, from: NodeId, message: PingMessage): void {
-    const { effects, peers } = this.#deps;
+    const { effects } = this.#deps;
     if (message.kind === "ping") {
       const wallTime = Math.max(0, Math.round(this.#deps.wallTime(now)));
       const [{ sequence }, health] = [message, this.#deps.health.reportFor(from)];
       effects.send(from, { kind: "pong", sequence, wallTime, clock: now, health });
-    } else if (message.kind === "pong") this.#onPong(now, this.#deps.table.of(from), message);
-    // Releases before 0.6.0 ask whether this node reaches a suspect.
-    else if (message.kind === "ping-for" && peers.isUp(message.target))
-      effects.send(from, { ...message, kind: "pong-for" });
+    } else this.#onPong(now, this.#deps.table.of(from), message);
   }
 
   tick(now: Millis): void {
@@ -95,6 +92,5 @@ export class Pings {
     if (peer.hasContact && sentAt >= peer.contactChangedAt) peer.roundTripMs = now - sentAt;
     this.peerClocks.onPong(now, peer.id, pong, sentAt);
     if (wallTime !== undefined) this.clockSkew.onProbeReply(peer.id, wallTime, sentAt, now);
-    peer.isOlder = wallTime === undefined;
   }
 }

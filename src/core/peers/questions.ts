@@ -8,7 +8,7 @@ import { rankOfCause, ranks } from "./causes.ts";
 import type { Peer } from "./peer.ts";
 import type { PeerTable } from "./peer-table.ts";
 
-export type Records = Readonly<Pick<PeerTable, "of" | "own" | "missing" | "isShared">>;
+export type Records = Readonly<Pick<PeerTable, "of" | "own" | "missing">>;
 
 /** A node that is passed over has this long to finish its writes. Then calls stop waiting for it. */
 const handoverMs = 3_000;
@@ -48,9 +48,9 @@ export function isWorthWaiting(
   if (lateCauses[need].includes(peer.cause) || peer.contactChangedAt > askedAt) return false;
   if (need === "hints" || need === "more-hints") return peer.isUp;
   if (need !== "handover" || !peer.hasContact) return peer.hasContact;
-  const rank = rankOf(records, peer);
+  const rank = rankOf(peer);
   if (rank === 0 || now - peer.passedOverAt < handoverMs) return true;
-  return peer === records.own ? !peer.isPassedOver : rank <= rankOf(records, records.own);
+  return peer === records.own ? !peer.isPassedOver : rank <= rankOf(records.own);
 }
 
 export function routeTo(records: Records, node: NodeId): NodeId | undefined {
@@ -94,8 +94,8 @@ export function firstToLead(records: Records, owners: readonly NodeId[]): NodeId
   return isHealthy ? first : order(records, owners, "lead")[0];
 }
 
-export function rankOf({ isShared }: Records, { cause }: Peer): number {
-  return isShared ? rankOfCause(cause) : 0;
+export function rankOf({ cause }: Peer): number {
+  return rankOfCause(cause);
 }
 
 export function reaches(records: Records, from: NodeId, to: NodeId): boolean {
@@ -131,7 +131,7 @@ function leadRankOf(records: Records, peer: Peer, owners: readonly NodeId[]): nu
       routeTo(records, owner) !== undefined && reaches(records, peer.id, owner);
     if (owners.filter(isReached).length < majorityOf(owners)) return ranks["cut-off"];
   }
-  return Math.max(rankOf(records, peer), peer.isRebuilding ? ranks.rebuilding : 0);
+  return Math.max(rankOf(peer), peer.isRebuilding ? ranks.rebuilding : 0);
 }
 
 function isFaster(peer: Peer, other: Peer): boolean {

@@ -128,8 +128,6 @@ const layouts: { readonly [K in Kind]: Layout<Omit<MessageOf<K>, "kind">> } = {
   "gossip-reply": { heartbeats: list(heartbeat, heartbeatBytesMin, membersMax) },
   ping: { sequence: varint },
   pong: { sequence: paddedVarint },
-  "ping-for": { sequence: varint, target: varint },
-  "pong-for": { sequence: varint, target: varint },
   "lives-ask": { started: varint, lives: incarnationList(ownIncarnationsMax) },
   lives: { started: varint, forgotten: incarnationList(ownIncarnationsMax) },
 

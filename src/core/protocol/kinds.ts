@@ -40,8 +40,7 @@ export const kinds = {
   "gossip-reply": 0x41,
   ping: 0x42,
   pong: 0x43,
-  "ping-for": 0x44,
-  "pong-for": 0x45,
+  // 0x44 and 0x45 are reserved.
   "lives-ask": 0x46,
   lives: 0x47,
   survey: 0x50,

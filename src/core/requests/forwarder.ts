@@ -16,12 +16,10 @@ import { type Command, isKeyCommand, isReadOnly, isWrite, type Result } from "..
 import type { ForwardPath } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
-import type { PeerClocks } from "../peers/peer-clocks.ts";
 import { LateCheck } from "./late-writes.ts";
 
 export interface ForwarderDeps extends NodeContext {
   readonly probes: OwnerProbes;
-  readonly peerClocks: PeerClocks;
   nextRequestId(): RequestId;
 }
 
@@ -161,17 +159,25 @@ export class Forwarder {
   }
 
   #send(now: Millis, forward: Forward, receiver: Millis): void {
-    const { effects, started, peerClocks } = this.#deps;
+    const { effects, started } = this.#deps;
     const { id: request, spec, via } = forward;
     const { path, caller } = spec;
     const deadlineMs = deadlineOfReceiver(spec.command, spec.deadlineAt - now);
     const timed = { ...spec.command, deadlineMs };
     const command = isKeyCommand(timed) ? new LateCheck(this.#deps, now).withoutWait(timed) : timed;
-    const fields = peerClocks.toForward(now, via, command);
     forward.receiver = receiver;
     forward.sentAt = now;
     spec.onSent?.(now);
-    effects.send(via, { kind: "forward", request, started, receiver, path, caller, ...fields });
+    effects.send(via, {
+      kind: "forward",
+      request,
+      started,
+      receiver,
+      path,
+      caller,
+      command,
+      clock: now,
+    });
   }
 
   #giveUp(now: Millis, forward: Forward): void {

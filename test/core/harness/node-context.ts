@@ -43,7 +43,7 @@ export function stubRecords(
     peers[node] ??= Object.assign(new Peer(node, () => {}), { isUp: true, hasContact: true });
     return Object.assign(peers[node], fieldsOf(node));
   };
-  return { of, own: of(self), missing: [], isShared: true };
+  return { of, own: of(self), missing: [] };
 }
 
 export function stubPeers(...args: Parameters<typeof stubRecords>): PeerView {
@@ -57,7 +57,7 @@ export function stubPeers(...args: Parameters<typeof stubRecords>): PeerView {
     routeTo: (node) => questions.routeTo(records(), node),
     hasSpace: (node) => questions.hasSpace(records(), node),
     firstOwnerOf: () => 1,
-    rankOf: (node) => questions.rankOf(records(), records().of(node)),
+    rankOf: (node) => questions.rankOf(records().of(node)),
     isHealthier: () => false,
     latencyMs: (node) => records().of(node).latencyMs,
     reaches: () => true,

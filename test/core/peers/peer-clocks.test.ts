@@ -19,12 +19,12 @@ function sentAt(at: number): UpdateCommand {
   };
 }
 
-function forward(command: Command, clock?: number, started = 1) {
+function forward(command: Command, clock: number, started = 1) {
   return { kind: "forward", request: 1, started, receiver: 1, command, clock } as const;
 }
 
 function afterPong(times: { wallTime: number; clock?: number }): PeerClocks {
-  const clocks = new PeerClocks({ startedOf: () => 1, wallTime: (now) => now });
+  const clocks = new PeerClocks({ startedOf: () => 1 });
   clocks.onPong(10_000, 2, { kind: "pong", sequence: 1, ...times }, 9_998);
   return clocks;
 }
@@ -45,34 +45,9 @@ test.each([
   ["has an earlier start time, which gossip names", 5, 1],
   ["is not yet known to gossip", 1, 5],
 ])("the delay of a forward is known if the peer's new process %s", (_, old, started) => {
-  const clocks = new PeerClocks({ startedOf: () => 1, wallTime: (now) => now });
+  const clocks = new PeerClocks({ startedOf: () => 1 });
   clocks.onProbe(9_000, 2, { started: old, clock: 7_000 });
   clocks.onProbe(10_000, 2, { started, clock: 500 });
   clocks.onProbe(10_001, 2, { started: old, clock: 7_001 });
   expect(clocks.delayOf(13_000, 2, forward(sentAt(500), 500, started))).toBeCloseTo(3_000, -2);
-});
-
-test("an older peer sends and receives times on its own wall clock", () => {
-  const clocks = afterPong({ wallTime: 2_000 });
-  const received = clocks.fromForward(10_500, 2, forward(sentAt(2_500)));
-  expect(received).toMatchObject({ sent: { at: 10_500, deadlineAt: 15_500 } });
-  const sent = clocks.toForward(10_500, 2, sentAt(10_500));
-  expect(sent).toMatchObject({ command: { sent: { at: 2_500, deadlineAt: 7_500 } } });
-  expect(sent.clock).toBeUndefined();
-});
-
-test("a pong corrects for an older peer's clock that stepped back", () => {
-  const clocks = afterPong({ wallTime: 10_000 });
-  clocks.onPong(11_000, 2, { kind: "pong", sequence: 2, wallTime: 3_000 }, 10_998);
-  const command = clocks.fromForward(11_000, 2, forward(sentAt(3_000)));
-  expect(command).toMatchObject({ sent: { at: 10_998 } });
-});
-
-test("a forward on the wall clock does not make an upgraded peer count as an older one", () => {
-  const clocks = new PeerClocks({ startedOf: () => 1, wallTime: (now) => now });
-  clocks.fromForward(9_000, 2, forward(sentAt(9_000)));
-  clocks.onPong(10_000, 2, { kind: "pong", sequence: 1, wallTime: 2_000, clock: 500 }, 9_998);
-  expect(clocks.toForward(10_500, 2, sentAt(10_500)).clock).toBe(10_500);
-  const { sent } = clocks.fromForward(13_000, 2, forward(sentAt(500), 500)) as UpdateCommand;
-  expect(sent?.at).toBeCloseTo(10_000, -2);
 });

@@ -96,11 +96,6 @@ test.each([
   expect(order(records, [2, 1, 3], "lead")).toEqual(expected);
 });
 
-test("verdicts choose no leader until every member exchanges them", () => {
-  const records = { ...recordsOf({ 2: states["slow disk"] }), isShared: false };
-  expect(order(records, [2, 3], "lead")).toEqual([2, 3]);
-});
-
 test("a request is not worth waiting for if its node has been unresponsive since", () => {
   const records = recordsOf({ 2: { contactChangedAt: 500 } });
   const answers = [499, 500].map((askedAt) => isWorthWaiting(records, now, 2, "memory", askedAt));

@@ -21,7 +21,6 @@ function start(spec: object, { hasReplied = true } = {}) {
       watch: () => node.silentMs,
       recordReply() {},
     },
-    peerClocks: { toForward: (_now, _to, command) => ({ command }) },
     nextRequestId: () => 9,
   } as never);
   const onOutcome = (_now, outcome) => outcomes.push(outcome);

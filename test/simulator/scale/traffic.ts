@@ -21,7 +21,7 @@ export const requestKinds: readonly Kind[] = [
 
 /** Messages of failure detection and rollback detection. */
 export const gossipKinds: readonly Kind[] = [
-  ...(["gossip", "gossip-reply", "ping", "pong", "ping-for", "pong-for"] as const),
+  ...(["gossip", "gossip-reply", "ping", "pong"] as const),
   ...(["probe", "probe-reply", "lives-ask", "lives"] as const),
 ];
 
