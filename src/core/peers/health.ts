@@ -17,14 +17,14 @@ import { firstHoldDownMs } from "./hold-down.ts";
 import { LinkCongestion, type LinkCongestionDeps, sampleMs } from "./link-congestion.ts";
 import type { Liveness } from "./liveness.ts";
 import { hasFailedWith, LocalDelays } from "./local-delays.ts";
-import { isWorking, type Peer } from "./peer.ts";
+import { type HealthState, isWorking, type Peer } from "./peer.ts";
 import type { PeerTable } from "./peer-table.ts";
 import { rankOf } from "./questions.ts";
 import { SendDelay } from "./send-delay.ts";
 
 export interface HealthDeps extends LinkCongestionDeps, Pick<NodeContext, "self" | "loop"> {
   readonly table: PeerTable;
-  readonly liveness: Pick<Liveness, "version">;
+  readonly liveness: Pick<Liveness, "version" | "expectReply" | "checkSilences" | "endSilence">;
   /** True while the node waits for the hints from before its start. */
   isCatchingUp(): boolean;
   /** Called when a verdict or the contact with a peer has changed. */
@@ -76,16 +76,17 @@ export class Health implements LoadView {
     this.#table = deps.table;
     this.#own = deps.table.own;
     this.#peers = deps.table.members;
+    stateOf(this.#own).hasContact = true;
     this.delays = new LocalDelays(deps.loop);
     this.#links = new LinkCongestion(deps, this.#peers);
   }
 
   get hasSlowDisk(): boolean {
-    return isDiskCause(this.#own.cause);
+    return isDiskCause(this.#own.health.cause);
   }
 
   get hasStalledDisk(): boolean {
-    return this.#own.cause === "stalled-disk";
+    return this.#own.health.cause === "stalled-disk";
   }
 
   get overloadMs(): Millis {
@@ -114,12 +115,12 @@ export class Health implements LoadView {
 
   /** Undefined for a healthy node. */
   causeOf(node: NodeId): HealthCause | undefined {
-    return this.#table.of(node).cause;
+    return this.#table.of(node).health.cause;
   }
 
   /** Returns a peer that reaches the node, if this one does not. */
   relayFor(node: NodeId): NodeId | undefined {
-    return this.#peers.get(node)?.relay;
+    return this.#peers.get(node)?.health.relay;
   }
 
   /** The round trip of the latest ping. */
@@ -129,13 +130,13 @@ export class Health implements LoadView {
 
   /** How long requests queue on the way to a peer in this data centre. */
   sendDelayMs(node: NodeId): Millis {
-    return this.#peers.get(node)?.sendDelay.ms ?? 0;
+    return this.#peers.get(node)?.health.sendDelay.ms ?? 0;
   }
 
   /** The peers to which requests have queued for several seconds. */
   congestedPeers(): readonly NodeId[] {
     return [...this.#peers.values()]
-      .filter((peer) => peer.sendDelay.isCongested)
+      .filter((peer) => peer.health.sendDelay.isCongested)
       .map(({ id }) => id);
   }
 
@@ -148,13 +149,13 @@ export class Health implements LoadView {
   onMessage(now: Millis, peer: Peer, message: Message): void {
     const from = peer.id;
     this.#isOutdated ||= peer.isMissing;
-    peer.endSilence();
+    this.#deps.liveness.endSilence(peer);
     if (message.kind === "ping" || message.kind === "pong") {
       if (message.health !== undefined) this.#onReport(now, peer, message.health);
     } else if (message.kind === "probe") {
       // The fault of an unhealthy node may outlast its restart, which therefore counts as an outage.
-      if (message.isDraining && isWorking(peer)) peer.stopping = message.started;
-      peer.probeClock = message.clock ?? 0;
+      if (message.isDraining && isWorking(peer)) peer.reports.onStopping(message.started);
+      peer.reports.onProbe(message.clock ?? 0);
       this.#deps.effects.send(from, { kind: "pong", sequence: 0, health: this.reportFor(from) });
     }
   }
@@ -172,8 +173,8 @@ export class Health implements LoadView {
   }
 
   onFullDisk(peer: Peer): void {
-    this.#isOutdated ||= peer.fullUntil === undefined;
-    peer.markFull(this.#now + tuning.fullMs);
+    this.#isOutdated ||= peer.health.fullUntil === undefined;
+    markFull(peer, this.#now + tuning.fullMs);
   }
 
   /** The next owner serves the damaged keys. If this one stayed first, they would depose each other. */
@@ -190,8 +191,15 @@ export class Health implements LoadView {
     this.#heldUntil = Math.max(this.#heldUntil, until);
   }
 
-  onRingChanged(): void {
+  /** A new member has contact at once, so that the next write can use it. */
+  onRingChanged(addedMembers: readonly Peer[]): void {
+    for (const peer of addedMembers) stateOf(peer).hasContact = true;
     this.#isOutdated = true;
+  }
+
+  onLinkChanged(peer: Peer): void {
+    peer.reports.onLinkChanged();
+    stateOf(peer).sendDelay = new SendDelay();
   }
 
   /** Call before each event. */
@@ -208,16 +216,13 @@ export class Health implements LoadView {
     this.#isOutdated ||= this.delays.cause !== cause;
     // One ping a second can miss every short outage of a node that gets no requests during its hold-down.
     for (const peer of this.#table.neighbours)
-      if ((peer.cause === "recovering" || peer.cause === "flapping") && this.#isLocal(peer.id))
-        this.#table.expectReply(peer);
-    const { due } = this.#table;
-    for (const peer of due) {
-      if (!peer.isReplyDue) due.delete(peer);
-      else {
-        peer.silence.check(this.#table.listeningMs);
-        this.#isOutdated ||= peer.hasContact && peer.isMissing;
-      }
-    }
+      if (
+        (peer.health.cause === "recovering" || peer.health.cause === "flapping") &&
+        this.#isLocal(peer.id)
+      )
+        this.#deps.liveness.expectReply(peer);
+    for (const peer of this.#deps.liveness.checkSilences())
+      this.#isOutdated ||= peer.health.hasContact && peer.isMissing;
     this.#sampledAt ??= now;
     if (now - this.#sampledAt >= sampleMs) this.#sample(now, now - this.#sampledAt);
   }
@@ -234,9 +239,9 @@ export class Health implements LoadView {
     this.#table.missing = peers.filter(({ isMissing }) => isMissing).map(({ id }) => id);
     for (const peer of peers) if (this.#judgePeer(peer, peers)) hasChanged = true;
     if (this.#judgeSelf()) hasChanged = true;
-    for (const peer of [this.#own, ...peers]) peer.isPassedOver = this.#isPassedOver(peer);
+    for (const peer of [this.#own, ...peers]) stateOf(peer).isPassedOver = this.#isPassedOver(peer);
     for (const peer of peers)
-      if (peer.hasContact && peer.announced !== this.#newsFor(peer)) this.ping(peer);
+      if (peer.health.hasContact && peer.health.announced !== this.#newsFor(peer)) this.ping(peer);
     if (hasChanged) this.#deps.onChange();
   }
 
@@ -244,22 +249,22 @@ export class Health implements LoadView {
   reportFor(node: NodeId): HealthReport | undefined {
     const peer = this.#peers.get(node);
     if (peer === undefined) return undefined;
-    peer.announced = this.#newsFor(peer);
-    const { fullUntil = 0 } = this.#own;
+    stateOf(peer).announced = this.#newsFor(peer);
+    const { fullUntil = 0 } = this.#own.health;
     return {
       started: this.#deps.started,
       sequence: ++this.#sequence,
-      cause: this.#own.cause,
+      cause: this.#own.health.cause,
       latencyMs: this.delays.totalLatency.reported,
       diskMs: this.delays.disk.reported,
       missing: this.#table.missing,
       reached: this.#reachedFor(peer),
-      isSilent: peer.silence.isUnresponsive,
-      contactLosses: peer.contactLosses,
-      holdDownMs: Math.ceil(peer.holdDown.remainingMs(this.#now)),
-      isFlapping: peer.holdDown.isRepeated,
+      isSilent: peer.liveness.silence.isUnresponsive,
+      contactLosses: peer.health.contactLosses,
+      holdDownMs: Math.ceil(peer.health.holdDown.remainingMs(this.#now)),
+      isFlapping: peer.health.holdDown.isRepeated,
       isCongested: this.#links.isCongested(peer),
-      probeClock: peer.probeClock,
+      probeClock: peer.reports.probeClock,
       fullForMs: fullUntil > this.#now ? Math.ceil(fullUntil - this.#now) : undefined,
     };
   }
@@ -268,25 +273,27 @@ export class Health implements LoadView {
   #newsFor(peer: Peer): string {
     const missing = this.#neighbours.includes(peer) ? this.#table.missing : [];
     const reached = this.#reachedFor(peer);
-    const losses = peer.contactLosses;
+    const losses = peer.health.contactLosses;
     const congested = Number(this.#links.isCongested(peer));
-    const full = Number(this.#own.fullUntil !== undefined);
+    const full = Number(this.#own.health.fullUntil !== undefined);
     const count = missing.length + reached.length + losses + congested + full;
-    if (this.#own.cause === undefined && count === 0) return "";
-    return JSON.stringify([this.#own.cause, missing, reached, losses, congested, full]);
+    if (this.#own.health.cause === undefined && count === 0) return "";
+    return JSON.stringify([this.#own.health.cause, missing, reached, losses, congested, full]);
   }
 
   #reachedFor(peer: Peer): HealthReport["reached"] {
-    if (peer.missingSince.size === 0) return [];
-    return [...peer.missingSince.keys()].flatMap((node) => {
+    if (peer.reports.missingSince.size === 0) return [];
+    return [...peer.reports.missingSince.keys()].flatMap((node) => {
       const other = this.#peers.get(node);
-      return other && peer.needsRelayTo(other) ? { node, cause: other.cause } : [];
+      return other && peer.needsRelayTo(other) ? { node, cause: other.health.cause } : [];
     });
   }
 
   #onReport(now: Millis, peer: Peer, report: HealthReport): void {
-    const previous = peer.report;
-    if (!peer.accept(now, report)) return;
+    const previous = peer.reports.latest;
+    if (!peer.reports.accept(now, report, peer.health.hasContact)) return;
+    if (report.fullForMs !== undefined) markFull(peer, now + report.fullForMs);
+    peer.health.sendDelay.onConfirmed(now, report.probeClock);
     if (report.contactLosses !== (previous?.contactLosses ?? 0)) this.contactVersion += 1;
     const knownLosses = previous?.started === report.started ? previous.contactLosses : 0;
     // A peer that started during the pause asks for no hold-down: it may have missed a shutdown.
@@ -297,55 +304,59 @@ export class Health implements LoadView {
     }
     for (const node of report.missing) {
       const missing = this.#peers.get(node);
-      if (missing?.hasContact && !previous?.missing.includes(node)) this.ping(missing);
+      if (missing?.health.hasContact && !previous?.missing.includes(node)) this.ping(missing);
     }
     // The pong of a peer that another node misses makes this node a relay.
-    const isMissed = (other: Peer): boolean => other.missingSince.has(peer.id);
+    const isMissed = (other: Peer): boolean => other.reports.missingSince.has(peer.id);
     this.#isOutdated ||=
       !isQuiet(report) || !isQuiet(previous ?? report) || [...this.#peers.values()].some(isMissed);
   }
 
   ping(peer: Peer): void {
     const { id } = peer;
-    this.#table.expectReply(peer);
+    this.#deps.liveness.expectReply(peer);
     this.#deps.effects.send(id, { kind: "ping", sequence: 0, health: this.reportFor(id) });
   }
 
   #updateContact(peer: Peer): boolean {
-    const hasContact = peer.isUp && !peer.silence.isUnresponsive && !peer.isOneWay;
-    if (hasContact === peer.hasContact) return false;
-    peer.hasContact = hasContact;
-    peer.contactChangedAt = this.#now;
-    peer.roundTripMs = undefined;
-    peer.sendDelay = new SendDelay();
+    const hasContact =
+      peer.liveness.isUp && !peer.liveness.silence.isUnresponsive && !peer.reports.isOneWay;
+    if (hasContact === peer.health.hasContact) return false;
+    stateOf(peer).hasContact = hasContact;
+    stateOf(peer).contactChangedAt = this.#now;
+    stateOf(peer).sendDelay = new SendDelay();
     if (this.#isLocal(peer.id)) {
       this.contactVersion += 1;
-      if (!hasContact) peer.contactLosses += 1;
+      if (!hasContact) stateOf(peer).contactLosses += 1;
     }
     return true;
   }
 
   #judgePeer(peer: Peer, all: readonly Peer[]): boolean {
-    const { id, holdDown } = peer;
-    const witnesses = peer.hasContact ? [] : all.filter(({ isMissing }) => !isMissing);
-    const entryOf = (one?: Peer) => one?.report?.reached.find(({ node }) => node === id);
+    const { id } = peer;
+    const { holdDown } = peer.health;
+    const witnesses = peer.health.hasContact ? [] : all.filter(({ isMissing }) => !isMissing);
+    const entryOf = (one?: Peer) => one?.reports.latest?.reached.find(({ node }) => node === id);
     const [relay] = witnesses
       .filter(entryOf)
       .sort((a, b) => this.#distanceOf(a) - this.#distanceOf(b));
     // A peer with a stalled disk ignores a new member, because it cannot save the ring. The link works.
-    if (peer.relay === undefined || peer.cause === "stalled-disk") peer.relayedSince = this.#now;
-    peer.relay = relay?.id;
+    if (peer.health.relay === undefined || peer.health.cause === "stalled-disk")
+      stateOf(peer).relayedSince = this.#now;
+    stateOf(peer).relay = relay?.id;
     let cause: HealthCause | undefined = "unresponsive";
-    if (peer.hasContact || relay !== undefined) {
+    if (peer.health.hasContact || relay !== undefined) {
       holdDown.onRecovery(this.#now);
-      cause = peer.hasContact ? peer.reportedCause(this.#now) : entryOf(relay)?.cause;
-    } else if (this.#isLocal(id) && peer.shouldRespond) {
+      cause = peer.health.hasContact ? peer.reportedCause(this.#now) : entryOf(relay)?.cause;
+    } else if (this.#isLocal(id) && peer.reports.shouldRespond) {
       // Without a second observer, the outage may be this node's own.
-      if (witnesses.some(({ missingSince }) => missingSince.has(id))) holdDown.onFailure(this.#now);
+      if (witnesses.some(({ reports }) => reports.missingSince.has(id)))
+        holdDown.onFailure(this.#now);
     }
-    if (cause === peer.cause) return false;
-    if (rankOfCause(peer.cause) <= rankOfCause(this.#own.cause)) peer.passedOverAt = this.#now;
-    peer.cause = cause;
+    if (cause === peer.health.cause) return false;
+    if (rankOfCause(peer.health.cause) <= rankOfCause(this.#own.health.cause))
+      stateOf(peer).passedOverAt = this.#now;
+    stateOf(peer).cause = cause;
     this.#deps.effects.notice({ kind: "health", node: id, cause });
     return true;
   }
@@ -354,7 +365,7 @@ export class Health implements LoadView {
    * Orders relays: healthy ones first, and of those the local ones. A leaving node ranks just before
    * the slow ones, because its replies are ignored from the moment that it has left.
    */
-  #distanceOf({ id, cause }: Peer): number {
+  #distanceOf({ id, health: { cause } }: Peer): number {
     const { members } = this.#deps.ring().state;
     const isLeaving = members.some((member) => member.id === id && member.state === "leaving");
     const rank = Math.max(rankOfCause(cause), isLeaving ? ranks.recovering : 0);
@@ -364,31 +375,33 @@ export class Health implements LoadView {
   #judgeSelf(): boolean {
     const hasSlowLink = !this.delays.isBusy && this.#links.isOwnLinkSlow;
     const fault = this.delays.cause ?? (hasSlowLink ? "slow-link" : undefined);
-    if (fault === undefined) this.#own.holdDown.onRecovery(this.#now);
-    else this.#own.holdDown.onFailure(this.#now);
+    if (fault === undefined) this.#own.health.holdDown.onRecovery(this.#now);
+    else this.#own.health.holdDown.onFailure(this.#now);
     const cause = fault ?? this.#causeWithoutFault(this.#now);
-    if (cause === this.#own.cause) return false;
-    if (rankOfCause(cause) !== rankOfCause(this.#own.cause)) {
-      this.#own.passedOverAt = this.#now;
+    if (cause === this.#own.health.cause) return false;
+    if (rankOfCause(cause) !== rankOfCause(this.#own.health.cause)) {
+      stateOf(this.#own).passedOverAt = this.#now;
       for (const peer of this.#peers.values())
-        if (rankOfCause(peer.cause) <= rankOfCause(this.#own.cause)) peer.passedOverAt = this.#now;
+        if (rankOfCause(peer.health.cause) <= rankOfCause(this.#own.health.cause))
+          stateOf(peer).passedOverAt = this.#now;
       this.contactVersion += 1;
     }
-    this.#own.cause = cause;
+    stateOf(this.#own).cause = cause;
     this.#deps.effects.notice({ kind: "health", node: this.#deps.self, cause });
     return true;
   }
 
   #causeWithoutFault(now: Millis): HealthCause | undefined {
     const relayed = this.unreachablePeers().map((node) => this.#peers.get(node)!);
-    const isCutOff = (peer: Peer): boolean => now - peer.relayedSince >= connectMsMax;
+    const isCutOff = (peer: Peer): boolean => now - peer.health.relayedSince >= connectMsMax;
     // After a partition, a node that finds a relay has stale data, and cannot read the other owners.
-    const isLost = ({ contactLosses, hasContact, contactChangedAt }: Peer): boolean =>
+    const isLost = ({ health: { contactLosses, hasContact, contactChangedAt } }: Peer): boolean =>
       contactLosses > 0 && !hasContact && now - contactChangedAt >= connectMsMax;
     if (relayed.filter((one) => this.#isLocal(one.id) && (isCutOff(one) || isLost(one))).length > 1)
       return "poorly-connected";
     if (now < this.#flappingUntil) return "flapping";
-    if (now < this.#heldUntil || this.#own.holdDown.remainingMs(now) > 0) return "recovering";
+    if (now < this.#heldUntil || this.#own.health.holdDown.remainingMs(now) > 0)
+      return "recovering";
     // Its own replica cannot prove that a key is absent yet, so its updates need every other owner.
     const isNeeded = (node: NodeId): boolean =>
       this.#isLocal(node) && this.causeOf(node) !== "stalled-disk";
@@ -400,10 +413,10 @@ export class Health implements LoadView {
     this.#sampledAt = now;
     this.#isOutdated = true;
     for (const peer of [this.#own, ...this.#peers.values()])
-      if (now >= (peer.fullUntil ?? now)) peer.fullUntil = undefined;
-    const near = this.#neighbours.filter(({ hasContact }) => hasContact);
+      if (now >= (peer.health.fullUntil ?? now)) stateOf(peer).fullUntil = undefined;
+    const near = this.#neighbours.filter(({ health }) => health.hasContact);
     const roundTrips = near.flatMap(({ roundTripMs }) => roundTripMs ?? []);
-    const reports = near.filter(isWorking).flatMap(({ report }) => report ?? []);
+    const reports = near.filter(isWorking).flatMap((peer) => peer.reports.latest ?? []);
     this.#roundTripMs = roundTrips.length === 0 ? 0 : Math.min(...roundTrips);
     this.#peerDiskMs = reports.length === 0 ? 0 : Math.min(...reports.map(({ diskMs }) => diskMs));
     this.delays.sample(elapsedMs, this.#roundTripMs, reports);
@@ -439,4 +452,13 @@ function isQuiet(report: HealthReport): boolean {
   const { cause, missing, reached, isSilent, isCongested, holdDownMs } = report;
   if (cause !== undefined || isSilent || isCongested) return false;
   return missing.length + reached.length + holdDownMs === 0;
+}
+
+function markFull(peer: Peer, until: Millis): void {
+  stateOf(peer).fullUntil = Math.max(until, peer.health.fullUntil ?? 0);
+}
+
+/** Returns the part of the record that this module writes. */
+function stateOf(peer: Peer): HealthState {
+  return peer.health;
 }

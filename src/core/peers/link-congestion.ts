@@ -28,31 +28,34 @@ export class LinkCongestion {
     const ring = this.#deps.ring();
     const clock = Math.floor(now);
     // Only a measured link to a neighbour shows which end of a queue is at fault.
-    const hasQueue = [...this.#peers.values()].some(({ sendDelay }) => !sendDelay.isShort);
+    const hasQueue = [...this.#peers.values()].some(({ health }) => !health.sendDelay.isShort);
     const probesNeighbours = hasQueue || isServing(now);
     for (const peer of this.#peers.values()) {
-      const { id, sendDelay, awaitedAt } = peer;
-      if (!peer.hasContact || ring.dcOf(id) !== ring.dcOf(ring.self)) continue;
+      const { id, traffic } = peer;
+      const { sendDelay } = peer.health;
+      if (!peer.health.hasContact || ring.dcOf(id) !== ring.dcOf(ring.self)) continue;
       sendDelay.sample(now, peer.roundTripMs ?? 0, this.#hasFreeLink);
-      const isUsed = near.includes(peer) ? probesNeighbours : now - awaitedAt < sampleMs;
+      const isUsed = near.includes(peer) ? probesNeighbours : now - traffic.awaitedAt < sampleMs;
       if (!isUsed && sendDelay.isShort) continue;
       sendDelay.onProbeSent(clock);
       effects.send(id, { kind: "probe", started, isDraining: false, clock });
     }
-    const congested = near.filter((peer) => peer.sendDelay.isCongested && isWorking(peer)).length;
-    this.#hasFreeLink = congested < 2 && near.some(({ sendDelay }) => sendDelay.isFree);
+    const congested = near.filter(
+      (peer) => peer.health.sendDelay.isCongested && isWorking(peer),
+    ).length;
+    this.#hasFreeLink = congested < 2 && near.some(({ health }) => health.sendDelay.isFree);
     this.#sendsSlowly = congested >= 2;
   }
 
   /** True if the fault is at this node's end. */
   get isOwnLinkSlow(): boolean {
     const reports = (peer: Peer): boolean =>
-      peer.report?.isCongested === true && peer.hasContact && isWorking(peer);
+      peer.reports.latest?.isCongested === true && peer.health.hasContact && isWorking(peer);
     return this.#sendsSlowly || [...this.#peers.values()].some(reports);
   }
 
   /** True if the fault is at the peer's end. */
-  isCongested({ sendDelay }: Peer): boolean {
-    return sendDelay.isCongested && this.#hasFreeLink;
+  isCongested({ health }: Peer): boolean {
+    return health.sendDelay.isCongested && this.#hasFreeLink;
   }
 }

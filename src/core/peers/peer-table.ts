@@ -7,8 +7,6 @@ import { currentMemberIds } from "../ring/ring-state.ts";
 import { Peer } from "./peer.ts";
 
 const neighboursMax = 4;
-/** So much of the idle time before an unanswered request counts towards a suspicion. */
-const idleMsMax = 1_000;
 
 export class PeerTable {
   readonly own: Peer;
@@ -18,8 +16,6 @@ export class PeerTable {
   neighbours: readonly Peer[] = [];
   /** The peers whose replies to this node are overdue. */
   missing: readonly NodeId[] = [];
-  /** The peers that owe a reply. */
-  readonly due = new Set<Peer>();
   /** A link or a heartbeat can name a joining node before the ring does. */
   readonly #records = new Map<NodeId, Peer>();
   readonly #loop: EventLoopView;
@@ -29,7 +25,7 @@ export class PeerTable {
   constructor(self: NodeId, loop: EventLoopView, ping: (peer: Peer) => void) {
     this.#loop = loop;
     this.#ping = ping;
-    this.own = Object.assign(this.of(self), { isUp: true, hasContact: true, latencyMs: 0 });
+    this.own = this.of(self);
   }
 
   /** The clock for silences, which stops while this node cannot read replies. */
@@ -41,39 +37,23 @@ export class PeerTable {
     return this.#records.get(node) ?? this.#add(node);
   }
 
-  /** A new member is up at once, so that the next write can use it, unless its connection has failed. */
-  setRing(ring: RingView): void {
+  /** Returns the new members. */
+  setRing(ring: RingView): Peer[] {
     for (const peer of this.members.values()) {
       if (ring.isMember(peer.id)) continue;
       this.members.delete(peer.id);
-      this.due.delete(peer);
       this.#records.delete(peer.id);
     }
-    for (const id of currentMemberIds(ring.state)) {
-      if (id === ring.self || this.members.has(id)) continue;
-      const peer = this.of(id);
-      peer.isUp = peer.isLinkUp !== false;
-      peer.hasContact = true;
-      peer.idleSince = this.listeningMs;
-      this.members.set(id, peer);
-    }
+    const added = currentMemberIds(ring.state)
+      .filter((id) => id !== ring.self && !this.members.has(id))
+      .map((id) => this.of(id));
+    for (const peer of added) this.members.set(peer.id, peer);
     const distanceOf = ({ id }: Peer): number =>
       2 * Number(ring.dcOf(id) !== ring.dcOf(ring.self)) + Number(id < ring.self);
     this.neighbours = [...this.members.values()]
       .sort((a, b) => distanceOf(a) - distanceOf(b) || a.id - b.id)
       .slice(0, neighboursMax);
-  }
-
-  /** Starts a member's silence clock, unless it is running. */
-  expectReply(peer: Peer): void {
-    if (peer.isReplyDue || !this.members.has(peer.id)) return;
-    const { listeningMs } = this;
-    peer.isReplyDue = true;
-    peer.silence.check(listeningMs);
-    this.due.add(peer);
-    if (!peer.isOneWay) peer.silenceOffsetMs = Math.min(idleMsMax, listeningMs - peer.idleSince);
-    // Idle time must not count for phi, or peers that get few pings would be suspected sooner.
-    if (listeningMs - peer.idleSince > idleMsMax) peer.phi.resetSilence(listeningMs - idleMsMax);
+    return added;
   }
 
   #add(node: NodeId): Peer {

@@ -1,19 +1,25 @@
-/** Everything that this node knows about one node. */
+/**
+ * Everything that this node knows about one node. The record has six parts, and one class writes each.
+ * `Peer` declares the parts as read-only, so the compiler rejects an assignment from any other class.
+ *
+ * For example, node B freezes while a request waits for it. `Liveness` counts the silence. At 800 ms,
+ * `Health` clears `hasContact`, and requests stop waiting for B. At 3 s, `Liveness` clears `isUp`, and
+ * writes store hints for B. When B resumes, its first message sets both again, but its `cause` stays
+ * "recovering" during a hold-down, so that requests do not return to it at once.
+ */
 
-import type { HealthCause, HealthReport } from "../base/health.ts";
+import type { HealthCause } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { SilenceTimer } from "../base/silence.ts";
 import { pingIntervalMs, unresponsiveMs } from "../base/timeouts.ts";
 import { rankOfCause, ranks } from "./causes.ts";
 import { HoldDown } from "./hold-down.ts";
+import { PeerReports } from "./peer-reports.ts";
 import { PhiAccrualDetector } from "./phi-accrual.ts";
 import { SendDelay } from "./send-delay.ts";
 
-export class Peer {
-  readonly id: NodeId;
-  /** Runs while a reply is due. `Health` reads it at 800 ms, and `Liveness` at 3 s. */
-  readonly silence: SilenceTimer;
-  isReplyDue = false;
+/** What requests have observed. `Peers` writes it. Any message of the peer clears `isOverdue`. */
+export class TrafficState {
   heardAt: Millis = Number.NEGATIVE_INFINITY;
   /** When a request last waited for the peer. */
   awaitedAt: Millis = Number.NEGATIVE_INFINITY;
@@ -22,138 +28,130 @@ export class Peer {
   isOverdue = false;
   /** True while the node lacks most of its partitions. */
   isRebuilding = false;
-  /** Set while its disk counts as full. It may have space again, so requests still ask it last. */
-  fullUntil: Millis | undefined;
+}
 
-  // The fields of `Liveness`.
+/**
+ * Whether the peer is up. `Liveness` writes it. `isUp` is true only for a member, and never while
+ * `isLinkUp` is false. `silence` is 0 unless `isReplyDue` is true.
+ */
+export class LivenessState {
   isUp = false;
   /** Whether all outbound lanes are open. Undefined until the first connection attempt ends. */
   isLinkUp: boolean | undefined;
   /** A message has arrived since the link last went down, or since this node started. */
   hasSentMessage = false;
+  isReplyDue = false;
   /** When the peer last replied or connected, on the event loop's clock for silences. */
   idleSince: Millis = 0;
   /** Added to the silence before it is compared with the timeout for a suspicion. */
   silenceOffsetMs: Millis = 0;
   consecutiveTimeouts = 0;
   readonly phi = new PhiAccrualDetector();
+  readonly silence: SilenceTimer;
 
-  // The fields of `Pings` and `OwnerProbes`.
-  /** Several can be in flight on a slow link. */
-  unansweredPings: readonly { readonly sequence: number; readonly at: Millis }[] = [];
-  /** The start time in the last probe reply on the current connection. */
-  probedStart: Millis | undefined;
+  constructor(ping: () => void) {
+    this.silence = new SilenceTimer(ping, pingIntervalMs, pingIntervalMs);
+  }
+}
+
+/** The periodic pings. `Pings` writes it. `unanswered` is in sequence order, and follows `answered`. */
+export class PingState {
+  /** Several pings can be in flight on a slow link. */
+  unanswered: readonly { readonly sequence: number; readonly at: Millis }[] = [];
+  answered: { readonly at: Millis; readonly roundTripMs: Millis } | undefined;
+}
+
+/**
+ * The probes before a request to an owner. `OwnerProbes` writes it. Every field except `waiters`
+ * describes the current connection, because the peer may have restarted behind a new one.
+ */
+export class ProbeState {
+  /** The start time in the last probe reply. */
+  started: Millis | undefined;
   probedAt: Millis = Number.NEGATIVE_INFINITY;
   /** When the peer last answered a probe or a request to an owner. */
   repliedAt: Millis = Number.NEGATIVE_INFINITY;
-  probeWaiters: ((now: Millis) => void)[] = [];
-  /** The start time of the process that has reported on this connection that it is stopping. */
+  /** The start time of the process that has reported that it is stopping. */
   draining: Millis | undefined;
+  waiters: ((now: Millis) => void)[] = [];
+}
 
-  // The fields of `Health`.
-  readonly holdDown = new HoldDown();
-  sendDelay = new SendDelay();
-  report: HealthReport | undefined;
-  /** When this node first saw each entry of `report.missing`. */
-  missingSince: ReadonlyMap<NodeId, Millis> = new Map();
-  /** The part of the last report to the peer whose change is sent at once. */
-  announced = "";
-  roundTripMs: Millis | undefined;
-  probeClock: Millis = 0;
-  /** The start time of a process that announced its shutdown, which is no outage. */
-  stopping: Millis | undefined;
-  /** True if the peer's messages arrive, but this node's do not. */
-  isOneWay = false;
+/**
+ * This node's verdict on the peer. `Health` derives it from the other parts after each event. A peer
+ * with contact is up, and has no relay. A peer with neither contact nor a relay is "unresponsive".
+ */
+export class HealthState {
   /** True for a member that is up, gets this node's messages and answers them. */
   hasContact = false;
   contactChangedAt: Millis = Number.NEGATIVE_INFINITY;
   contactLosses = 0;
   relay: NodeId | undefined;
   relayedSince: Millis = 0;
+  /** Undefined for a healthy node. */
   cause: HealthCause | undefined;
   /** True if its data centre has a node with a better verdict. */
   isPassedOver = false;
   passedOverAt: Millis = Number.NEGATIVE_INFINITY;
+  /** Set while its disk counts as full. It may have space again, so requests still ask it last. */
+  fullUntil: Millis | undefined;
+  /** The part of the last report to the peer whose change is sent at once. */
+  announced = "";
+  sendDelay = new SendDelay();
+  readonly holdDown = new HoldDown();
+}
 
-  #silenceReportedAt: Millis | undefined;
-  #mayHaveRestarted = false;
-  /** The start time of the last process with which this node had contact. */
-  #contacted: Millis | undefined;
+export class Peer {
+  readonly id: NodeId;
+  readonly traffic: Readonly<TrafficState> = new TrafficState();
+  readonly liveness: Readonly<LivenessState>;
+  readonly pings: Readonly<PingState> = new PingState();
+  readonly probes: Readonly<ProbeState> = new ProbeState();
+  readonly health: Readonly<HealthState> = new HealthState();
+  readonly reports = new PeerReports();
 
+  /** `ping` is called regularly while the peer is silent. */
   constructor(id: NodeId, ping: () => void) {
     this.id = id;
-    this.silence = new SilenceTimer(ping, pingIntervalMs, pingIntervalMs);
+    this.liveness = new LivenessState(ping);
   }
 
   /** Reported before the peer counts as unresponsive, so that a relay is known by then. */
   get isMissing(): boolean {
-    return !this.hasContact || this.silence.silentMs >= unresponsiveMs / 2;
+    return !this.health.hasContact || this.liveness.silence.silentMs >= unresponsiveMs / 2;
   }
 
-  /** False after a shutdown, until contact with the next process. Its first reports arrive earlier. */
-  get shouldRespond(): boolean {
-    return this.#contacted !== undefined && this.#contacted !== this.stopping;
+  /** The round trip of the latest ping, unless that ping spans a loss of contact. */
+  get roundTripMs(): Millis | undefined {
+    const { answered } = this.pings;
+    const { hasContact, contactChangedAt } = this.health;
+    return hasContact && answered && answered.at >= contactChangedAt
+      ? answered.roundTripMs
+      : undefined;
   }
 
   /** The messages of a peer that does not get this node's are no replies. */
   silentMs(now: Millis): Millis {
-    return this.isOneWay ? unresponsiveMs + now - this.contactChangedAt : this.silence.silentMs;
-  }
-
-  endSilence(): void {
-    this.isReplyDue = false;
-    this.silence.reset();
-  }
-
-  markFull(until: Millis): void {
-    this.fullUntil = Math.max(until, this.fullUntil ?? 0);
-  }
-
-  /** The node may have restarted. */
-  onLinkChanged(): void {
-    this.#mayHaveRestarted = true;
-    this.sendDelay = new SendDelay();
-    this.probeClock = 0;
-    this.probedStart = this.draining = undefined;
-    this.probedAt = this.repliedAt = Number.NEGATIVE_INFINITY;
-  }
-
-  /** Returns false if the report is outdated. */
-  accept(now: Millis, report: HealthReport): boolean {
-    const { started = 0, sequence = 0 } = this.report ?? {};
-    // A node that lost its directory can restart with an earlier time.
-    if (report.started < started && !this.#mayHaveRestarted) return false;
-    if (report.started === started && report.sequence <= sequence) return false;
-    this.#mayHaveRestarted = false;
-    this.report = report;
-    if (report.fullForMs !== undefined) this.markFull(now + report.fullForMs);
-    if (this.hasContact) this.#contacted = report.started;
-    if (report.missing.length + this.missingSince.size > 0)
-      this.missingSince = new Map(
-        report.missing.map((id) => [id, this.missingSince.get(id) ?? now]),
-      );
-    // After a pause, the reports that waited in the socket arrive together, and prove nothing.
-    this.#silenceReportedAt = report.isSilent ? (this.#silenceReportedAt ?? now) : undefined;
-    this.isOneWay = now - (this.#silenceReportedAt ?? now) >= unresponsiveMs;
-    this.sendDelay.onConfirmed(now, report.probeClock);
-    return true;
+    return this.reports.isOneWay
+      ? unresponsiveMs + now - this.health.contactChangedAt
+      : this.liveness.silence.silentMs;
   }
 
   /** The peer's own verdict, unless it has yet to learn of its hold-down. */
   reportedCause(now: Millis): HealthCause | undefined {
-    const cause = this.report?.cause;
-    if (rankOfCause(cause) > 0 || this.holdDown.remainingMs(now) === 0) return cause;
-    return this.holdDown.isRepeated ? "flapping" : "recovering";
+    const { holdDown } = this.health;
+    const cause = this.reports.latest?.cause;
+    if (rankOfCause(cause) > 0 || holdDown.remainingMs(now) === 0) return cause;
+    return holdDown.isRepeated ? "flapping" : "recovering";
   }
 
   /** True if this peer misses `other`, and this node has heard from `other` since it learned that. */
   needsRelayTo(other: Peer): boolean {
-    const since = this.missingSince.get(other.id);
-    return since !== undefined && !other.isMissing && other.heardAt > since;
+    const since = this.reports.missingSince.get(other.id);
+    return since !== undefined && !other.isMissing && other.traffic.heardAt > since;
   }
 }
 
 /** Only a working peer is a standard for this node, so some node always counts as fast enough. */
-export function isWorking({ cause }: Peer): boolean {
+export function isWorking({ health: { cause } }: Peer): boolean {
   return rankOfCause(cause) <= ranks.recovering || cause === "flapping";
 }

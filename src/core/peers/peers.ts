@@ -1,6 +1,6 @@
 /**
  * This node's view of its peers. It keeps one record for each (peer.ts), and answers the questions of
- * requests from them (questions.ts). `Liveness`, `Health`, `Pings` and `OwnerProbes` update the records.
+ * requests from them (questions.ts). It passes each event to the classes that write the records.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -10,6 +10,7 @@ import { needsRelay, ranks } from "./causes.ts";
 import { Health, type HealthDeps } from "./health.ts";
 import { Liveness } from "./liveness.ts";
 import { OwnerProbes } from "./owner-probes.ts";
+import type { Peer, TrafficState } from "./peer.ts";
 import { PeerTable } from "./peer-table.ts";
 import { Pings, type PingsDeps } from "./pings.ts";
 import {
@@ -42,10 +43,15 @@ export class Peers implements PeerView {
   constructor(deps: PeersDeps) {
     this.#deps = deps;
     // `Pings` covers the suspects.
-    const table = new PeerTable(deps.self, deps.loop, (peer) => peer.isUp && health.ping(peer));
+    const table = new PeerTable(
+      deps.self,
+      deps.loop,
+      (peer) => peer.liveness.isUp && health.ping(peer),
+    );
     const liveness = new Liveness(table);
     const health: Health = new Health({ table, liveness, ...deps });
     const context = { peers: this, load: health, table, ...deps };
+    stateOf(table.own).latencyMs = 0;
     this.#table = table;
     this.liveness = liveness;
     this.health = health;
@@ -86,7 +92,7 @@ export class Peers implements PeerView {
   }
 
   latencyMs(node: NodeId): Millis {
-    return this.#table.of(node).latencyMs;
+    return this.#table.of(node).traffic.latencyMs;
   }
 
   reaches(from: NodeId, to: NodeId): boolean {
@@ -98,16 +104,16 @@ export class Peers implements PeerView {
   }
 
   hasCutLink(node: NodeId): boolean {
-    return needsRelay(this.#table.of(node).cause);
+    return needsRelay(this.#table.of(node).health.cause);
   }
 
   isConnected(node: NodeId): boolean {
-    const { isUp, isLinkUp = false, hasSentMessage } = this.#table.of(node);
+    const { isUp, isLinkUp = false, hasSentMessage } = this.#table.of(node).liveness;
     return node === this.#deps.self || (isUp && isLinkUp && hasSentMessage);
   }
 
   isLinkUp(node: NodeId): boolean {
-    return this.#table.of(node).isLinkUp === true;
+    return this.#table.of(node).liveness.isLinkUp === true;
   }
 
   get version(): number {
@@ -121,38 +127,37 @@ export class Peers implements PeerView {
   /** The nodes that are up, but that clients should try last. Best first. */
   avoidedNodes(): NodeId[] {
     const { own, members } = this.#table;
-    const rankOfPeer = ({ id, isRebuilding }: typeof own): number =>
-      isRebuilding ? 0 : this.rankOf(id);
+    const rankOfPeer = (peer: Peer): number => (peer.traffic.isRebuilding ? 0 : rankOf(peer));
+    const isAvoided = ({ liveness, traffic, health }: Peer): boolean =>
+      liveness.isUp && (traffic.isRebuilding || health.isPassedOver);
     return [own, ...members.values()]
-      .filter(({ isUp, isRebuilding, isPassedOver }) => isUp && (isRebuilding || isPassedOver))
+      .filter(isAvoided)
       .sort((a, b) => rankOfPeer(a) - rankOfPeer(b))
       .map(({ id }) => id);
   }
 
   expectReply(now: Millis, node: NodeId): Millis {
     const peer = this.#table.of(node);
-    peer.awaitedAt = now;
-    this.#table.expectReply(peer);
+    stateOf(peer).awaitedAt = now;
+    this.liveness.expectReply(peer);
     return peer.silentMs(now);
   }
 
   recordLatency(node: NodeId, tookMs: Millis): void {
     const peer = this.#table.of(node);
-    peer.latencyMs += latencySmoothing * (tookMs - peer.latencyMs);
+    stateOf(peer).latencyMs += latencySmoothing * (tookMs - peer.traffic.latencyMs);
   }
 
   recordSlowRequest(node: NodeId, askedAt: Millis): boolean {
     const peer = this.#table.of(node);
     // After its own pause, this node has yet to read the replies.
-    const heardAt = Math.max(peer.heardAt, this.#deps.loop.resumedAt - 1);
-    peer.isOverdue = node !== this.#deps.self && heardAt < askedAt;
-    return peer.isOverdue;
+    const heardAt = Math.max(peer.traffic.heardAt, this.#deps.loop.resumedAt - 1);
+    stateOf(peer).isOverdue = node !== this.#deps.self && heardAt < askedAt;
+    return peer.traffic.isOverdue;
   }
 
   recordTimeout(node: NodeId): void {
-    const peer = this.#table.of(node);
-    this.#table.expectReply(peer);
-    peer.consecutiveTimeouts += 1;
+    this.liveness.onTimeout(this.#table.of(node));
   }
 
   recordFullDisk(node: NodeId): void {
@@ -168,33 +173,36 @@ export class Peers implements PeerView {
    */
   updateRebuilding(node: NodeId, missing: number, held: () => number): boolean {
     const peer = this.#table.of(node);
-    const { isRebuilding } = peer;
-    peer.isRebuilding =
+    const { isRebuilding } = peer.traffic;
+    stateOf(peer).isRebuilding =
       missing > 0 && (isRebuilding ? 8 * missing >= held() : 2 * missing > held());
-    return peer.isRebuilding !== isRebuilding;
+    return peer.traffic.isRebuilding !== isRebuilding;
   }
 
   /** Call for every message of a peer. */
   onMessage(now: Millis, from: NodeId, message: Message): void {
     const peer = this.#table.of(from);
-    peer.heardAt = now;
-    peer.isOverdue = false;
+    stateOf(peer).heardAt = now;
+    stateOf(peer).isOverdue = false;
     if (showsFullDisk(message)) this.health.onFullDisk(peer);
     if (this.#table.members.has(from)) this.health.onMessage(now, peer, message);
-    if (!peer.isOneWay) this.liveness.onReply(peer);
+    if (!peer.reports.isOneWay) this.liveness.onReply(peer);
   }
 
   onLinkChanged(now: Millis, node: NodeId, isUp: boolean): void {
     const peer = this.#table.of(node);
-    peer.onLinkChanged();
+    if (isUp) stateOf(peer).isOverdue = false;
+    this.probes.onLinkChanged(peer);
+    this.health.onLinkChanged(peer);
     this.liveness.onLinkChanged(now, peer, isUp);
     if (isUp && this.#table.members.has(node)) this.health.ping(peer);
   }
 
   /** Call at the start, too. */
   onRingChanged(): void {
-    this.#table.setRing(this.#deps.ring());
-    this.health.onRingChanged();
+    const added = this.#table.setRing(this.#deps.ring());
+    for (const peer of added) this.liveness.onMemberAdded(peer);
+    this.health.onRingChanged(added);
   }
 }
 
@@ -211,4 +219,9 @@ function showsFullDisk(message: Message): boolean {
     default:
       return false;
   }
+}
+
+/** Returns the part of the record that this module writes. */
+function stateOf(peer: Peer): TrafficState {
+  return peer.traffic;
 }

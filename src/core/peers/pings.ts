@@ -10,7 +10,7 @@ import type { NodeContext } from "../node-context.ts";
 import { ClockSkew } from "./clock-skew.ts";
 import type { Health } from "./health.ts";
 import type { Liveness } from "./liveness.ts";
-import type { Peer } from "./peer.ts";
+import type { Peer, PingState } from "./peer.ts";
 import { PeerClocks } from "./peer-clocks.ts";
 import type { PeerTable } from "./peer-table.ts";
 
@@ -53,14 +53,14 @@ export class Pings {
   tick(now: Millis): void {
     if (now < this.#nextPingAt) return;
     this.#nextPingAt = now + intervalMs;
-    const { table, liveness, effects } = this.#deps;
+    const { liveness, effects } = this.#deps;
     const reported = this.#deps.reportedSuspects();
     for (const peer of this.#choosePeers(reported)) {
       const sequence = ++this.#sequence;
-      table.expectReply(peer);
+      liveness.expectReply(peer);
       if (reported.has(peer.id)) liveness.onSuspectReported(now, peer);
-      const unanswered = [...peer.unansweredPings, { sequence, at: now }];
-      peer.unansweredPings = unanswered.slice(-unansweredPingsMax);
+      const unanswered = [...peer.pings.unanswered, { sequence, at: now }];
+      stateOf(peer).unanswered = unanswered.slice(-unansweredPingsMax);
       const health = this.#deps.health.reportFor(peer.id);
       effects.send(peer.id, { kind: "ping", sequence, health });
     }
@@ -74,23 +74,28 @@ export class Pings {
     for (let i = 0; i < randomPeerCount && others.length > 0; i++)
       chosen.add(takeRandom(random, others).id);
     for (const id of [...reported, ...this.clockSkew.skewedPeers()]) chosen.add(id);
-    for (const { id, isUp, isReplyDue, cause, report, relay } of members) {
-      if (!isUp || isReplyDue || cause !== undefined || report?.isCongested) chosen.add(id);
-      if (relay !== undefined) chosen.add(relay);
+    for (const { id, liveness, health, reports } of members) {
+      const isUnhealthy = health.cause !== undefined || reports.latest?.isCongested;
+      if (!liveness.isUp || liveness.isReplyDue || isUnhealthy) chosen.add(id);
+      if (health.relay !== undefined) chosen.add(health.relay);
     }
     return members.filter(({ id }) => chosen.has(id));
   }
 
   #onPong(now: Millis, peer: Peer, pong: MessageOf<"pong">): void {
     const { sequence, wallTime } = pong;
-    const sentAt = peer.unansweredPings.find((one) => one.sequence === sequence)?.at;
+    const sentAt = peer.pings.unanswered.find((one) => one.sequence === sequence)?.at;
     if (sentAt === undefined) return;
-    peer.unansweredPings = peer.unansweredPings.filter((one) => one.sequence > sequence);
-    // Phi samples only these pongs, because they are periodic.
-    peer.phi.recordArrival(this.#deps.table.listeningMs);
+    stateOf(peer).unanswered = peer.pings.unanswered.filter((one) => one.sequence > sequence);
+    stateOf(peer).answered = { at: sentAt, roundTripMs: now - sentAt };
+    this.#deps.liveness.onPeriodicPong(peer);
     this.#deps.peers.recordLatency(peer.id, now - sentAt);
-    if (peer.hasContact && sentAt >= peer.contactChangedAt) peer.roundTripMs = now - sentAt;
     this.peerClocks.onPong(now, peer.id, pong, sentAt);
     if (wallTime !== undefined) this.clockSkew.onProbeReply(peer.id, wallTime, sentAt, now);
   }
+}
+
+/** Returns the part of the record that this module writes. */
+function stateOf(peer: Peer): PingState {
+  return peer.pings;
 }

@@ -30,11 +30,14 @@ const lateCauses: Readonly<Record<Need, readonly (HealthCause | undefined)[]>> =
 
 export function isUp(records: Records, node: NodeId, need?: "disk"): boolean {
   const peer = records.of(node);
-  return peer.isUp && (need === undefined || peer.cause !== "stalled-disk" || peer === records.own);
+  return (
+    peer.liveness.isUp &&
+    (need === undefined || peer.health.cause !== "stalled-disk" || peer === records.own)
+  );
 }
 
 export function hasSpace(records: Records, node: NodeId): boolean {
-  return records.of(node).fullUntil === undefined;
+  return records.of(node).health.fullUntil === undefined;
 }
 
 export function isWorthWaiting(
@@ -45,18 +48,19 @@ export function isWorthWaiting(
   askedAt = now,
 ): boolean {
   const peer = records.of(node);
-  if (lateCauses[need].includes(peer.cause) || peer.contactChangedAt > askedAt) return false;
-  if (need === "hints" || need === "more-hints") return peer.isUp;
-  if (need !== "handover" || !peer.hasContact) return peer.hasContact;
+  if (lateCauses[need].includes(peer.health.cause) || peer.health.contactChangedAt > askedAt)
+    return false;
+  if (need === "hints" || need === "more-hints") return peer.liveness.isUp;
+  if (need !== "handover" || !peer.health.hasContact) return peer.health.hasContact;
   const rank = rankOf(peer);
-  if (rank === 0 || now - peer.passedOverAt < handoverMs) return true;
-  return peer === records.own ? !peer.isPassedOver : rank <= rankOf(records.own);
+  if (rank === 0 || now - peer.health.passedOverAt < handoverMs) return true;
+  return peer === records.own ? !peer.health.isPassedOver : rank <= rankOf(records.own);
 }
 
 export function routeTo(records: Records, node: NodeId): NodeId | undefined {
   const peer = records.of(node);
-  if (peer.draining !== undefined && peer !== records.own) return undefined;
-  return peer.hasContact ? node : peer.relay;
+  if (peer.probes.draining !== undefined && peer !== records.own) return undefined;
+  return peer.health.hasContact ? node : peer.health.relay;
 }
 
 export function order(
@@ -73,7 +77,7 @@ export function order(
   };
   for (const node of nodes) {
     const peer = records.of(node);
-    if (purpose === "lead" ? routeTo(records, node) === undefined : !peer.isUp) continue;
+    if (purpose === "lead" ? routeTo(records, node) === undefined : !peer.liveness.isUp) continue;
     // Insertion sort, because the list is short.
     let at = ordered.length;
     for (; at > 0 && isBefore(peer, records.of(ordered[at - 1]!)); at--)
@@ -94,14 +98,14 @@ export function firstToLead(records: Records, owners: readonly NodeId[]): NodeId
   return isHealthy ? first : order(records, owners, "lead")[0];
 }
 
-export function rankOf({ cause }: Peer): number {
-  return rankOfCause(cause);
+export function rankOf({ health }: Peer): number {
+  return rankOfCause(health.cause);
 }
 
 export function reaches(records: Records, from: NodeId, to: NodeId): boolean {
   const missingAt = (peer: Peer): readonly NodeId[] | undefined => {
     if (peer === records.own) return records.missing;
-    return peer.hasContact ? peer.report?.missing : undefined;
+    return peer.health.hasContact ? peer.reports.latest?.missing : undefined;
   };
   // A link that is cut in one direction is missed at both ends.
   return !(missingAt(records.of(from))?.includes(to) ?? missingAt(records.of(to))?.includes(from));
@@ -112,30 +116,32 @@ type Ranking = (records: Records, peer: Peer, owners: readonly NodeId[]) => numb
 const ranksByPurpose: Readonly<Record<Purpose, Ranking>> = {
   read: readRankOf,
   lead: leadRankOf,
-  relay: (_records, { cause }) => Number(cause !== undefined),
+  relay: (_records, { health }) => Number(health.cause !== undefined),
 };
 
 /** The reply of a rebuilding or full node often needs a request to another replica. */
 function readRankOf(records: Records, peer: Peer): number {
   if (peer === records.own) return -1;
-  if (peer.isPassedOver) return 2 + rankOfCause(peer.cause);
-  return peer.isOverdue ? 2 : Number(peer.isRebuilding || peer.fullUntil !== undefined);
+  if (peer.health.isPassedOver) return 2 + rankOfCause(peer.health.cause);
+  return peer.traffic.isOverdue
+    ? 2
+    : Number(peer.traffic.isRebuilding || peer.health.fullUntil !== undefined);
 }
 
 /** This node ranks itself as its peers do, not by the state of the partition, so that all pick the same owner. */
 function leadRankOf(records: Records, peer: Peer, owners: readonly NodeId[]): number {
-  if (peer.draining !== undefined) return ranks.stopping;
+  if (peer.probes.draining !== undefined) return ranks.stopping;
   // A partition can leave every owner poorly connected, also those on the side of the majority.
-  if (peer.cause === "poorly-connected") {
+  if (peer.health.cause === "poorly-connected") {
     const isReached = (owner: NodeId): boolean =>
       routeTo(records, owner) !== undefined && reaches(records, peer.id, owner);
     if (owners.filter(isReached).length < majorityOf(owners)) return ranks["cut-off"];
   }
-  return Math.max(rankOf(peer), peer.isRebuilding ? ranks.rebuilding : 0);
+  return Math.max(rankOf(peer), peer.traffic.isRebuilding ? ranks.rebuilding : 0);
 }
 
 function isFaster(peer: Peer, other: Peer): boolean {
-  return peer.latencyMs < other.latencyMs;
+  return peer.traffic.latencyMs < other.traffic.latencyMs;
 }
 
 /** Keeps one owner from serving all reads of a partition. */
@@ -143,10 +149,10 @@ function rotateFastestPeers(records: Records, nodes: NodeId[], rotation: number)
   const from = nodes[0] === records.own.id ? 1 : 0;
   if (from >= nodes.length) return;
   const first = records.of(nodes[from]!);
-  const { latencyMs } = first;
+  const { latencyMs } = first.traffic;
   const limitMs = Math.max(latencyMs * similarLatencyFactor, latencyMs + similarLatencyMs);
   const isSimilar = (peer: Peer): boolean =>
-    peer.latencyMs <= limitMs && readRankOf(records, peer) === readRankOf(records, first);
+    peer.traffic.latencyMs <= limitMs && readRankOf(records, peer) === readRankOf(records, first);
   let to = from + 1;
   while (to < nodes.length && isSimilar(records.of(nodes[to]!))) to += 1;
   for (let steps = rotation % (to - from); steps > 0; steps--) {

@@ -1,12 +1,19 @@
 /** Stub values for a `NodeContext`, so that a test sets only the fields that it needs. */
 
 import { EventLoopMonitor } from "../../../src/core/base/event-loop.ts";
+import type { HealthReport } from "../../../src/core/base/health.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import type { NodeContext, PeerView } from "../../../src/core/node-context.ts";
-import { Peer } from "../../../src/core/peers/peer.ts";
+import {
+  type HealthState,
+  type LivenessState,
+  Peer,
+  type ProbeState,
+  type TrafficState,
+} from "../../../src/core/peers/peer.ts";
 import * as questions from "../../../src/core/peers/questions.ts";
 
 export function stubContext(): Omit<NodeContext, "ring"> {
@@ -33,15 +40,28 @@ export function stubContext(): Omit<NodeContext, "ring"> {
   };
 }
 
+export type PeerFields = Partial<
+  TrafficState & LivenessState & ProbeState & HealthState & { report: Partial<HealthReport> }
+>;
+
+/** Sets each field in the part of the record that has it. */
+export function setFields(peer: Peer, { report, ...fields }: PeerFields = {}): Peer {
+  const parts = [peer.traffic, peer.liveness, peer.probes, peer.health];
+  for (const [name, value] of Object.entries(fields))
+    parts.find((part) => name in part)[name] = value;
+  if (report) peer.reports.accept(0, { started: 1, sequence: 1, ...report }, true);
+  return peer;
+}
+
 /** Records of healthy nodes, except for the fields that `fieldsOf` returns at each use. */
 export function stubRecords(
-  fieldsOf: (node: NodeId) => Partial<Peer> | undefined = () => undefined,
+  fieldsOf: (node: NodeId) => PeerFields | undefined = () => undefined,
   self = 1,
 ): questions.Records {
   const peers: Peer[] = [];
   const of = (node: NodeId): Peer => {
-    peers[node] ??= Object.assign(new Peer(node, () => {}), { isUp: true, hasContact: true });
-    return Object.assign(peers[node], fieldsOf(node));
+    peers[node] ??= setFields(new Peer(node, () => {}), { isUp: true, hasContact: true });
+    return setFields(peers[node], fieldsOf(node));
   };
   return { of, own: of(self), missing: [] };
 }
@@ -59,7 +79,7 @@ export function stubPeers(...args: Parameters<typeof stubRecords>): PeerView {
     firstOwnerOf: () => 1,
     rankOf: (node) => questions.rankOf(records().of(node)),
     isHealthier: () => false,
-    latencyMs: (node) => records().of(node).latencyMs,
+    latencyMs: (node) => records().of(node).traffic.latencyMs,
     reaches: () => true,
     isRelay: () => false,
     hasCutLink: () => false,
