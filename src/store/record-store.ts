@@ -1,6 +1,22 @@
 /**
- * Reads and writes data records and hint records. A data write synchronously updates the Merkle
- * tree, the GC statistics and the key index. A hint write synchronously updates the hint counts.
+ * Reads and writes records, and keeps everything that is derived from them up to date.
+ *
+ * - A record holds the versions of one key. Its target says whose copy it is: `selfTarget` for a data
+ *   record, which is this node's replica, and another node's ID for a hint that waits for that node.
+ * - A commit is one group commit of the engine. A write is pending until its commit completes.
+ * - To strip a data record is to omit the causal metadata that tombstone GC has made unnecessary, but has
+ *   left on disk (swept-watermarks.ts). Digests and statistics always use the stripped record.
+ *
+ * A write does not wait for its commit. It updates the cached record at once, and with it the Merkle tree
+ * and the GC statistics of a data record, or the hint counts of a hint. The next write of the key builds
+ * on the cached record, so several writes can share one fsync. Each pending write keeps the state before
+ * it, so that it can be undone.
+ *
+ * For example, write A changes a record from v0 to v1, and write B from v1 to v2 while A is pending. The
+ * commit of A then fails on a full disk. A cannot be undone yet, because v2 includes its change:
+ *
+ * - If B commits, the record stays at v2. This is why A is reported as possibly applied.
+ * - If B fails too, `finishWrite` undoes B and then A. The record, its tree and its statistics return to v0.
  */
 
 import {
@@ -53,8 +69,9 @@ export type WriteCause = "update" | "restamp" | "delete" | "gc";
 /** Allows a write on a full disk. Used for tombstones and for writes that shrink a record. */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
 /**
- * A stall that exceeds both limits refuses further writes. Their coordinators store hints after this
- * time and send more, so the engine's queue would grow for as long as the stall lasts.
+ * The store refuses writes once a write stall of the engine exceeds both of these limits. After 2 s,
+ * coordinators stop waiting for this replica, store hints and send further writes. Without the limits,
+ * the engine's queue would grow for as long as the stall lasts.
  */
 const stallMsMax = 2_000;
 const stalledBytesMax = 32 << 20;
@@ -64,7 +81,7 @@ const stalledWriteOverheadBytes = 2 << 10;
 export class RecordStore {
   readonly cache: RecordCache;
   readonly unmerged = new UnmergedRecords();
-  /** If false, `write` ignores `skipsSync`. */
+  /** True while this node is the cluster's only member. Otherwise `write` ignores `skipsSync`. */
   maySkipSyncs = false;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
@@ -92,7 +109,10 @@ export class RecordStore {
     return record.then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
   }
 
-  /** The engine shows a write before its sync, and keeps showing it if that sync fails. */
+  /**
+   * Whether a read of the engine could return a write of the key that is not durable. The engine shows a
+   * write before its sync, and keeps showing it if that sync fails.
+   */
   mayBeUnsynced(key: Key): boolean {
     return this.#hasFailedCommit || this.cache.mayHave(key);
   }
@@ -129,7 +149,8 @@ export class RecordStore {
     const isRemoval = isEmpty(versions);
     const record = isRemoval ? noBytes : this.#encode(versions);
     const usesReserve = this.#mayUseReserve(cause, before, versions, record.length);
-    // Refuse before the cache has the value. A delete would otherwise store it in the reserved space.
+    // On a full disk, refuse the write before the cache has its value. A later delete would build on
+    // the cached record, and could store that value in the space that is reserved for deletes.
     if (!usesReserve && !isRemoval) checkSpaceForPut(this.#deps.engine);
     const engineKey = encodeRecordKey(key, cached.target);
     const header = this.#headerOf(key, cached, versions, record);
@@ -146,6 +167,7 @@ export class RecordStore {
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(cached, { versions, digest, bytes: record.length });
     if (previous !== undefined) previous.hasSuccessor = true;
+    // Watchers are told only about writes that change what a read returns.
     const keepsValues =
       cause === "gc"
         ? versions.siblings.length === before.versions.siblings.length
@@ -165,7 +187,7 @@ export class RecordStore {
     commit.onComplete(() => hints.adjustPendingWrites(cached.target, -1));
   }
 
-  /** Call when a write's commit completes. A failed write is undone with its last successor. */
+  /** Call when a write's commit completes. A failed write is undone once all later writes have failed. */
   finishWrite(write: RecordWrite): void {
     const { record } = write;
     if (!write.commit.hasFailed) {
@@ -205,28 +227,30 @@ export class RecordStore {
       cached.state = this.#stripState(cached, cached.state);
   }
 
+  /** Whether a write stall has exceeded `stallMsMax` and `stalledBytesMax`. */
   get isEngineOverrun(): boolean {
     const queue = stallQueueOf(this.#deps.engine);
     if (queue === undefined || queue.waitedMs < stallMsMax) return false;
     return queue.bytes + queue.writeCount * stalledWriteOverheadBytes > stalledBytesMax;
   }
 
+  /** Whether the write may use the reserved disk space. It must free space, or be needed by a read. */
   #mayUseReserve(
     cause: WriteCause,
     before: RecordState,
     after: Versions,
     afterBytes: number,
   ): boolean {
-    // A read waits for a leader's restamp.
+    // A new leader rewrites a consistent key under its own ballot (a restamp) before it serves a read.
     if (cause === "restamp" || isDeleted(after)) return true;
     // A delete adds no value, although its record may keep that of a concurrent write.
     if (cause === "delete") return true;
     if (cause === "gc") return after.siblings.length < before.versions.siblings.length;
-    // A receipt must not keep a full disk from accepting a smaller value.
+    // Compare the sizes without the write's own receipt, so that a full disk accepts any smaller value.
     const addedReceiptBytes =
       (after.receipts?.length ?? 0) - (before.versions.receipts?.length ?? 0);
     if (afterBytes - addedReceiptBytes >= before.bytes) return false;
-    // A large record that only loses metadata frees almost nothing.
+    // Rewriting a large record takes far more space than removing only its metadata frees.
     const valueBytes = valueBytesOf(after);
     return (
       valueBytes <= this.#deps.rewrittenValueBytesMax || valueBytes < valueBytesOf(before.versions)
@@ -244,8 +268,9 @@ export class RecordStore {
 
   #encode(versions: Versions): Uint8Array {
     const { actors } = this.#deps;
-    // Under last-write-wins, the time of a delete decides whether it supersedes an unseen value.
-    // A sole member's immediate GC removes receipts by the time of their stamp.
+    // Two kinds of record need the times of their version vector. Under last-write-wins, a tombstone's
+    // time decides whether it supersedes a value that the delete did not see. On a one-node cluster,
+    // GC uses the time of a consistent key's last write to decide when its receipts can go.
     const keepTimes =
       this.#deps.keepTimes || versions.siblings.length === 0 || versions.receipts !== undefined;
     const record = encodeRecord(versions, actors, { keepTimes });
@@ -256,7 +281,7 @@ export class RecordStore {
     );
   }
 
-  /** Returns the value of the record's index entry. */
+  /** Returns the value of the key index entry: a large record without its values, or else no bytes. */
   #headerOf(key: Key, cached: CachedRecord, versions: Versions, record: Uint8Array): Uint8Array {
     const { actors, keepTimes } = this.#deps;
     if (record.length < headerRecordBytesMin || cached.target !== selfTarget) return noBytes;
@@ -265,9 +290,10 @@ export class RecordStore {
     return encodeHeader(versions, actors, { keepTimes });
   }
 
+  /** Whether a write whose record has no header must still write or delete the key index entry. */
   #changesIndex(key: Key, cached: CachedRecord, isRemoval: boolean): boolean {
     if (cached.target !== selfTarget) return false;
-    // A copy under a wrong token shares its index entry with the real record.
+    // An old release's copy under a wrong token (`hasOwnToken`) shares the real record's index entry.
     if (isRemoval) return hasOwnToken(key);
     // The entry may hold the header of the previous record.
     if (cached.state.bytes >= headerRecordBytesMin) return true;
@@ -350,7 +376,8 @@ function keepsConsistentValue(before: Versions, after: Versions): boolean {
   const [old, stored] = [withoutLock(before).siblings, withoutLock(after).siblings];
   return (
     old.length === stored.length &&
-    // A key keeps its stamp after its bucket is dropped, and an ordinary `expire` keeps the dots.
+    // Compare the expiry times too. After a consistent bucket is dropped, its keys keep their stamps,
+    // and an ordinary `expire` of such a key changes the time but not the dot.
     old.every(
       ({ dot, expiresAt }, i) =>
         compareDots(dot, stored[i]!.dot) === 0 && expiresAt === stored[i]!.expiresAt,

@@ -1,15 +1,25 @@
 /**
- * Coordinates a set: a quorum read, then a put with the context of that read.
+ * Coordinates a set, which overwrites a key whatever it holds. The node reads the key with a quorum, and
+ * then puts the value with the context of that read, which supersedes every value that the read saw.
  *
- * Each attempt of a retried or hedged set does its own read. If one attempt superseded a write that
- * had superseded another attempt, both values would be lost. An attempt therefore uses the context
- * only if the set's operation ID is newer than every ID in it. A write that superseded the set
- * carries the set's ID, or the newer IDs that evicted it, so the check is safe under clock skew. It
- * also prevents two retried sets from superseding each other. A retry that fails the check supersedes
- * only the older values. A set with only one attempt, such as a PUT or DELETE over HTTP, needs no check.
+ * A client may retry or hedge a set. Each copy is an attempt. All attempts have the same operation ID,
+ * and IDs are ordered by the time at which their calls began. Each attempt does its own read, which
+ * allows this race:
  *
- * A set that finds a PN-Counter goes through the owner's queue. If the owner does not answer, the set
- * is written directly, and records the counts that it replaces (updates/counter-base.ts).
+ * 1. The first attempt of set S stores "s". Its reply is lost.
+ * 2. Write T reads "s" and replaces it with "t". The key now remembers the ID of S as superseded.
+ * 3. The second attempt of S reads "t". If it put "s" with that context, it would supersede "t", while
+ *    replicas would drop "s" as a duplicate of a superseded write. The key would have no value.
+ *
+ * An attempt therefore uses the context only if the set's ID is newer than every ID in it. In step 3 the
+ * context has the ID of S itself, or the newer IDs that evicted it, so the check is safe under clock skew.
+ * The check also prevents two retried sets from superseding each other. If it fails, a first attempt
+ * fails with CONFLICT, and a retry supersedes only older values (`contextOfOlder`). A set with only one
+ * attempt, such as a PUT or DELETE over HTTP, needs no check.
+ *
+ * A set that finds a PN-Counter goes through the owner's queue, which orders it with the increments. If
+ * the owner does not answer, this node writes the set, with the counts that it replaces
+ * (updates/counter-base.ts).
  */
 
 import { asUncertain, type Failed, failed } from "../base/failure.ts";
@@ -59,7 +69,7 @@ export interface SetDeps {
   lateCheck(): LateCheck;
   /** Starts a get or a put, without validation or load shedding. */
   run(command: QuorumCommand, answer: ResultCallback, caller?: CallerId): void;
-  /** Whether the set's read sees all that the check of a late put would (late-put.ts). */
+  /** Whether the set's own read is large enough to replace the read of a late put (late-put.ts). */
   readCoversDelay(set: PutCommand): boolean;
   runAtOwner(command: UpdateCommand, answer: ResultCallback, caller?: CallerId): void;
 }
@@ -114,11 +124,13 @@ export function coordinateSet(
       put.context = seen ?? emptyContext;
       put.fastest = fastest;
       put.readFirst = undefined;
-      // The wait before the read is checked. Under overload, a second check would cost most sets two reads.
+      // The late-write check above has covered the time until the set arrived. Restart that time, or
+      // the put would count as late too, and most sets would need a second read under overload.
       const hasWaited = sent !== undefined && sent.arrivedAt - sent.at > silentOwnerMs;
       if (hasWaited && !degraded && isNew() && !put.operation.retried && deps.readCoversDelay(set))
         put.sent = { ...sent, at: sent.arrivedAt };
-      // After an earlier attempt, the counts that were read may follow this set.
+      // If an earlier attempt is stored, the read may have seen increments that followed it. Those
+      // must not go into the base.
       if (!set.olderSiblings?.length && isNew() && seen !== undefined) {
         const { counted, versions } = stored!;
         const replaced = withExpiredCounts(counted, versions.siblings);
@@ -155,28 +167,35 @@ export function coordinateSet(
 }
 
 /**
- * Returns a context that covers the values that began before the set. A newer patch or `put` leaves them
- * in place. Returns undefined if one of them may have superseded another attempt of the set, or if the
- * counts belong to a newer write.
+ * Returns the context of a retry that has found a newer write. It covers the values whose calls began
+ * before the set, which a newer patch or `put` may have left in place. Returns undefined if the retry must
+ * replace nothing: a stored write may have superseded another attempt of the set, or the key's counts
+ * were added to a newer write.
  */
 function contextOfOlder(set: PutCommand, found: ResultOf<"found">): CausalContext | undefined {
   const { operation } = set;
   if (mayHaveContained(found.context.operations, operation)) return undefined;
   const { siblings } = found.stored!.versions;
   const newer = siblings.filter((one) => !beganBefore(one, operation));
-  if (found.values.some(isPnCounter) && newer.some((one) => startsCounts(one, siblings, set)))
+  if (found.values.some(isPnCounter) && newer.some((one) => mayOwnCounts(one, siblings, set)))
     return undefined;
-  // Without its patches, a newer value would show the fields that they changed or removed.
+  // Keep the older patches that apply to a newer value. Without them, that value would show the fields
+  // that they changed or removed.
   const older = siblings.filter(
     (one) => beganBefore(one, operation) && !newer.some((value) => isPatchOf(one, value)),
   );
   return contextOf({ ...noVersions, siblings: older });
 }
 
-/** Whether the counts have followed `write`. They have no ID that would show it. */
-function startsCounts(write: Sibling, siblings: readonly Sibling[], set: PutCommand): boolean {
+/**
+ * Whether the key's counts may be increments of `write`, which is newer than the set. The set must then
+ * keep them. Increments store no operation ID, so `beganBefore` takes all counts for older than the set.
+ */
+function mayOwnCounts(write: Sibling, siblings: readonly Sibling[], set: PutCommand): boolean {
+  // A newer reset has already replaced the counts from before the set.
   if (isCounter(write)) return !isPnCounter(write.value);
-  // An integer outranks that start value. Any other set would leave it without its counts.
+  // A set of an integer outranks a newer start value (updates/start-values.ts), so it may replace the
+  // counts. Any other value would stay beside that start value, which would lose its increments.
   if (!isStartValue(write) || isDecimal(set.value)) return false;
   return siblings.every((one) => !isPnCounter(one.value) || sinceOf(one) >= sinceOf(write));
 }
@@ -202,7 +221,10 @@ export function coordinateContendedSet(
   });
 }
 
-/** A retry that finds any other value takes the check for newer writes instead. */
+/**
+ * Whether the set must go through the owner's queue. The owner replaces all that it reads, so a retry
+ * goes there only if it finds no newer write other than increments.
+ */
 function replacesCounter(set: PutCommand, found: ResultOf<"found">): boolean {
   if (set.olderSiblings?.length || !found.values.some(isPnCounter)) return false;
   return !set.operation.retried || hasOnlyCountsSince(set.operation, found);

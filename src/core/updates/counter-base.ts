@@ -1,10 +1,22 @@
 /**
- * Merges a counter's reset with concurrent increments. An increment's sibling holds all earlier
- * counts, so adding it to the number of a concurrent `set` or `modify` would count them twice.
+ * Merges a counter's reset with concurrent increments. A merge of PN-Counters keeps the highest total of
+ * each writer, so a reset cannot lower those totals. Instead it records them, and reads subtract them.
  *
- * A sibling's base therefore records the counts that its start value replaced, and its value holds
- * only the counts above that base. Reads subtract the highest base from every sibling. A delete stores
- * its base in a sibling without a value. A context carries the counts that its read saw.
+ * - The counts are each writer's totals of increments and decrements, in a PN-Counter.
+ * - The start value is the integer to which the counts are added (start-values.ts).
+ * - A reset is a write that replaces the counts: a `set`, `modify`, `put` or delete, or an expiry.
+ * - A sibling's base has the counts that resets have replaced. Its value has only the counts above them.
+ *   A delete stores its base in a sibling without a value.
+ *
+ * For example, writer A has counted to 100, and the network splits:
+ *
+ * 1. On one side, `set(10)` reads the counter, and stores the start value 10 with the base {A: 100}.
+ * 2. On the other side, A adds 1, and stores the counts {A: 101} with an empty base.
+ * 3. After the split, the key has both siblings. Adding them would give 111. A read subtracts the
+ *    highest base from the counts, which leaves {A: 1}, and returns 11.
+ *
+ * A `put` or delete with a context gets its base from the counts that the context carries.
+ * derived-base.ts handles the contexts that have none.
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
@@ -35,13 +47,13 @@ const replacedBytesMax = 32 << 10;
 const noBytes = new Uint8Array(0);
 export const noCounts: CountsRead = { counts: noBytes, base: undefined };
 
-/** Returns undefined if the key has another kind of value, so that its context needs no counts. */
+/** Returns the counts for a read's context, or undefined if the key holds neither counts nor integers. */
 export function countsReadFrom(siblings: readonly CounterSibling[]): CountsRead | undefined {
   if (!siblings.some((one) => hasBase(one) || hasPnCounterPrefix(one.value)))
     return siblings.every(isDecimal) ? noCounts : undefined;
   const counters = siblings.filter(({ value }) => hasPnCounterPrefix(value));
   const base = baseOfIncrement(siblings);
-  // Saves most reads of a counter decoding it.
+  // Most reads find one counter, whose bytes need no decoding.
   const [only] = counters;
   if (only === undefined) return { counts: noBytes, base };
   if (counters.length === 1 && compare(only.counterBase?.replaced ?? noBytes, base.replaced) === 0)
@@ -52,12 +64,12 @@ export function countsReadFrom(siblings: readonly CounterSibling[]): CountsRead 
   };
 }
 
-/** Returns siblings that stand for those of the read. */
+/** Returns one sibling with the counts and the base of the read, or none if it found no counter. */
 export function siblingsOfRead({ counts, base }: CountsRead): CounterSibling[] {
   return base === undefined ? [] : [{ value: counts, time: 0, counterBase: base }];
 }
 
-/** Returns the base of a value or a delete that replaces `siblings`, or undefined if they are no counter. */
+/** Returns the base of a write that replaces `siblings`, or undefined if they are not a counter. */
 export function baseOfOverwrite(
   value: Uint8Array | undefined,
   siblings: readonly CounterSibling[],
@@ -70,8 +82,8 @@ export function baseOfOverwrite(
 }
 
 /**
- * Returns the base of a value or a delete that replaces `siblings`. Unless it is a decimal integer, it
- * has one only if there are counts.
+ * Returns the base of a reset of `siblings`. `value` is undefined for a delete. A decimal integer always
+ * gets a base. Any other write gets one only if it replaces counts.
  */
 export function baseOfReset(
   value: Uint8Array | undefined,
@@ -94,6 +106,7 @@ export function resetOfExpired(siblings: readonly CounterSibling[]): CounterSibl
   return { value: noBytes, time: 0, counterBase: baseAbove(siblings, 0) };
 }
 
+/** Returns a base that replaces all counts of `siblings`, and is later than their start values. */
 function baseAbove(siblings: readonly CounterSibling[], now: Millis): CounterBase {
   const setAt = Math.max(Math.floor(now), ...siblings.map((one) => setAtOf(one) + 1));
   const totals = totalsOfAll(siblings);
@@ -107,7 +120,7 @@ function baseAbove(siblings: readonly CounterSibling[], now: Millis): CounterBas
   );
 }
 
-/** Returns the base of counts that leave the start value in its own sibling (start-values.ts). */
+/** Returns the base of an increment that leaves the start value in its own sibling (start-values.ts). */
 export function baseOfCounts(siblings: readonly CounterSibling[]): CounterBase {
   const informed = siblings.filter(({ role }) => role !== "degraded");
   return baseWithin(Math.max(0, ...informed.map(setAtOf)), siblings);
@@ -147,7 +160,7 @@ export function baseOfRewrite(
   return isLive ? base : asEnded(base);
 }
 
-/** Whether siblings without a base were read, and are still stored beside one that has a base. */
+/** Whether the read saw only siblings without a base, and a concurrent reset has since joined them. */
 export function isBesideReset(
   read: readonly CounterSibling[],
   stored: readonly CounterSibling[],
@@ -155,7 +168,7 @@ export function isBesideReset(
   return stored.some(hasBase) && !read.some(hasBase) && read.some((one) => stored.includes(one));
 }
 
-/** Adds each expired reset without its value, so that the counts that it replaced stay replaced. */
+/** Adds the expired resets to `visible`, without their values. Reads must still subtract their bases. */
 export function withExpiredResets(
   visible: readonly CounterSibling[],
   stored: readonly CounterSibling[],
@@ -207,6 +220,7 @@ export function replacedByAll(siblings: readonly CounterSibling[]): PnCounter {
   return mergeAll(siblings.map(replacedBy));
 }
 
+/** Each writer's totals since the counter began: the counts in the values plus those in the bases. */
 function totalsOfAll(siblings: readonly CounterSibling[]): PnCounter {
   return mergeAll(siblings.map((one) => addCounts(countsOf(one), replacedBy(one))));
 }
@@ -215,7 +229,7 @@ function latestStartOf(
   counters: readonly CounterSibling[],
   expired: readonly CounterSibling[],
 ): number {
-  // A counter without a base has no time to compare.
+  // Only a base says when a start value was set. Without one, an expired reset cannot outrank it.
   const rivals = counters.some(hasBase) ? expired : [];
   const latest = Math.max(...[...counters, ...rivals].map(setAtOf));
   const starts = counters
@@ -225,6 +239,7 @@ function latestStartOf(
   return starts.length === 0 ? 0 : Math.max(...starts);
 }
 
+/** Whether the sibling holds counts, or is a reset of them. */
 export function isCounter(sibling: CounterSibling): boolean {
   return hasBase(sibling) || isPnCounter(sibling.value);
 }

@@ -1,15 +1,24 @@
 /**
- * A counter is a start value plus counts. The start value is a decimal integer in a sibling of its
- * own, which increments leave in place, so the start values that a read finds are concurrent:
+ * Chooses among the start values of a counter. A counter is a start value plus counts (counter-base.ts).
+ * The start value is a decimal integer in a sibling of its own, which increments leave in place. If a
+ * read finds several start values, they were therefore written concurrently.
  *
- * 1. The latest `set` wins. The other writes are then as if they had come before it. If numbers that
- *    were computed from that set have replaced it, they go on to rule 2.
+ * A start value's role names the call that wrote it: `set`, `modify` or `put`. The role `degraded` marks
+ * a `modify` whose read reached no owner, and so may have missed the key's value. Every other start value
+ * is called informed. The rules are:
+ *
+ * 1. The latest `set` wins, as if the other writes had come before it. A `modify` or `put` that read the
+ *    result of a later `set` outranks it, and goes on to rule 2.
  * 2. Otherwise each number was computed from a read, and may hold a change that the others lack. Two
- *    different ones are a conflict, and so are two equal results of `modify`.
- * 3. The result of a `modify` that could not read the key counts only if there is no other.
+ *    different numbers are a conflict, and so are two equal results of `modify`.
+ * 3. A `degraded` number counts only if there is no informed one.
  *
- * A PN-Counter can also contain a start value: one that was stored before protocol 6, or that a
- * client has written back. A decimal sibling replaces it, except under rule 3.
+ * For example, a counter is 10, and two owners that cannot reach each other each run `modify(n => n + 1)`.
+ * Both store 11. Returning 11 would lose one change, so the read fails with CONFLICT (rule 2). If one of
+ * them had run `set(50)` instead, the read would return 50 (rule 1).
+ *
+ * A PN-Counter can also contain a start value, if a release up to 0.5.0 stored it, or a client wrote back
+ * a counter that it had read. An informed decimal sibling replaces that start value.
  */
 import { pnCounter } from "../crdt/pn-counter.ts";
 import { continuesCounter } from "../versions/counter-end.ts";
@@ -27,13 +36,14 @@ import {
 
 export interface FoldedSiblings {
   readonly siblings: readonly Sibling[];
-  /** Undefined if `numberOf` gives the same for their values. */
+  /** The key's number or conflict. Undefined if `numberOf` finds it from the values of `siblings` alone. */
   readonly number: NumberVerdict | undefined;
 }
 
 /**
- * Moves the winning start value into the counts. Integers that continue no counter stay siblings,
- * as other values do. The counts must already be rebased (counter-base.ts).
+ * Replaces the start values by the winner, which it adds to the PN-Counter if there is one. The integers
+ * of a key that is not a counter stay siblings, as other values do.
+ * The counts must already be rebased (counter-base.ts).
  */
 export function foldStartValues(siblings: readonly Sibling[]): FoldedSiblings {
   const starts = siblings.filter(isStartValue);
@@ -66,7 +76,7 @@ export function keepsContainedStart(siblings: readonly Sibling[]): boolean {
   return !siblings.some(isInformedStart) && siblings.some(containsStart);
 }
 
-/** Whether the siblings have a start value other than under rule 3. */
+/** Whether the key has an informed start value, as a sibling or inside its PN-Counter. */
 export function hasInformedStart(siblings: readonly Sibling[]): boolean {
   return siblings.some((one) => isInformedStart(one) || containsStart(one));
 }
