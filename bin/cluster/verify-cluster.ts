@@ -27,7 +27,7 @@ export async function verifyCluster(invocation: Invocation): Promise<number> {
   const table = formatTable(nodes, {
     node: (row) => row.node,
     tables: (row) => count(row.tables),
-    blobs: (row) => count(row.blobFiles ?? 0),
+    blobs: (row) => count(row.blobFiles),
     read: (row) => size(row.bytes),
     damaged: (row) => count(damagedFiles(row).length),
   });

@@ -76,7 +76,7 @@ type ReplicaBody =
       readonly clock?: Millis | undefined;
       /** Lets the receiver pass the request on to the first owner. */
       readonly path?: ForwardPath | undefined;
-      /** The caller at the sender. Releases before 0.6.0 neither send nor read it. */
+      /** The caller at the sender, so that the receiver can shed load by caller. */
       readonly caller?: CallerId | undefined;
     }
   | { readonly kind: "forward-reply"; readonly result: Result }

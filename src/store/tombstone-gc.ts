@@ -39,7 +39,7 @@ export interface StoreGcDeps extends StoreContext {
   readonly records: RecordStore;
   /** Resolves when the startup scan has counted the stored hints. */
   readonly hintsCounted: Promise<void>;
-  /** Resolves when writes maintain the key index. No sweep may write before that. */
+  /** Resolves when the key index has loaded its state. If that fails, the store closes without a sweep. */
   readonly indexStarted: Promise<void>;
   isClosed(): boolean;
   /** Called when a tombstone removal pass fails. The next pass handles the remaining keys. */

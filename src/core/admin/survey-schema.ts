@@ -278,7 +278,7 @@ export const questions: {
     isAnswer: fields({
       isRunning: isBoolean,
       tables: isNonNegative,
-      blobFiles: optional(isNonNegative),
+      blobFiles: isNonNegative,
       bytes: isNonNegative,
       problems: listOf(isTableProblem),
       failure: nullable(isString),

@@ -40,8 +40,7 @@ export type ScrubAction = "start" | "poll" | "accept-loss";
 export interface ScrubProgress {
   readonly isRunning: boolean;
   readonly tables: number;
-  /** Absent in the report of a node older than 0.3.0. */
-  readonly blobFiles?: number;
+  readonly blobFiles: number;
   readonly bytes: number;
   /** The damage that this scrub found. It may already be repaired. */
   readonly problems: readonly Pick<DamagedTable, "file" | "problem">[];

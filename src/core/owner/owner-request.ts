@@ -111,7 +111,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   handOver(now: Millis, isForced: boolean): boolean {
     const { self } = this.deps;
-    // An older node would not tell the next owner about this refusal.
+    // A put that was forwarded without a path cannot tell the next owner about this refusal.
     if (!this.#route.isOrigin && this.#route.path === undefined && !isForced) return false;
     const others = isForced ? noNodes : this.#triedNodes.filter((node) => node !== self);
     if ((this.#chooseOwner(others) ?? self) === self) return false;

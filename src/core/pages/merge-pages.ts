@@ -37,8 +37,6 @@ export interface MergePagesOptions {
   readonly consistentBuckets?: ReadonlyMap<string, Consistency>;
   /** The majority of a consistent key's owners. A write in fewer pages is unconfirmed. Default: 1. */
   readonly majorityOf?: ((key: Key) => number) | undefined;
-  /** Default: every key is wanted. */
-  isWanted?(key: Key): boolean;
   /** Omits the keys of `consistentBuckets`. */
   readonly ordinaryOnly?: boolean | undefined;
   /** The replicas have computed each token from its key, so none needs a check. */
@@ -110,7 +108,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       isLocked || (majority > 1 && !hasCopies(versions, all.slice(from, at), majority));
     const view = viewOf(withoutLock(versions).siblings, { now, resolver });
     const isListed = view.values.length > 0 || options.withDeleted === true || isUnconfirmed;
-    if (!isListed || options.isWanted?.(key) === false) continue;
+    if (!isListed) continue;
     if (options.withDeleted && view.values.length === 0 && isResponseKey(key)) continue;
     if (!options.isFromKeyIndex && !hasOwnToken(key)) continue;
     if (isLocked && options.isSnapshot) {
@@ -152,7 +150,7 @@ function lastWriteOf(versions: Versions): Dot | undefined {
   return storedValueOf(versions)?.dot ?? stampOf(versions);
 }
 
-/** A client reads the commit records of a snapshot, and a release before 0.6.0 cannot skip receipts. */
+/** A client reads the commit records of a snapshot, but needs only their writes, not their receipts. */
 function withoutCommitReceipts(versions: Versions): Versions {
   const sibling = lockSiblingOf(versions)!;
   const lock = lockRecord.decode(sibling.value);

@@ -2,7 +2,7 @@
 
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import { matchesFilter, type ScanFilter } from "../base/scan-filter.ts";
+import type { ScanFilter } from "../base/scan-filter.ts";
 import type { CommandOf } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
@@ -78,7 +78,6 @@ export class PendingScan extends PendingPage<ScanCommand> {
       order: compareKeys,
       resolverOf: (bucket) => requestDefaultsOf(this.deps, bucket).resolver,
       consistentBuckets,
-      isWanted: (key) => matchesFilter(key, filter),
       ordinaryOnly,
       limit: this.command.limit,
       keysOnly: filter.keysOnly,

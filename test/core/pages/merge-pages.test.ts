@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
-import { matchesFilter } from "../../../src/core/base/scan-filter.ts";
 import { compareKeys, mergePages } from "../../../src/core/pages/merge-pages.ts";
 import { applyWrite, merge } from "../../../src/core/versions/versions.ts";
 import { changeOf, dotOf, versionsWith } from "../harness/versions.ts";
@@ -11,10 +10,6 @@ const resolver = "siblings" as const;
 describe("scan pages", () => {
   const keys = Array.from({ length: 40 }, (_, i) => keyNamed(`key${i}`)).sort(compareKeys);
   const spec = { order: compareKeys, limit: 100, now: 1_000, resolverOf: () => resolver };
-  const only = (bucket: string, prefix = "") => ({
-    ...spec,
-    isWanted: (key: Key) => matchesFilter(key, { bucket, prefix: Buffer.from(prefix) }),
-  });
   const name = ({ key }: { key: Key }) => new TextDecoder().decode(key.bytes);
   const listReply = (list: readonly Key[], isEnd: boolean, versions = versionsWith("v", 1)) => ({
     entries: list.map((key) => ({ key, versions })),
@@ -56,15 +51,12 @@ describe("scan pages", () => {
     const { bytes } = keyNamed("k1");
     const [marked, plain] = [keyOf("\ufefforders", bytes), keyOf("orders", bytes)];
     const stored = [marked, plain, { ...marked, bucket: "orders" }].sort(compareKeys);
-    for (const key of [marked, plain]) {
-      const page = mergePages([listReply(stored, true)], only(key.bucket));
-      expect(page.entries.map((entry) => entry.key)).toEqual([key]);
-    }
+    const page = mergePages([listReply(stored, true)], spec);
+    expect(page.entries.map(({ key }) => key)).toEqual([marked, plain].sort(compareKeys));
   });
 
-  test("merge versions and omit deleted, expired and non-matching keys", () => {
-    const [one, two, three] = [keyNamed("a1"), keyNamed("a2"), keyNamed("b1")];
-    const other = keyOf("bucket", one.bytes);
+  test("merge versions and omit deleted and expired keys", () => {
+    const [one, two] = [keyNamed("a1"), keyNamed("a2")];
     const first = versionsWith("v", 1);
     const sibling = versionsWith("x", 2);
     const dead = applyWrite(
@@ -75,10 +67,7 @@ describe("scan pages", () => {
     ).versions;
     const old = versionsWith("v", 3, 999);
     const lists = [
-      {
-        entries: [one, other, three].map((key) => ({ key, versions: first })),
-        isEnd: true,
-      },
+      listReply([one], true, first),
       {
         entries: [
           { key: one, versions: sibling },
@@ -89,7 +78,7 @@ describe("scan pages", () => {
       { entries: [{ key: keyNamed("a3"), versions: old }], isEnd: true },
     ];
     for (const { entries } of lists) entries.sort((a, b) => compareKeys(a.key, b.key));
-    const page = mergePages(lists, only("", "a"));
+    const page = mergePages(lists, spec);
     expect(page.entries.map(name)).toEqual(["a1"]);
     expect(page.entries[0]?.versions).toEqual(merge(first, sibling));
   });
