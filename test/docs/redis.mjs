@@ -39,9 +39,16 @@ export async function redisPage() {
     marker,
   );
   const blocks = [
-    table(["Group", "Any role", "Role `write`"], supported),
+    table(
+      [
+        "Group",
+        "Redis commands that any role may run",
+        "Redis commands that need the `write` role",
+      ],
+      supported,
+    ),
     "These commands are refused as `unsupported`:",
-    table(["Reason", "Commands"], refused),
+    table(["Why Everwrite refuses them", "Redis commands"], refused),
   ];
   return `${prose}${marker}\n${blocks.join("\n\n")}\n`;
 }
