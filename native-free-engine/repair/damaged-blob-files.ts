@@ -3,23 +3,20 @@
  * refer to them. An unreadable value becomes a tombstone, which hides the key's older versions.
  */
 import { compare, successorKey } from "../base/bytes.ts";
-import { blobBit, isBlobReference, kindTombstone } from "../base/cursor.ts";
 import { blobName, blobPath } from "../base/file-names.ts";
 import { BlobReader } from "../blob/reader.ts";
-import { type BlobReference, readReference } from "../blob/reference.ts";
+import type { BlobReference } from "../blob/reference.ts";
 import { blobUsage } from "../blob/usage.ts";
 import type { EngineComponents } from "../components.ts";
 import { isFileDamage } from "../errors.ts";
-import type { BlockColumns } from "../sstable/block-columns.ts";
+import type { BlobReplacement } from "../sstable/copy-table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
-import type { TableWriter } from "../sstable/writer.ts";
 import type { LostRange } from "./lost-range.ts";
 import { type BadSectors, findBadSectors } from "./read-damaged-file.ts";
 
 const valuesPerPause = 256;
 /** Limits memory. Above this number, a lost key extends the previous range of its file. */
 const singleKeyRangesMax = 100_000;
-const emptyValue = new Uint8Array(0);
 
 export class DamagedBlobFiles {
   /** The keys whose current value is unreadable, by the number of each damaged live file. */
@@ -50,31 +47,14 @@ export class DamagedBlobFiles {
     return blobFiles.some(({ number }) => this.lostRanges.has(number));
   }
 
-  /** Like `copyEntries` (intact-blocks.ts), but copies no reference to a damaged file. */
-  async copyEntries(
-    columns: BlockColumns,
-    writer: TableWriter,
-    shouldDrop: (key: Uint8Array) => boolean,
-  ): Promise<void> {
-    const { bytes, entryCount, valueAt, valueLength } = columns;
-    for (let i = 0; i < entryCount; i++) {
-      const key = columns.key(i);
-      if (shouldDrop(key)) continue;
-      const [kind, sequence, expiry] = [columns.kind[i]!, columns.sequence[i]!, columns.expiry[i]!];
-      const reference = isBlobReference(kind) ? readReference(bytes, valueAt[i]!) : undefined;
-      if (reference === undefined || !this.lostRanges.has(reference.number)) {
-        writer.add(key, 0, key.length, bytes, valueAt[i]!, valueLength[i]!, kind, sequence, expiry);
-        continue;
-      }
-      if (++this.#valueCount % valuesPerPause === 0) await this.#pause();
-      const value = await this.#read(reference);
-      if (value === undefined) {
-        writer.add(key, 0, key.length, emptyValue, 0, 0, kindTombstone, sequence, 0);
-        if (this.#isCurrentValue(key, reference)) this.#addLostKey(key, reference.number);
-      } else {
-        writer.add(key, 0, key.length, value, 0, value.length, kind & ~blobBit, sequence, expiry);
-      }
-    }
+  /** Returns what a rewritten table stores for a reference, and records the key if it is lost. */
+  async replace(key: Uint8Array, reference: BlobReference): Promise<BlobReplacement> {
+    if (!this.lostRanges.has(reference.number)) return "reference";
+    if (++this.#valueCount % valuesPerPause === 0) await this.#pause();
+    const value = await this.#read(reference);
+    if (value !== undefined) return value;
+    if (this.#isCurrentValue(key, reference)) this.#addLostKey(key, reference.number);
+    return "tombstone";
   }
 
   close(): void {

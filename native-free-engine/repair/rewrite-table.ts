@@ -6,7 +6,8 @@ import type { EngineComponents } from "../components.ts";
 import { undefinedIfCorrupt } from "../errors.ts";
 import { estimateUncompressedBytes } from "../manifest/version.ts";
 import { tableFormatFor } from "../options.ts";
-import { copyEntries, decodeBlocks } from "../sstable/intact-blocks.ts";
+import { copyTable } from "../sstable/copy-table.ts";
+import { decodeBlocks } from "../sstable/intact-blocks.ts";
 import { decodeMetadataFromFile } from "../sstable/metadata.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import { TableWriter } from "../sstable/writer.ts";
@@ -31,7 +32,6 @@ interface RewrittenTable {
   readonly lostRanges: readonly LostRange[];
 }
 
-const blocksPerPause = 32;
 /** Bytes to checksum in the search for one compressed block, which takes quadratic time. */
 const searchBytesMax = 1 << 30;
 
@@ -59,34 +59,26 @@ export async function rewriteTable(
     // A table with damaged properties may refer to a missing file. A later read reports that file.
     blobFileBytes: (file) => blobFiles.get(file)?.bytes ?? 1,
   });
+  const blocks = decodeBlocks(bytes, table.number, metadata, searchBytesMax);
   const relocates = damagedBlobs.areReferencedBy(table);
+  const { output, regions } = await copyTable(blocks, writer, {
+    sequences: { min: table.minSequence, max: table.maxSequence },
+    largestKey: table.largest,
+    replaceBlob: (key, reference) =>
+      relocates ? damagedBlobs.replace(key, reference) : "reference",
+    shouldDrop,
+    pause,
+  });
   const filter = metadata?.filter;
   const lostRanges: LostRange[] = [];
-  let output: TableInfo | undefined;
-  try {
-    let blocks = 0;
-    let previousEnd = 0;
-    for (const { from, to, columns } of decodeBlocks(
-      bytes,
-      table.number,
-      metadata,
-      searchBytesMax,
-    )) {
-      if (columns === undefined) continue;
-      if (from > previousEnd) lostRanges.push({ gte, lt: columns.key(0), filter });
-      previousEnd = to;
-      if (relocates) await damagedBlobs.copyEntries(columns, writer, shouldDrop);
-      else copyEntries(columns, writer, shouldDrop);
-      // All versions of a key are in one block, so a gap can only start after the block's last key.
-      gte = successorKey(columns.key(columns.entryCount - 1));
-      if (compare(gte, end) >= 0) break;
-      if (++blocks % blocksPerPause === 0) await pause();
-    }
-    if (compare(gte, end) < 0) lostRanges.push({ gte, lt: end, filter });
-    if (writer.entryCount > 0)
-      output = writer.finish({ min: table.minSequence, max: table.maxSequence }).info;
-    return { output, lostRanges };
-  } finally {
-    if (output === undefined) writer.abandon();
+  let previousEnd = 0;
+  for (const { from, to, keys } of regions) {
+    if (keys === undefined) continue;
+    if (from > previousEnd) lostRanges.push({ gte, lt: keys.first, filter });
+    previousEnd = to;
+    // All versions of a key are in one block, so a gap can only start after the block's last key.
+    gte = successorKey(keys.last);
   }
+  if (compare(gte, end) < 0) lostRanges.push({ gte, lt: end, filter });
+  return { output, lostRanges };
 }

@@ -9,13 +9,12 @@ import { BlockColumns } from "./block-columns.ts";
 import { decompress } from "./compression.ts";
 import { codecNone, codecValues, trailerBytes, validateBlock } from "./format.ts";
 import type { TableMetadata } from "./metadata.ts";
-import type { TableWriter } from "./writer.ts";
 
 /** A byte range that holds either one block with its trailer, or unrecognized data. */
 type Region = { readonly from: number; readonly to: number; readonly isBlock: boolean };
 
 /** An intact block has `columns`, which the next block overwrites. Damage has a `problem`. */
-type DecodedRegion = Region &
+export type DecodedRegion = Region &
   ({ columns: BlockColumns; problem?: undefined } | { columns?: undefined; problem: string });
 
 /**
@@ -46,21 +45,6 @@ export function* decodeBlocks(
 export function hasIntactBlock(bytes: Uint8Array, number: number, searchBytesMax: number): boolean {
   for (const { isBlock } of scanForBlocks(bytes, number, searchBytesMax)) if (isBlock) return true;
   return false;
-}
-
-/** Adds a decoded block's entries to a new table, except those whose key `shouldDrop` accepts. */
-export function copyEntries(
-  columns: BlockColumns,
-  writer: TableWriter,
-  shouldDrop?: (key: Uint8Array) => boolean,
-): void {
-  const { bytes, entryCount, valueAt, valueLength, kind, sequence, expiry } = columns;
-  for (let i = 0; i < entryCount; i++) {
-    const key = columns.key(i);
-    if (shouldDrop?.(key)) continue;
-    const [at, length] = [valueAt[i]!, valueLength[i]!];
-    writer.add(key, 0, key.length, bytes, at, length, kind[i]!, sequence[i]!, expiry[i]!);
-  }
 }
 
 function* indexedBlocks({ offsets }: TableMetadata): Generator<Region> {

@@ -185,7 +185,7 @@ class Salvage {
         renumber ||= needsRepair && level === 0;
         const age = { info, level, number: info.number, hasMetadata: true };
         const kept =
-          needsRepair || renumber ? this.#copyTable(age, isDamaged) : this.#keepTable(info);
+          needsRepair || renumber ? await this.#copyTable(age, isDamaged) : this.#keepTable(info);
         for (const table of kept) this.#tables.push({ level, table });
       }
     }
@@ -216,7 +216,7 @@ class Salvage {
         !age.hasMetadata || !(await this.#retry(() => this.#isTableIntact(age.info)));
       if (!isDamaged && (await this.#retry(() => this.#areBlobsIntact(age.info))))
         sources.push(age);
-      else sources.push(...this.#copyTable(age, isDamaged).map((info) => ({ ...age, info })));
+      else for (const info of await this.#copyTable(age, isDamaged)) sources.push({ ...age, info });
     }
     const newest = Math.max(0, ...sources.map(({ info }) => info.maxSequence));
     for (const number of this.#inventory.logNumbers) {
@@ -265,10 +265,11 @@ class Salvage {
   }
 
   /** Copies a table's intact blocks into a new table file. */
-  #copyTable({ info, level, number, hasMetadata }: TableAge, isDamaged: boolean): TableInfo[] {
+  async #copyTable(age: TableAge, isDamaged: boolean): Promise<TableInfo[]> {
+    const { info, level, number, hasMetadata } = age;
     const { minSequence: min, maxSequence: max } = info;
     const lostValuesBefore = this.#blobs.lostValueCount;
-    const copied = copyIntactBlocks(this.#disk, this.#directory, this.#blobs, {
+    const copied = await copyIntactBlocks(this.#disk, this.#directory, this.#blobs, {
       number,
       target: this.#allocateFileNumber(),
       format: this.#tableFormat(level),
