@@ -7,7 +7,7 @@ import type { Millis, NodeId } from "../../core/base/ids.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { NodeClock } from "../clock.ts";
 import type { Log } from "./log.ts";
-import { ringSentences } from "./ring-sentences.ts";
+import { ringSentences } from "./ring-changes.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 type RecordedEvent = Omit<ClusterEvent, "message"> & {

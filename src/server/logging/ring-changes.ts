@@ -1,24 +1,45 @@
-/** Describes the difference between two rings for the log. */
+/**
+ * Describes the difference between two rings, which may be several epochs apart. The log gets short
+ * phrases with raw settings, and the console gets sentences. Both report only the start of partition
+ * moves, because their progress takes many epochs.
+ */
 
+import { formatTtl, plural } from "../../core/base/quantities.ts";
+import { bucketDefaults } from "../../core/ring/bucket-changes.ts";
 import type { Member, RingBucket, RingState, StagedChange } from "../../core/ring/ring-state.ts";
 import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
 
-/**
- * Returns one phrase per change. The rings may be several epochs apart. Omits the progress of
- * partition moves, which takes many epochs, and reports only their start.
- */
+type BucketSettings = Pick<RingBucket, keyof typeof bucketDefaults>;
+/** Staged joins are not described, because they appear as member changes. */
+type StagedMemberChange = Exclude<StagedChange, { kind: "join" }>;
+
+/** Returns one phrase per change, for the `changes` field of the log's `node.epoch` event. */
 export function describeRingChanges(before: RingState, after: RingState): string[] {
+  const changes = describeClusterChanges(before, after);
+  if (after.staged.length === 0 && before.staged.some(({ kind }) => kind !== "join"))
+    changes.push("no changes remain staged");
+  changes.push(...describeNewlyStaged(before, after, stagedPhrase));
+  changes.push(...describeBuckets(before.buckets, after.buckets, bucketPhrase));
   const moves = countStartedMoves(before, after);
-  return [
-    ...describeClusterChanges(before, after),
-    ...describeStagedChanges(before, after),
-    ...describeBucketChanges(before, after),
-    ...(moves > 0 ? [`partition moves started: ${moves}`] : []),
-  ];
+  if (moves > 0) changes.push(`partition moves started: ${moves}`);
+  return changes;
+}
+
+/** Returns one sentence per change, for the console's list of events. */
+export function ringSentences(before: RingState, after: RingState): string[] {
+  const sentences = describeClusterChanges(before, after);
+  // A commit also empties the list, but its changes have their own sentences.
+  if (sentences.length === 0 && before.staged.length > 0 && after.staged.length === 0)
+    sentences.push("no membership changes remain staged");
+  sentences.push(...describeNewlyStaged(before, after, stagedSentence));
+  const moves = countStartedMoves(before, after);
+  if (moves > 0) sentences.push(`${plural(moves, "partition move")} started`);
+  const [earlier, current] = [effectiveBuckets(before), effectiveBuckets(after)];
+  return [...sentences, ...describeBuckets(earlier, current, bucketSentence)];
 }
 
 /** Describes the changes of the generation, the protocol and the members. */
-export function describeClusterChanges(before: RingState, after: RingState): string[] {
+function describeClusterChanges(before: RingState, after: RingState): string[] {
   const changes: string[] = [];
   if (after.generation !== before.generation)
     changes.push(`ring force started generation ${after.generation}`);
@@ -32,7 +53,7 @@ export function describeClusterChanges(before: RingState, after: RingState): str
   return changes;
 }
 
-export function countStartedMoves(before: RingState, after: RingState): number {
+function countStartedMoves(before: RingState, after: RingState): number {
   const planned = new Set(before.moves.map(({ partition, to }) => `${partition} ${to}`));
   return after.moves.filter(({ partition, to }) => !planned.has(`${partition} ${to}`)).length;
 }
@@ -65,31 +86,48 @@ function describeTransition(before: Member | undefined, after: Member): string {
   }
 }
 
-/** Staged joins are omitted, because they appear as member changes. */
-function describeStagedChanges(before: RingState, after: RingState): string[] {
-  const describe = (change: StagedChange): string[] => {
-    if (change.kind === "join") return [];
-    const action = change.kind === "weight" ? `weight ${change.weight} for` : change.kind;
-    return [`staged: ${action} node ${change.node}`];
-  };
-  const earlier = before.staged.flatMap(describe);
-  if (earlier.length > 0 && after.staged.length === 0) return ["no changes remain staged"];
-  return after.staged.flatMap(describe).filter((change) => !earlier.includes(change));
+function describeNewlyStaged(
+  before: RingState,
+  after: RingState,
+  describe: (change: StagedMemberChange) => string,
+): string[] {
+  const describeAll = ({ staged }: RingState) =>
+    staged.filter((change) => change.kind !== "join").map(describe);
+  const earlier = describeAll(before);
+  return describeAll(after).filter((text) => !earlier.includes(text));
 }
 
-function describeBucketChanges(before: RingState, after: RingState): string[] {
-  const settingsByName = ({ buckets }: RingState) =>
-    new Map(buckets.map((bucket) => [bucket.name, formatSettings(bucket)]));
-  const [earlier, current] = [settingsByName(before), settingsByName(after)];
-  const changes: string[] = [];
-  for (const [name, settings] of current) {
-    if (earlier.get(name) === settings) continue;
-    const verb = earlier.has(name) ? "changed" : "created";
-    changes.push(`bucket ${JSON.stringify(name)} was ${verb}: ${settings}`);
-  }
-  for (const name of earlier.keys())
-    if (!current.has(name)) changes.push(`bucket ${JSON.stringify(name)} was dropped`);
-  return changes;
+function stagedPhrase(change: StagedMemberChange): string {
+  const action = change.kind === "weight" ? `weight ${change.weight} for` : change.kind;
+  return `staged: ${action} node ${change.node}`;
+}
+
+function stagedSentence(change: StagedMemberChange): string {
+  const { kind, node } = change;
+  if (kind === "weight") return `a weight of ${change.weight} was staged for node ${node}`;
+  return `node ${node} was staged ${kind === "leave" ? "to leave" : "for removal"}`;
+}
+
+/** Calls `describe` for each current bucket, and then names the dropped buckets. */
+function describeBuckets(
+  before: readonly RingBucket[],
+  after: readonly RingBucket[],
+  describe: (before: RingBucket | undefined, after: RingBucket) => string[],
+): string[] {
+  const earlier = new Map(before.map((bucket) => [bucket.name, bucket]));
+  const currentNames = new Set(after.map(({ name }) => name));
+  const dropped = before.filter(({ name }) => !currentNames.has(name));
+  return [
+    ...after.flatMap((bucket) => describe(earlier.get(bucket.name), bucket)),
+    ...dropped.map(({ name }) => `bucket ${JSON.stringify(name)} was dropped`),
+  ];
+}
+
+function bucketPhrase(before: RingBucket | undefined, after: RingBucket): string[] {
+  const settings = formatSettings(after);
+  if (before !== undefined && formatSettings(before) === settings) return [];
+  const verb = before === undefined ? "created" : "changed";
+  return [`bucket ${JSON.stringify(after.name)} was ${verb}: ${settings}`];
 }
 
 function formatSettings({ name: _, consistency, ...settings }: RingBucket): string {
@@ -97,4 +135,44 @@ function formatSettings({ name: _, consistency, ...settings }: RingBucket): stri
   return Object.entries({ ...settings, ...(consistency && { consistent, home: consistency.home }) })
     .map(([name, value]) => `${name}=${value}`)
     .join(" ");
+}
+
+/** A pending bucket counts as it was before, because its creation may still fail. */
+function effectiveBuckets({ buckets }: RingState): RingBucket[] {
+  return buckets.flatMap((bucket) => {
+    const { consistency, ...ordinary } = bucket;
+    if (consistency?.pending === undefined) return [bucket];
+    return consistency.pending.hadRecord ? [ordinary] : [];
+  });
+}
+
+function bucketSentence(before: RingBucket | undefined, after: RingBucket): string[] {
+  const subject = `bucket ${JSON.stringify(after.name)}`;
+  const home = after.consistency?.home;
+  // Only a creation sets the home.
+  if (before !== undefined && before.consistency?.home === home) {
+    const changed = listChangedSettings(before, after);
+    return changed === "" ? [] : [`${subject} now has ${changed}`];
+  }
+  const created =
+    home === undefined
+      ? `${subject} was created`
+      : `consistent ${subject} was created in data centre ${home}`;
+  const settings = listChangedSettings(bucketDefaults, after);
+  return [settings === "" ? created : `${created} with ${settings}`];
+}
+
+function listChangedSettings(before: BucketSettings, after: BucketSettings): string {
+  const earlier = describeSettings(before);
+  const changed = describeSettings(after).filter((phrase) => !earlier.includes(phrase));
+  return [changed.slice(0, -1).join(", "), changed.at(-1)].filter(Boolean).join(" and ");
+}
+
+function describeSettings({ r, w, resolver, ttlMs }: BucketSettings): string[] {
+  return [
+    resolver === "siblings" ? "no resolver" : `the ${resolver} resolver`,
+    r === 0 ? "the default read quorum" : `a read quorum of ${r}`,
+    w === 0 ? "the default write quorum" : `a write quorum of ${w}`,
+    ttlMs === 0 ? "no default TTL" : `a default TTL of ${formatTtl(ttlMs)}`,
+  ];
 }

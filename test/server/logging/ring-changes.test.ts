@@ -6,7 +6,7 @@ import { admitNode, applyChanges } from "../../../src/core/ring/membership-chang
 import { beginCreation, endCreation } from "../../../src/core/ring/pending-buckets.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { abortChanges, stageChange } from "../../../src/core/ring/staging.ts";
-import { ringSentences } from "../../../src/server/logging/ring-sentences.ts";
+import { ringSentences } from "../../../src/server/logging/ring-changes.ts";
 import { membersOf, ringOf } from "../../core/harness/rings.ts";
 
 type Change = (ring: RingState) => RingState | Failed;
