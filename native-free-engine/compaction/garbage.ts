@@ -3,6 +3,13 @@
  * Entry counts cannot measure it, because one tombstone or tiny value may shadow megabytes. The
  * estimator samples each table once, and looks the sampled keys up in the memtable and in newer
  * tables. An estimate only selects tables; compaction decides what to drop.
+ *
+ * An entry is shadowed if its key has a newer version or a tombstone. A table has 64 samples, and
+ * each stands for 1/64 of its bytes.
+ *
+ * Example: 16 samples of a 32 MiB table have keys with a tombstone in the memtable, and no snapshot
+ * is open. The estimate is 8 MiB of garbage. It also records that the memtable must be flushed
+ * before a compaction can free those bytes.
  */
 
 import { toLatin1 } from "../base/change-log.ts";

@@ -5,6 +5,15 @@
  * - A trivial move (no rewrite) requires that the table overlaps nothing in the output level.
  * - A compaction reads at most `inputBytesMax` from each level. A table that overlaps more than
  *   that is first split into narrower tables.
+ *
+ * A sorted run is a list of tables in key order that do not overlap. Each level below level 0 is
+ * one sorted run. The base level is the level into which level 0 is compacted. Split keys are the
+ * keys at which a flush or compaction starts a new output table.
+ *
+ * Example: level 0 has table 7, with keys a to m, and the newer table 9, with keys k to z. Both
+ * hold key k. If table 9 left level 0 alone, reads would find the older version of k first. So
+ * table 7 leaves first, or both leave in one compaction. A compaction of both also includes each
+ * table of the base level that overlaps the keys a to z.
  */
 
 import { compare } from "../base/bytes.ts";

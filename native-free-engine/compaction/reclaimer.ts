@@ -2,6 +2,12 @@
  * Finds deleted, overwritten and expired data, which size-triggered compaction would keep until more
  * data is written, and offers the scheduler the compactions that free it.
  *
+ * Example: a program deletes most keys of a table in the last level, and then stops writing. The
+ * tombstones fit in the memtable, so no size limit starts a compaction. The next full check finds
+ * that the tombstones shadow (hide) most of the table's sampled entries (garbage.ts). It flushes
+ * the memtable, and merges the tombstones down level by level, until a merge drops the deleted
+ * values.
+ *
  * A background timer runs two kinds of check:
  * - An expiry check examines only the tables with expired entries. It keeps up with TTL streams.
  * - A full check examines the memtable and all tables, including entries shadowed by newer ones.

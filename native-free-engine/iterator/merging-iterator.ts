@@ -1,6 +1,13 @@
 /**
  * Merges memtable and table cursors, which must be ordered newest first. For each key, returns the
  * newest version that the reader's sequence number can see. Skips deleted and expired keys.
+ *
+ * A cursor iterates over the entries of one memtable or one sorted run of tables. A reader sees
+ * only the versions with sequence numbers up to its own.
+ *
+ * Example, with sequence numbers after "@": the memtable has a tombstone a@9 and the value b@12. A
+ * table has a@3, b@4 and c@5. A reader at 10 skips a, because its newest visible version is the
+ * tombstone. It cannot see b@12, so the iterator returns b@4 and then c@5.
  */
 import { checkAttached } from "../base/copy-out.ts";
 import { atEnd, atEntry, blocked, type Cursor, type CursorEntry } from "../base/cursor.ts";

@@ -5,6 +5,10 @@
  * Live snapshots divide the sequence numbers into stripes. Versions in one stripe are visible to
  * the same readers, so only the newest in each stripe is kept. A version in stripe 0 (up to the
  * oldest snapshot) hides all older versions from every reader.
+ *
+ * Example: a key has versions 5, 8, 14 and 17, and one snapshot is open at sequence number 10.
+ * Versions 5 and 8 are in stripe 0, and versions 14 and 17 are in stripe 1. A compaction keeps 8
+ * for the snapshot and 17 for all newer readers, and drops 5 and 14.
  */
 
 import { isExpiring, kindExpiring, kindTombstone } from "../base/cursor.ts";

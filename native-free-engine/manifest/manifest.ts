@@ -6,6 +6,11 @@
  * An unreadable edit is corruption if a later record proves that it was durable. Otherwise the edit
  * is a torn write. The seal starts a new sector, so one bad sector cannot destroy both the edit and
  * its seal. The next `append` or `finish` syncs the seal.
+ *
+ * Example: the manifest's last edit has a wrong checksum. If no seal follows, a crash interrupted
+ * the edit, and the reader returns the state before it. If its seal follows, the edit had been
+ * synced, and the engine may have deleted the files that it replaced. The reader then reports
+ * damage.
  */
 
 import { asBuffer, readU32, trimTrailingZeros } from "../base/bytes.ts";

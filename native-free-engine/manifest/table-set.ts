@@ -2,6 +2,13 @@
  * A `TableSet` holds the table handles of one version. It is immutable and reference counted. A
  * table file is deleted when neither the manifest nor any live `TableSet` refers to the table. A blob
  * file is deleted with the last `TableSet` that refers to it.
+ *
+ * A version is the list of tables in each level at one time. Every flush or compaction makes a new
+ * one.
+ *
+ * Example: a scan retains the set with tables 4 and 5. A compaction merges them into table 6, and
+ * the engine switches to a new set. The scan still reads tables 4 and 5, and their files are
+ * deleted when it releases the old set.
  */
 
 import { blobName, pathIn, tableName, tablePath } from "../base/file-names.ts";

@@ -6,6 +6,10 @@
  * edit installs all the copies: after a crash, either none or all of them are live.
  *
  * The same edit replaces every table that refers to a damaged blob file (damaged-blob-files.ts).
+ *
+ * Example: a table in level 1 loses the block with keys g to m, which held a tombstone for h. A
+ * table in level 2 has an old value of h, and a value of k. That table is rewritten without h. It
+ * keeps k if the damaged table's Bloom filter is intact and rules k out.
  */
 import { compare } from "../base/bytes.ts";
 import { blobName, tableName } from "../base/file-names.ts";

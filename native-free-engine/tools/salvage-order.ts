@@ -4,6 +4,11 @@
  * - Otherwise the table created in the lower-numbered level is assumed to be newer. Within a level,
  *   the higher file number is newer. This guess can be wrong if a table was moved down twice
  *   without a rewrite, so the result sets `isOrderInferred`.
+ *
+ * Example: tables 12 and 15 both hold key k. If table 12 has sequence numbers 500 to 900, and table
+ * 15 has 100 to 400, table 12 is newer despite its lower file number. If table 15 has 100 to 700
+ * instead, the ranges overlap, and the table that was created in the lower-numbered level is taken
+ * as newer.
  */
 import { compare } from "../base/bytes.ts";
 import { overlaps } from "../manifest/version.ts";

@@ -2,6 +2,14 @@
  * Replays WAL files. Replay stops at the first unreadable record and drops the rest as a torn tail.
  * If the manifest or a later record shows that the unreadable bytes had been synced, replay throws
  * CORRUPTION instead. That later record may be in a newer WAL file.
+ *
+ * A torn tail is the end of a WAL that a crash left partly written. Each record stores the sequence
+ * number up to which the WAL had been synced when the record was written (`durableSequence`).
+ *
+ * Example: record 2 of three is unreadable. If record 3 was written before record 2 was synced, a
+ * crash may have stored their sectors out of order, so replay keeps record 1 and drops records 2
+ * and 3. If record 3 shows that record 2 had been synced, the disk has damaged it since, and replay
+ * throws CORRUPTION.
  */
 
 import { trimTrailingZeros } from "../base/bytes.ts";

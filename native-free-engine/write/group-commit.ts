@@ -3,6 +3,10 @@
  * become visible and are acknowledged. Writes with `sync` are acknowledged only after fdatasync.
  * Writes that arrive during an fdatasync share the next one, so throughput grows with concurrency.
  *
+ * Example: a program starts three puts without awaiting them, and only the third has `sync`. They
+ * are appended to the memtable, and written to the WAL as one record when the tick ends. All three
+ * then become visible, and the first two resolve. The third resolves after the next fdatasync.
+ *
  * Overload causes write stalls, never errors. Acknowledgements are delayed in proportion to the
  * flush and compaction backlog. While no memtable has space, writes wait in a FIFO queue.
  *

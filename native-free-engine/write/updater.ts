@@ -6,6 +6,10 @@
  * and skips its own write (the Thomas write rule). The history is linearizable, an update function
  * never runs twice, and a slow function never delays a put.
  *
+ * Example: a key holds 1. `modify` reads it, and calls an async function that adds 1. Meanwhile a
+ * put stores 10. The function returns 2, so `modify` resolves to 2 once the put is acknowledged,
+ * but writes nothing. The key holds 10, as if `modify` had finished just before the put.
+ *
  * An update releases the lock before its write is acknowledged, so updates of one key share fsyncs.
  */
 import type { BytesInput } from "../api.ts";

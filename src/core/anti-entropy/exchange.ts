@@ -3,6 +3,15 @@
  * owners, to deliver any writes missed by hinted handoff and read repair. Rebuilds run first, then
  * requested repairs, then periodic exchanges.
  *
+ * An exchange covers one partition and one peer. It compares their Merkle trees
+ * (tree-comparison.ts), and then syncs the keys that differ (key-sync.ts). A rebuild is an exchange
+ * that fills an incomplete local replica. An exhaustive exchange, such as a rebuild or a requested
+ * repair, also syncs the Merkle leaves that are still changing.
+ *
+ * Example: node 3 missed a write, and the hint for it was lost. Two replicas in one data centre are
+ * compared every 10 s, or every 30 s when idle. The next exchange of that partition with another
+ * owner finds the key, and node 3 merges the write.
+ *
  * Comparing Merkle trees is cheap, so comparisons run concurrently and unthrottled. Syncing keys is
  * expensive, so only one sync runs per peer. Syncs are throttled, except in a requested repair.
  */

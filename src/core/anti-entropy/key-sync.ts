@@ -2,6 +2,13 @@
  * Syncs the keys of differing Merkle leaves, one page at a time. Lists key digests on both sides,
  * pulls and merges the keys that differ, then pushes the versions that the peer still lacks. The
  * merge determines which versions are newer. A key that cannot be merged does not stop the others.
+ *
+ * A digest is a hash of a key's versions. Requests name a key by its token, which is its position
+ * on the ring.
+ *
+ * Example: in one leaf, this node has keys a and b. The peer has key c and different versions of b.
+ * This node pulls and merges b and c, and pushes a. It pushes b only if the merged digest differs
+ * from the peer's, which means that this node has a version that the peer lacks.
  */
 
 import type { Actor, Hash, Millis, Partition } from "../base/ids.ts";

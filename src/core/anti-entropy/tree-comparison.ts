@@ -4,6 +4,12 @@
  *
  * In-flight writes make leaves differ briefly. A non-exhaustive exchange therefore compares leaves
  * twice and syncs those that did not change in between.
+ *
+ * Example: two replicas differ in one key, which is in leaf 70. This node sends its root hash, and
+ * the peer replies with the hashes of the root's 32 children. Only child 2 differs, so this node
+ * requests that child's leaves, 64 to 95, and finds leaf 70. It requests them again after 500 ms.
+ * Leaf 70 still has the same two hashes, so no write in flight explains the difference, and its
+ * keys are synced.
  */
 
 import type { Hash, Millis } from "../base/ids.ts";

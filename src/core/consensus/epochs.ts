@@ -2,6 +2,15 @@
  * Consensus on the ring. Each epoch is one instance of single-decree Paxos among the voters of the
  * previous epoch. Ownership changes only through epochs. Reads and writes never wait for consensus.
  *
+ * An epoch is one numbered version of the ring. A voter is a member that owns at least one
+ * partition. A ring is decided once a majority of voters has accepted it under one ballot
+ * (proposer.ts, acceptor.ts).
+ *
+ * Example: nodes 1, 2 and 3 are the voters of epoch 7, and node 3 is down. Node 1 proposes a ring
+ * for epoch 8, and nodes 1 and 2 accept it. Node 1 saves the ring, installs it, and sends it to the
+ * other members. When node 3 returns, the cluster may be at epoch 10. Node 3 then installs that
+ * ring from a peer, and never sees epochs 8 and 9.
+ *
  * A lagging node can safely skip to the newest epoch: peers announce only decided rings, and each
  * ring contains the full state. The node's votes for skipped epochs are harmless, because it
  * answers any request about a decided epoch with its current ring.

@@ -3,6 +3,16 @@
  * function of the current ring. If another proposal wins the epoch, the function is applied again
  * to the winning ring, so concurrent joins both succeed. A node runs its proposals one at a time,
  * one per epoch.
+ *
+ * A ballot is a round number and the proposer's node ID. In phase 1 (`prepare`), a majority of
+ * voters promise to reject lower ballots, and report any ring that they have accepted. In phase 2
+ * (`accept`), the proposer sends the reported ring with the highest ballot, or its own ring if none
+ * was reported.
+ *
+ * Example: in epoch 7, node 1 proposes to add node 4, and node 2 proposes to add node 5. A majority
+ * accepts the ring with node 4. Node 2's phase 1 then reports that ring, so node 2 must propose it
+ * too, and it becomes epoch 8. Node 2 applies its own change to epoch 8, and proposes a ring with
+ * both new nodes for epoch 9.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";

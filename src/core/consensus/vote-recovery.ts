@@ -6,6 +6,11 @@
  * have been chosen. This also works with only two voters. Meanwhile, the node can propose changes to
  * a majority that excludes it.
  *
+ * Example: of voters 1, 2 and 3, nodes 1 and 2 accept ring A for epoch 8. Node 2 is then restored
+ * from a backup that lacks this vote. If it voted at once, nodes 2 and 3 could decide ring B for
+ * the same epoch. Instead, node 2 waits for promises from nodes 1 and 3. Node 1's promise carries
+ * ring A, which node 2 saves as its own vote.
+ *
  * If another voter is permanently lost, remove it while the rest still form a majority. Without a
  * majority, or if several recovering nodes wait for each other, use `ring force`. It announces a
  * new generation, in which no node can have voted yet (admin/force.ts).

@@ -2,6 +2,15 @@
  * Hinted handoff (Dynamo, section 4.6): delivers stored hints once their target is reachable.
  * hint-routing.ts chooses the recipients.
  *
+ * A hint is a write that this node stores for another node, the hint's target. The recipient is the
+ * node to which the hint is sent. It is usually the target.
+ *
+ * Example: node 3 is down, and this node holds a hint of key k for it. When node 3 returns, this
+ * node waits a random time of up to 2 s, and sends the hint in a batch. Node 3 replies once the
+ * batch is durable. This node then deletes the hint, if its digest is still the one that was sent.
+ * If another write of k has changed the hint meanwhile, the hint stays, and a later batch delivers
+ * it.
+ *
  * Hints never expire. A hint is deleted once it is durable on the recipient, unless the hint has
  * changed since it was sent. A leaving node transfers undeliverable hints to another node. When
  * this node has delivered all hints for a peer, it sends `no-hints`, so the peer can tell that it

@@ -2,6 +2,10 @@
  * The leader's side of one GC round for one partition. The result is a GC watermark. Every owner
  * has each write up to the watermark, or a newer write that supersedes it.
  *
+ * An actor is a writer ID, and each write is identified by its actor and a counter. A watermark
+ * holds one counter per actor, and covers that actor's writes up to the counter. A round has six
+ * steps:
+ *
  * 1. `read-counters`: each owner reports the newest counter of every actor. These form the
  *    watermark. Later writes are excluded, since they may not reach every owner during the round.
  * 2. `await-retries`: the leader waits until clients can no longer retry the covered writes,
@@ -11,6 +15,11 @@
  * 4. `gather`: the leader syncs with all owners to collect their writes.
  * 5. `spread`: the leader makes those writes durable, then syncs again to distribute them.
  * 6. `seal`: each owner makes its data durable and records that it took part in the round.
+ *
+ * Example: a delete is write 7 of actor A. Owner 3 missed it, and node 4 holds the hint. Step 1
+ * puts A = 7 in the watermark, and step 3 waits until node 4 has delivered the hint. After step 6,
+ * every owner has the delete on disk, so none can bring the old value back, and all may remove the
+ * tombstone. If A makes write 8 after step 1, only a later round covers it.
  *
  * If a hint or a replica is too large to merge, an owner lacks some of its writes. The watermark then
  * omits their actors, and the round collects what other actors wrote.

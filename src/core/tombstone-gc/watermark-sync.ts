@@ -6,6 +6,11 @@
  * later round means that the node was rolled back or acquired the partition afterwards. Local data
  * below that watermark may have been deleted everywhere else, so the store discards it. The node
  * then rebuilds the partition and updates `promised`.
+ *
+ * Example: node 3 is restored from a backup in which `promised` is 4 and key k has a value. Since
+ * the backup, k was deleted, and round 5 removed its tombstone from every owner. Anti-entropy would
+ * copy the old value back to those owners. But a peer reports round 5, so node 3 requests that
+ * watermark, discards the value, and rebuilds the partition.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";

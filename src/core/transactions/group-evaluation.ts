@@ -1,4 +1,14 @@
-/** Evaluates the transactions of a group in order. Each sees the writes of the earlier ones. */
+/**
+ * Evaluates the transactions of a group in order. Each sees the writes of the earlier ones.
+ *
+ * A transaction of a group is a member. Evaluating it computes its result and its new values in
+ * memory, from the values that the locks returned. Each lock reserves a range of versions, so that
+ * each member writes under its own version.
+ *
+ * Example: a key holds 5, and members T1 and T2 each add 1. T1 sees 5 and returns 6, and T2 sees 6
+ * and returns 7. The commit stores only 7, under the last version of the range. T1's result has an
+ * earlier version of the range, which is never stored.
+ */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { toBinary } from "../base/binary.ts";

@@ -1,5 +1,7 @@
 /**
- * Commits a group of transactions, its members, as one. It stores nothing. Each attempt has its own ID:
+ * Commits several transactions with one set of locks and one commit. They form a group, and each is
+ * a member. The group stores nothing on this node: its durable state is in the locks of its keys.
+ * An attempt is one try to lock and commit. It has its own ID, and four steps:
  *
  * 1. Lock the smallest key, the primary. Only after its reply, lock the others.
  * 2. Compute the new values and the results, while holding every lock.
@@ -9,6 +11,12 @@
  * An attempt waits for a key only while it holds no larger one, so groups cannot deadlock. It sends
  * a lock again only after a refusal: a late copy could apply the commit again. Members can leave a
  * group, but none joins after its start.
+ *
+ * Example: a transaction moves 10 from key a (100) to key b (0). The group locks a, which is the
+ * primary, and then b. It commits by storing a = 90 and b = 10 in the lock of a, and replies. It
+ * then unlocks b with 10, and a with 90. If this node fails after the commit, the lock of b names a
+ * as its primary, so another node can read the outcome there and finish the commit. That is why the
+ * primary is unlocked last.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";

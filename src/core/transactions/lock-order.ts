@@ -1,6 +1,12 @@
 /**
- * Decides which locks of a group wait for their keys. A lock that waits is granted before any larger
- * key is requested, which prevents deadlock. So each costs a step, and the others are sent together.
+ * Decides which lock requests of a group wait for a locked key, and which are refused at once. A
+ * request that waits is granted before any larger key is requested, which prevents deadlock. Each
+ * one therefore costs a round trip. The requests that do not wait are sent together with the next
+ * one that does.
+ *
+ * Example: a group has keys a, b, c and d. Its first attempt waits for a, the primary. It then
+ * requests b, c and d together, and only d waits. If b is refused and the attempt aborts, the next
+ * attempt waits for each key in turn, because the group has at most 6 keys.
  */
 
 /** Locking this many keys one by one costs no more than another refused attempt. */

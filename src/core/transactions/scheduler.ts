@@ -2,6 +2,17 @@
  * Decides when this node's transactions run, and in which groups. Each key is reserved for one group
  * at a time. The transactions that arrive meanwhile wait here, without locks, and form the next group.
  * These decisions affect only progress: the leaders' locks isolate the groups.
+ *
+ * Terms:
+ * - A reservation exists only in this node's memory, unlike a lock, which a key's leader stores.
+ * - A key's backlog is the queue of transactions that wait for the key (backlog.ts).
+ * - A key is stalled if its last lock request failed or took long.
+ * - A transaction is ready if it may take its keys, and waits only for the limit on running work
+ *   (running-limit.ts).
+ *
+ * Example: T1 runs on keys a and b. T2, on a, and T3, on a and c, arrive and join the backlog of a.
+ * T4, on d, starts at once. When T1's group releases a, T2 and T3 start as one group, which locks a
+ * and c once and commits once.
  */
 
 import { setBounded } from "../base/bounded-map.ts";

@@ -1,6 +1,13 @@
 /**
  * Adds the states of the changed keys to a poll's reply, so that the watcher need not read them
  * (calls/watch-states.ts). Every owner sends a digest, and one also sends what a get would return.
+ *
+ * A digest is a hash of a key's versions. A key without a reported state is read by the watcher.
+ *
+ * Example: a key with owners 1, 2 and 3 is written. In an ordinary bucket, all three report the
+ * digest, and only the partition's first owner adds the value. In a consistent bucket, the key's
+ * leader adds the value once a majority has the write. If that takes over 100 ms, the reply has
+ * only the digest.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";

@@ -2,6 +2,14 @@
  * Serves the polls of watches from this node's change log, and forwards the requests of watches that
  * belong to another node or data centre. A waiting poll is not load: it has no timer of its own, and
  * neither the load shedder nor a drain counts it.
+ *
+ * A poll asks one node for the selected keys that have changed since a position in that node's
+ * change log. Its reply has those keys and the next position. A gap means that the log no longer
+ * has the requested position.
+ *
+ * Example: a watcher of the prefix `cart/` polls from position 40. No such key has changed, so the
+ * poll waits, for up to 28 s. A write of `cart/7` ends the wait. The reply lists that key and a
+ * later position, from which the watcher sends its next poll.
  */
 
 import { failed } from "../base/failure.ts";
