@@ -448,6 +448,8 @@ export type StoreOutcome =
       readonly ready: boolean;
       readonly round: number;
       readonly hashes: readonly Hash[];
+      /** Set if the tree may lack keys that were lost with a damaged file. */
+      readonly hasUnrefilledKeys?: true;
     }
   /** `leaves` is a bitmap of the non-empty Merkle leaves, least significant bit first. */
   | {

@@ -166,10 +166,21 @@ export interface UnfencedRebuild {
   recordFence(peer: NodeId, now: Millis): void;
 }
 
+/** Which side of an exchange may lack keys that it lost with a damaged file. */
+export interface UnrefilledSides {
+  readonly local: boolean;
+  readonly peer: boolean;
+}
+
 /** Lets anti-entropy list rebuilding partitions and report completed exchanges. */
 export interface RebuildView extends ReplicaStateView {
   pendingRebuilds(): Iterable<PendingRebuild>;
-  recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void;
+  recordExchange(
+    partition: Partition,
+    peer: NodeId,
+    begunAt: Millis,
+    unrefilled: UnrefilledSides,
+  ): void;
 }
 
 /** Tracks which nodes have all the data of a partition. */

@@ -445,9 +445,12 @@ export class Node implements EffectSink {
   }
 
   refillState(partition: Partition): RefillState {
-    if (this.#ring.owners(partition).every((owner) => owner === this.#self))
-      return "no-other-replica";
-    return this.#replicaState.of(partition) === "rebuilding" ? "rebuilding" : "done";
+    return this.#replicaState.refillState(partition);
+  }
+
+  isRebuilding(partition: Partition): boolean {
+    const state = this.refillState(partition);
+    return state === "awaiting-source" || state === "synced-with-source";
   }
 
   /** Answers a get without an event, or returns undefined. Call only between events. */

@@ -4,10 +4,12 @@ import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { StoreContext } from "./store-context.ts";
 
 export function countKeys(
-  { gcStats: { buckets }, trees }: StoreContext,
+  { gcStats: { buckets }, trees, unrefilledKeys }: StoreContext,
   { partitions, now }: StoreWorkOf<"count-keys">,
 ): StoreOutcome {
-  const counted = buckets.hasOverflowed ? [] : partitions.filter((one) => trees.isComplete(one));
+  const counted = buckets.hasOverflowed
+    ? []
+    : partitions.filter((one) => trees.isComplete(one) && !unrefilledKeys?.lacksSource(one));
   return {
     kind: "key-counts",
     partitions: counted.map((partition) => ({

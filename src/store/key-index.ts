@@ -136,8 +136,13 @@ export class KeyIndex {
  * Whether the loss can leave a record without its index entry, or with the header of another version.
  * A lost value of a blob file only becomes a tombstone, which brings no older record back.
  */
-export function affectsKeyIndex({ file, ranges }: TableLoss): boolean {
-  if (parseFileName(file).kind !== "blob") return ranges.length > 0;
+export function affectsKeyIndex(loss: TableLoss): boolean {
+  return parseFileName(loss.file).kind === "blob"
+    ? losesIndexEntries(loss)
+    : loss.ranges.length > 0;
+}
+
+export function losesIndexEntries({ ranges }: TableLoss): boolean {
   return ranges.some(({ lt }) => lt[0]! >= kindIndex);
 }
 

@@ -15,7 +15,7 @@
 import { assert } from "../../native-free-engine/base/assert.ts";
 import { readU32BE, writeU32BE } from "../core/base/bytes.ts";
 import type { Hash, NodeId, Partition } from "../core/base/ids.ts";
-import type { Key } from "../core/base/key.ts";
+import { type Key, keyOf } from "../core/base/key.ts";
 import { bucketBytesMax, keyBytesMax } from "../core/base/limits.ts";
 import { memoize } from "../core/base/memoize.ts";
 
@@ -71,6 +71,11 @@ export function encodeIndexKey(key: Key): Uint8Array {
   const length = writeBucketAndKey(indexScratch, 1, key);
   indexScratchViews[length] ??= new Uint8Array(indexScratch.buffer, 0, length);
   return indexScratchViews[length];
+}
+
+export function decodeIndexKey(bytes: Uint8Array): Key {
+  const keyAt = 2 + bytes[1]!;
+  return keyOf(decoder.decode(bytes.subarray(2, keyAt)), bytes.subarray(keyAt));
 }
 
 /** Returns the bytes that precede the key in every index entry of the bucket. Callers share them. */

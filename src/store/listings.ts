@@ -72,7 +72,10 @@ export async function readRangePage(
   const gte = Buffer.concat([prefix, range.gte]);
   const lt = range.lt === undefined ? prefixEnd(prefix) : Buffer.concat([prefix, range.lt]);
   const wanted = new Uint8Array(context.partitions);
-  for (const partition of partitions) wanted[partition] = 1;
+  for (const partition of partitions) {
+    context.unrefilledKeys?.checkListing(partition, "index");
+    wanted[partition] = 1;
+  }
   const page = await readPage(context, {
     past,
     scan: context.engine.scan({ gte, lt, reverse, values: keysOnly, snapshot: past?.snapshot }),
@@ -121,7 +124,7 @@ export async function readFilteredPage(
 }
 
 async function readPage(
-  { engine, decode, watermarks, partitions, clock }: StoreContext,
+  { engine, decode, watermarks, partitions, clock, unrefilledKeys }: StoreContext,
   { past, scan, headerOf, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
 ): Promise<{ entries: Entry[]; isEnd: boolean; scannedTo: Key | undefined }> {
   const entries: Entry[] = [];
@@ -151,8 +154,11 @@ async function readPage(
         if (header instanceof Promise) header = await header;
         let record = header.length > 0 ? header : read(encodeRecordKey(key, selfTarget));
         if (record instanceof Promise) record = await record;
-        if (record === undefined) continue;
         const partition = partitionOf(key, partitions);
+        if (record === undefined) {
+          if (unrefilledKeys?.lacksSource(partition)) await unrefilledKeys.checkMiss(key);
+          continue;
+        }
         const watermark = past?.watermarks[partition] ?? watermarks.effectiveAt(partition, now);
         const versions = applyWatermark(decode(record), watermark);
         // Tombstones are sent too, because another replica may still have the deleted value.

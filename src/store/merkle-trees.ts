@@ -81,7 +81,10 @@ export class MerkleTrees {
     return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupiedLeaves() };
   }
 
-  readHashes({ partition, level, parents }: StoreWorkOf<"tree">, round: number): StoreOutcome {
+  readHashes(
+    { partition, level, parents }: StoreWorkOf<"tree">,
+    round: number,
+  ): Extract<StoreOutcome, { kind: "tree" }> {
     const tree = this.treeOf(partition);
     const isReady = this.isReady(partition);
     if (tree === undefined || !isReady) return { kind: "tree", ready: false, round, hashes: [] };

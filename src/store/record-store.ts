@@ -104,9 +104,18 @@ export class RecordStore {
    */
   read(key: Key, target: NodeId): Versions | Promise<Versions> {
     const record = readRecord(this.#deps.engine, key, target);
-    if (!(record instanceof Promise))
-      return record === undefined ? noVersions : this.decode(record);
-    return record.then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
+    if (!(record instanceof Promise)) return this.#toVersions(key, target, record);
+    return record.then((bytes) => this.#toVersions(key, target, bytes));
+  }
+
+  #toVersions(
+    key: Key,
+    target: NodeId,
+    record: Uint8Array | undefined,
+  ): Versions | Promise<Versions> {
+    if (record !== undefined) return this.decode(record);
+    const check = target === selfTarget ? this.#deps.unrefilledKeys?.checkMiss(key) : undefined;
+    return check === undefined ? noVersions : check.then(() => noVersions);
   }
 
   /**

@@ -1,6 +1,8 @@
 /** The state shared by the components of a store. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
+import type { Partition } from "../core/base/ids.ts";
+import type { Key } from "../core/base/key.ts";
 import type { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import type { ChangeFeed } from "./change-feed.ts";
@@ -19,6 +21,17 @@ export interface StoreClock {
   elapsed(): number;
 }
 
+/** The keys that a quarantine removed, and that no other owner has refilled (healing/unrefilled-keys.ts). */
+export interface UnrefilledKeysView {
+  areIn(partition: Partition): boolean;
+  /** True if the partition has such keys although its rebuild has ended, so the replica serves listings. */
+  lacksSource(partition: Partition): boolean;
+  /** Call if a key has no data record. Throws or rejects with CORRUPTION if the record may be lost. */
+  checkMiss(key: Key): undefined | Promise<undefined>;
+  /** Throws CORRUPTION if `lacksSource` holds, and a scan of `source` may not find every lost key. */
+  checkListing(partition: Partition, source: "records" | "index"): void;
+}
+
 export interface StoreContext {
   readonly engine: Engine;
   readonly clock: StoreClock;
@@ -34,6 +47,8 @@ export interface StoreContext {
   readonly hints: HintCounts;
   readonly index: KeyIndex;
   readonly changes: ChangeFeed;
+  /** Undefined in a store without self-healing. */
+  readonly unrefilledKeys?: UnrefilledKeysView | undefined;
   /** Assigns each new write its dot: a unique pair of writer ID and counter. */
   readonly dotAllocator: DotAllocator;
   decode(record: Uint8Array): Versions;

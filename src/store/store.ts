@@ -41,7 +41,7 @@ import { scanBatches } from "./scan-batches.ts";
 import { StoreSnapshots } from "./snapshots.ts";
 import { StartupScan } from "./startup-scan.ts";
 import { storeBytesOf } from "./store-bytes.ts";
-import type { StoreClock, StoreContext } from "./store-context.ts";
+import type { StoreClock, StoreContext, UnrefilledKeysView } from "./store-context.ts";
 import { ensureStoreFormat, ringWrites } from "./store-format.ts";
 import { loadSummary, saveSummary } from "./summary.ts";
 import { SweptWatermarks } from "./swept-watermarks.ts";
@@ -71,6 +71,7 @@ export interface StoreOptions {
   readonly onDamage?: (partition: Partition | undefined, error: unknown) => void;
   /** Connects the store to the repair of damaged tables (healing/healer.ts). */
   readonly healing?: {
+    readonly unrefilledKeys: UnrefilledKeysView;
     onCorruption(error: EngineError): void;
     damagedTables(): readonly DamagedTable[];
     scrub(action: ScrubAction): ScrubReport;
@@ -181,6 +182,7 @@ export class Store {
           if (isFileDamage(error)) this.#healing?.onCorruption(error);
         },
       }),
+      unrefilledKeys: options.healing?.unrefilledKeys,
       decode: (record) => this.#records.decode(record),
     };
     this.#context = context;
@@ -310,7 +312,7 @@ export class Store {
   }
 
   #run(work: StoreWork, done: OutcomeCallback): void {
-    const { trees, watermarks } = this.#context;
+    const { trees, watermarks, unrefilledKeys } = this.#context;
     switch (work.kind) {
       case "read-batch":
         // Start in a microtask, so that a coordinator first writes its requests to the peers. Their
@@ -336,9 +338,12 @@ export class Store {
         this.#context.pruner.clear();
         this.#outcomes.deliver(done, { kind: "durable" });
         return;
-      case "tree":
-        this.#outcomes.deliver(done, trees.readHashes(work, watermarks.get(work.partition).round));
+      case "tree": {
+        const tree = trees.readHashes(work, watermarks.get(work.partition).round);
+        const hasUnrefilledKeys = unrefilledKeys?.areIn(work.partition);
+        this.#outcomes.deliver(done, hasUnrefilledKeys ? { ...tree, hasUnrefilledKeys } : tree);
         return;
+      }
       case "occupied":
         this.#startupScan?.prioritize(work.partition);
         this.#outcomes.deliver(done, trees.occupiedLeaves(work.partition));
@@ -404,6 +409,7 @@ export class Store {
           work.filter === undefined
             ? await this.#pageReader.readPartitionPage(work)
             : await readFilteredPage(this.#context, work, work.filter);
+        this.#context.unrefilledKeys?.checkListing(work.partition, "records");
         return work.isAwaited ? this.#whenSynced(page) : page;
       }
       case "range":

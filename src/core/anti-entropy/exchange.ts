@@ -293,12 +293,15 @@ export class Exchanges {
     this.#syncQueue = this.#syncQueue.filter((each) => each !== running);
     if (this.#syncingByPeer.get(peer) === running) this.#syncingByPeer.delete(peer);
     if (running.requestId !== undefined) this.#comparisonsByRequestId.take(running.requestId);
-    if (end.kind === "failed") {
+    if (end.kind === "failed" || comparison.unrefilled.peer) {
       const { retryMs } = tuning;
       this.#backoffUntil.set(name, now + retryMs / 2 + this.#deps.random.below(retryMs));
+    }
+    if (end.kind === "failed") {
       if (end.why === "timeout") this.#deps.peers.recordTimeout(peer);
-    } else if (end.kind === "equal" || options.isExhaustive) {
-      this.#deps.replicaState.recordExchange(partition, peer, comparison.startedAt);
+    } else if (options.isRebuild) {
+      const { startedAt, unrefilled } = comparison;
+      this.#deps.replicaState.recordExchange(partition, peer, startedAt, unrefilled);
     }
     if (options.isPushOnly && hasUnmergedKeys(end))
       this.#backoffUntil.set(name, now + tuning.unmergedRetryMs);

@@ -19,7 +19,7 @@ import type { KeyDigest, MessageOf } from "../messages.ts";
 import { actorsOf } from "../versions/actors.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
-import type { ExchangeChannel } from "./channel.ts";
+import type { ExchangeChannel, ExchangeResult } from "./channel.ts";
 
 export interface KeySyncDeps {
   /** If true, pulls nothing and pushes the local versions of every differing key. */
@@ -41,9 +41,12 @@ const keysPerBatchMax = 128;
 const leavesPerListingInitial = 8;
 const leavesPerListingMax = 256;
 
+type OnSynced = (now: Millis, result: ExchangeResult) => void;
+
 export class KeySync {
   readonly #deps: KeySyncDeps;
   readonly #channel: ExchangeChannel;
+  readonly #onSynced: OnSynced;
   readonly #remainingLeaves: number[];
   #tokensToPull: readonly Hash[] = [];
   #tokensToPush: readonly Hash[] = [];
@@ -58,7 +61,13 @@ export class KeySync {
   readonly #unmergedActors = new Set<Actor>();
   #hasDamagedRecord = false;
 
-  constructor(deps: KeySyncDeps, channel: ExchangeChannel, leaves: readonly number[]) {
+  constructor(
+    deps: KeySyncDeps,
+    channel: ExchangeChannel,
+    leaves: readonly number[],
+    onSynced: OnSynced,
+  ) {
+    this.#onSynced = onSynced;
     this.#deps = deps;
     this.#channel = channel;
     this.#remainingLeaves = [...leaves];
@@ -98,7 +107,7 @@ export class KeySync {
     const result = { kind: "repaired", ...this.#keyCounts } as const;
     const unmergedActors = [...this.#unmergedActors];
     if (this.#hasDamagedRecord) this.#channel.fail(now, "store");
-    else this.#channel.end(now, unmergedActors.length > 0 ? { ...result, unmergedActors } : result);
+    else this.#onSynced(now, unmergedActors.length > 0 ? { ...result, unmergedActors } : result);
   }
 
   #recordUnmerged(entries: readonly Entry[], unmerged: readonly UnmergedEntry[]): void {

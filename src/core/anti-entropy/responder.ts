@@ -64,6 +64,10 @@ export class Responder {
         return;
       case "tree-pull": {
         const { tokens } = message;
+        if (tokens.length === 0) {
+          this.#confirmIntact(partition, reply);
+          return;
+        }
         this.#runStoreOp(
           { kind: "by-token", partition, tokens, bytes: pageBytesTarget },
           (outcome) => {
@@ -88,6 +92,14 @@ export class Responder {
       default:
         unreachable(message);
     }
+  }
+
+  /** A pull of no keys ends a rebuild's exchange. It gets `busy` while this replica has unrefilled keys. */
+  #confirmIntact(partition: Partition, reply: Reply): void {
+    this.#runStoreOp(rootQuery(partition), (outcome) => {
+      if (outcome.kind !== "tree" || outcome.hasUnrefilledKeys) reply("busy");
+      else reply({ kind: "tree-push", entries: [], round: outcome.round });
+    });
   }
 
   #compareRoots(from: NodeId, message: MessageOf<"tree-open">, reply: Reply): void {

@@ -16,7 +16,7 @@ import type { Hash, Millis } from "../base/ids.ts";
 import type { Random } from "../base/random.ts";
 import type { TreeMessage } from "../messages.ts";
 import { isSameHash } from "../versions/digest.ts";
-import { ExchangeChannel, type ExchangeChannelDeps } from "./channel.ts";
+import { ExchangeChannel, type ExchangeChannelDeps, type ExchangeResult } from "./channel.ts";
 import { differingIndexes, KeySync, type KeySyncDeps } from "./key-sync.ts";
 import { fanOut } from "./merkle.ts";
 
@@ -52,6 +52,8 @@ export class TreeComparison {
   readonly deps: TreeComparisonDeps;
   readonly channel: ExchangeChannel;
   startedAt: Millis = 0;
+  /** Which side may lack keys that it lost with a damaged file. Only a rebuild asks the peer. */
+  readonly unrefilled = { local: false, peer: false };
   #differingLeaves: readonly number[] = [];
 
   constructor(deps: TreeComparisonDeps) {
@@ -70,7 +72,8 @@ export class TreeComparison {
   }
 
   syncKeys(now: Millis): void {
-    new KeySync(this.deps, this.channel, this.#differingLeaves).start(now);
+    const onSynced = (later: Millis, result: ExchangeResult) => this.#finish(later, result);
+    new KeySync(this.deps, this.channel, this.#differingLeaves, onSynced).start(now);
   }
 
   /** Cancels the exchange without counting a timeout against the peer. */
@@ -78,8 +81,29 @@ export class TreeComparison {
     this.channel.fail(now, "refused");
   }
 
+  /**
+   * A rebuild ends with a pull of no keys, which a peer with unrefilled keys answers with `busy`. The
+   * pull comes last, because the peer may have quarantined a file during the exchange.
+   */
+  #finish(now: Millis, result: ExchangeResult): void {
+    const end = (later: Millis): void => this.channel.end(later, result);
+    const onBusy = (later: Millis): void => {
+      this.unrefilled.peer = true;
+      end(later);
+    };
+    if (!this.deps.isRebuild) end(now);
+    else
+      this.channel.request(
+        now,
+        { kind: "tree-pull", tokens: [] },
+        "tree-push",
+        (_, later) => end(later),
+        onBusy,
+      );
+  }
+
   #onRootReply(now: Millis, reply: TreeMessage): void {
-    if (reply.kind === "tree-close") this.channel.end(now, { kind: "equal" });
+    if (reply.kind === "tree-close") this.#finish(now, { kind: "equal" });
     else if (reply.kind !== "tree-nodes" || reply.hashes.length !== fanOut) {
       this.channel.fail(now, "refused");
     } else {
@@ -120,7 +144,7 @@ export class TreeComparison {
   }
 
   #onLeavesCompared(now: Millis, differing: readonly DifferingLeaf[]): void {
-    if (differing.length === 0) this.channel.end(now, { kind: "equal" });
+    if (differing.length === 0) this.#finish(now, { kind: "equal" });
     else if (this.deps.isExhaustive) this.#queueKeySync(differing);
     else if (differing.length > leavesSyncedWithRebuildingMax && this.deps.isPeerRebuilding())
       this.channel.end(now, { kind: "repaired", sent: 0, received: 0 });
@@ -146,7 +170,7 @@ export class TreeComparison {
       const isUnchanged = isSameHash(first.local, local) && isSameHash(first.remote, remote);
       return isUnchanged || this.deps.random.below(hotLeafSyncOneIn) === 0;
     });
-    if (differing.length === 0) this.channel.end(now, { kind: "equal" });
+    if (differing.length === 0) this.#finish(now, { kind: "equal" });
     else if (toSync.length > 0) this.#queueKeySync(toSync);
     else this.channel.end(now, { kind: "repaired", sent: 0, received: 0 });
   }
@@ -162,7 +186,8 @@ export class TreeComparison {
     done: (hashes: readonly Hash[], now: Millis, round: number) => void,
   ): void {
     const work = { kind: "tree", partition: this.deps.partition, level, parents } as const;
-    this.channel.store(work, "tree", ({ ready, hashes, round }, now) => {
+    this.channel.store(work, "tree", ({ ready, hashes, round, hasUnrefilledKeys }, now) => {
+      this.unrefilled.local = hasUnrefilledKeys === true;
       if (ready) done(hashes, now, round);
       else this.channel.fail(now, "busy");
     });

@@ -7,12 +7,17 @@ import type { NodeId } from "./ids.ts";
 export const damageRemedy =
   'if the error lasts, put back an intact copy of the file and restart, restore a backup, or give up the damaged keys with "kvctl verify --accept-loss" or "kvctl salvage"';
 
+/** The remedy for a partition with several owners. Only a sole owner reads a file that is put back. */
+export const replicatedDamageRemedy =
+  'if the error lasts while all owners are up, give up the damaged keys with "kvctl verify --accept-loss", then restore a backup';
+
 /** The failure of a read that found damage on each of a partition's `owners`. */
 export function damagedOwners(owners: readonly NodeId[]): Failed {
   const nodes = owners.map((node) => `node ${node}`).join(", ");
+  const remedy = owners.length > 1 ? replicatedDamageRemedy : damageRemedy;
   return failed(
     "CORRUPTION",
-    `the read needs keys that are damaged in the files of ${nodes}; ${damageRemedy}`,
+    `the read needs keys that are damaged in the files of ${nodes}; ${remedy}`,
     { reason: "damaged-owners" },
   );
 }
@@ -31,8 +36,21 @@ export interface DamagedTable {
   readonly hasNoReplica?: boolean;
 }
 
-/** Whether the keys that a partition lost on this node have been copied from other replicas. */
-export type RefillState = "rebuilding" | "done" | "no-other-replica";
+/**
+ * Whether the keys that a partition lost on this node have been copied from other replicas. A source
+ * is an owner whose replica is complete, and has no unrefilled keys of its own.
+ * - `awaiting-source`: the replica is rebuilding, and has not synced with a source.
+ * - `synced-with-source`: the replica has synced with a source, but its rebuild needs further owners.
+ * - `done`: the rebuild has ended and included a source, or the node no longer holds the partition.
+ * - `no-source`: the replica is complete, but has not synced with a source.
+ * - `no-other-replica`: this node is the only owner.
+ */
+export type RefillState =
+  | "awaiting-source"
+  | "synced-with-source"
+  | "done"
+  | "no-source"
+  | "no-other-replica";
 
 /** `accept-loss` scrubs as `start` does, then gives up the damaged keys that have no other replica. */
 export type ScrubAction = "start" | "poll" | "accept-loss";

@@ -62,6 +62,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   /** An earlier attempt of a deduplicated update may have been applied. */
   #isRetry = false;
   #lastFailure: Failed | undefined;
+  /** The last CORRUPTION that an owner has reported. */
+  #damage: Failed | undefined;
   /** Only for a consistent key. In an ordinary bucket, the result has the trace of its put. */
   #trace: Trace | undefined;
   #attemptedAt: Millis = 0;
@@ -100,6 +102,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     }
     this.#trace?.add(now, this.#triedNodes.at(-1)!, `failed with ${result.code}`);
     this.#lastFailure = result;
+    if (result.code === "CORRUPTION") this.#damage = result;
     this.#refusedBy = [...this.#refusedBy, ...this.#triedNodes.slice(-1)];
     this.#retry(now, result.applied !== "no");
   }
@@ -328,7 +331,15 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     if (typeof this.#state !== "string") this.deps.forwarder.cancel(this.#state);
     this.markAnswered();
     this.end();
-    this.#answer(this.#isRetry ? asUncertain(result) : result);
+    const reported = this.#withCause(result);
+    this.#answer(this.#isRetry ? asUncertain(reported) : reported);
+  }
+
+  /** If one owner has reported damage and the others stayed unready, the caller learns of the damage. */
+  #withCause(result: Result): Result {
+    const isUnserved =
+      result.kind === "failed" && (result.code === "NOT_READY" || result.code === "READ_TIMEOUT");
+    return isUnserved && this.#route.isOrigin ? (this.#damage ?? result) : result;
   }
 }
 

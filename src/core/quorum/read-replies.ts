@@ -85,13 +85,16 @@ export function hasOnlyDamagedCopy(reads: readonly ReplicaRead[]): boolean {
   return reads.some(isDamagedOwner) && !reads.some(isInformed);
 }
 
+/** Whether the key is damaged on one owner, and each other owner has it damaged too or is rebuilding without it. */
 export function isDamagedOnAllOwners(
   reads: readonly ReplicaRead[],
   owners: readonly NodeId[],
 ): boolean {
+  const lacksKey = (read: ReplicaRead): boolean =>
+    isDamagedOwner(read) || (read.state === "answered" && voteOf(read) === "none");
   return (
     reads.some(isDamagedOwner) &&
-    owners.every((owner) => reads.some((read) => read.node === owner && isDamagedOwner(read)))
+    owners.every((owner) => reads.some((read) => read.node === owner && lacksKey(read)))
   );
 }
 

@@ -79,8 +79,7 @@ export class Rebalancer {
     this.rebuildView = {
       of: (partition) => replicaState.of(partition),
       pendingRebuilds: () => this.transfers.streamedRebuilds(),
-      recordExchange: (partition, peer, begunAt) =>
-        replicaState.recordExchange(partition, peer, begunAt),
+      recordExchange: (...args) => replicaState.recordExchange(...args),
     };
   }
 

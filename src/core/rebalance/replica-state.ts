@@ -14,10 +14,17 @@
  * arrive asynchronously. With consistent buckets, a local owner must be fenced before its exchange
  * (consistent/rebuild-fence.ts).
  *
+ * A replica that lost keys with a damaged file also needs a source: a complete owner that has no such
+ * keys itself. Without one, the rebuild ends so that the intact keys are served, but the store keeps
+ * failing reads of the lost keys, and the replica syncs with each owner that may become a source.
+ * A replica that is incomplete for any other reason cannot tell which keys were lost. It does not
+ * count an exchange with such a peer, and so never reports the peer's lost keys as absent.
+ *
  * The sync that a move requires (ring/move-rule.ts) uses the same fence and exchanges. A complete
  * replica keeps serving during that sync.
  */
 
+import type { RefillState } from "../base/damage.ts";
 import { groupBy } from "../base/group-by.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { epochsPerGeneration } from "../base/limits.ts";
@@ -29,6 +36,7 @@ import type {
   PendingRebuild,
   ReplicaStateView,
   UnfencedRebuild,
+  UnrefilledSides,
 } from "../node-context.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { type MoveSync, moveSyncOf, type OwnerGroup } from "../ring/move-rule.ts";
@@ -42,6 +50,12 @@ import { decodeReplicaState, encodeReplicaState } from "./replica-state-record.t
  * an anti-entropy exchange that starts earlier does not count towards rebuilding its replica.
  */
 const ringPropagationDelayMs = 1_000;
+
+/**
+ * Time that a rebuild without a source continues after it has synced with enough owners. A source
+ * is known only from its reply to a completeness query, and needs another exchange after that.
+ */
+const sourceWaitMs = 5_000;
 
 export interface ReplicaStateDeps extends NodeContext {
   readonly members: MembersView;
@@ -64,6 +78,8 @@ interface RebuildProgress {
   readonly syncedCompletePeers: Set<NodeId>;
   /** When each peer was known to have promised a ballot above those that this node has served. */
   readonly fencedAt: Map<NodeId, Millis>;
+  /** When the rebuild had first synced with enough owners, but with no source. */
+  awaitsSourceSince?: Millis;
 }
 
 export const replicaStateRecordName = "standing";
@@ -84,6 +100,10 @@ export class ReplicaState implements ReplicaStateView {
   /** Not saved, so a restarted node syncs again. */
   readonly #moveSyncs = new Map<Partition, MoveSync & { isDone: boolean }>();
   readonly #partitionsLostBeforeLoad = new Set<Partition>();
+  /** The replicas that had unrefilled keys at their last exchange, which was not with a source. */
+  readonly #needingSource = new Set<Partition>();
+  /** The replicas that have synced with a source since they last lost data. */
+  readonly #syncedWithSource = new Set<Partition>();
   readonly #catchUp: CatchUp;
   #isDirty = false;
   #isSaving = false;
@@ -110,6 +130,14 @@ export class ReplicaState implements ReplicaStateView {
     if (!this.#deps.ring().holds(partition)) return "catching-up";
     if (this.#completeFlags?.[partition] !== 1) return "rebuilding";
     return this.#catchUp.isDone ? "current" : "catching-up";
+  }
+
+  refillState(partition: Partition): RefillState {
+    if (this.#otherOwners(partition).length === 0) return "no-other-replica";
+    if (!this.#deps.ring().holds(partition)) return "done";
+    const hasSource = this.#syncedWithSource.has(partition);
+    if (this.#isComplete(partition)) return hasSource ? "done" : "no-source";
+    return hasSource ? "synced-with-source" : "awaiting-source";
   }
 
   get isCatchingUp(): boolean {
@@ -199,13 +227,24 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   /** Records that anti-entropy has fetched all of the data that `peer` had at time `begunAt`. */
-  recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void {
+  recordExchange(
+    partition: Partition,
+    peer: NodeId,
+    begunAt: Millis,
+    unrefilled: UnrefilledSides,
+  ): void {
     const progress = this.#rebuilds.get(partition);
     if (progress === undefined || begunAt < progress.since) return;
     if (!this.#isFenced(partition, progress, peer, begunAt)) return;
-    progress.syncedPeers.add(peer);
-    if (begunAt >= (progress.completeSince.get(peer) ?? Number.POSITIVE_INFINITY))
+    if (unrefilled.local) this.#needingSource.add(partition);
+    else this.#needingSource.delete(partition);
+    if (unrefilled.local || !unrefilled.peer) progress.syncedPeers.add(peer);
+    const wasComplete = begunAt >= (progress.completeSince.get(peer) ?? Number.POSITIVE_INFINITY);
+    if (wasComplete && !unrefilled.peer) {
       progress.syncedCompletePeers.add(peer);
+      this.#syncedWithSource.add(partition);
+      this.#needingSource.delete(partition);
+    }
     this.#checkProgress(partition, progress);
   }
 
@@ -230,6 +269,9 @@ export class ReplicaState implements ReplicaStateView {
       return;
     }
     this.#completeFlags[partition] = 0;
+    this.#syncedWithSource.delete(partition);
+    // If the first exchange starts after the peers have reported, a source needs no second one.
+    this.#nextQueryAt = 0;
     this.#isDirty = true;
     this.#rebuilds.delete(partition);
     this.#updateMoveSync(partition, { mayContinue: false });
@@ -253,7 +295,7 @@ export class ReplicaState implements ReplicaStateView {
       this.#queryPeerCompleteness(now);
       for (const [partition, progress] of this.#rebuilds) {
         this.#updateCompletePeers(now, partition, progress);
-        this.#checkProgress(partition, progress);
+        this.#checkProgress(partition, progress, now);
       }
     }
     this.#checkHintsReceived(now);
@@ -315,7 +357,8 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   #startRebuild(since: Millis, partition: Partition): void {
-    if (this.#isComplete(partition) && this.#moveSourcesOf(partition).length === 0) return;
+    const isSynced = this.#isComplete(partition) && this.#moveSourcesOf(partition).length === 0;
+    if (isSynced && !this.#needsSource(partition)) return;
     const known = this.#rebuilds.get(partition);
     const { epoch } = this.#deps.ring().state;
     const progress: RebuildProgress = known ?? {
@@ -331,16 +374,26 @@ export class ReplicaState implements ReplicaStateView {
     if (known === undefined && !this.#isComplete(partition)) this.#logState(partition);
   }
 
-  #checkProgress(partition: Partition, progress: RebuildProgress): void {
+  /** Only a call with the time `now` can end a rebuild that has no source. */
+  #checkProgress(partition: Partition, progress: RebuildProgress, now?: Millis): void {
     if (!this.#isComplete(partition)) {
       if (!this.#canFinishRebuild(partition, progress)) return;
+      if (this.#needsSource(partition)) {
+        if (now === undefined) return;
+        progress.awaitsSourceSince ??= now;
+        if (now - progress.awaitsSourceSince < sourceWaitMs) return;
+      }
       this.#finishRebuild(partition);
     }
     const sources = this.#moveSourcesOf(partition);
     if (!sources.every((group) => this.#hasSyncedWith(group, progress))) return;
     const sync = this.#moveSyncs.get(partition);
     if (sync !== undefined && sources.length > 0) sync.isDone = true;
-    this.#rebuilds.delete(partition);
+    if (!this.#needsSource(partition)) this.#rebuilds.delete(partition);
+  }
+
+  #needsSource(partition: Partition): boolean {
+    return this.#needingSource.has(partition) && this.#otherOwners(partition).length > 0;
   }
 
   #finishRebuild(partition: Partition): void {
@@ -395,19 +448,23 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   /**
-   * Asks live owners whether their replicas are complete. A rebuild needs the answer only while
-   * some owner is down, because otherwise it syncs with all owners.
+   * Asks live owners whether their replicas are complete. A rebuild needs the answer only if some owner
+   * is down, or it needs a source. Only its first exchange shows whether it needs one.
    */
   #queryPeerCompleteness(now: Millis): void {
     if (now < this.#nextQueryAt) return;
     this.#nextQueryAt = now + backgroundRetryMs;
     const { peers } = this.#deps;
-    const byPeer = groupBy(this.#rebuilds.keys(), (partition) => {
+    const byPeer = groupBy(this.#rebuilds, ([partition, { syncedPeers }]) => {
       const others = this.#otherOwners(partition);
       const live = others.filter((peer) => peers.isUp(peer, "disk"));
-      return live.length === others.length ? [] : live;
+      const mayNeedSource = this.#needsSource(partition) || syncedPeers.size === 0;
+      return live.length < others.length || mayNeedSource ? live : [];
     });
-    for (const [peer, partitions] of byPeer) this.#deps.members.queryCompleteness(peer, partitions);
+    for (const [peer, rebuilds] of byPeer) {
+      const partitions = rebuilds.map(([partition]) => partition);
+      this.#deps.members.queryCompleteness(peer, partitions);
+    }
   }
 
   #updateCompletePeers(
@@ -434,7 +491,7 @@ export class ReplicaState implements ReplicaStateView {
   /** A rebuild copies from all other owners, and a move sync only from its sources. */
   #sourcesOf(partition: Partition): readonly NodeId[] {
     const others = this.#otherOwners(partition);
-    if (!this.#isComplete(partition)) return others;
+    if (!this.#isComplete(partition) || this.#needsSource(partition)) return others;
     const sources = this.#moveSourcesOf(partition).flat();
     return others.filter((peer) => sources.includes(peer));
   }

@@ -30,7 +30,7 @@ const storeWaitMsMax = 500;
 
 /** Resolves with undefined if the store does not answer. */
 export async function readLocalCounts(
-  core: Pick<Node, "ring" | "refillState">,
+  core: Pick<Node, "ring" | "isRebuilding">,
   store: Pick<Store, "run">,
   now: Millis,
 ): Promise<LocalCounts | undefined> {
@@ -44,7 +44,7 @@ export async function readLocalCounts(
     });
   const { ring } = core;
   const all = ring.heldPartitions();
-  const rebuilt = all.filter((partition) => core.refillState(partition) !== "rebuilding");
+  const rebuilt = all.filter((partition) => !core.isRebuilding(partition));
   const held = await count(all);
   const complete = held && rebuilt.length < all.length ? await count(rebuilt) : held;
   return held && complete && { ring: ring.state, heldCount: all.length, held, complete };

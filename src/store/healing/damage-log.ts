@@ -25,6 +25,8 @@ type TokenRange = readonly [first: number, last: number];
 export interface DamageEntry extends TableDamage {
   /** Tokens are stored instead of partitions, because a quarantine may precede reading the ring. */
   readonly tokens: readonly TokenRange[];
+  /** True if the key index still lists every key that was lost with the file. */
+  readonly isIndexed?: boolean;
 }
 
 const recordKey = metaKey("damage");
@@ -58,6 +60,44 @@ export function affectedPartitions(entries: readonly DamageEntry[], count: numbe
       affected.add(partition);
   }
   return [...affected];
+}
+
+/**
+ * Adds an entry for the whole of each affected partition whose saved replica state is incomplete. Such
+ * a replica may lack any key, and its key index does not list the keys that it has yet to receive.
+ */
+export function coverIncompleteReplicas(
+  entries: readonly DamageEntry[],
+  repair: TableRepair,
+  count: number,
+): readonly DamageEntry[] {
+  const state = decodeReplicaState(repair.readMetadata(metaKey(replicaStateRecordName)), count);
+  const width = tokenCount / count;
+  const tokens = affectedPartitions(entries, count)
+    .filter((partition) => state?.complete[partition] !== 1)
+    .map((partition): TokenRange => [partition * width, (partition + 1) * width - 1]);
+  const cause = entries.find((entry) => entry.tokens.length > 0);
+  if (cause === undefined || tokens.length === 0) return entries;
+  return [...entries, { ...cause, tokens, isIndexed: false }];
+}
+
+/** Removes the tokens of the `removed` partitions from the entry. */
+export function withoutPartitions(
+  entry: DamageEntry,
+  removed: Iterable<Partition>,
+  count: number,
+): DamageEntry {
+  const width = tokenCount / count;
+  let { tokens } = entry;
+  for (const partition of removed) {
+    tokens = tokens
+      .flatMap(([first, last]): TokenRange[] => [
+        [first, Math.min(last, partition * width - 1)],
+        [Math.max(first, (partition + 1) * width), last],
+      ])
+      .filter(([first, last]) => first <= last);
+  }
+  return { ...entry, tokens };
 }
 
 /** Returns the data keys that the entry's tokens cover. */

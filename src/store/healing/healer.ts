@@ -6,7 +6,8 @@
  * 3. Install the replacement tables.
  * 4. Open a new store, which has new actor IDs and rebuilds its Merkle trees and counts. It also
  *    rebuilds the key index if that may have lost entries.
- * 5. Report the damage until anti-entropy has refilled the partitions.
+ * 5. Report the damage, and fail reads of the lost keys, until anti-entropy has refilled them
+ *    (unrefilled-keys.ts).
  *
  * If the damage loses no key, the store stays open.
  *
@@ -29,28 +30,38 @@ import type {
   ScrubAction,
   ScrubReport,
 } from "../../core/base/damage.ts";
+import { groupBy } from "../../core/base/group-by.ts";
 import type { Partition } from "../../core/base/ids.ts";
 import type { Key } from "../../core/base/key.ts";
 import type { StoreWork } from "../../core/events.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
 import type { Versions } from "../../core/versions/versions.ts";
 import { messageOf } from "../../errors.ts";
-import { affectsKeyIndex, invalidateKeyIndex, isIndexComplete } from "../key-index.ts";
+import {
+  affectsKeyIndex,
+  invalidateKeyIndex,
+  isIndexComplete,
+  losesIndexEntries,
+} from "../key-index.ts";
 import { kindData, metaKey } from "../keyspace.ts";
 import type { OutcomeCallback } from "../outcomes.ts";
 import { Store, type StoreOptions } from "../store.ts";
 import {
   affectedPartitions,
+  coverIncompleteReplicas,
   type DamageEntry,
   loadDamageLog,
   markRebuilding,
   saveDamageLog,
   toDamageEntries,
   toTableLoss,
+  withoutPartitions,
 } from "./damage-log.ts";
 import { restoreFromReturnedFiles } from "./returned-files.ts";
 import { Scrubber, type ScrubSettings } from "./scrubber.ts";
 import { rangesOfPartitions, type SoleCopies, splitLosses } from "./sole-copies.ts";
+import { UnrefilledKeys } from "./unrefilled-keys.ts";
 
 type HealerLog = Record<"warn" | "error", (event: string, fields: Record<string, unknown>) => void>;
 
@@ -70,9 +81,13 @@ export class Healer {
   readonly repair: TableRepair;
   readonly #log: HealerLog;
   readonly #mayRepair: boolean;
-  #opened: { store: Store; options: HealerOptions; scrubber: Scrubber } | undefined;
+  #opened:
+    | { store: Store; options: HealerOptions; scrubber: Scrubber; unrefilledKeys: UnrefilledKeys }
+    | undefined;
   #entries: readonly DamageEntry[] = [];
   #hasUnsavedEntries = false;
+  /** The partitions in which the last check found keys that no owner has refilled. */
+  #unrefillable: ReadonlySet<Partition> = new Set();
   #damageFound = 0;
   /** Set from a request to accept the loss until its scrub has ended and the keys are given up. */
   #isAcceptingLoss = false;
@@ -126,7 +141,9 @@ export class Healer {
       settings: scrub,
       onError: (error) => this.#logFailure(error),
     });
-    this.#opened = { store: await this.#openStore(options), options, scrubber };
+    const unrefilledKeys = new UnrefilledKeys({ ...options, entries: () => this.#entries });
+    const store = await this.#openStore(options, unrefilledKeys);
+    this.#opened = { store, options, scrubber, unrefilledKeys };
     if (this.#mayRepair) this.#scheduleTick(tickMs);
   }
 
@@ -182,8 +199,9 @@ export class Healer {
     return this.#opened;
   }
 
-  #openStore(options: HealerOptions): Promise<Store> {
+  #openStore(options: HealerOptions, unrefilledKeys = this.#state.unrefilledKeys): Promise<Store> {
     const healing = {
+      unrefilledKeys,
       onCorruption: (error: EngineError) => this.repair.report(error),
       damagedTables: () => this.#damagedTables(),
       scrub: (action: ScrubAction) => this.#scrub(action),
@@ -197,6 +215,7 @@ export class Healer {
       this.#runningTick = this.#tick().then(
         () => this.#scheduleTick(tickMs),
         (error: unknown) => {
+          if (isFileDamage(error)) this.repair.report(error);
           if (this.#isAcceptingLoss) this.#acceptFailure = messageOf(error);
           this.#isAcceptingLoss = false;
           this.#logFailure(error);
@@ -208,7 +227,8 @@ export class Healer {
   }
 
   async #tick(): Promise<void> {
-    await this.#state.scrubber.tick();
+    const { scrubber } = this.#state;
+    await scrubber.tick();
     this.#updateEntries();
     await this.#saveEntries();
     const { engine, partitions } = this.#state.options;
@@ -216,7 +236,49 @@ export class Healer {
     if (affectedPartitions(this.#entries, partitions).some(this.#isSoleOwner))
       await this.#withClosedStore(() => this.#listUnrefilledKeys(engine));
     if (this.repair.pending.length > 0) await this.#quarantineOnline();
-    await this.#releaseLostKeys();
+    const isAccepted =
+      this.#isAcceptingLoss && !scrubber.progress.isRunning && this.repair.pending.length === 0;
+    await (isAccepted ? this.#giveUpUnrefilledKeys() : this.#checkUnrefilledKeys());
+    await this.#releaseLostKeys(isAccepted);
+    if (isAccepted) this.#isAcceptingLoss = false;
+  }
+
+  /** Checks the keys of each partition once, after its rebuild has ended without a source. */
+  async #checkUnrefilledKeys(): Promise<void> {
+    const { unrefilledKeys, options } = this.#state;
+    const { withoutSource } = unrefilledKeys;
+    const unchecked = withoutSource.filter((partition) => !this.#unrefillable.has(partition));
+    this.#unrefillable = new Set(withoutSource.filter((one) => this.#unrefillable.has(one)));
+    if (unchecked.length === 0) return;
+    const refilled = await unrefilledKeys.findRefilled(unchecked, () => this.repair.pause());
+    const reported = new Set(filesOf(this.#entriesIn(this.#unrefillable)));
+    this.#unrefillable = new Set(withoutSource.filter((partition) => !refilled.has(partition)));
+    this.#entries = this.#entries.map((one) =>
+      withoutPartitions(one, refilled, options.partitions),
+    );
+    this.#hasUnsavedEntries = true;
+    this.#logLoss(this.#entriesIn(this.#unrefillable).filter(({ file }) => !reported.has(file)));
+  }
+
+  /** A partition that is still rebuilding keeps its entries, because an owner may yet refill it. */
+  async #giveUpUnrefilledKeys(): Promise<void> {
+    const { unrefilledKeys, options } = this.#state;
+    const givenUp = new Set(unrefilledKeys.withoutSource);
+    if (givenUp.size === 0) return;
+    const files = filesOf(this.#entriesIn(givenUp));
+    this.#entries = this.#entries
+      .map((entry) => withoutPartitions(entry, givenUp, options.partitions))
+      .filter(({ tokens }) => tokens.length > 0);
+    this.#hasUnsavedEntries = true;
+    await this.#saveEntries();
+    for (const file of files) this.#log.warn("table.loss-accepted", { file });
+  }
+
+  #entriesIn(wanted: ReadonlySet<Partition>): DamageEntry[] {
+    const { partitions } = this.#state.options;
+    return this.#entries.filter((entry) =>
+      affectedPartitions([entry], partitions).some((partition) => wanted.has(partition)),
+    );
   }
 
   async #restoreLostKeys(engine: Engine): Promise<void> {
@@ -242,11 +304,9 @@ export class Healer {
   }
 
   /** Stops failing reads if the loss is accepted, or every affected partition now has another owner. */
-  async #releaseLostKeys(): Promise<void> {
-    const { options, scrubber } = this.#state;
+  async #releaseLostKeys(isAccepted: boolean): Promise<void> {
+    const { options } = this.#state;
     const { engine } = options;
-    const isAccepted =
-      this.#isAcceptingLoss && !scrubber.progress.isRunning && this.repair.pending.length === 0;
     const { lostKeys } = this.repair;
     if (
       lostKeys.length > 0 &&
@@ -271,7 +331,6 @@ export class Healer {
       for (const file of isAccepted ? filesOf(lostKeys) : [])
         this.#log.warn("table.loss-accepted", { file });
     }
-    if (isAccepted) this.#isAcceptingLoss = false;
   }
 
   readonly #isSoleOwner = (partition: Partition): boolean =>
@@ -304,10 +363,9 @@ export class Healer {
    */
   #soleCopies(): SoleCopies {
     const options = this.#opened?.options;
-    const savedRing = options ? undefined : this.repair.readMetadata(metaKey("ring"));
     const isSole = options
       ? Array.from({ length: options.partitions }, (_, partition) => this.#isSoleOwner(partition))
-      : ((savedRing && decodeRing(savedRing))?.owners.map(({ length }) => length === 1) ?? []);
+      : (this.#savedOwners()?.map(({ length }) => length === 1) ?? []);
     return {
       ranges: rangesOfPartitions(isSole),
       listed: this.repair.lostKeys,
@@ -315,8 +373,13 @@ export class Healer {
     };
   }
 
-  #logLoss(lostKeys: readonly LostKeys[]): void {
-    for (const file of filesOf(lostKeys)) this.#log.error("table.data-lost", { file });
+  #savedOwners(): RingState["owners"] | undefined {
+    const savedRing = this.repair.readMetadata(metaKey("ring"));
+    return savedRing && decodeRing(savedRing)?.owners;
+  }
+
+  #logLoss(losses: readonly { readonly file: string }[]): void {
+    for (const file of filesOf(losses)) this.#log.error("table.data-lost", { file });
   }
 
   async #quarantineOnline(): Promise<void> {
@@ -366,17 +429,25 @@ export class Healer {
     let files: readonly string[] = [];
     let lostKeys: readonly LostKeys[] = [];
     await this.repair.quarantine(async (losses: readonly TableLoss[]) => {
-      const split = splitLosses(losses, this.#soleCopies());
+      const sole = this.#soleCopies();
+      const split = splitLosses(losses, sole);
       [files, lostKeys] = [filesOf(losses), split.lostKeys];
       const unrefillable = new Set(filesOf(lostKeys));
-      const added = toDamageEntries(split.refillable).filter(
-        ({ file, tokens }) => tokens.length > 0 || !unrefillable.has(file),
-      );
+      const keepsIndex = !losses.some(losesIndexEntries);
+      const entries = toDamageEntries(split.refillable)
+        .filter(({ file, tokens }) => tokens.length > 0 || !unrefillable.has(file))
+        .map((entry) => ({ ...entry, isIndexed: keepsIndex && sole.isIndexComplete }));
+      const partitions = this.#opened?.options.partitions ?? this.#savedOwners()?.length;
+      // A node without a ring has no replicas.
+      const added = partitions
+        ? coverIncompleteReplicas(entries, this.repair, partitions)
+        : entries;
       await prepare(added, losses);
       const known = this.#opened === undefined ? loadDamageLog(this.repair) : this.#entries;
       const addedFiles = new Set(added.map(({ file }) => file));
       const others = known.filter(({ file }) => !addedFiles.has(file));
-      this.#entries = [...others, ...added];
+      const kept = keepsIndex ? others : others.map((entry) => ({ ...entry, isIndexed: false }));
+      this.#entries = [...kept, ...added];
       // A rebuild of the index cannot pass lost records, so it waits for their release.
       const hasLostKeys = lostKeys.length + this.repair.lostKeys.length > 0;
       if (!hasLostKeys && losses.some(affectsKeyIndex)) await invalidateKeyIndex(engine);
@@ -387,7 +458,7 @@ export class Healer {
     this.#logLoss(lostKeys);
   }
 
-  /** Removes the entries whose partitions are rebuilt. */
+  /** Removes the entries of each file whose partitions are all refilled. */
   #updateEntries(): void {
     if (this.#queuedWork !== undefined) return;
     const { partitions, refillState } = this.#state.options;
@@ -397,13 +468,15 @@ export class Healer {
       stateByPartition[partition] ??= refillState(partition);
       return stateByPartition[partition];
     };
-    this.#entries = this.#entries.filter((entry) => {
-      const affected = affectedPartitions([entry], partitions);
-      if (affected.some((partition) => stateOf(partition) !== "done")) return true;
+    const repaired = new Set<string>();
+    for (const [file, entries] of groupBy(this.#entries, (entry) => [entry.file])) {
+      const affected = affectedPartitions(entries, partitions);
+      if (affected.some((partition) => stateOf(partition) !== "done")) continue;
+      repaired.add(file);
       this.#hasUnsavedEntries = true;
-      this.#log.warn("table.repaired", { file: entry.file, partitions: affected.length });
-      return false;
-    });
+      this.#log.warn("table.repaired", { file, partitions: affected.length });
+    }
+    if (repaired.size > 0) this.#entries = this.#entries.filter(({ file }) => !repaired.has(file));
   }
 
   async #saveEntries(): Promise<void> {
@@ -418,7 +491,8 @@ export class Healer {
     const tables = new Map<string, DamagedTable>();
     for (const { file, problem } of this.#entries)
       tables.set(file, { file, problem, state: "rebuilding" });
-    for (const { file, problem } of this.repair.lostKeys)
+    const unrefillable = this.#entriesIn(this.#unrefillable);
+    for (const { file, problem } of [...unrefillable, ...this.repair.lostKeys])
       tables.set(file, { file, problem, state: "detected", hasNoReplica: true });
     for (const damage of this.repair.pending)
       tables.set(damage.file, { ...damage, state: "detected" });

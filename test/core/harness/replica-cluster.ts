@@ -224,8 +224,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
     const exchangeState = {
       of: (partition: Partition) => replicaState.of(partition),
       pendingRebuilds: () => transfers.streamedRebuilds(),
-      recordExchange: (partition: Partition, peer: NodeId, begunAt: number): void =>
-        replicaState.recordExchange(partition, peer, begunAt),
+      recordExchange: replicaState.recordExchange.bind(replicaState),
     };
     const exchanges = new Exchanges({
       isRebuilding: (id) => (this.nodes.get(id)?.services?.replicaState.rebuildingCount() ?? 0) > 0,

@@ -327,9 +327,10 @@ describe("a new owner", () => {
       moves: state.owners.map((owners, partition) => ({ partition, to: [4, ...owners.slice(1)] })),
     }));
     const { replicaState } = cluster.services(4);
-    for (const peer of [1, 2, 3]) replicaState.recordExchange(0, peer, cluster.now + 999);
+    const intact = { local: false, peer: false };
+    for (const peer of [1, 2, 3]) replicaState.recordExchange(0, peer, cluster.now + 999, intact);
     expect(replicaState.of(0)).toBe("rebuilding");
-    for (const peer of [1, 2, 3]) replicaState.recordExchange(0, peer, cluster.now + 1_000);
+    for (const peer of [1, 2, 3]) replicaState.recordExchange(0, peer, cluster.now + 1_000, intact);
     expect(replicaState.of(0)).not.toBe("rebuilding");
   });
 
