@@ -433,7 +433,7 @@ export class CallDispatcher {
       this.#nextCheckAt = Math.min(this.#nextCheckAt, now + remainingMs);
       if (remainingMs <= 0) this.#onTimeout(call, now);
       else if (this.#checkSilence(call, now)) this.#fail(call, silentNodeError());
-      else if (isResolvable(call) && this.#hedging.isNodePassedOver(call, now))
+      else if (isResolvable(call) && this.#hedging.shouldLeaveNode(call, now))
         this.#fail(call, unhealthyNodeError());
       else {
         const target = this.#hedging.chooseTarget(call, now, this.isSaturated(call.request.lane));

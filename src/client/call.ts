@@ -70,8 +70,8 @@ export interface ConnectionSource {
     tried: readonly NodeConnection[],
     now: number,
   ): NodeConnection | undefined;
-  /** Whether most endpoints report the connection's node as down or passed over. */
-  isReportedDown?(connection: NodeConnection): boolean;
+  /** Whether the connection's node is down or unhealthy, according to the nodes' reports. */
+  isPassedOver?(connection: NodeConnection): boolean;
   /** True while the first connection to some node is still opening. */
   readonly isDialing?: boolean;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */

@@ -21,9 +21,9 @@ import { Redialer } from "../transport/redialer.ts";
 import type { CloseDetails, DialOptions, DialTls, Socket } from "../transport/sockets.ts";
 import { stallThresholdMs } from "./call-clock.ts";
 import { laneCount } from "./lane.ts";
-import { canJoinFrame, routingCostOf } from "./node-ranking.ts";
 import { payloadBytesOf, RequestBatcher } from "./request-batcher.ts";
 import { inFlightMax, RequestWindow } from "./request-window.ts";
+import { canJoinFrame, routingCostOf } from "./routing-cost.ts";
 
 export interface NodeReply {
   readonly result: Result;

@@ -69,7 +69,7 @@ export class Hedging {
     const mayHedge = hedgesOnLatency && call.attempts.length === 1;
     // Such a node can answer pings although its replicas do not reach it.
     const isStuck = cost > 1 && now - sentAt >= timeoutMs / 2;
-    const isPassedOver = isServedByFirstOwner(call.request) && this.isNodePassedOver(call, now);
+    const isPassedOver = isServedByFirstOwner(call.request) && this.shouldLeaveNode(call, now);
     if (now - sentAt < delayMs || !(mayHedge || isSilent || isStuck || isPassedOver))
       return undefined;
 
@@ -89,14 +89,14 @@ export class Hedging {
     return target;
   }
 
-  /** True if the call is overdue at a node that is reported down or slow, and a healthy node is available. */
-  isNodePassedOver(call: Call, now: number): boolean {
+  /** True if the call is overdue at a node that is passed over, and another node is not passed over. */
+  shouldLeaveNode(call: Call, now: number): boolean {
     const last = call.attempts.at(-1);
     if (last === undefined || now - last.sentAt < unresponsiveMs) return false;
     const connections = this.#connections;
-    if (!connections.isReportedDown?.(last.connection)) return false;
+    if (!connections.isPassedOver?.(last.connection)) return false;
     const next = connections.choose(call.request, [last.connection], now);
-    return next !== undefined && !connections.isReportedDown(next);
+    return next !== undefined && !connections.isPassedOver(next);
   }
 }
 

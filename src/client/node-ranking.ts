@@ -1,6 +1,5 @@
 /** The rules of router.ts: they rank nodes by ownership, liveness, data centre and recent latency. */
 import type { NodeId } from "../core/base/ids.ts";
-import { requestsPerBatchMax } from "../core/base/limits.ts";
 import type { Member } from "../core/ring/ring-state.ts";
 
 /** The client's information about the owners of one partition, used to rank them. */
@@ -50,26 +49,6 @@ export function rankOwners(view: OwnersView): RankedOwners {
 /** Added to the routing cost of owners in other data centres, so that they always rank last. */
 const remotePenalty = 1e12;
 
-/**
- * A request joins a partly filled frame unless another owner is this many times faster. Each frame
- * costs a socket write and a wake-up at every hop, which is more than a request costs.
- */
-export const sharedFrameDiscount = 4;
-
-/** Whether one more request fits in the frame of `unsent` others. */
-export function canJoinFrame(unsent: number): boolean {
-  return unsent > 0 && unsent < requestsPerBatchMax;
-}
-
-/** The cost of one more request on a connection. `pending` includes the `unsent` requests. */
-export function routingCostOf(latencyMs: number, pending: number, unsent: number): number {
-  // A request that is cancelled before the flush is unsent but no longer pending.
-  const sent = Math.max(0, pending - unsent);
-  return canJoinFrame(unsent)
-    ? (latencyMs * (1 + sent)) / sharedFrameDiscount
-    : latencyMs * (1 + pending);
-}
-
 interface CandidateConnection {
   readonly avoidUntil: number;
 }
@@ -100,39 +79,6 @@ export function pickPreferringLive<T extends CandidateConnection>(
 ): T | undefined {
   const hasUntried = up.some((one) => !tried.includes(one));
   return pickCandidate(hasUntried ? up : [...up, ...down], tried, now);
-}
-
-/**
- * Returns the nodes that a majority of `views` report as down. Requiring a majority prevents one
- * isolated node from misleading the client.
- */
-export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlySet<NodeId> {
-  const votes = new Map<NodeId, number>();
-  for (const view of views) for (const node of view) votes.set(node, (votes.get(node) ?? 0) + 1);
-  return new Set([...votes].filter(([, count]) => 2 * count > views.length).map(([node]) => node));
-}
-
-/**
- * Returns the nodes that are cut off from a connected majority of the owners. After an even split,
- * `downByMajority` names no node. `viewOf` returns the nodes that a node reports as down.
- */
-export function cutOffNodes(
-  owners: readonly NodeId[],
-  viewOf: (node: NodeId) => readonly NodeId[] | undefined,
-  down: ReadonlySet<NodeId>,
-): readonly NodeId[] {
-  // Every node reports one that is passed over, even that node itself. Its own view shows whom it
-  // reaches, except among the nodes that are passed over too.
-  const isPassedOver = (node: NodeId): boolean => viewOf(node)?.includes(node) === true;
-  const isOnlyPassedOver = (owner: NodeId, by: NodeId): boolean =>
-    isPassedOver(owner) && (isPassedOver(by) || !viewOf(owner)!.includes(by));
-  const missedBy = (node: NodeId): readonly NodeId[] =>
-    viewOf(node)?.filter((one) => owners.includes(one) && !isOnlyPassedOver(one, node)) ?? owners;
-  const reachesMajority = (node: NodeId): boolean => 2 * missedBy(node).length < owners.length;
-  return owners
-    .filter((owner) => (!down.has(owner) || isPassedOver(owner)) && reachesMajority(owner))
-    .flatMap((owner) => viewOf(owner)!)
-    .filter((node) => !reachesMajority(node));
 }
 
 /**

@@ -125,8 +125,8 @@ export class ConnectionPool implements ConnectionSource {
     return this.#router.choose(request, tried, now);
   }
 
-  isReportedDown(connection: NodeConnection): boolean {
-    return this.#router.isReportedDown(connection);
+  isPassedOver(connection: NodeConnection): boolean {
+    return this.#router.isPassedOver(connection);
   }
 
   get isDialing(): boolean {

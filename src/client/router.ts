@@ -7,14 +7,13 @@ import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { type CallRequest, isServedByFirstOwner, type NodeConnection } from "./call.ts";
 import type { Connection } from "./connection.ts";
 import {
-  cutOffNodes,
   type DataCentreSelector,
-  downByMajority,
   pickCandidate,
   pickPreferringLive,
   rankOwners,
-  sharedFrameDiscount,
 } from "./node-ranking.ts";
+import { cutOffNodes, isPassedOver, type Reports } from "./node-status.ts";
+import { sharedFrameDiscount } from "./routing-cost.ts";
 
 export type RoutedRequest = Pick<CallRequest, "position" | "preferred"> & Partial<CallRequest>;
 
@@ -43,8 +42,10 @@ export class Router {
   /** A configured endpoint stays connected after its node has left, but only refuses requests. */
   #leftAddresses: ReadonlySet<string> = new Set();
   #dcByNode: ReadonlyMap<NodeId, string> = new Map();
-  #downNodes: ReadonlySet<NodeId> = new Set();
-  /** Some node is down only according to a minority of the endpoints. */
+  #reports: Reports = { all: [], of: () => undefined };
+  /** The nodes for which `isPassedOver` holds. */
+  #passedOver: ReadonlySet<NodeId> = new Set();
+  /** True if some report lists a node that is not passed over, as during a network partition. */
   #hasDisputedNodes = false;
   /** Valid until the ring or an endpoint's view changes. */
   readonly #cutOffByPartition = new Map<Partition | undefined, readonly NodeId[] | undefined>();
@@ -73,18 +74,20 @@ export class Router {
 
   /** Call after a change of the ring or of an endpoint's `down`. */
   updateDownNodes(): void {
-    const views = [...this.#endpoints.values()].flatMap(({ down }) => (down ? [down] : []));
+    const all = [...this.#endpoints.values()].flatMap(({ down }) => (down ? [down] : []));
+    const listed = [...new Set(all.flat())];
+    this.#reports = { all, of: (node) => this.#endpointOf(node)?.down };
     this.#cutOffByPartition.clear();
-    this.#downNodes = downByMajority(views);
-    this.#hasDisputedNodes = views.flat().some((node) => !this.#downNodes.has(node));
+    this.#passedOver = new Set(listed.filter((node) => isPassedOver(node, this.#reports)));
+    this.#hasDisputedNodes = this.#passedOver.size < listed.length;
   }
 
   isMember(address: string): boolean {
     return this.#nodeByAddress.has(address);
   }
 
-  isReportedDown({ address }: NodeConnection): boolean {
-    return this.#downNodes.has(this.#nodeByAddress.get(address) ?? 0);
+  isPassedOver({ address }: NodeConnection): boolean {
+    return this.#passedOver.has(this.#nodeByAddress.get(address) ?? 0);
   }
 
   /** Returns the connection to the node, or else to one that can forward a poll. Ignores load. */
@@ -116,7 +119,7 @@ export class Router {
     const cutOff = this.#hasDisputedNodes ? this.#cutOffNodes(position) : undefined;
     if (!this.#options.isAware || ring === undefined || position === undefined) {
       const all = this.#roundRobinConnections();
-      if (this.#downNodes.size === 0 && !cutOff) return pickCandidate(all, tried, now);
+      if (this.#passedOver.size === 0 && !cutOff) return pickCandidate(all, tried, now);
       return this.#pickLiveFirst(all, tried, now, cutOff);
     }
     const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
@@ -132,7 +135,7 @@ export class Router {
     const { live, down } = rankOwners({
       owners,
       preferred,
-      isDown: (node) => this.#downNodes.has(node) || cutOff?.includes(node) === true,
+      isDown: (node) => this.#passedOver.has(node) || cutOff?.includes(node) === true,
       isLocal: (node) => this.#dcSelector.isLocal(node),
       costOf: (node) => this.#endpointOf(node)?.connection?.expectedLatencyMs(now) ?? 0,
     });
@@ -173,7 +176,7 @@ export class Router {
     for (const owner of owners) {
       const other = this.#endpointOf(owner)?.connection;
       if (!other?.hasOpenFrame || other.latencyMs > sharedFrameDiscount * own.latencyMs) continue;
-      if (!this.#dcSelector.isLocal(owner) || this.#downNodes.has(owner)) continue;
+      if (!this.#dcSelector.isLocal(owner) || this.#passedOver.has(owner)) continue;
       return owner;
     }
     return preferred;
@@ -186,7 +189,7 @@ export class Router {
   #hiddenOwnerConnection(tried: readonly NodeConnection[]): Connection | undefined {
     const hidden = (this.#ring?.owners ?? []).flatMap((row) => {
       const local = row.filter((node) => this.#dcSelector.isLocal(node));
-      const down = local.filter((node) => this.#downNodes.has(node));
+      const down = local.filter((node) => this.#passedOver.has(node));
       return 2 * down.length > local.length ? down : [];
     });
     if (hidden.length === 0) return undefined;
@@ -202,8 +205,7 @@ export class Router {
     if (this.#cutOffByPartition.has(partition)) return this.#cutOffByPartition.get(partition);
     const rows = partition === undefined ? owners : [owners[partition] ?? []];
     const isLocal = (node: NodeId): boolean => this.#dcSelector.isLocal(node);
-    const viewOf = (node: NodeId) => this.#endpointOf(node)?.down;
-    const nodes = rows.flatMap((row) => cutOffNodes(row.filter(isLocal), viewOf, this.#downNodes));
+    const nodes = rows.flatMap((row) => cutOffNodes(row.filter(isLocal), this.#reports));
     const cutOff = nodes.length > 0 ? [...new Set(nodes)] : undefined;
     this.#cutOffByPartition.set(partition, cutOff);
     return cutOff;
@@ -235,7 +237,7 @@ export class Router {
     for (const owner of owners) {
       const isInDc =
         home === undefined ? this.#dcSelector.isLocal(owner) : this.#dcByNode.get(owner) === home;
-      if (!isInDc || this.#downNodes.has(owner)) continue;
+      if (!isInDc || this.#passedOver.has(owner)) continue;
       const connection = this.#connectionTo(owner);
       if (connection?.isUnresponsive === false && !tried.includes(connection)) return connection;
     }
@@ -255,7 +257,7 @@ export class Router {
     let lowestCost = Number.POSITIVE_INFINITY;
     for (const owner of owners) {
       const connection = this.#endpointOf(owner)?.connection;
-      if (connection === undefined || this.#downNodes.has(owner)) return undefined;
+      if (connection === undefined || this.#passedOver.has(owner)) return undefined;
       if (!connection.isUsable || connection.avoidUntil > now) return undefined;
       if (!this.#dcSelector.isLocal(owner)) continue;
       const cost = owner === preferred ? -1 : connection.expectedLatencyMs(now);
@@ -289,13 +291,13 @@ export class Router {
 
   #isDown({ address }: Connection): boolean {
     const node = this.#nodeByAddress.get(address);
-    return node === undefined ? this.#leftAddresses.has(address) : this.#downNodes.has(node);
+    return node === undefined ? this.#leftAddresses.has(address) : this.#passedOver.has(node);
   }
 
   #rankOf({ address }: Connection): number {
     const node = this.#nodeByAddress.get(address);
     if (node === undefined) return this.#leftAddresses.has(address) ? 4 : 0;
-    return (this.#dcSelector.isLocal(node) ? 0 : 2) + Number(this.#downNodes.has(node));
+    return (this.#dcSelector.isLocal(node) ? 0 : 2) + Number(this.#passedOver.has(node));
   }
 
   #usableConnections(addresses: Iterable<string>): readonly Connection[] {

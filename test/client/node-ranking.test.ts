@@ -1,13 +1,8 @@
 /** Tests the pure functions that choose a node for a request. */
+
 import { describe, expect, test } from "vitest";
-import {
-  cutOffNodes,
-  downByMajority,
-  pickCandidate,
-  pickPreferringLive,
-  rankOwners,
-  routingCostOf,
-} from "../../src/client/node-ranking.ts";
+import { pickCandidate, pickPreferringLive, rankOwners } from "../../src/client/node-ranking.ts";
+import { routingCostOf } from "../../src/client/routing-cost.ts";
 
 function order(options: {
   readonly preferred?: number;
@@ -92,16 +87,6 @@ describe("pickCandidate", () => {
   });
 });
 
-test("a node is down if a majority of reports says so", () => {
-  expect([...downByMajority([[1], [1], []])]).toEqual([1]);
-  expect([...downByMajority([[1], []])]).toEqual([]);
-  expect([...downByMajority([[4]])]).toEqual([4]);
-  // Node 1 is isolated and reports all other nodes as down. Two other nodes report node 1 as down,
-  // so only node 1 is down by majority.
-  expect([...downByMajority([[2, 3, 4, 5], [1], [1]])]).toEqual([1]);
-  expect([...downByMajority([])]).toEqual([]);
-});
-
 describe("the requests of one event-loop turn", () => {
   /** Routes `count` requests to idle owners. Returns the number that each owner gets. */
   function distribute(count: number, latencies: readonly number[]): number[] {
@@ -132,10 +117,4 @@ describe("the requests of one event-loop turn", () => {
     expect(routingCostOf(10, 1, 1)).toBeGreaterThan(idle);
     expect(routingCostOf(1, 50, 1)).toBeGreaterThan(idle);
   });
-});
-
-test("an owner that is passed over still counts for the half that reaches it", () => {
-  const views = { 1: [2, 3, 4], 2: [2, 3, 4], 3: [1, 2], 4: [1, 2] };
-  const cutOff = cutOffNodes([1, 2, 3], (node) => views[node], new Set([2]));
-  expect([1, 3, 4].filter((node) => cutOff.includes(node))).toEqual([3, 4]);
 });
