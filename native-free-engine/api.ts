@@ -142,7 +142,7 @@ export interface WriteOptions {
    * essential writes and for writes that free space. Default: true only for deletes.
    */
   readonly useReservedSpace?: boolean | undefined;
-  /** Alias of `useReservedSpace`. */
+  /** @deprecated Use `useReservedSpace`. */
   readonly frees?: boolean | undefined;
 }
 
@@ -235,7 +235,7 @@ export interface ScanOptions extends Range, ReadOptions {
    * Default false.
    */
   readonly lowPriority?: boolean | undefined;
-  /** Alias of `lowPriority`. */
+  /** @deprecated Use `lowPriority`. */
   readonly patient?: boolean | undefined;
 }
 

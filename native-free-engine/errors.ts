@@ -69,7 +69,7 @@ export interface FileLocation {
   readonly offset?: number;
 }
 
-/** Alias of `FileLocation`. */
+/** @deprecated Use `FileLocation`. */
 export type Place = FileLocation;
 
 /** If damage is in one of several tables, `file` is their directory and `tables` lists them. */

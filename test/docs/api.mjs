@@ -48,7 +48,7 @@ export function apiPages() {
 
 /** Returns the name, type and doc comment of each field of an interface that `everwrite` exports. */
 export function fieldsOf(name) {
-  return exportsOf("client").get(name).declarations[0].members.map(describeField);
+  return exportsOf("client").get(name).declarations[0].members.filter(isPublic).map(describeField);
 }
 
 function isEngineExport(name, engine, client) {
@@ -67,7 +67,8 @@ function exportsOf(entryPoint) {
   const isUsable = ({ name, flags }) =>
     !(flags & ts.SymbolFlags.Value) || checker.getPropertyOfType(values, name);
   const symbols = checker.getExportsOfModule(module).filter(isUsable);
-  return new Map(symbols.map((symbol) => [symbol.name, resolve(symbol)]));
+  const named = symbols.map((symbol) => [symbol.name, resolve(symbol)]);
+  return new Map(named.filter(([, { declarations }]) => !declarations?.some(isDeprecated)));
 }
 
 function resolve(symbol) {
@@ -141,11 +142,17 @@ function referencedTypes(exported) {
   return [...symbols].slice(exportCount).map((symbol) => [symbol.name, symbol]);
 }
 
+/** The references omit a deprecated name, although it keeps working. */
+function isDeprecated(node) {
+  return ts.getJSDocTags(node).some(({ tagName }) => tagName.text === "deprecated");
+}
+
 function isPublic(node) {
   const isHidden =
     ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
   return !(
     isHidden ||
+    isDeprecated(node) ||
     ts.isClassStaticBlockDeclaration(node) ||
     /^[#_]/.test(node.name?.getText() ?? "")
   );

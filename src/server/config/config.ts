@@ -165,7 +165,7 @@ export interface NodeConfig {
    * Default: `DATA-checkpoints`, or `DATA/checkpoints` if `data` is a mount point.
    */
   readonly checkpoints?: string | undefined;
-  /** Alias of `checkpoints`. Backup files are not stored there. */
+  /** @deprecated Use `checkpoints`. */
   readonly backups?: string | undefined;
   /**
    * Lowest level logged to stderr: `debug`, `info`, `warn`, `error` or `silent`. Default: `info`
