@@ -43,7 +43,7 @@ const chunkPatterns = {
   // The only library code that kvctl loads at startup, with the bundler's helper for `using`.
   shared:
     /^src\/(errors|(process|settings)\/.+|files\/volumes|core\/(base\/(binary|collections|json-syntax|limits|quantities|structured-text)|updates\/counter))\.ts$|^native-free-engine\/base\/location\.ts$|\/usingCtx\.js$/,
-  base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|client\/queue-memory|store\/store-format)\.ts$/,
+  base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|client\/queue\/queue-memory|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
   client: /^src\/client\/client\.ts$/,

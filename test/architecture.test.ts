@@ -248,7 +248,7 @@ describe("imports", () => {
 
   test("the main entry point loads the engine, client and server lazily", () => {
     const eager =
-      /^src\/((index|errors|settings\/node-settings)\.ts|calls\/(context|resolvers)\.ts|open\/location\.ts|client\/endpoints\.ts|client\/crdt\/)/;
+      /^src\/((index|errors|settings\/node-settings)\.ts|calls\/(context|resolvers)\.ts|open\/location\.ts|client\/connection\/endpoints\.ts|client\/crdt\/)/;
     const shared =
       /^(native-free-engine\/(errors\.ts|base\/)|src\/(core\/(base\/error-codes|crdt\/[\w-]+|updates\/counter|versions\/last-write-wins|base\/(failure|json-limits|limits))|transport\/address)\.ts)/;
     const loaded = transitiveImports("src/index.ts");

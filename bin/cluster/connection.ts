@@ -59,7 +59,7 @@ async function connectClient(
   const timeoutMs = timeoutOption(invocation) ?? (bulk && deadlineMsMax);
   if (invocation.isLocalNode) {
     const { connectTo } = await import("../../src/open/open.ts");
-    const { OutageRetries } = await import("../../src/client/outage-retries.ts");
+    const { OutageRetries } = await import("../../src/client/dispatch/outage-retries.ts");
     const location = { kind: "directory", path: endpoints } as const;
     const retries = bulk && new OutageRetries(bulk.attemptMs);
     const options = { timeoutMs, hedge: bulk?.hedge, readOnly: invocation.isReadOnly };
@@ -128,7 +128,7 @@ export async function printAdminReply<Name extends AdminCommandName>(
  */
 export async function adminKeyArguments(invocation: Invocation): Promise<object> {
   const { checkedKey } = await import("../../src/calls/arguments.ts");
-  const { checkBucket } = await import("../../src/client/input.ts");
+  const { checkBucket } = await import("../../src/client/convert/input.ts");
   const { bucket: name } = invocation.options;
   if (typeof name === "string") checkBucket(name);
   const bucket = typeof name === "string" ? name : "";

@@ -86,7 +86,7 @@ async function getFromNodeDirectory(invocation: Invocation, node: NodeDirectory,
   const { options, output } = invocation;
   const bucket = await impliedBucketOf(node);
   const entry = await node.get(bucket, key);
-  const { collapseIfEqual } = await import("../../src/client/results.ts");
+  const { collapseIfEqual } = await import("../../src/client/convert/results.ts");
   const values = collapseIfEqual(entry?.values ?? []);
   const [only] = values;
   if (entry === undefined || only === undefined) {
@@ -118,7 +118,7 @@ async function getFromCluster(invocation: Invocation): Promise<number> {
   const found = await withClient(invocation, (client) =>
     selectBucket(client, invocation).get(key, { r, strict }),
   );
-  const { collapseIfEqual } = await import("../../src/client/results.ts");
+  const { collapseIfEqual } = await import("../../src/client/convert/results.ts");
   const values = collapseIfEqual(await resolvedValues(found, resolver));
   if (resolver !== undefined && values.length > 1) {
     const subject = `${plural(values.length, "sibling")} of ${escapeBytes(key)}`;
@@ -146,7 +146,7 @@ async function printResult(
   const [only] = values;
   if (only === undefined) throw notFoundError(key);
   if (options["number"]) {
-    const { verdictOf } = await import("../../src/client/results.ts");
+    const { verdictOf } = await import("../../src/client/convert/results.ts");
     return printNumber(output, values, options["resolve"] ? undefined : verdictOf(found), found);
   }
   if (output.json) {
@@ -241,7 +241,7 @@ function parseResolverName(text: unknown): ResolverName | undefined {
  * siblings unmerged if the resolver cannot parse them.
  */
 async function resolvedValues(found: Found, name?: ResolverName): Promise<readonly Uint8Array[]> {
-  const { mergedValues } = await import("../../src/client/results.ts");
+  const { mergedValues } = await import("../../src/client/convert/results.ts");
   if (name === undefined || found.values.length < 2) return mergedValues(found);
   const { resolvers } = await import("../../src/calls/resolvers.ts");
   const { writtenValues } = await import("../../src/calls/siblings.ts");

@@ -54,7 +54,7 @@ async function patch(invocation: Invocation): Promise<void> {
   const result = { patched: true, keyBytes: key.length, fields: fields.size };
   if (isCluster) {
     const settings = { ...parseQuorumOptions(invocation), ...ttls };
-    const { withJsonText } = await import("../../src/client/patch.ts");
+    const { withJsonText } = await import("../../src/client/updates/patch.ts");
     const stored = await withClient(invocation, (client) =>
       selectBucket(client, invocation).patch(key, withJsonText(fields), settings),
     );

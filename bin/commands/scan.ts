@@ -81,7 +81,7 @@ async function scanNodeDirectory(invocation: Invocation, directory: NodeDirector
     return output.result({ count }, `${count}\n`);
   }
   const format = entryFormatter(invocation);
-  const { collapseIfEqual } = await import("../../src/client/results.ts");
+  const { collapseIfEqual } = await import("../../src/client/convert/results.ts");
   await printLines(output, scanNodeEntries(invocation, directory), (entry) => {
     const values = collapseIfEqual(entry.values);
     if (!output.json || keysOnly || options["number"])
@@ -96,7 +96,9 @@ async function scanCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const format = entryFormatter(invocation);
   const range = parseClusterScanOptions(invocation);
-  const { collapseIfEqual, mergedValues, verdictOf } = await import("../../src/client/results.ts");
+  const { collapseIfEqual, mergedValues, verdictOf } = await import(
+    "../../src/client/convert/results.ts"
+  );
   let count = 0;
   const line = (key: Uint8Array, found?: Found): string => {
     count += 1;

@@ -75,7 +75,9 @@ function parseWatchOptions({ args, options }: Invocation): WatchOptions {
 
 /** Returns a function that formats an event as its type, followed by the fields of a `scan` line. */
 async function eventFormatter(invocation: Invocation) {
-  const { collapseIfEqual, mergedValues, verdictOf } = await import("../../src/client/results.ts");
+  const { collapseIfEqual, mergedValues, verdictOf } = await import(
+    "../../src/client/convert/results.ts"
+  );
   const [formatEntry, formatKey] = [entryFormatter(invocation), entryFormatter(invocation, true)];
   const entryOf = (event: WatchEvent): string | undefined => {
     if (event.type === "delete") return formatKey(event.key, []);

@@ -5,7 +5,7 @@
  */
 
 import type { Bucket, Client } from "../../src/client/api.ts";
-import { checkBucket } from "../../src/client/input.ts";
+import { checkBucket } from "../../src/client/convert/input.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isPnCounter } from "../../src/core/updates/counter.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";

@@ -6,7 +6,7 @@ import { isUrl } from "../../native-free-engine/base/absolute-path.ts";
 import { currentFileName } from "../../native-free-engine/base/file-names.ts";
 import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import type { Found } from "../client/api.ts";
-import { newBatchMemory } from "../client/queue-memory.ts";
+import { newBatchMemory } from "../client/queue/queue-memory.ts";
 import { ttlMsMax } from "../core/base/limits.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../errors.ts";
 import { findDatabaseDirectory } from "../files/volumes.ts";

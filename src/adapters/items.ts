@@ -1,6 +1,6 @@
 /** The reads and writes of both adapters. Keys include the adapter's prefix, and have any length. */
 import type { Found, WriteResult } from "../client/api.ts";
-import { batchKeyOverheadBytes, newBatchMemory } from "../client/queue-memory.ts";
+import { batchKeyOverheadBytes, newBatchMemory } from "../client/queue/queue-memory.ts";
 import type { Database } from "../open/api.ts";
 import type { Backend } from "./backend.ts";
 import { decodeItem, isHashed, startOf, storedKeyOf, storedValueOf } from "./long-keys.ts";

@@ -55,13 +55,6 @@ import type {
   WatchOptions,
   WriteResult,
 } from "./api.ts";
-import { runAtomic } from "./atomic.ts";
-import { entryOptions, type PreparedWrite, parseEntries, parseKeys, runBatch } from "./batch.ts";
-import { Clear } from "./clear.ts";
-import { countKeys } from "./count.ts";
-import { type Outcome, reportIfDegraded } from "./degraded.ts";
-import { directReaderFor, readDirectly } from "./direct-reads.ts";
-import { incrementCombiner } from "./increment-combiner.ts";
 import {
   boundOptionNames,
   checkExpiry,
@@ -80,17 +73,8 @@ import {
   checkSiblingList,
   copyOptions,
   readsNumbers,
-} from "./input.ts";
-import { checkedKeyName, keyOfName } from "./key-names.ts";
-import { KeyRequests, type ReadWriter } from "./key-requests.ts";
-import { laneOf } from "./lane.ts";
-import { valueToModify } from "./modify.ts";
-import { overwriteCombiner } from "./overwrite.ts";
-import { checkedPatch, patchCombiner } from "./patch.ts";
-import { batchKeyOverheadBytes, newBatchMemory } from "./queue-memory.ts";
-import type { Access, QueuedCall, Task } from "./queued-call.ts";
-import { type ConvertRead, countingValues, ReadTask } from "./read-task.ts";
-import { isFromConsistentKey } from "./read-then-write.ts";
+} from "./convert/input.ts";
+import { checkedKeyName, keyOfName } from "./convert/key-names.ts";
 import {
   applyResolver,
   counterTotalFor,
@@ -99,11 +83,38 @@ import {
   mergedValues,
   numberFound,
   totalOf,
-} from "./results.ts";
-import { scanBucket } from "./scan.ts";
-import { ClusterSession } from "./session.ts";
-import { KeyUpdate, type Overwritten, type UpdateDeps, type UpdateTarget } from "./update.ts";
-import { CombinableTask } from "./update-batch.ts";
+} from "./convert/results.ts";
+import {
+  entryOptions,
+  type PreparedWrite,
+  parseEntries,
+  parseKeys,
+  runBatch,
+} from "./keys/batch.ts";
+import { type Outcome, reportIfDegraded } from "./keys/degraded.ts";
+import { KeyRequests, type ReadWriter } from "./keys/key-requests.ts";
+import { ClusterSession } from "./keys/session.ts";
+import { Clear } from "./listings/clear.ts";
+import { countKeys } from "./listings/count.ts";
+import { scanBucket } from "./listings/scan.ts";
+import { batchKeyOverheadBytes, newBatchMemory } from "./queue/queue-memory.ts";
+import type { Access, QueuedCall, Task } from "./queue/queued-call.ts";
+import { directReaderFor, readDirectly } from "./reads/direct-reads.ts";
+import { type ConvertRead, countingValues, ReadTask } from "./reads/read-task.ts";
+import { laneOf } from "./timing/lane.ts";
+import { runAtomic } from "./transactions/atomic.ts";
+import { incrementCombiner } from "./updates/increment-combiner.ts";
+import { valueToModify } from "./updates/modify.ts";
+import { overwriteCombiner } from "./updates/overwrite.ts";
+import { checkedPatch, patchCombiner } from "./updates/patch.ts";
+import { isFromConsistentKey } from "./updates/read-then-write.ts";
+import {
+  KeyUpdate,
+  type Overwritten,
+  type UpdateDeps,
+  type UpdateTarget,
+} from "./updates/update.ts";
+import { CombinableTask } from "./updates/update-batch.ts";
 
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
 type ReadValueOptions = WithEncoding<GetOptions<unknown>> & Partial<NumberOption>;

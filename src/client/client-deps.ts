@@ -1,11 +1,11 @@
 /** The parts of a client that its calls use. */
 import type { RingState } from "../core/ring/ring-state.ts";
-import type { CallRequest, CallScope } from "./call.ts";
-import type { CallLimits, CallQueue } from "./call-queue.ts";
-import type { NodeReply } from "./connection.ts";
-import type { NameRange } from "./key-names.ts";
-import { keylessLane, laneOf } from "./lane.ts";
-import type { Transport } from "./transport.ts";
+import type { NodeReply } from "./connection/connection.ts";
+import type { Transport } from "./connection/transport.ts";
+import type { NameRange } from "./convert/key-names.ts";
+import type { CallRequest, CallScope } from "./dispatch/call.ts";
+import type { CallLimits, CallQueue } from "./queue/call-queue.ts";
+import { keylessLane, laneOf } from "./timing/lane.ts";
 
 export interface CallRunner {
   run(request: CallRequest): Promise<NodeReply>;

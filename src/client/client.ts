@@ -41,11 +41,9 @@ import type {
   ScanOptions,
 } from "./api.ts";
 import { ClusterBucket, type Encodings } from "./bucket.ts";
-import { CallDispatcher } from "./call-dispatcher.ts";
-import { CallQueue, type CallSpec } from "./call-queue.ts";
 import { runRequest } from "./client-deps.ts";
-import { requireConsistent } from "./consistent-check.ts";
-import { parseEndpoints, withUrlOptions } from "./endpoints.ts";
+import { parseEndpoints, withUrlOptions } from "./connection/endpoints.ts";
+import type { LocalDatabase, Transport } from "./connection/transport.ts";
 import {
   checkBucket,
   checkedBucketProperties,
@@ -57,15 +55,17 @@ import {
   checkOptions,
   copyOptions,
   resolveConnectOptions,
-} from "./input.ts";
-import { OutageRetries } from "./outage-retries.ts";
-import { ConnectionPool } from "./pool.ts";
-import { ResolvingCalls } from "./resolving-calls.ts";
-import { unexpectedReplyError } from "./results.ts";
-import { bucketsWithData, exportEntries } from "./scan.ts";
-import type { LocalDatabase, Transport } from "./transport.ts";
-import type { UpdateDeps } from "./update.ts";
-import { ClientWatches } from "./watch.ts";
+} from "./convert/input.ts";
+import { unexpectedReplyError } from "./convert/results.ts";
+import { CallDispatcher } from "./dispatch/call-dispatcher.ts";
+import { OutageRetries } from "./dispatch/outage-retries.ts";
+import { ResolvingCalls } from "./dispatch/resolving-calls.ts";
+import { requireConsistent } from "./keys/consistent-check.ts";
+import { bucketsWithData, exportEntries } from "./listings/scan.ts";
+import { CallQueue, type CallSpec } from "./queue/call-queue.ts";
+import { ConnectionPool } from "./routing/pool.ts";
+import type { UpdateDeps } from "./updates/update.ts";
+import { ClientWatches } from "./watch/watch.ts";
 
 type EncodingOptions = Partial<EncodingOption & KeyEncodingOption>;
 

@@ -1,7 +1,7 @@
 /** Implements `Database`: passes each call to a bucket, and lets `close` wait for the pending ones. */
 import type { Client, WriteResult } from "../client/api.ts";
 import { waitForCalls } from "../client/client.ts";
-import { checkOptions } from "../client/input.ts";
+import { checkOptions } from "../client/convert/input.ts";
 import { ClusterError } from "../errors.ts";
 import type { Database } from "./api.ts";
 

@@ -17,8 +17,8 @@ import {
 import { warnOnce } from "../../native-free-engine/base/warnings.ts";
 import { hasNamedPipes } from "../../native-free-engine/env/platform.ts";
 import { isEngineError } from "../../native-free-engine/errors.ts";
-import { replacedDatabaseMessage } from "../client/local-errors.ts";
-import type { DirectReader, LocalDatabase, Transport } from "../client/transport.ts";
+import type { DirectReader, LocalDatabase, Transport } from "../client/connection/transport.ts";
+import { replacedDatabaseMessage } from "../client/routing/local-errors.ts";
 import { deadlineMsDefault } from "../core/base/limits.ts";
 import { currentMemberIds, type RingState } from "../core/ring/ring-state.ts";
 import { ClusterError, isClusterError } from "../errors.ts";

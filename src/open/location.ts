@@ -2,7 +2,7 @@
 import { absolutePath, isUrl } from "../../native-free-engine/base/absolute-path.ts";
 import { parseLocation } from "../../native-free-engine/base/location.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
-import { isClusterUrl } from "../client/endpoints.ts";
+import { isClusterUrl } from "../client/connection/endpoints.ts";
 import { invalidArgument, invalidType, messageOf } from "../errors.ts";
 
 export type Location =

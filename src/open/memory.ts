@@ -1,6 +1,6 @@
 /** Runs the node of a `":memory:"` database. */
 import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
-import type { Transport } from "../client/transport.ts";
+import type { Transport } from "../client/connection/transport.ts";
 import { dialInProcess } from "../transport/pipe.ts";
 import type { OpenOptions } from "./api.ts";
 

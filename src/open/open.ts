@@ -13,8 +13,8 @@ import {
   checkOptions,
   copyOptions,
   resolveConnectOptions,
-} from "../client/input.ts";
-import type { OutageRetries } from "../client/outage-retries.ts";
+} from "../client/convert/input.ts";
+import type { OutageRetries } from "../client/dispatch/outage-retries.ts";
 import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type { Database, OpenOptions } from "./api.ts";
 import { databaseOf } from "./database.ts";

@@ -1,5 +1,5 @@
 /** Decides which calls `readOnly: true` refuses, at every location. */
-import type { CallSpec } from "../client/call-queue.ts";
+import type { CallSpec } from "../client/queue/call-queue.ts";
 import { adminCommandEntry } from "../core/admin/command-table.ts";
 import { ClusterError } from "../errors.ts";
 

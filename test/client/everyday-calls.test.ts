@@ -1,6 +1,6 @@
 /** Tests the results and errors of `delete`, `modify`, scans and counter reads on three nodes. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { requireConsistent } from "../../src/client/consistent-check.ts";
+import { requireConsistent } from "../../src/client/keys/consistent-check.ts";
 import { type Client, connect, isWrongTypeError } from "../../src/index.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";

@@ -1,8 +1,8 @@
 /** Tests `set`, encodings, TTL calls, batches and scans on a real three-node cluster. */
 
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { CallDispatcher } from "../../src/client/call-dispatcher.ts";
-import { KeyRequests } from "../../src/client/key-requests.ts";
+import { CallDispatcher } from "../../src/client/dispatch/call-dispatcher.ts";
+import { KeyRequests } from "../../src/client/keys/key-requests.ts";
 import {
   type Client,
   Context,

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { Context } from "../../src/calls/context.ts";
-import { ClusterSession } from "../../src/client/session.ts";
+import { ClusterSession } from "../../src/client/keys/session.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { sipHash } from "../../src/core/base/siphash.ts";
 import {

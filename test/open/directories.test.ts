@@ -4,7 +4,7 @@ import fs from "node:fs";
 import { createServer } from "node:net";
 import { join, resolve } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { localMessageOf } from "../../src/client/local-errors.ts";
+import { localMessageOf } from "../../src/client/routing/local-errors.ts";
 import { readHolderRecord } from "../../src/files/directory-holder.ts";
 import { open, openEngine, startNode } from "../../src/index.ts";
 import { scratch } from "../cli/run-kvctl.ts";

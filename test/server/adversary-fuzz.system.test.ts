@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createAuthority, issueCertificate, validFor } from "../../bin/certificates/authority.ts";
 import { makeCertificate } from "../../bin/certificates/certificate.ts";
-import { checkedTlsOptions } from "../../src/client/tls.ts";
+import { checkedTlsOptions } from "../../src/client/connection/tls.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseCertificateIdentity } from "../../src/server/auth/certificates.ts";
 import { ProofVerifier, parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";

@@ -1,6 +1,6 @@
 /** Tests address parsing, and how remote addresses are grouped for rate limiting. */
 import { expect, test } from "vitest";
-import { parseEndpoints } from "../../src/client/endpoints.ts";
+import { parseEndpoints } from "../../src/client/connection/endpoints.ts";
 import { restoreNode } from "../../src/index.ts";
 import { checkConfig } from "../../src/server/config/config.ts";
 import { rateLimitKey } from "../../src/transport/rate-limit-key.ts";

@@ -3,7 +3,7 @@
  * writes for the history checker. Like the real client, it retries with the same operation ID.
  */
 
-import { retryPolicyOf } from "../../../src/client/call.ts";
+import { retryPolicyOf } from "../../../src/client/dispatch/call.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import type { Random } from "../../../src/core/base/random.ts";

@@ -5,8 +5,8 @@
 import { expect, test } from "vitest";
 import { Context } from "../../../src/calls/context.ts";
 import type { Found } from "../../../src/client/api.ts";
-import type { ReadWriter } from "../../../src/client/key-requests.ts";
-import { ClusterSession } from "../../../src/client/session.ts";
+import type { ReadWriter } from "../../../src/client/keys/key-requests.ts";
+import { ClusterSession } from "../../../src/client/keys/session.ts";
 import type { Key } from "../../../src/core/base/key.ts";
 import { type Random, seededRandom } from "../../../src/core/base/random.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";

@@ -1,0 +1,256 @@
+/** Converts node replies to the public `Found` and `Stored` results, and applies resolvers. */
+
+import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
+import type { ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
+import { copyInputBytes } from "../../calls/arguments.ts";
+import { Context } from "../../calls/context.ts";
+import type { Resolver } from "../../calls/resolvers.ts";
+import { writtenValues } from "../../calls/siblings.ts";
+import type { PageEntry, Result } from "../../core/commands.ts";
+import { initialWriter, pnCounter } from "../../core/crdt/pn-counter.ts";
+import type { NumberVerdict } from "../../core/updates/counter.ts";
+import { counterOf, isPnCounter, readNumber } from "../../core/updates/counter.ts";
+import { isNodeWriter } from "../../core/updates/counter-writers.ts";
+import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
+import { areAllEqual } from "../../core/versions/equal-siblings.ts";
+import { ClusterError } from "../../errors.ts";
+import type { BytesInput, Found, Stored } from "../api.ts";
+import type { NodeReply } from "../connection/connection.ts";
+import { counterError, withKey } from "./key-errors.ts";
+
+const noBytes = new Uint8Array(0);
+
+/** `codec` is given if the caller will see only what `decodeFound` makes of the result. */
+export function foundFromReply(
+  { result, signedContext }: NodeReply,
+  key: BytesInput,
+  codec?: ValueCodec,
+): Found {
+  if (result.kind !== "found") throw unexpectedReplyError(result);
+  const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
+  return new FoundValues(
+    result,
+    valuesFor(codec, result.values),
+    context,
+    undefined,
+    conflictOf(key, result.values),
+  );
+}
+
+/** The values are unaligned views of a buffer that other replies share. Decoded text is a copy already. */
+function valuesFor(
+  codec: ValueCodec | undefined,
+  values: readonly Uint8Array[],
+): readonly Uint8Array[] {
+  return codec?.isText ? values : values.map(copyForCaller);
+}
+
+/** Like `foundFromReply`, for a scanned key. */
+export function foundFromScan(
+  { key, versions: { siblings }, signedContext, number }: PageEntry,
+  codec?: ValueCodec,
+): Found {
+  const values = valuesFor(
+    codec,
+    siblings.map(({ value }) => value),
+  );
+  const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
+  const expiries = siblings.map(({ expiresAt }) => expiresAt);
+  const context = new Context(copyForCaller(signedContext ?? noBytes));
+  const dot = siblings.at(-1)?.dot;
+  const version = dot !== undefined && isBallot(dot.actor) ? formatKeyVersion(dot) : undefined;
+  return new FoundValues(
+    { written, expiries, version, number },
+    values,
+    context,
+    undefined,
+    conflictOf(key.bytes, values),
+  );
+}
+
+export function applyCustomResolver(
+  found: Found,
+  resolve: (values: Uint8Array[]) => BytesInput,
+): Found {
+  if (found.values.length < 2) return found;
+  const merged = copyInputBytes(resolve([...found.values]), "resolved value");
+  return withMergedValue(found, merged);
+}
+
+/** Merges siblings with a built-in resolver. Returns `found` unchanged if the merge fails. */
+export function applyResolver(found: Found, resolver: Resolver | undefined): Found {
+  if (resolver === undefined || found.values.length < 2) return found;
+  const merged = resolver(writtenValues(found));
+  return merged === undefined ? found : withMergedValue(found, merged);
+}
+
+function withMergedValue(found: Found, merged: Uint8Array): Found {
+  return new FoundValues(found, found.values, found.context, copyForCaller(merged), undefined);
+}
+
+/** Decodes the siblings and the resolved value. `key` is used in error messages. */
+export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): Found<unknown> {
+  const total = counterTotalFor(codec, found);
+  if (total !== undefined) return new FoundValues(found, [total], found.context, total, undefined);
+  const values = found.values.map((value) => codec.decode(value, key));
+  const merged: Uint8Array | undefined = found instanceof FoundValues ? found.merged : undefined;
+  const decoded = merged && codec.decode(merged, key);
+  return new FoundValues(found, values, found.context, decoded, conflictOf(key, found.values));
+}
+
+/**
+ * Returns the total of an ordinary bucket's counter, if `codec` reads counters as numbers. With "json",
+ * a PN-Counter that only the application writes stays an object, so that it can add to its own counts.
+ */
+export function counterTotalFor(codec: ValueCodec, found: Found): number | undefined {
+  if (codec.isJson !== true) return undefined;
+  const values = mergedValues(found);
+  if (!values.some(isPnCounter)) return undefined;
+  if (!codec.isStructured && isOfApplication(values)) return undefined;
+  const total = readNumber(values, verdictOf(found));
+  return typeof total === "number" ? total : undefined;
+}
+
+function isOfApplication(values: readonly Uint8Array[]): boolean {
+  const { up, down } = counterOf(values) ?? pnCounter.empty;
+  const writers = [...up.keys(), ...down.keys()].filter((name) => name !== initialWriter);
+  return writers.length > 0 && !writers.some(isNodeWriter);
+}
+
+/** Returns the total of the key's counter, or undefined if the key is absent. */
+export function totalOf(found: Found, key: BytesInput): number | undefined {
+  const values = mergedValues(found);
+  if (values.length === 0) return undefined;
+  const total = readNumber(values, verdictOf(found));
+  if (typeof total === "number") return total;
+  throw counterError(key, values);
+}
+
+/** Returns the node's verdict on concurrent integers, unless a resolver has chosen a value. */
+export function verdictOf(found: Found): NumberVerdict | undefined {
+  if (!(found instanceof FoundValues)) return undefined;
+  const { merged } = found;
+  // The `counter` resolver would take two equal results of `modify` for one.
+  const isChosen = merged !== undefined && !isPnCounter(merged);
+  return isChosen ? undefined : found.number;
+}
+
+/** Replaces the values with their total, for `as: "number"`. */
+export function numberFound(found: Found, key: BytesInput): Found<number> {
+  const total = totalOf(found, key);
+  return new FoundValues(
+    found,
+    total === undefined ? [] : [total],
+    found.context,
+    total,
+    undefined,
+  );
+}
+
+/** Returns the resolved value alone if there is one, and otherwise all siblings. */
+export function mergedValues(found: Found): readonly Uint8Array[] {
+  const merged = found instanceof FoundValues ? found.merged : undefined;
+  return merged === undefined ? found.values : [merged];
+}
+
+/** Returns one value if all are equal, and otherwise all of them. */
+export function collapseIfEqual(values: readonly Uint8Array[]): readonly Uint8Array[] {
+  return areAllEqual(values) ? values.slice(0, 1) : values;
+}
+
+export function storedFromReply({ result, signedContext }: NodeReply): Stored {
+  if (result.kind !== "stored") throw unexpectedReplyError(result);
+  const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
+  const { acks, trace, version } = result;
+  const stored = version === undefined ? { context, acks } : { context, acks, version };
+  return withDegraded(trace ? { ...stored, trace } : stored, result);
+}
+
+/**
+ * The result for a call that a later one joined in the same write. In a consistent bucket, the version
+ * and the context must not serve as its condition, because the caller has not seen the later change.
+ */
+export function withoutVersion(stored: Stored): Stored {
+  if (stored.version === undefined) return { ...stored };
+  return { context: new Context(noBytes), acks: stored.acks };
+}
+
+/** Marks a write as degraded if the read that supplied its context was. */
+export function withDegraded(stored: Stored, read: Pick<Found, "degraded">): Stored {
+  return read.degraded ? { ...stored, degraded: true } : stored;
+}
+
+export function unexpectedReplyError(result: Result): ClusterError {
+  return new ClusterError("INTERNAL", `the node sent an unexpected ${result.kind} reply`);
+}
+
+class FoundValues<V> implements Found<V> {
+  /** A data property, so that `JSON.stringify` and a spread include it, unless siblings differ. */
+  declare readonly value: V | undefined;
+  readonly values: readonly V[];
+  readonly context: Context;
+  readonly written: Found["written"];
+  readonly degraded: boolean;
+  readonly trace: string | undefined;
+  /** Only results from a consistent bucket have this property. */
+  declare readonly version?: string;
+  readonly #expiries: Found["expiries"];
+  readonly #mergedValue: V | undefined;
+  readonly #number: NumberVerdict | undefined;
+
+  constructor(
+    fields: Omit<Found, "context" | "value" | "values"> & { number?: NumberVerdict | undefined },
+    values: readonly V[],
+    context: Context,
+    merged: V | undefined,
+    conflict: PropertyDescriptor | undefined,
+  ) {
+    this.values = values;
+    this.written = fields.written;
+    this.degraded = fields.degraded === true;
+    this.trace = fields.trace;
+    this.context = context;
+    if (fields.version !== undefined) this.version = fields.version;
+    this.#expiries = #expiries in fields ? fields.#expiries : fields.expiries;
+    this.#mergedValue = merged;
+    this.#number = fields.number;
+    if (merged !== undefined) this.value = merged;
+    else if (conflict === undefined) this.value = values[0];
+    else Object.defineProperty(this, "value", conflict);
+  }
+
+  get expiries(): Found["expiries"] {
+    return this.#expiries?.map((expiresAt) => expiresAt || Number.POSITIVE_INFINITY);
+  }
+
+  get number(): NumberVerdict | undefined {
+    return this.#number;
+  }
+
+  get merged(): V | undefined {
+    return this.#mergedValue;
+  }
+}
+
+/**
+ * Returns the `value` property of a key whose stored siblings differ. It is not enumerable, so that
+ * only an explicit access throws.
+ */
+function conflictOf(
+  key: BytesInput,
+  siblings: readonly Uint8Array[],
+): PropertyDescriptor | undefined {
+  if (areAllEqual(siblings)) return undefined;
+  // Build the message now, because the caller may reuse the buffer of its key.
+  const message = withKey(
+    key,
+    `the key has ${siblings.length} values from concurrent writes; ` +
+      "read `values`, pass `resolve`, or merge them with update(). To overwrite a key, " +
+      "use set(), pass the context of a read to put(), or use an lww bucket",
+  );
+  return {
+    get(): never {
+      throw new ClusterError("CONFLICT", message);
+    },
+  };
+}

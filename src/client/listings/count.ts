@@ -1,0 +1,31 @@
+/** Implements `count`: adds up the key counts of a listing's pages. */
+
+import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
+import type { CountOptions } from "../api.ts";
+import type { ClientDeps } from "../client-deps.ts";
+import type { QueuedCall } from "../queue/queued-call.ts";
+import { keylessLane } from "../timing/lane.ts";
+import { bucketPages, toScanSpec, waitForEarlierWrites } from "./scan.ts";
+import { keyCountOf } from "./scan-pages.ts";
+
+/** Runs as one queued call, so that the `close` of a database waits for its last page. */
+export function countKeys(
+  deps: ClientDeps,
+  bucket: string,
+  options: CountOptions,
+): Promise<number> {
+  const scan = { ...toScanSpec(bucket, options), keysOnly: true, countOnly: true };
+  const run = async (call: QueuedCall): Promise<number> => {
+    if (scan.limit === 0) return 0;
+    await waitForEarlierWrites(deps, scan, bucket, call);
+    let count = 0;
+    for await (const page of bucketPages(deps, scan, bucket, { order: "key", after: undefined })) {
+      count += keyCountOf(page);
+      // A node in this process can reply in a microtask, so the pages would block the event loop.
+      if (page.next !== undefined) await new Promise<void>((resolve) => setImmediate(resolve));
+    }
+    return count;
+  };
+  const spec = { keys: undefined, access: "read", lane: keylessLane, bytes: 0 } as const;
+  return deps.queue.run({ ...spec, limits: scan }, { run });
+}

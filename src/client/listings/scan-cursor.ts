@@ -1,0 +1,45 @@
+/**
+ * Scan cursors: a checksum and the last yielded key, as base64url. The checksum also covers the
+ * bucket, the range and the order, because a truncated cursor or one from another scan would
+ * silently skip keys.
+ */
+import { createHash } from "node:crypto";
+import { type Key, keyOf } from "../../core/base/key.ts";
+import { describeRange } from "../../core/base/key-range.ts";
+import { keyBytesMax } from "../../core/base/limits.ts";
+import { invalidArgument } from "../../errors.ts";
+import type { ScanSpec } from "./scan-pages.ts";
+
+export interface ScanPosition {
+  /** A scan that starts while a node builds its key index is in token order, and so are its cursors. */
+  order: "key" | "token";
+  /** The last yielded key, or undefined at the start of the scan. */
+  after: Key | undefined;
+}
+
+type BucketScan = ScanSpec & { readonly bucket: string };
+
+const checksumBytes = 6;
+
+export function formatCursor(scan: BucketScan, { order, after }: ScanPosition): string {
+  const { bucket, prefix, range, reverse } = scan;
+  const key = after?.bytes ?? new Uint8Array(0);
+  const hash = createHash("sha256");
+  if (order === "token") hash.update(`${bucket}\0${prefix.length}\0`).update(prefix);
+  else hash.update(`${bucket}\0${describeRange(range, reverse)}\0`);
+  const checksum = hash.update(key).digest().subarray(0, checksumBytes);
+  return Buffer.concat([checksum, key]).toString("base64url");
+}
+
+export function parseCursor(scan: BucketScan, cursor: unknown): ScanPosition {
+  if (cursor === undefined) return { order: "key", after: undefined };
+  if (typeof cursor === "string") {
+    const key = new Uint8Array(Buffer.from(cursor, "base64url").subarray(checksumBytes));
+    const after = key.length > 0 && key.length <= keyBytesMax ? keyOf(scan.bucket, key) : undefined;
+    for (const order of scan.needsKeyOrder ? (["key"] as const) : (["key", "token"] as const))
+      if (formatCursor(scan, { order, after }) === cursor) return { order, after };
+  }
+  throw invalidArgument(
+    "invalid cursor; pass the `cursor` of a scan with the same bucket and prefix, bounds and direction",
+  );
+}

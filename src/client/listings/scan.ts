@@ -1,0 +1,255 @@
+/** Implements `scan`, `keys` and exports: checks their options and selects the order of the scan. */
+
+import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
+import {
+  decodeUtf8Key,
+  type KeyEncoding,
+} from "../../../native-free-engine/base/value-encoding.ts";
+import { fallsBackToTokenOrder, requiresKeyOrder } from "../../calls/pages.ts";
+import { keyRangeOf } from "../../core/base/key-range.ts";
+import type { PageEntry } from "../../core/commands.ts";
+import { oldestFirst } from "../../core/versions/last-write-wins.ts";
+import { ClusterError, invalidArgument } from "../../errors.ts";
+import type {
+  BytesInput,
+  ExportedEntry,
+  ExportOptions,
+  KeyScanOptions,
+  OrderedScanOptions,
+  ResumableScan,
+  ScanOptions,
+  SnapshotOptions,
+} from "../api.ts";
+import type { ClientDeps } from "../client-deps.ts";
+import {
+  checkBucket,
+  checkedBound,
+  checkedFlag,
+  checkedLimit,
+  checkedOptionalTimeout,
+  checkedQuorum,
+  checkedSignal,
+  checkOptions,
+} from "../convert/input.ts";
+import { NameRange } from "../convert/key-names.ts";
+import type { QueuedCall } from "../queue/queued-call.ts";
+import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
+import {
+  keyCountOf,
+  keyOrderPages,
+  type Pages,
+  type ScanSpec,
+  tokenOrderPages,
+} from "./scan-pages.ts";
+import { snapshotPages } from "./snapshot.ts";
+
+/** An export cannot resume, so it requests a page that timed out again, up to this many times. */
+const exportRetries = 2;
+
+/** Scans a bucket. Copies the options before returning, so the caller can reuse `prefix`. */
+export function scanBucket<T>(
+  deps: ClientDeps,
+  bucket: string,
+  options: KeyScanOptions<KeyEncoding>,
+  keyEncoding: KeyEncoding,
+  content: "keys" | "entries",
+  convert: (key: BytesInput, entry: PageEntry) => T,
+): ResumableScan<T> {
+  const keysOnly = content === "keys";
+  // A spread that adds properties makes V8 create a hidden class for each scan, and for each copy.
+  const fields = { bucket, keysOnly, wantsContexts: !keysOnly, after: undefined };
+  const scan = Object.assign(toScanSpec(bucket, options), fields);
+  const position = parseCursor(scan, options.cursor);
+  const progress: ScanProgress<T> = { scan, position, isComplete: false, collected: undefined };
+  const items = scanItems(deps, bucket, progress, keyEncoding, convert);
+  const members = {
+    [progressKey]: { value: progress },
+    cursor: { get: cursorOf },
+    toArray: { value: () => collect(items, progress) },
+  };
+  return Object.defineProperties(items, members) as typeof items & ResumableScan<T>;
+}
+
+interface ScanProgress<T> {
+  readonly scan: ScanSpec & { readonly bucket: string };
+  readonly position: ScanPosition;
+  isComplete: boolean;
+  /** Set by `toArray`. The remaining items go here, which saves three promises for each. */
+  collected: T[] | undefined;
+}
+
+const progressKey = Symbol("progress");
+
+// This and `scanItems` are not closures, because V8 would create a hidden class for each scan.
+function cursorOf(this: { readonly [progressKey]: ScanProgress<unknown> }): string | undefined {
+  const { isComplete, scan, position } = this[progressKey];
+  return isComplete ? undefined : formatCursor(scan, position);
+}
+
+async function* scanItems<T>(
+  deps: ClientDeps,
+  bucket: string,
+  progress: ScanProgress<T>,
+  keyEncoding: KeyEncoding,
+  convert: (key: BytesInput, entry: PageEntry) => T,
+): AsyncGenerator<T> {
+  const { scan, position } = progress;
+  if (scan.limit === 0) return;
+  await waitForEarlierWrites(deps, scan, bucket);
+  let count = 0;
+  // One more key shows whether the scan ends at its limit, and so needs no cursor.
+  const withNextKey = { ...scan, limit: scan.limit + 1 };
+  for await (const { entries } of bucketPages(deps, withNextKey, bucket, position)) {
+    for (const entry of entries) {
+      if (count === scan.limit) return;
+      const { bytes } = entry.key;
+      const key =
+        keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
+      const item = convert(key, entry);
+      position.after = entry.key;
+      count += 1;
+      if (progress.collected === undefined) yield item;
+      else progress.collected.push(item);
+    }
+  }
+  progress.isComplete = true;
+}
+
+async function collect<T>(items: AsyncGenerator<T>, progress: ScanProgress<T>): Promise<T[]> {
+  // Pending calls of `next` get their items first.
+  const first = await items.next();
+  if (first.done) return [];
+  const collected = [first.value];
+  progress.collected = collected;
+  await items.next();
+  return collected;
+}
+
+/** A listing shows the writes that its client called before it, even if they were not awaited. */
+export function waitForEarlierWrites(
+  { queue, clears }: ClientDeps,
+  scan: ScanSpec,
+  bucket: string,
+  call?: QueuedCall,
+): Promise<void> {
+  const range = new NameRange(bucket, scan.range);
+  const names = new Set<string>();
+  for (const clear of clears) if (clear.range.overlaps(range)) names.add(clear.name);
+  return queue.waitForWrites((name) => range.has(name) || names.has(name), scan, call);
+}
+
+export function exportEntries(
+  deps: ClientDeps,
+  options: ExportOptions,
+): AsyncGenerator<ExportedEntry> {
+  checkOptions("exportEntries", options);
+  const { bucket, allBuckets, allOwners } = options;
+  if (allOwners && !allBuckets) throw invalidArgument("allOwners requires allBuckets");
+  if (allOwners && options.r !== undefined) throw invalidArgument("set allOwners or r, not both");
+  if (bucket !== undefined) checkBucket(bucket);
+  if (bucket !== undefined && allBuckets)
+    throw invalidArgument("set bucket or allBuckets, not both");
+  const spec = toScanSpec(allBuckets ? undefined : (bucket ?? ""), options);
+  if (allBuckets && spec.needsKeyOrder)
+    throw invalidArgument("gt, gte, lt, lte and reverse apply to one bucket; omit allBuckets");
+  const scan = { ...spec, allOwners, retries: exportRetries };
+  const snapshot = checkedSnapshot(options.snapshot);
+  const currentPages = (one: ScanSpec): Pages =>
+    one.bucket === undefined
+      ? tokenOrderPages(deps, one)
+      : bucketPages(deps, one, one.bucket, { order: "key", after: one.after });
+  const pages =
+    snapshot && scan.limit > 0
+      ? snapshotPages(deps, scan, snapshot, currentPages)
+      : currentPages(scan);
+  return toExportedEntries(pages, scan.limit);
+}
+
+function checkedSnapshot(option: ExportOptions["snapshot"]): SnapshotOptions | undefined {
+  if (typeof option !== "object" || option === null)
+    return checkedFlag("snapshot", option) ? {} : undefined;
+  for (const [name, value] of Object.entries(option)) {
+    const isKnown = name === "onTaken" || name === "onUnavailable";
+    if (!isKnown || (value !== undefined && typeof value !== "function"))
+      throw invalidArgument(
+        `snapshot.${name} is invalid; pass the functions onTaken and onUnavailable`,
+      );
+  }
+  return option;
+}
+
+async function* toExportedEntries(pages: Pages, limit: number): AsyncGenerator<ExportedEntry> {
+  let count = 0;
+  for await (const { entries } of pages) {
+    for (const { key, versions } of entries) {
+      const siblings = oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
+        value: copyForCaller(value),
+        expiresAt: expiresAt === 0 ? undefined : expiresAt,
+        time,
+        actor: dot.actor,
+      }));
+      yield { bucket: key.bucket, key: copyForCaller(key.bytes), siblings };
+      if (++count === limit) return;
+    }
+  }
+}
+
+export async function bucketsWithData(deps: ClientDeps, options: ScanOptions): Promise<string[]> {
+  checkOptions("bucketsWithData", options);
+  const scan = { ...toScanSpec(undefined, options), namesOnly: true, retries: exportRetries };
+  const names = new Set<string>();
+  for await (const { entries } of tokenOrderPages(deps, scan))
+    for (const { key } of entries) names.add(key.bucket);
+  return [...names].sort();
+}
+
+/**
+ * Yields a bucket's pages in key order. A node may still be building its key index. A scan
+ * that has not started and does not need key order then changes `position.order` to token order.
+ */
+export async function* bucketPages(
+  deps: ClientDeps,
+  scan: ScanSpec,
+  bucket: string,
+  position: ScanPosition,
+): Pages {
+  const resumed = { ...scan, after: position.after };
+  const needsKeyOrder = (): boolean => scan.needsKeyOrder || position.after !== undefined;
+  if (position.order === "key") {
+    let hasYielded = false;
+    try {
+      for await (const page of keyOrderPages(deps, resumed, bucket)) {
+        hasYielded ||= keyCountOf(page) > 0;
+        yield page;
+      }
+      return;
+    } catch (error) {
+      if (hasYielded || !fallsBackToTokenOrder(error, needsKeyOrder())) throw error;
+    }
+  }
+  position.order = "token";
+  yield* tokenOrderPages(deps, resumed);
+}
+
+export function toScanSpec(bucket: string | undefined, options: OrderedScanOptions): ScanSpec {
+  const reverse = checkedFlag("reverse", options.reverse);
+  const prefix = checkedBound(options.prefix, "prefix") ?? new Uint8Array(0);
+  const bounds = {
+    gt: checkedBound(options.gt, "gt"),
+    gte: checkedBound(options.gte, "gte"),
+    lt: checkedBound(options.lt, "lt"),
+    lte: checkedBound(options.lte, "lte"),
+    prefix,
+  };
+  return {
+    bucket,
+    prefix,
+    range: keyRangeOf(bounds),
+    reverse,
+    needsKeyOrder: requiresKeyOrder(bounds, reverse),
+    limit: checkedLimit(options.limit),
+    r: checkedQuorum("r", options.r),
+    timeoutMs: checkedOptionalTimeout(options.timeoutMs),
+    signal: checkedSignal(options.signal),
+  };
+}

@@ -1,0 +1,154 @@
+/** Exports consistent buckets from a snapshot: opens it, renews its lease, reads it and closes it. */
+
+import {
+  clearInterval,
+  performance,
+  setInterval,
+} from "../../../native-free-engine/base/real-timers.ts";
+import { keyOrderCommand } from "../../calls/pages.ts";
+import { retry } from "../../calls/retry.ts";
+import { backoffMs } from "../../core/base/backoff.ts";
+import type { Key } from "../../core/base/key.ts";
+import { keyRangeOf } from "../../core/base/key-range.ts";
+import {
+  type OpenedSnapshot,
+  type SnapshotBucket,
+  type SnapshotPlan,
+  snapshotLimits,
+} from "../../core/base/snapshot.ts";
+import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
+import type { Entry } from "../../core/versions/versions.ts";
+import { isClusterError } from "../../errors.ts";
+import type { SnapshotOptions } from "../api.ts";
+import { type ClientDeps, runRequest } from "../client-deps.ts";
+import { unexpectedReplyError } from "../convert/results.ts";
+import { keyOrderPages, type Pages, requestPage, type ScanSpec } from "./scan-pages.ts";
+import { SnapshotLocks } from "./snapshot-locks.ts";
+
+const renewIntervalMs = snapshotLimits.idleMs / 3;
+const openMsMax = 30_000;
+/** If the nodes take longer, the lease closes the snapshot. */
+const closeMs = 1_000;
+const backoffMsMin = 50;
+const backoffMsMax = 1_000;
+/** After these errors of an open or a page, the current data may still be readable. */
+const refusalCodes = new Set(["SNAPSHOT_UNAVAILABLE", "FORBIDDEN"]);
+const lossCodes = new Set(["SNAPSHOT_UNAVAILABLE", "READ_TIMEOUT"]);
+
+/**
+ * Yields the consistent buckets first, so that the snapshot closes early, and then the others through
+ * `currentPages`. The caller applies the limit, because a locked entry may resolve to nothing.
+ */
+export async function* snapshotPages(
+  deps: ClientDeps,
+  scan: ScanSpec,
+  options: SnapshotOptions,
+  currentPages: (scan: ScanSpec) => Pages,
+): Pages {
+  const giveUp = (error: unknown, codes: ReadonlySet<string>): undefined => {
+    if (!isClusterError(error) || !codes.has(error.code) || !options.onUnavailable) throw error;
+    options.onUnavailable(error);
+  };
+  const snapshot = await open(deps, scan).catch((error: unknown) => {
+    const isRefusal = isClusterError(error) && refusalCodes.has(error.code);
+    return isRefusal && isOrdinary(deps, scan) ? undefined : giveUp(error, refusalCodes);
+  });
+  if (snapshot === undefined) return yield* currentPages(scan);
+  if (snapshot.buckets.length === 0) return yield* currentPages({ ...scan, ordinaryOnly: true });
+  const names = snapshot.buckets.map(({ name }) => name);
+  let doneCount = 0;
+  let after: Key | undefined;
+  const close = keepOpen(deps, snapshot, scan);
+  try {
+    options.onTaken?.({ time: snapshot.plans[0]!.time, buckets: [...names] });
+    for (const bucket of snapshot.buckets) {
+      for await (const page of readBucket(deps, scan, bucket, snapshot.plans[bucket.plan]!)) {
+        after = page.entries.at(-1)?.key ?? after;
+        yield page;
+      }
+      [doneCount, after] = [doneCount + 1, undefined];
+    }
+  } catch (error) {
+    giveUp(error, lossCodes);
+  } finally {
+    await close();
+  }
+  const isLost = doneCount < names.length;
+  if (isLost) yield* currentPages({ ...scan, bucket: names[doneCount], after });
+  if (scan.bucket !== undefined) return;
+  const skippedBuckets = names.slice(0, doneCount + 1);
+  // A consistent bucket that is newer than the snapshot could hold parts of transactions.
+  yield* currentPages({ ...scan, skippedBuckets, ordinaryOnly: !isLost });
+}
+
+function isOrdinary(deps: ClientDeps, { bucket }: ScanSpec): boolean {
+  const ring = deps.ring();
+  if (ring === undefined) return false;
+  const consistent = consistentBucketsOf(ring);
+  return bucket === undefined ? consistent.size === 0 : !consistent.has(bucket);
+}
+
+async function open(deps: ClientDeps, scan: ScanSpec): Promise<OpenedSnapshot> {
+  const waitMs = Math.min(scan.timeoutMs ?? deps.timeoutMs, openMsMax);
+  const deadline = performance.now() + waitMs;
+  const json = await retry(
+    () => runAdmin(deps, "snapshot-open", { bucket: scan.bucket }, scan),
+    (error, attempts) =>
+      isClusterError(error, "SNAPSHOT_UNAVAILABLE") && performance.now() < deadline
+        ? Math.random() * backoffMs(attempts, backoffMsMin, backoffMsMax)
+        : undefined,
+  );
+  return JSON.parse(json);
+}
+
+/**
+ * Renews the lease on a timer, because the caller may read slowly. Returns a function that closes the
+ * snapshot. If a failure of either matters, the next page reports it.
+ */
+function keepOpen(
+  deps: ClientDeps,
+  { id }: OpenedSnapshot,
+  { signal }: ScanSpec,
+): () => Promise<unknown> {
+  const send = (name: string, timeoutMs: number): Promise<unknown> =>
+    runAdmin(deps, name, { id }, { timeoutMs, signal: undefined }).catch((error: unknown) => {
+      if (isClusterError(error, "CLOSED")) clearInterval(timer);
+    });
+  const close = (): Promise<unknown> => {
+    clearInterval(timer);
+    return send("snapshot-close", closeMs);
+  };
+  const renew = () => (signal?.aborted ? close() : send("snapshot-renew", renewIntervalMs));
+  const timer = setInterval(renew, renewIntervalMs).unref();
+  return close;
+}
+
+async function* readBucket(
+  deps: ClientDeps,
+  scan: ScanSpec,
+  { name: bucket, createdIn }: SnapshotBucket,
+  snapshot: SnapshotPlan,
+): Pages {
+  const read = async (key: Uint8Array): Promise<Entry | undefined> => {
+    const listing = { bucket, range: keyRangeOf({ gte: key, lte: key }), reverse: false, snapshot };
+    const command = keyOrderCommand(listing, undefined, { limit: 1, deadlineMs: 0 });
+    return (await requestPage(deps, scan, command, undefined)).entries[0];
+  };
+  const locks = new SnapshotLocks({ ...scan, time: snapshot.time, createdIn, read });
+  const unlimited = { ...scan, snapshot, limit: Number.POSITIVE_INFINITY };
+  for await (const page of keyOrderPages(deps, unlimited, bucket))
+    yield { ...page, entries: await locks.resolve(page.entries) };
+  locks.checkUpTo("end");
+}
+
+async function runAdmin(
+  deps: ClientDeps,
+  name: string,
+  args: object,
+  { timeoutMs, signal }: Pick<ScanSpec, "timeoutMs" | "signal">,
+): Promise<string> {
+  const command = { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs: 0 } as const;
+  const { result } = await runRequest(deps, { command }, { timeoutMs, signal });
+  if (result.kind !== "answer") throw unexpectedReplyError(result);
+  return result.json;
+}

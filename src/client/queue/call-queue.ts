@@ -1,0 +1,480 @@
+/**
+ * Decides when each call of a client starts. A call waits for the earlier calls of its keys, and then for
+ * room in a request window. Until then it has built no request, so it is small and certainly not applied.
+ */
+
+import { AsyncResource } from "node:async_hooks";
+import {
+  clearTimeout,
+  performance,
+  queueMicrotask,
+  setImmediate,
+  setTimeout,
+} from "../../../native-free-engine/base/real-timers.ts";
+import { deadlineMsDefault } from "../../core/base/limits.ts";
+import type { Command } from "../../core/commands.ts";
+import { ClusterError, isClusterError } from "../../errors.ts";
+import type { CallOptions } from "../api.ts";
+import { checkedOptionalTimeout, checkedSignal } from "../convert/input.ts";
+import { abortedError } from "../dispatch/call.ts";
+import type { CallDispatcher } from "../dispatch/call-dispatcher.ts";
+import { AbortWatch } from "../timing/abort-watch.ts";
+import { Deadline } from "../timing/deadline.ts";
+import { keylessLane, type LaneProgress, laneCount, showsProgress } from "../timing/lane.ts";
+import {
+  enclosingCall,
+  lastProgressOf,
+  passProgressAlongChains,
+  reportProgressToFunctions,
+  runFunctionOf,
+  warnAboutSlowFunction,
+} from "./caller-functions.ts";
+import { batchOf, functionAhead, KeyOrder, namesWrittenBy } from "./key-order.ts";
+import { batchKeyOverheadBytes, callOverheadBytes, QueueMemory } from "./queue-memory.ts";
+import { type Access, QueuedCall, type Task } from "./queued-call.ts";
+import { ReadyCalls } from "./ready-calls.ts";
+
+export type CallLimits = Pick<CallOptions, "timeoutMs" | "signal">;
+
+export interface CallSpec {
+  /** The result of `toMapKey`, or several with whether the call writes each. */
+  readonly keys: string | ReadonlyMap<string, boolean> | undefined;
+  readonly access: Access;
+  readonly lane: number;
+  /** The size of the keys and values that the call holds. */
+  readonly bytes: number;
+  readonly limits: CallLimits;
+  /** Set for one key of a call that `checkRoom` has admitted. Each write has a timeout of its own. */
+  readonly isInBatch?: boolean | undefined;
+  /** The call starts at the end of the turn or later, so that the turn's other calls can share its request. */
+  readonly isDeferred?: boolean;
+  /** Replaces `limits.timeoutMs`. */
+  readonly deadline?: Deadline;
+  /** Set for a call of one request. */
+  readonly command?: Command;
+}
+
+/** A check of the timeouts visits every waiting call. This rate keeps it to a small share of the CPU. */
+const checkedCallsPerMs = 1_000;
+/** A read with a hard deadline passes a function that has taken this share of its timeout. */
+const passFraction = 0.75;
+
+export class CallQueue {
+  /** Throws to refuse a call before it is queued. */
+  checkCall: ((spec: CallSpec) => void) | undefined;
+  readonly #dispatcher: CallDispatcher;
+  readonly #timeoutMs: number | undefined;
+  readonly #callsMax: number;
+  readonly #order = new KeyOrder((call) => this.#onUnblocked(call));
+  readonly #lanes = Array.from({ length: laneCount }, () => ({
+    ready: new ReadyCalls(),
+    memory: new QueueMemory(),
+  }));
+  /** The blocked and the ready calls, oldest first. */
+  readonly #waiting = new Set<QueuedCall>();
+  readonly #aborts = new AbortWatch<QueuedCall>((call) =>
+    this.fail(call, abortedError(call.signal, "no")),
+  );
+  readonly #sleepAborts = new AbortWatch<() => void>((wake) => wake());
+  /** Ends the sleep of a call when another one queues behind it. */
+  readonly #wakeUps = new Map<QueuedCall | undefined, () => void>();
+  readonly #endListeners = new Set<(call: QueuedCall) => void>();
+  readonly #now = (): number => this.#dispatcher.clock.timeAt(performance.now());
+  #sequence = 0;
+  #pendingCount = 0;
+  /** The waiting calls that count against `requestsMax`. */
+  #countedCalls = 0;
+  #nextLane = 0;
+  #isStartScheduled = false;
+  #nextCheckAt = Number.POSITIVE_INFINITY;
+  #lastCheckAt = Number.NEGATIVE_INFINITY;
+  /** Calls that are refused together share an error, whose stack trace costs more than a call. */
+  #lastRefusal: ClusterError | undefined;
+  #isClosed = false;
+
+  /** The options are those that the caller gave to `connect`. */
+  constructor(
+    dispatcher: CallDispatcher,
+    options: { timeoutMs?: number | undefined; requestsMax?: number | undefined } = {},
+  ) {
+    this.#dispatcher = dispatcher;
+    this.#timeoutMs = options.timeoutMs;
+    this.#callsMax = options.requestsMax ?? Number.POSITIVE_INFINITY;
+    dispatcher.onRoom = () => this.#scheduleStart();
+    dispatcher.clock.onTick((now) => this.#onTick(now));
+  }
+
+  /** Batches and prefetches use only half of `requestsMax`, which leaves room for other calls. */
+  get hasSpareCapacity(): boolean {
+    return 2 * (this.#dispatcher.pendingCount + 1) <= this.#callsMax;
+  }
+
+  get isIdle(): boolean {
+    return this.#pendingCount === 0;
+  }
+
+  /** The current time of the call clock. */
+  get time(): number {
+    return this.#now();
+  }
+
+  progressOf(lane: number): LaneProgress {
+    return this.#dispatcher.progress[lane]!;
+  }
+
+  /** Whether a call of the key could take effect now, without passing a call of that key or lane. */
+  mayBypass(name: string, lane: number): boolean {
+    return !this.#isClosed && this.#lanes[lane]!.ready.size === 0 && !this.#order.has(name);
+  }
+
+  /** Runs the task in its turn. Throws synchronously if the call is refused. */
+  run<T>(spec: CallSpec, task: Task<T>): Promise<T> {
+    const { keys, access, lane, limits, isInBatch = false } = spec;
+    const now = performance.now();
+    const deadline =
+      spec.deadline ?? this.#newDeadline(limits, now, isInBatch && access !== "read");
+    const signal = checkedSignal(limits.signal);
+    if (this.#isClosed) throw closedError();
+    this.checkCall?.(spec);
+    if (signal?.aborted) throw abortedError(signal, "no");
+    const call = new QueuedCall(task, access, lane, deadline, signal);
+    call.isInBatch = isInBatch;
+    call.sequence = this.#sequence++;
+    call.parent = enclosingCall();
+    if (typeof keys === "string") this.#order.add(call, keys, access !== "read");
+    else for (const [name, isWrite] of keys ?? []) this.#order.add(call, name, isWrite);
+    call.parent?.runningFunction?.calls.add(call);
+    this.#pendingCount += 1;
+    this.#dispatcher.clock.retain(now);
+    const result = new Promise<T>((resolve, reject) => {
+      call.resolve = resolve as QueuedCall["resolve"];
+      call.reject = reject;
+    });
+    this.#admit(call, spec, now);
+    return result;
+  }
+
+  #newDeadline({ timeoutMs }: CallLimits, now = performance.now(), restarts = false): Deadline {
+    const given = checkedOptionalTimeout(timeoutMs ?? this.#timeoutMs);
+    const ms = given ?? deadlineMsDefault;
+    return new Deadline(this.#dispatcher.clock, now, ms, given !== undefined && !restarts);
+  }
+
+  /** Returns the error for a new call or batch, if the queue is full. */
+  checkRoom(lane: number, counts = true): ClusterError | undefined {
+    const isFull = counts && this.#dispatcher.pendingCount + this.#countedCalls >= this.#callsMax;
+    const message = isFull
+      ? `${this.#callsMax} calls are pending; wait for some to finish, or raise requestsMax`
+      : this.#lanes[lane]!.memory.check();
+    return message === undefined ? undefined : this.#refusal("OVERLOADED", message);
+  }
+
+  /** Starts the waiting calls that can share the request of `first`. The caller must end them. */
+  takeBatch(first: QueuedCall, accepts: (call: QueuedCall) => boolean): QueuedCall[] {
+    const calls = batchOf(first, accepts);
+    for (const call of calls) {
+      this.#stopWaiting(call);
+      call.state = "running";
+    }
+    return calls;
+  }
+
+  /** Lets a running call that was not applied wait again, in its old place among the calls of its keys. */
+  requeue(call: QueuedCall): void {
+    if (this.#isClosed) this.fail(call, closedError());
+    else if (call.signal?.aborted) this.fail(call, abortedError(call.signal, "no"));
+    else {
+      this.#startWaiting(call, performance.now());
+      if (call.blockedCount === 0) this.#onUnblocked(call);
+    }
+  }
+
+  succeed(call: QueuedCall, result: unknown): void {
+    this.#end(call, this.#now);
+    call.resolve(result);
+  }
+
+  /** With `isKeyLocked`, the failure does not restart the timeouts of the calls behind this one. */
+  fail(call: QueuedCall, error: unknown, isKeyLocked = false): void {
+    const wasServed = call.state === "running" && (!isClusterError(error) || showsProgress(error));
+    this.#end(call, wasServed && !isKeyLocked ? this.#now : () => call.deadline.startedAt);
+    call.reject(error);
+  }
+
+  /** Runs the function of a `modify` or `update`. Its time does not count towards the timeout. */
+  async runFunction<T>(call: QueuedCall, run: () => T | Promise<T>): Promise<T> {
+    const { clock } = this.#dispatcher;
+    const remainingMs = call.deadline.remainingMs();
+    const time = this.#now();
+    // A function that never returns must not keep the process alive.
+    clock.release();
+    try {
+      return await runFunctionOf(call, time, run);
+    } finally {
+      const now = performance.now();
+      clock.retain(now);
+      call.deadline.setRemaining(now, remainingMs);
+    }
+  }
+
+  /** Resolves after `ms`, or when the call is aborted. With `yields`, also once another call waits for it. */
+  sleep(call: QueuedCall, ms: number, yields = false): Promise<void> {
+    const { signal } = call;
+    if (signal?.aborted) return Promise.resolve();
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        clearTimeout(timer);
+        this.#wakeUps.delete(call);
+        if (signal !== undefined) this.#sleepAborts.delete(signal, wake);
+        resolve();
+      };
+      const timer = setTimeout(wake, ms);
+      if (signal !== undefined) this.#sleepAborts.add(signal, wake);
+      if (yields) this.#wakeUps.set(call, wake);
+    });
+  }
+
+  /**
+   * Waits for the writes of the matching keys that were called before `call`, or else before now.
+   * Inside a function, waits only for the writes of that function.
+   */
+  async waitForWrites(
+    matches: (name: string) => boolean,
+    limits: CallLimits,
+    call?: QueuedCall,
+  ): Promise<void> {
+    const deadline = call?.deadline ?? this.#newDeadline(limits);
+    const spec = { access: "read", lane: keylessLane, bytes: 0, limits, deadline } as const;
+    const sequence = call?.sequence ?? this.#sequence;
+    const nested = enclosingCall()?.runningFunction?.calls;
+    // Functions that list each other's keys would otherwise run one at a time, or deadlock.
+    const names = nested
+      ? [...nested]
+          .filter((one) => one.sequence < sequence)
+          .flatMap(namesWrittenBy)
+          .filter(matches)
+      : this.#order.writtenBefore(sequence, matches);
+    for (const name of names) await this.run({ ...spec, keys: name, isInBatch: true }, noTask);
+  }
+
+  /** Resolves once all calls made so far have ended. */
+  waitForCalls(): Promise<void> {
+    const sequence = this.#sequence;
+    let count = this.#pendingCount;
+    return new Promise((resolve) => {
+      const onEnd = (call: QueuedCall): void => {
+        if (call.sequence >= sequence || --count > 0) return;
+        this.#endListeners.delete(onEnd);
+        resolve();
+      };
+      if (count === 0) resolve();
+      else this.#endListeners.add(onEnd);
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    const error = closedError();
+    for (const call of this.#waiting) this.fail(call, error);
+  }
+
+  #admit(call: QueuedCall, { bytes, isDeferred }: CallSpec, now: number): void {
+    const { lane, deadline, isInBatch } = call;
+    const { ready } = this.#lanes[lane]!;
+    const isBlocked = call.blockedCount > 0;
+    // Waiting updates of one key share requests, so they do not count against `requestsMax`.
+    call.isCounted = !isInBatch && !(isBlocked && call.access === "update");
+    const refusal = isInBatch ? undefined : this.checkRoom(lane, call.isCounted);
+    const hasRoom = isInBatch ? this.#hasRoom(lane) : !this.#dispatcher.isSaturated(lane);
+    if (refusal !== undefined) this.fail(call, refusal);
+    else if (!isBlocked && !isDeferred && ready.size === 0 && hasRoom) this.#start(call);
+    else {
+      call.bytes = (isInBatch ? batchKeyOverheadBytes : callOverheadBytes) + bytes;
+      if (!call.task.isInternal) call.context = new AsyncResource("EverwriteCall");
+      deadline.hasWaited = true;
+      this.#startWaiting(call, now);
+      if (isBlocked) {
+        this.#wakeUps.get(call.entry?.queue.first?.call)?.();
+        this.#passFunctions(call, now);
+      } else this.#makeReady(call, call.parent !== undefined);
+    }
+  }
+
+  #hasRoom(lane: number): boolean {
+    const dispatcher = this.#dispatcher;
+    return !dispatcher.isSaturated(lane) && 2 * dispatcher.pendingCount < this.#callsMax;
+  }
+
+  #onUnblocked(call: QueuedCall): void {
+    if (this.#hasTime(call, performance.now())) this.#makeReady(call, true);
+    // Its key is stuck. As a ready call, it would have its timeout restarted by other keys.
+    else queueMicrotask(() => this.fail(call, this.#timeoutError(call)));
+  }
+
+  #hasTime({ access, lane, deadline }: QueuedCall, now: number): boolean {
+    if (access === "read") return deadline.remainingMs(now) > 0;
+    return this.#dispatcher.progress[lane]!.hasTimeFor(deadline, now);
+  }
+
+  #makeReady(call: QueuedCall, isFollowUp: boolean): void {
+    call.state = "ready";
+    this.#lanes[call.lane]!.ready.add(call, isFollowUp);
+    this.#scheduleStart();
+  }
+
+  /**
+   * Calls start at the end of the turn, so that those of many replies share a frame. The callers of a
+   * batch that has just ended can then join the next, which saves every second round trip on a hot key.
+   */
+  #scheduleStart(): void {
+    if (this.#isStartScheduled || this.#waiting.size === 0) return;
+    this.#isStartScheduled = true;
+    setImmediate(() => {
+      this.#startReady(performance.now());
+      this.#isStartScheduled = false;
+    });
+  }
+
+  #startReady(now: number): void {
+    for (let lane = this.#nextLane, idle = 0; idle < laneCount; lane = (lane + 1) % laneCount) {
+      const call = this.#hasRoom(lane) ? this.#lanes[lane]!.ready.next() : undefined;
+      idle = call === undefined ? idle + 1 : 0;
+      if (call === undefined) continue;
+      this.#nextLane = (lane + 1) % laneCount;
+      call.deadline.restart(this.#dispatcher.progress[lane]!.servedAt);
+      if (this.#hasTime(call, now)) {
+        this.#stopWaiting(call);
+        this.#start(call);
+      } else this.fail(call, this.#timeoutError(call));
+    }
+  }
+
+  #start(call: QueuedCall): void {
+    call.state = "running";
+    try {
+      const { task, context } = call;
+      const running = context ? context.runInAsyncScope(task.run, task, call) : task.run(call);
+      running?.then(
+        (result) => this.succeed(call, result),
+        (error) => this.fail(call, error),
+      );
+    } catch (error) {
+      this.fail(call, error);
+    }
+  }
+
+  #startWaiting(call: QueuedCall, now: number): void {
+    call.state = "blocked";
+    this.#lanes[call.lane]!.memory.add(call.bytes);
+    this.#waiting.add(call);
+    if (call.isCounted) this.#countedCalls += 1;
+    if (call.signal !== undefined) this.#aborts.add(call.signal, call);
+    this.#scheduleCheck(call, now);
+  }
+
+  #stopWaiting(call: QueuedCall): void {
+    if (call.state === "running" || !this.#waiting.delete(call)) return;
+    const { ready, memory } = this.#lanes[call.lane]!;
+    memory.add(-call.bytes);
+    if (call.signal !== undefined) this.#aborts.delete(call.signal, call);
+    if (call.state === "ready") ready.delete(call);
+    if (call.isCounted) this.#countedCalls -= 1;
+  }
+
+  #end(call: QueuedCall, progressAt: () => number): void {
+    if (call.state === "ended") return;
+    this.#stopWaiting(call);
+    call.state = "ended";
+    if (call.parent !== undefined && call.deadline.hasWaited) reportProgressToFunctions(call);
+    call.parent?.runningFunction?.calls.delete(call);
+    call.parent = undefined;
+    this.#order.delete(call, progressAt);
+    this.#pendingCount -= 1;
+    this.#dispatcher.clock.release();
+    if (this.#endListeners.size > 0) for (const listener of this.#endListeners) listener(call);
+  }
+
+  #scheduleCheck({ deadline }: QueuedCall, now: number): void {
+    const remainingMs = deadline.remainingMs(now);
+    const untilPassMs = remainingMs - (1 - passFraction) * deadline.timeoutMs;
+    const at = now + (untilPassMs > 0 ? untilPassMs : remainingMs);
+    this.#nextCheckAt = Math.min(this.#nextCheckAt, at);
+  }
+
+  #onTick(now: number): void {
+    this.#lastRefusal = undefined;
+    if (now < this.#nextCheckAt) return;
+    if (now < this.#lastCheckAt + this.#waiting.size / checkedCallsPerMs) return;
+    this.#lastCheckAt = now;
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
+    // Running calls that time out in this tick fail first, so that `Promise.all` reports the cause.
+    setImmediate(() => this.#checkTimeouts(now));
+  }
+
+  #checkTimeouts(now: number): void {
+    const nested = [...this.#waiting].filter(({ parent }) => parent !== undefined);
+    if (nested.length > 0) {
+      // The calls of a function come after those that wait for it.
+      for (const call of this.#waiting) this.#restartTimeout(call);
+      passProgressAlongChains(nested);
+    }
+    for (const call of this.#waiting) {
+      this.#restartTimeout(call);
+      if (call.state !== "ready") this.#passFunctions(call, now);
+      if (call.deadline.remainingMs(now) > 0) this.#scheduleCheck(call, now);
+      else this.fail(call, this.#timeoutError(call));
+    }
+  }
+
+  #restartTimeout(call: QueuedCall): void {
+    if (call.state === "ready") call.deadline.restart(this.progressOf(call.lane).servedAt);
+    // The calls ahead were checked first, so progress passes along the whole queue.
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling)
+      if (!entry.isGranted) call.deadline.restart(lastProgressOf(entry.previous!.call));
+    reportProgressToFunctions(call);
+  }
+
+  /**
+   * A function may be waiting for a read that it has not made. That read must not fail for it. A write
+   * times out instead: if it ran first, the function's result would replace a later write.
+   */
+  #passFunctions(call: QueuedCall, now: number): void {
+    if (call.access !== "read") return;
+    const { isHard, timeoutMs } = call.deadline;
+    const time = this.#dispatcher.clock.timeAt(now);
+    for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
+      const holder = entry.isGranted ? undefined : functionAhead(entry);
+      if (holder === undefined) continue;
+      const dueAt =
+        holder.call.runningFunction!.progressAt + (isHard ? passFraction : 1) * timeoutMs;
+      if (time < dueAt) this.#nextCheckAt = Math.min(this.#nextCheckAt, now + dueAt - time);
+      else {
+        this.#order.pass(entry, holder, time);
+        warnAboutSlowFunction();
+      }
+    }
+  }
+
+  #timeoutError({ state, deadline }: QueuedCall): ClusterError {
+    const { code, message } = this.#dispatcher.describeWait(deadline);
+    if (state === "ready" || code !== "OVERLOADED") return this.#refusal(code, message);
+    const problem = `earlier calls of this key left too little of the ${deadline.timeoutMs} ms timeout`;
+    const remedy = "see their errors, or raise timeoutMs";
+    return this.#refusal(
+      code,
+      `${problem}; ${remedy}. An update function must not write its own key`,
+    );
+  }
+
+  #refusal(code: ClusterError["code"], message: string): ClusterError {
+    if (this.#lastRefusal?.message !== message)
+      this.#lastRefusal = new ClusterError(code, message, { applied: "no" });
+    return this.#lastRefusal;
+  }
+}
+
+const noTask: Task<void> = { run: () => Promise.resolve() };
+
+function closedError(): ClusterError {
+  return new ClusterError("CLOSED", "the client was closed");
+}

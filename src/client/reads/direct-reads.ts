@@ -1,0 +1,38 @@
+/**
+ * Reads a key from a node in this thread, without a request. That skips the queue, the codec, the
+ * coordinator and three event-loop turns.
+ */
+import type { ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
+import type { Found, GetOptions } from "../api.ts";
+import type { ClientDeps } from "../client-deps.ts";
+import type { DirectReader } from "../connection/transport.ts";
+import { checkedOptionalTimeout, checkedSignal } from "../convert/input.ts";
+import { keyOfName } from "../convert/key-names.ts";
+import { foundFromReply } from "../convert/results.ts";
+import { laneOf } from "../timing/lane.ts";
+
+const lane = laneOf(false, true);
+
+/** Returns the node's reader, unless the read must wait for other calls or needs a request's checks. */
+export function directReaderFor(
+  { directReader, queue, clears }: ClientDeps,
+  name: string,
+  { r, trace, signal, timeoutMs }: GetOptions,
+): DirectReader | undefined {
+  const reader = directReader?.();
+  if (reader === undefined || r !== undefined || trace) return undefined;
+  checkedOptionalTimeout(timeoutMs);
+  const mayStart = !checkedSignal(signal)?.aborted && clears.size === 0;
+  return mayStart && queue.mayBypass(name, lane) ? reader : undefined;
+}
+
+export function readDirectly(
+  reader: DirectReader,
+  bucket: string,
+  name: string,
+  codec: ValueCodec,
+): Found | undefined {
+  const key = keyOfName(bucket, name);
+  const reply = reader.get(key);
+  return reply && foundFromReply(reply, key.bytes, codec);
+}
