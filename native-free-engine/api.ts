@@ -47,7 +47,10 @@ export interface EngineOptions<V = Uint8Array, E extends KeyEncoding = "view"> {
   readonly errorIfExists?: boolean;
   /** Opens a read-only snapshot, even while another process is writing. Default false. */
   readonly readOnly?: boolean;
-  /** When writes are acknowledged. Default `os`. */
+  /**
+   * Whether a write is acknowledged after an fsync (`sync`), or before it (`interval`, `os`).
+   * Default `os`.
+   */
   readonly durability?: Durability;
   /**
    * Which writes share one WAL record and one fdatasync. `tick` groups the writes of one callback,
@@ -80,9 +83,9 @@ export interface EngineOptions<V = Uint8Array, E extends KeyEncoding = "view"> {
    */
   readonly blobValueBytesMin?: number;
   /**
-   * The newest file format to write. Format 2 adds blob files, and format 3
-   * keeps the manifest small above about 4 GB of them. With a lower value, `compact()` converts a
-   * database back. Every value reads all formats. Default 3.
+   * The newest file format to write. Format 2 adds blob files for large values, and format 3 keeps
+   * the manifest small above about 4 GB of them. With a lower value, `compact()` converts a
+   * database back. The engine reads all formats, whatever this setting. Default 3.
    */
   readonly formatVersion?: 1 | 2 | 3;
   /**
@@ -94,6 +97,7 @@ export interface EngineOptions<V = Uint8Array, E extends KeyEncoding = "view"> {
 
 /** Overrides the engine's value encoding for one call or batch entry. */
 export interface WithEncoding<V = unknown> {
+  /** How this call encodes and decodes values, instead of the engine's `valueEncoding`. */
   readonly valueEncoding: ValueEncoding<V>;
 }
 
@@ -101,12 +105,16 @@ export type EncodingOptions = Partial<WithEncoding>;
 
 /** Selects the keys of a watch, with exactly one of `key`, `keys` and `prefix`. */
 export interface WatchOptions {
+  /** Watches this one key. Pass one of `key`, `keys` and `prefix`. */
   readonly key?: BytesInput | undefined;
-  /** 1 to 1,000 keys. */
+  /** Watches these 1 to 1,000 keys. */
   readonly keys?: readonly BytesInput[] | undefined;
-  /** The keys that start with these bytes, or all keys for `""`. */
+  /** Watches the keys that start with these bytes, or all keys for `""`. */
   readonly prefix?: BytesInput | undefined;
-  /** Omits the current state after each `reset`. Default: false. */
+  /**
+   * Delivers only changes, without the keys' current state at the start or after a `reset`.
+   * Default: false.
+   */
   readonly changesOnly?: boolean | undefined;
   /** Aborting the signal ends the watch with ABORTED. */
   readonly signal?: AbortSignal | undefined;
@@ -164,7 +172,10 @@ export interface UpdateOptions extends WriteOptions, EntryOptions {
 }
 
 export interface IncrementOptions extends UpdateOptions {
-  /** The TTL if this call creates the key, as for a fixed window. Excludes other expiry options. */
+  /**
+   * The TTL in milliseconds, applied only if this call creates the key, as for a fixed rate-limit
+   * window. Not allowed with another expiry option.
+   */
   readonly initialTtlMs?: number | undefined;
 }
 
@@ -186,13 +197,15 @@ export interface EntryOptions {
    * 10^11 is TTL_INVALID, because it is probably in seconds or a duration.
    */
   readonly expiresAt?: number | undefined;
-  /** Like `expiresAt`, but only a whole number. */
+  /** Expiry time in Unix milliseconds. Unlike `expiresAt`, it must be a whole number. */
   readonly expiresAtMs?: number | undefined;
 }
 
 /** A key and a value to store in a batch. */
 export interface KeyValue<V = Uint8Array> extends EntryOptions, EncodingOptions {
+  /** The key to write, as a string or bytes. */
   readonly key: BytesInput;
+  /** The value to store under the key. */
   readonly value: ValueInput<V>;
 }
 
@@ -248,8 +261,9 @@ export interface ClearOptions extends Range, Pick<WriteOptions, "sync"> {}
 /** Options for `close`. Only those of the first call apply. */
 export interface CloseOptions {
   /**
-   * Whether to compact garbage, and wait up to 5 s to delete busy files. Set it to false to meet a
-   * shutdown deadline; a later run then frees the space. Default true.
+   * Whether `close()` first compacts away deleted and overwritten data, and waits up to 5 s to
+   * delete files that another program holds. Set it to false to meet a shutdown deadline; a later
+   * run then frees the space. Default true.
    */
   readonly reclaimSpace?: boolean | undefined;
 }
@@ -289,21 +303,27 @@ export interface Snapshot extends AsyncDisposable {
 
 /** Totals for the SSTables of one level. */
 export interface LevelStats {
+  /** The number of this level of the LSM tree. Level 0 has the newest data. */
   readonly level: number;
+  /** Number of table files in the level. */
   readonly tables: number;
+  /** Total size of the level's table files. */
   readonly bytes: number;
+  /** Number of entries in the level's tables, including tombstones. */
   readonly entries: number;
+  /** Number of tombstones in the level's tables. */
   readonly tombstones: number;
 }
 
 /** Current sizes, and counters since the engine was opened. */
 export interface EngineStats {
+  /** The size of each level of the LSM tree. */
   readonly levels: readonly LevelStats[];
   /** Number of blob files, which hold large values. They belong to no level. */
   readonly blobFiles: number;
   /** Total size of the blob files. */
   readonly blobBytes: number;
-  /** The part of `blobBytes` that no table refers to any more. */
+  /** Bytes in blob files that no table refers to any more, and that compactions can free. */
   readonly blobGarbageBytes: number;
   /**
    * Read amplification: the number of level 0 sublevels and other non-empty levels. A get searches
@@ -328,7 +348,9 @@ export interface EngineStats {
   readonly compactionBytesWritten: number;
   /** (WAL + flush + compaction bytes written) / `userBytes`. The value is 0 before any write. */
   readonly writeAmplification: number;
+  /** Number of memtables that were flushed to tables since opening. */
   readonly flushes: number;
+  /** Number of compactions that have finished since opening. */
   readonly compactions: number;
   /** Compactions that moved tables to the next level without rewriting them. */
   readonly trivialMoves: number;
@@ -343,14 +365,19 @@ export interface EngineStats {
    * but frees none.
    */
   readonly cacheAllocatedBytes: number;
+  /** Number of block cache lookups since opening that found their data. */
   readonly cacheHits: number;
+  /** Number of block cache lookups since opening that did not find their data. */
   readonly cacheMisses: number;
   /** Table lookups avoided by Bloom filters. */
   readonly filterSkips: number;
   /** Total duration of write stalls in milliseconds, including the current one. */
   readonly stallMs: number;
+  /** Number of scans that are neither finished nor closed. */
   readonly openScans: number;
+  /** Number of snapshots that are not closed yet. */
   readonly openSnapshots: number;
+  /** True if the engine was opened with `readOnly`. */
   readonly readOnly: boolean;
   /** True while puts are rejected with DISK_FULL. */
   readonly diskFull: boolean;
@@ -489,7 +516,7 @@ export interface Engine<V = Uint8Array, K = Uint8Array> extends AsyncDisposable 
     entries: Iterable<PutEntry<NoInfer<T>>>,
     options?: PutOptions,
   ): Promise<void>;
-  /** Alias of `putMany`. */
+  /** Alias of `putMany`: writes several keys as one atomic batch. */
   setMany: Engine<V>["putMany"];
   /** Deletes the keys in one atomic batch. */
   deleteMany(keys: Iterable<BytesInput>, options?: WriteOptions): Promise<void>;

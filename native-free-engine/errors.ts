@@ -65,7 +65,9 @@ export type EngineCode = keyof typeof engineCodes;
 
 /** The file, and the byte offset in it, that an error refers to. */
 export interface FileLocation {
+  /** The file that an error concerns. */
   readonly file: string;
+  /** The byte offset of the problem in that file, if known. */
   readonly offset?: number;
 }
 
@@ -78,14 +80,17 @@ export interface DamageLocation extends FileLocation {
 }
 
 export interface EngineErrorOptions {
+  /** The underlying error, such as that of a failed system call. */
   readonly cause?: unknown;
   /** Whether the failed operation took effect. The default depends on the error code. */
   readonly applied?: Applied;
+  /** The affected file and byte offset, if known. */
   readonly place?: FileLocation;
 }
 
 /** An engine failure with a stable code. Arguments of the wrong type cause a `TypeError`. */
 export class EngineError extends Error {
+  /** The name of the error class. */
   override readonly name = "EngineError";
   /** Stable identifier of the failure; see `engineCodes`. */
   readonly code: EngineCode;

@@ -19,8 +19,11 @@ export interface ClusterErrorOptions {
  * operation took effect, and defaults to the value in `clusterCodes`.
  */
 export class ClusterError extends Error {
+  /** The name of the error class. */
   override readonly name = "ClusterError";
+  /** Stable identifier of the failure; see docs/errors.md. */
   readonly code: ClusterCode;
+  /** Whether the failed write took effect: `no`, `maybe` or `yes`. */
   readonly applied: Applied;
   /** The position of the operation that made `atomic` fail. Absent from other errors. */
   declare readonly index?: number;

@@ -43,7 +43,7 @@ export const commandCodes = {
   NODE_DIRECTORY: {
     exit: 2,
     applied: "no",
-    meaning: "cannot write directly to a node's directory",
+    meaning: "the command cannot write directly to a cluster node's data directory",
   },
   PACKAGE_MISSING: {
     exit: 2,

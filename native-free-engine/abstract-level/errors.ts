@@ -32,6 +32,7 @@ export type LevelCode = (typeof levelCodes)[EngineCode];
 
 /** An error with an abstract-level code. For engine failures, `cause` is the `EngineError`. */
 export class LevelError extends Error {
+  /** Stable identifier of the failure, such as `LEVEL_LOCKED`. */
   readonly code: LevelCode;
 
   constructor(code: LevelCode, message: string, cause?: unknown) {

@@ -39,15 +39,21 @@ export interface OpenOptions extends AbstractOpenOptions {
   writeBufferSize?: number | undefined;
   /** Opens a read-only snapshot, even while another process is writing. Default `false`. */
   readOnly?: boolean | undefined;
-  /** Durability of writes that do not set `sync`. Default `os`. */
+  /**
+   * Whether a write that does not set `sync` is acknowledged after an fsync (`sync`), or before it
+   * (`interval`, `os`). Default `os`.
+   */
   durability?: Durability | undefined;
-  /** Values of at least this many bytes are stored in blob files; see `EngineOptions`. */
+  /**
+   * Values of at least this many bytes are stored in separate blob files, so that compactions do
+   * not copy them. Default 1024.
+   */
   blobValueBytesMin?: number | undefined;
   /** The newest file format to write. Default 3. */
   formatVersion?: 1 | 2 | 3 | undefined;
   /** Not supported. If a second thread opens the database for writing, it gets LEVEL_LOCKED. */
   multithreading?: boolean | undefined;
-  /** File descriptor budget; see `EngineOptions.maxOpenFiles`. Default 1000. */
+  /** Maximum number of files that the database keeps open; see `EngineOptions.maxOpenFiles`. Default 1000. */
   maxOpenFiles?: number | undefined;
   /** Ignored. Accepted for compatibility with classic-level. */
   blockSize?: number | undefined;
@@ -78,7 +84,7 @@ export interface AdditionalIteratorOptions extends ReadOptions {
 }
 
 export interface StartEndOptions<K> {
-  /** Encoding of `start` and `end`. */
+  /** Encoding of the keys `start` and `end` that bound the call's range. */
   keyEncoding?: string | Transcoder.PartialEncoder<K> | undefined;
 }
 

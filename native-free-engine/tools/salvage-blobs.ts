@@ -13,9 +13,11 @@ import { formatPreview } from "./inspect-entry.ts";
 
 /** A value whose record in a blob file could not be read. */
 export interface LostValue {
-  /** Text if the key is valid UTF-8, otherwise hex. */
+  /** The key whose value is unreadable: as text if it is valid UTF-8, otherwise as hex. */
   readonly key: { readonly text: string } | { readonly hex: string };
+  /** The blob file that held the unreadable value. */
   readonly file: string;
+  /** The byte offset of the unreadable value in its blob file. */
   readonly offset: number;
 }
 

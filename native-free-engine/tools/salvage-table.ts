@@ -16,8 +16,11 @@ const blobFormat: BlobFormat = { valueBytesMin: 1024, compression: "none" };
 
 /** A byte range of a file that could not be read. */
 export interface LostRegion {
+  /** The file that has an unreadable region. */
   readonly file: string;
+  /** The byte offset at which the unreadable region starts. */
   readonly offset: number;
+  /** The length of the unreadable region in bytes. */
   readonly bytes: number;
 }
 

@@ -56,22 +56,29 @@ import { copyIntactBlocks, type LostRegion } from "./salvage-table.ts";
 
 /** The result of `salvageEngine`. */
 export interface SalvageReport {
-  /** Number of tables left unchanged. The other tables were rewritten or lost entirely. */
+  /** Number of tables that salvage left unchanged. */
   readonly tablesKept: number;
+  /** Number of tables that salvage rewrote from their readable data. */
   readonly tablesRewritten: number;
+  /** Number of tables that were missing, or from which nothing could be recovered. */
   readonly tablesLost: number;
-  /** Number of entries recovered from WAL files. `recordsSkipped` counts unreadable WAL regions. */
+  /** Number of entries recovered from WAL files. */
   readonly logEntries: number;
+  /** Number of unreadable regions of WAL files that salvage skipped. */
   readonly recordsSkipped: number;
   /**
    * Number of unreadable values in blob files. A tombstone replaces each, so its key reads as absent
    * unless it has a newer value. `lostValues` lists the first 10,000.
    */
   readonly valuesLost: number;
+  /** The keys and locations of the first 10,000 unreadable values in blob files. */
   readonly lostValues: readonly LostValue[];
   /** Total size in bytes of the unreadable regions that the `lost` array lists. */
   readonly bytesLost: number;
-  /** A file that was quarantined earlier has a region of 0 bytes. Its lost keys now read as absent. */
+  /**
+   * The unreadable regions of the database's files. A damaged file that the engine had already set
+   * aside has a region of 0 bytes; its lost keys now read as absent.
+   */
   readonly lost: readonly LostRegion[];
   /** True if there was no usable manifest and the relative age of some tables was guessed. */
   readonly orderInferred: boolean;

@@ -31,24 +31,35 @@ import { blobFileProblems, type UnreadableValues, verifyReferences } from "./ver
 
 /** A verification failure: the file, the byte offset if known, and a description. */
 export interface VerifyProblem {
+  /** The file in which `verifyEngine` found a problem. */
   readonly file: string;
+  /** The byte offset of the problem in that file, if known. */
   readonly offset: number | undefined;
+  /** A description of the problem. */
   readonly what: string;
 }
 
 /** The result of `verifyEngine`. `ok` is true if `problems` is empty. */
 export interface VerifyReport {
+  /** True if `verifyEngine` found no problem. */
   readonly ok: boolean;
+  /** Number of table files that were checked. */
   readonly tables: number;
+  /** Number of entries in the checked tables. */
   readonly tableEntries: number;
+  /** Number of blob files, which hold large values, that were checked. */
   readonly blobFiles: number;
   /** Number of intact records in the blob files, including garbage. */
   readonly blobRecords: number;
+  /** Number of WAL files with records that were checked. */
   readonly logs: number;
+  /** Number of writes in the checked WAL files. */
   readonly logEntries: number;
   /** Bytes of incomplete, unsynced data at the end of the WAL. Normal after a crash. */
   readonly droppedBytes: number;
+  /** The WAL file and byte offset at which incomplete, unsynced data starts, if there is any. */
   readonly droppedAt: { readonly file: string; readonly offset: number } | undefined;
+  /** The damage that `verifyEngine` found. Empty for an intact database. */
   readonly problems: readonly VerifyProblem[];
 }
 

@@ -5,9 +5,12 @@
 import { ClusterError, invalidType } from "../errors.ts";
 
 export class Context {
-  /** The signed bytes. Empty if the key was never written. */
+  /** The causal context in binary form, signed by a node. Empty if the key was never written. */
   readonly bytes: Uint8Array;
-  /** ID of the node that replied fastest, which should coordinate the next write; 0 if unknown. */
+  /**
+   * ID of the node that replied fastest to the read, which should coordinate the next write; 0 if
+   * unknown.
+   */
   readonly fastest: number;
 
   constructor(bytes: Uint8Array, fastest = 0) {

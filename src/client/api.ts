@@ -174,9 +174,10 @@ export interface ReadOptions extends CallOptions {
    */
   readonly r?: number | undefined;
   /**
-   * Called with the key if its read was degraded, as `Found.degraded` and `Stored.degraded` define it.
-   * It runs once for each such key, after any write and before the call settles. If it throws, the
-   * call rejects with that error, and the write stays. To write nothing instead, pass `strict`.
+   * Called with the key if its read may have missed values, because too few of its owners answered
+   * (see `Found.degraded`). It runs once for each such key, after any write and before the call
+   * settles. If it throws, the call rejects with that error, and the write stays. To write nothing
+   * instead, pass `strict`.
    */
   readonly onDegraded?: ((key: BytesInput) => void) | undefined;
 }
@@ -232,8 +233,8 @@ export type ModifyOptions<V = Uint8Array> = GetOptions<V> & Omit<PutOptions, "co
 /** Without `ttlMs` or `expiresAt`, an existing key keeps its expiry time. */
 export interface IncrementOptions extends GetOptions, PutOptions {
   /**
-   * The TTL if this call creates the key, as for a fixed window. Not allowed with `ttlMs` or
-   * `expiresAt`.
+   * The TTL in milliseconds, applied only if this call creates the key, as for a fixed rate-limit
+   * window. Not allowed with another expiry option.
    */
   readonly initialTtlMs?: number | undefined;
 }
@@ -264,6 +265,7 @@ export type WriteResult =
     };
 
 export interface SiblingInput<V = Uint8Array> {
+  /** One of the concurrent values that `putSiblings` stores. */
   readonly value: ValueInput<V>;
   /** The expiry time in milliseconds since 1970. Default: never. */
   readonly expiresAt?: number | undefined;
@@ -277,9 +279,12 @@ export interface DeleteOptions
     Pick<Conditions, "ifVersion"> {
   /** The causal context of the values to delete. Default: read the key and delete all values. */
   readonly context?: Context | undefined;
-  /** Quorum of the read that precedes a delete without a context, as in `GetOptions.r`. */
+  /**
+   * Quorum of the read that precedes a delete without a context: 1 to n. Default: the bucket's
+   * setting, or else the cluster's.
+   */
   readonly r?: number | undefined;
-  /** Write quorum, as in `PutOptions.w`. */
+  /** Write quorum: 1 to n. Default: the bucket's setting, or else the cluster's. */
   readonly w?: number | undefined;
 }
 
@@ -306,7 +311,7 @@ export interface Found<V = Uint8Array> {
   readonly written: readonly { readonly time: number; readonly actor: string }[];
   /** The expiry time of each value in milliseconds since 1970, or Infinity for no expiry. */
   readonly expiries?: readonly number[] | undefined;
-  /** The request's timeline as JSON, if the `trace` option was set. */
+  /** The steps and timings of the request as JSON, if the `trace` option was set. */
   readonly trace?: string | undefined;
 }
 
@@ -325,12 +330,12 @@ export interface Stored {
    */
   readonly version?: string | undefined;
   /**
-   * True if the call read the key first and that read was degraded. The write is stored, but values
-   * on unreachable owners were not replaced or deleted, and will return with those owners. Repeat
-   * the call then, or pass `strict` to fail while owners are down.
+   * True if the call read the key first, and too few of the key's owners answered that read. The
+   * write is stored, but values on unreachable owners were not replaced or deleted, and will return
+   * with those owners. Repeat the call then, or pass `strict` to fail while owners are down.
    */
   readonly degraded?: boolean | undefined;
-  /** The request's timeline as JSON, if the `trace` option was set. */
+  /** The steps and timings of the request as JSON, if the `trace` option was set. */
   readonly trace?: string | undefined;
 }
 
@@ -368,13 +373,13 @@ export interface ScanOptions {
 
 /** Bounds on keys, which compare bytewise. They combine with `prefix`. */
 export interface KeyBounds {
-  /** Only keys above this one. Ignored if `gte` is set. */
+  /** Selects only keys that sort after this one. Ignored if `gte` is set. */
   readonly gt?: BytesInput | undefined;
-  /** Only keys from this one. */
+  /** Selects only this key and those that sort after it. */
   readonly gte?: BytesInput | undefined;
-  /** Only keys below this one. Ignored if `lte` is set. */
+  /** Selects only keys that sort before this one. Ignored if `lte` is set. */
   readonly lt?: BytesInput | undefined;
-  /** Only keys up to this one. */
+  /** Selects only this key and those that sort before it. */
   readonly lte?: BytesInput | undefined;
 }
 
@@ -412,12 +417,16 @@ export type ResumableScan<T> = AsyncIterable<T> & {
 
 /** Selects the keys of a watch, with exactly one of `key`, `keys` and `prefix`. */
 export interface WatchOptions {
+  /** Watches this one key. Pass one of `key`, `keys` and `prefix`. */
   readonly key?: BytesInput | undefined;
-  /** 1 to 1,000 keys. */
+  /** Watches these 1 to 1,000 keys. */
   readonly keys?: readonly BytesInput[] | undefined;
-  /** The keys that start with these bytes, or all keys for `""`. */
+  /** Watches the keys that start with these bytes, or all keys for `""`. */
   readonly prefix?: BytesInput | undefined;
-  /** Omits the current state after each `reset`. Default: false. */
+  /**
+   * Delivers only changes, without the keys' current state at the start or after a `reset`.
+   * Default: false.
+   */
   readonly changesOnly?: boolean | undefined;
   /** Resumes from the `cursor` of an earlier watch of the same bucket and keys or prefix. */
   readonly cursor?: string | undefined;
@@ -442,7 +451,10 @@ export type WatchEvent<V = Uint8Array, K = Uint8Array> =
 
 /** A watch starts when it is first iterated. `break` or `return()` ends it. */
 export interface Watch<V = Uint8Array, K = Uint8Array> extends AsyncDisposable {
-  /** Resumes after the yielded events. Undefined from a `reset` until `ready`. */
+  /**
+   * Pass this to a later watch to resume after the events that were yielded so far. Undefined from
+   * a `reset` event until the next `ready` event.
+   */
   readonly cursor: string | undefined;
   next(): Promise<IteratorResult<WatchEvent<V, K>, undefined>>;
   return(): Promise<IteratorResult<WatchEvent<V, K>, undefined>>;
@@ -485,10 +497,15 @@ export type EncodedAtomicOperation =
 
 /** The result of each type of operation. `value` and `version` are undefined for an absent key. */
 export interface AtomicResultByType<V = Uint8Array> {
+  /** A transaction's `get` returns the key's value and version, both undefined for an absent key. */
   readonly get: { readonly value: V | undefined; readonly version: string | undefined };
+  /** A transaction's `check` returns an empty object. */
   readonly check: Record<never, never>;
+  /** A transaction's `set` returns the key's new version. */
   readonly set: { readonly version: string };
+  /** A transaction's `delete` returns an empty object. */
   readonly delete: Record<never, never>;
+  /** A transaction's `increment` returns the counter's new total and version. */
   readonly increment: { readonly value: number; readonly version: string };
 }
 
@@ -534,17 +551,20 @@ export interface SnapshotOptions {
 export interface ExportedEntry {
   /** The name of the key's bucket, or "" for the default bucket. */
   readonly bucket: string;
+  /** The key's bytes. */
   readonly key: Uint8Array;
   /** The key's unmerged values, oldest first, which is the order that `putSiblings` expects. */
   readonly siblings: readonly ExportedSibling[];
 }
 
 export interface ExportedSibling {
+  /** The bytes of one of the key's values. */
   readonly value: Uint8Array;
   /** The expiry time in Unix milliseconds, or undefined if the value never expires. */
   readonly expiresAt: number | undefined;
-  /** The write time in Unix milliseconds. `actor` is the ID of the writer. */
+  /** The write time in Unix milliseconds. */
   readonly time: number;
+  /** The ID of the value's writer in the key's vector clock. */
   readonly actor: string;
 }
 

@@ -32,19 +32,20 @@ export interface OpenOptions extends ConnectOptions {
    * read access, and stays unchanged. Default: false.
    */
   readonly readOnly?: boolean | undefined;
-  /** Default: `json`. */
+  /** How values are encoded and decoded. Default: `json`. */
   readonly valueEncoding?: ValueEncoding | undefined;
-  /** Default: `utf8`. */
+  /** Whether scans yield keys as strings (`utf8`) or as bytes (`view`). Default: `utf8`. */
   readonly keyEncoding?: KeyEncoding | undefined;
   /**
-   * Settings of the node, for as long as this opener runs it. Unused for a cluster. Without `listen`
-   * or `redis`, the node opens no TCP port.
+   * Settings of the node that serves a directory, for as long as this process runs that node.
+   * Unused for a cluster. Without `listen` or `redis`, the node opens no TCP port.
    */
   readonly node?: WithFileUrls<Omit<NodeConfig, "data">, PathSetting> | undefined;
 }
 
 /** The result for a key in a scan of a `Database`. A scan yields no absent key, so `value` is defined. */
 export interface Scanned<V = unknown> extends Found<V> {
+  /** The key's value. It is never undefined, because a scan yields only keys that have a value. */
   readonly value: V;
 }
 
@@ -81,7 +82,7 @@ export interface Database<V = unknown, K = string>
   ): ResumableScan<[key: K, found: Scanned<NoInfer<T>>]>;
   /** As `Bucket.scan`, but the type of each result's `value` excludes undefined. */
   scan(options?: EntryScanOptions<KeyEncodingFor<K>>): ResumableScan<[key: K, found: Scanned<V>]>;
-  /** For other buckets and administration. It closes with the database. */
+  /** The underlying client, for other buckets and administration. It closes with the database. */
   readonly client: Client<V, K>;
   /**
    * Waits for pending calls, then ends the watches. Later calls, also by a running `modify` function, reject with CLOSED. Idempotent.

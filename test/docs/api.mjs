@@ -89,7 +89,7 @@ function reference(exported) {
   ].filter(([, entries]) => entries.length > 0);
   const index = groups.map(([title, entries]) => [title, linksTo(entries.map(([name]) => name))]);
   return [
-    table(["Kind", "Names"], index),
+    table(["Kind of export", "Names"], index),
     groups.map(([title, entries]) => [`## ${title}`, entries.map((entry) => section(entry))]),
   ];
 }
@@ -104,13 +104,13 @@ function clientReference(exported, engineNames) {
     section([name, symbols.get(name)], name === "Bucket" ? firstMethods : []);
   return [
     table(
-      ["Topic", "Names"],
+      ["Topic", "Exported names"],
       clientTopics.map(([title, names]) => [title, linksTo(names)]),
     ),
     clientTopics.map(([title, names]) => [`## ${title}`, names.map(sectionOf)]),
     "## Other exports",
     table(
-      ["Kind", "Names"],
+      ["Kind of export", "Names"],
       others.map(([kind, names]) => [kind, names.map(code).join(", ")]),
     ),
   ];
@@ -162,14 +162,14 @@ function section([name, symbol], firstMethodNames = []) {
   const declaration = symbol.valueDeclaration ?? symbol.declarations[0];
   const members = symbol.declarations.flatMap((node) => node.members ?? []).filter(isPublic);
   const isField = (node) => node.parameters === undefined || ts.isGetAccessor(node);
-  const rows = members
-    .filter(isField)
-    .map(describeField)
-    .map((field) => [
-      code(field.name + (field.optional ? "?" : "")),
-      code(field.type),
-      field.comment,
-    ]);
+  const fields = members.filter(isField).map(describeField);
+  const undocumented = fields.find(({ comment }) => comment === "");
+  if (undocumented) throw new Error(`add a doc comment to ${name}.${undocumented.name}`);
+  const rows = fields.map((field) => [
+    code(field.name + (field.optional ? "?" : "")),
+    code(field.type),
+    field.comment,
+  ]);
   const methods = members.filter((member) => !isField(member));
   const overloads = symbol.declarations
     .filter(ts.isFunctionDeclaration)
@@ -183,7 +183,7 @@ function section([name, symbol], firstMethodNames = []) {
     `### ${name}`,
     hasHeader && codeBlock("ts", signaturesOf(documented)),
     overloadComments(documented),
-    rows.length > 0 && table(["Field", "Type", "Description"], rows),
+    rows.length > 0 && table([`Field of ${code(name)}`, "Type", "Description"], rows),
     methodSections(name, methods, firstMethodNames),
   ];
 }

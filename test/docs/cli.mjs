@@ -8,8 +8,8 @@ const exitCodes = {
   0: "Success",
   1: "Internal error, corruption or storage failure",
   2: "Invalid usage or configuration",
-  3: "Not found",
-  4: "Conflict",
+  3: "The key or bucket was not found",
+  4: "Conflict with the current state, such as siblings or a false condition",
   5: "No node is reachable",
   6: "Too few replicas, overload or full disk",
   7: "Timeout or lost connection",
@@ -43,7 +43,7 @@ export function errorsPage({ clusterCodes, engineCodes }) {
   if (undocumented) throw new Error(`add exit code ${undocumented.exit} to test/docs/cli.mjs`);
   const errorTable = (rows) =>
     table(
-      ["Code", "Exit code", "Applied", "Meaning", "Remedy"],
+      ["Error code", "Exit code of kvctl", "Write applied", "Meaning", "Remedy"],
       rows.map((row) => [code(row.code), row.exit, row.applied, row.meaning, row.advice ?? ""]),
     );
   const errorsIn = (registry, remedyOf) =>
@@ -65,6 +65,6 @@ export function errorsPage({ clusterCodes, engineCodes }) {
       errors.filter((error) => !(error.code in clusterCodes || error.code in engineCodes)),
     ),
     "## Exit codes",
-    table(["Exit code", "Meaning"], Object.entries(exitCodes)),
+    table(["Exit code of kvctl", "Meaning"], Object.entries(exitCodes)),
   );
 }

@@ -64,7 +64,7 @@ export async function metricsPage(everwrite) {
         "  Metrics with a `node` or `peer` label need a ring. All others exist from startup.",
     ].join("\n"),
     table(
-      ["Label", "Values"],
+      ["Label of a metric", "Values"],
       [
         [
           "`node`, `peer`",
@@ -79,12 +79,15 @@ export async function metricsPage(everwrite) {
         ],
         [
           "`code`",
-          "`OK` or an [error code](errors.md). Server, authentication and sibling-limit errors start at 0; " +
-            "the series of another error appears when it first occurs. A missing key is `NOT_FOUND` over " +
+          "`OK` or an [error code](errors.md). The series of server, authentication and sibling-limit errors exist from startup; " +
+            "the series of any other error appears when it first occurs. A missing key is `NOT_FOUND` over " +
             "HTTP and `OK` in the other protocols.",
         ],
-        ["`certificate`", "`node` or `ca`"],
-        ["`bucket`", "Empty for the default bucket. Of the others, the 99 largest are reported."],
+        ["`certificate`", "`node` for the node's own TLS certificate, or `ca` for its CA's"],
+        [
+          "`bucket`",
+          "A bucket's name, or empty for the default bucket. Only the 99 largest named buckets are reported.",
+        ],
       ],
     ),
     "## Process",
@@ -92,6 +95,9 @@ export async function metricsPage(everwrite) {
     tableOf(/^`(?!everwrite_)/),
     "## Alerts",
     "[alerts.yml](../examples/monitoring/alerts.yml) has the expressions of these example rules.",
-    table(["Alert", "Summary", "For", "Severity", "Remedy"], alertRows()),
+    table(
+      ["Alert", "Summary (capitals stand for labels)", "Fires after", "Severity", "Remedy"],
+      alertRows(),
+    ),
   );
 }

@@ -14,6 +14,7 @@
 import { parseBoundedJson, valueJsonLimits } from "../base/json-limits.ts";
 
 export interface Crdt<State> {
+  /** The state before any update, such as a counter at 0. */
   readonly empty: State;
   /** Merges two states. The operation is commutative, associative and idempotent. */
   merge(a: State, b: State): State;

@@ -43,9 +43,11 @@ export interface Move {
 
 /** A named key space with its own properties. Buckets without a record use the defaults. */
 export interface BucketRecord {
+  /** The bucket's name. */
   readonly name: string;
-  /** The bucket's read quorum `r` and write quorum `w`. 0 uses the coordinator's default. */
+  /** The bucket's read quorum. 0 uses the default of the node that coordinates the read. */
   readonly r: number;
+  /** The bucket's write quorum. 0 uses the default of the node that coordinates the write. */
   readonly w: number;
   /** The default resolver with which clients merge siblings. */
   readonly resolver: BucketResolver;

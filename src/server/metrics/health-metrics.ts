@@ -29,7 +29,7 @@ export function healthMetrics(read: () => HealthSnapshot | undefined): Metric[] 
   return [
     gauge(
       "everwrite_node_unhealthy",
-      "1 for each node and cause that this node knows of. Its own causes are otherwise 0, and those of peers absent.",
+      "1 for each node and health condition that this node knows to be present. An absent condition is 0 for this node, and has no series for a peer.",
       () => {
         const snapshot = read();
         return snapshot === undefined ? [] : issueSamples(snapshot);
@@ -57,7 +57,7 @@ export function healthMetrics(read: () => HealthSnapshot | undefined): Metric[] 
     ),
     counter(
       "everwrite_back_pressure_waits_total",
-      "Batches of writes that had their quorum, and then waited for a lagging replica, by peer.",
+      "Batches of writes whose reply was delayed after their quorum, so that a lagging replica could catch up, by peer.",
       byPeer("backPressureWaits"),
     ),
   ];

@@ -142,11 +142,19 @@ export class NodeMonitor {
           value: one.connectionCount(),
         })),
       ),
-      gauge("everwrite_members", "Members by reachability from this node, itself included.", () => [
-        { labels: { live: "true" }, value: read("liveMembers") },
-        { labels: { live: "false" }, value: read("unreachableMembers") },
-      ]),
-      gauge("everwrite_epoch", "Epoch of this node's ring.", () => read("epoch")),
+      gauge(
+        "everwrite_members",
+        "Cluster members that this node can reach (live is true, itself included) and cannot reach (live is false).",
+        () => [
+          { labels: { live: "true" }, value: read("liveMembers") },
+          { labels: { live: "false" }, value: read("unreachableMembers") },
+        ],
+      ),
+      gauge(
+        "everwrite_epoch",
+        "Version (epoch) of the ring that this node has. It rises with each change of membership or buckets.",
+        () => read("epoch"),
+      ),
       gauge(
         "everwrite_clock_skew_seconds",
         "Largest difference between this node's clock and a live peer's.",
@@ -175,7 +183,7 @@ export class NodeMonitor {
       ),
       gauge(
         "everwrite_partitions_led",
-        "Partitions whose consistent keys this node leads. The first such request elects a leader.",
+        "Partitions for which this node is the leader of consistent buckets. A partition has no leader until its first consistent request.",
         () => read("partitionsLed"),
       ),
       counter(
@@ -190,7 +198,7 @@ export class NodeMonitor {
       ),
       counter(
         "everwrite_writes_resolved_total",
-        "Consistent writes whose sender lost the reply, and asked this node as leader for the outcome.",
+        "Consistent writes whose reply was lost, so that the sender asked this node, as their leader, whether they were applied.",
         () =>
           ["applied", "cancelled", "unknown"].map((outcome) => ({
             labels: { outcome },
@@ -199,15 +207,15 @@ export class NodeMonitor {
       ),
       counter(
         "everwrite_transactions_recovered_total",
-        "Locks whose stale or uncertain transaction this node finished or aborted. One transaction can leave several.",
+        "Locks left by an interrupted transaction, which this node then completed or aborted. One transaction can leave several locks.",
         () => read("transactionsRecovered"),
       ),
-      gauge("everwrite_watches", "Watches that follow this node's change log.", () =>
+      gauge("everwrite_watches", "Watches that receive changes from this node.", () =>
         read("watches"),
       ),
       counter(
         "everwrite_watch_gaps_total",
-        "Times that a watch asked for changes that this node's log no longer had, or lost in a crash.",
+        "Times that a watch asked this node for changes that it had already discarded, or had lost in a crash.",
         () => read("watchGaps"),
       ),
       gauge(
@@ -222,12 +230,12 @@ export class NodeMonitor {
       ),
       counter(
         "everwrite_scrub_bytes_total",
-        "Bytes of tables and blob files that scrubs read.",
+        "Bytes of data files that the background checksum verification (scrub) has read.",
         () => read("scrubbedBytes"),
       ),
       counter(
         "everwrite_scrub_passes_total",
-        "Completed scrubs of all tables and blob files.",
+        "Completed passes of the background checksum verification (scrub) over all data files.",
         () => read("scrubPasses"),
       ),
       gauge("everwrite_transfers", "Unfinished partition transfers in the cluster.", () =>
@@ -283,7 +291,7 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
     ),
     gauge(
       "everwrite_engine_sorted_runs",
-      "Sorted runs of SSTables that a read may have to search.",
+      "Read amplification: the most SSTables that one read may have to search.",
       () => engine.stats().sortedRuns,
     ),
     counter(

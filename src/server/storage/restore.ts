@@ -60,10 +60,15 @@ export interface RestoreOptions {
 
 /** The restored node's identity, its ring epoch and the absolute path of its data directory. */
 export interface Restored {
+  /** The ID of the restored node. */
   readonly id: NodeId;
+  /** The ID of the cluster that the restored node belongs to. */
   readonly clusterId: string;
+  /** The `HOST:PORT` address of the restored node. */
   readonly address: string;
+  /** The version of the ring in the restored directory. */
   readonly epoch: number;
+  /** The absolute path of the restored data directory. */
   readonly data: string;
 }
 
