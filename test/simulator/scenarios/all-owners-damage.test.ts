@@ -4,7 +4,8 @@ import type { Status } from "../../../src/core/admin/status.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { keyRangeOf } from "../../../src/core/base/key-range.ts";
-import type { Command } from "../../../src/core/commands.ts";
+import type { Command, PutCommand } from "../../../src/core/commands.ts";
+import { toUpdate } from "../../../src/core/quorum/set.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import { textOf } from "../harness/workload.ts";
@@ -57,10 +58,14 @@ class Scenario {
     return keyOf(this.#bucket, Buffer.from(key));
   }
 
-  async write(key: string): Promise<void> {
+  setCommand(key: string): PutCommand {
     const put = putCommand(this.cluster, key, storedValue(key));
     const readFirst = { r: undefined, isOnlyAttempt: true };
-    const set = { ...put, key: this.#keyOf(key), readFirst } as Command;
+    return { ...put, key: this.#keyOf(key), readFirst } as PutCommand;
+  }
+
+  async write(key: string): Promise<void> {
+    const set = this.setCommand(key);
     expect(await this.cluster.runRequest(1, set), key).toMatchObject({ kind: "stored" });
   }
 
@@ -193,6 +198,23 @@ describe.each([
     await scenario.expectAcceptedLoss();
   });
 
+  test("a write that needs the value of a lost key fails and changes nothing", async () => {
+    const scenario = await Scenario.start({ n: 3, nodes: 5, bucket });
+    const { owners, cluster } = scenario;
+    for (const node of owners) await scenario.stopAndDamage(node);
+    await scenario.restart(owners);
+    for (const node of cluster.live) {
+      const update = { kind: "increment", by: 1 };
+      const increment = { ...toUpdate(scenario.setCommand(damagedKey), 2_000), update } as Command;
+      for (const command of [scenario.setCommand(damagedKey), increment])
+        expect(await cluster.runRequest(node, command), command.kind).toMatchObject({
+          code: "CORRUPTION",
+          applied: "no",
+        });
+    }
+    await scenario.expectReportedLoss();
+  });
+
   test("a damaged key fails after its other owner has lost its tables", async () => {
     const scenario = await Scenario.start({ n: 2, bucket });
     await scenario.stopAndDamage(1);
@@ -231,20 +253,26 @@ describe.each([
     await scenario.expectRepaired();
   });
 
-  test("no call fails while two intact owners refill the third", async () => {
-    const scenario = await Scenario.start({ n: 3, bucket });
-    await scenario.stopAndTruncateTables(1);
-    await scenario.restart([1], 0);
-    for (const key of keys) {
-      for (const node of scenario.cluster.live) {
-        expect(await scenario.read(node, key)).toBe("intact");
-        expect(await scenario.read(node, `new ${key}`)).toBe("absent");
+  test.each(["a block", "its tables"])(
+    "no call fails while an owner that lost %s is refilled",
+    async (loss) => {
+      const scenario = await Scenario.start({ n: 3, bucket });
+      const first = scenario.owners[0]!;
+      await (loss === "a block"
+        ? scenario.stopAndDamage(first)
+        : scenario.stopAndTruncateTables(first));
+      await scenario.restart([first], 0);
+      for (const key of keys) {
+        for (const node of scenario.cluster.live) {
+          expect(await scenario.read(node, key)).toBe("intact");
+          expect(await scenario.read(node, `new ${key}`)).toBe("absent");
+        }
+        await scenario.write(`new ${key}`);
+        await scenario.cluster.run(100);
       }
-      await scenario.write(`new ${key}`);
-      await scenario.cluster.run(100);
-    }
-    await scenario.expectRepaired();
-  });
+      await scenario.expectRepaired();
+    },
+  );
 });
 
 test("a damaged key fails after the replacement of its only intact owner is damaged too", async () => {
@@ -261,4 +289,13 @@ test("a damaged key fails after the replacement of its only intact owner is dama
   await scenario.restart([replacement]);
   await scenario.expectReportedLoss();
   await scenario.expectAcceptedLoss();
+});
+
+test("a put replaces the value of a lost key", async () => {
+  const scenario = await Scenario.start({ n: 2 });
+  for (const node of [1, 2]) await scenario.stopAndDamage(node);
+  await scenario.restart([1, 2]);
+  const put = putCommand(scenario.cluster, damagedKey, "new");
+  expect(await scenario.cluster.runRequest(1, put)).toMatchObject({ kind: "stored" });
+  expect(await scenario.read(2, damagedKey)).toBe("new");
 });
