@@ -14,7 +14,7 @@ import type { CounterSibling, CountsRead } from "./updates/counter-base.ts";
 import type { Idempotency } from "./updates/idempotency.ts";
 import type { RedisAtomic, RedisUpdate, TransactionReplies } from "./updates/redis-update.ts";
 import { isStepOrRead, type StepResult, type TransactionStep } from "./updates/transaction-step.ts";
-import { conditionOf, isDeduplicated, type Update } from "./updates/update.ts";
+import { isDeduplicated, type Update } from "./updates/update.ts";
 import type { Resolve, WriteId } from "./updates/write-id.ts";
 import type { Edit } from "./versions/edit.ts";
 import type { Operation } from "./versions/operations.ts";
@@ -339,7 +339,7 @@ export type OwnerCommand = CommandOf<"get" | "update">;
 export type ResultCallback = (result: Result) => void;
 
 /** The properties of a kind of command that the client, the server and the core act on. */
-interface Traits<C extends Command> {
+interface Traits {
   /**
    * Also the role that a data command needs. A `write` is forwarded to an owner and may be applied
    * despite an error. It is retried, so it must carry an operation ID.
@@ -349,70 +349,26 @@ interface Traits<C extends Command> {
   readonly hedge: "if-slow" | "if-silent" | "never";
   /** The values of the `op` label under which the request metrics count the command. */
   readonly ops: readonly string[];
-  /** The oldest protocol version that can carry the command without changing its meaning. */
-  protocol(command: C): number;
 }
 
 export const commandTraits = {
-  get: {
-    access: "read",
-    hedge: "if-slow",
-    ops: ["get"],
-    protocol: ({ watchDc }) => (watchDc === undefined ? 1 : 4),
-  },
-  put: {
-    access: "write",
-    hedge: "if-slow",
-    ops: ["put", "delete"],
-    protocol: (put) =>
-      (put.expiresAt ?? put.olderSiblings ?? put.readFirst) === undefined ? 1 : 2,
-  },
+  get: { access: "read", hedge: "if-slow", ops: ["get"] },
+  put: { access: "write", hedge: "if-slow", ops: ["put", "delete"] },
   update: {
     access: "write",
     // Only if it is deduplicated.
     hedge: "if-silent",
     ops: ["put", "delete", "increment", "expire", "patch", "resolve"],
-    protocol: ({ update }) =>
-      update.kind === "patch" || update.kind === "resolve"
-        ? 6
-        : update.kind === "read" || (update.kind === "redis" && update.allowsLargeMessages)
-          ? 5
-          : isStepOrRead(update) ||
-              conditionOf(update)?.kind === "unchanged" ||
-              (update.kind === "redis" && update.channelPrefixes)
-            ? 4
-            : 3,
   },
-  // Only if it just reads.
-  atomic: {
-    access: "write",
-    hedge: "if-silent",
-    ops: ["atomic"],
-    protocol: ({ redis, partSizes, idempotency }) => {
-      if (partSizes || idempotency) return 6;
-      return redis?.update.allowsLargeMessages ? 5 : 4;
-    },
-  },
-  scan: {
-    access: "read",
-    hedge: "if-silent",
-    ops: ["scan"],
-    protocol: ({ r }) => (r === undefined ? 1 : 6),
-  },
-  range: {
-    access: "read",
-    hedge: "if-silent",
-    ops: ["scan"],
-    protocol: ({ watchDc, snapshot, r }) => {
-      if (r !== undefined) return 6;
-      return snapshot ? 5 : watchDc === undefined ? 3 : 4;
-    },
-  },
+  // Hedged only if it just reads.
+  atomic: { access: "write", hedge: "if-silent", ops: ["atomic"] },
+  scan: { access: "read", hedge: "if-silent", ops: ["scan"] },
+  range: { access: "read", hedge: "if-silent", ops: ["scan"] },
   // The request metrics omit polls, because their wait is not latency.
-  changes: { access: "read", hedge: "never", ops: [], protocol: () => 4 },
+  changes: { access: "read", hedge: "never", ops: [] },
   // Admin commands can run for a long time and are not idempotent.
-  admin: { access: "admin", hedge: "never", ops: ["admin"], protocol: () => 1 },
-} as const satisfies { [K in Command["kind"]]: Traits<CommandOf<K>> };
+  admin: { access: "admin", hedge: "never", ops: ["admin"] },
+} as const satisfies Record<Command["kind"], Traits>;
 
 type CommandWithAccess<Access> = {
   [K in Command["kind"]]: (typeof commandTraits)[K]["access"] extends Access ? CommandOf<K> : never;
@@ -468,11 +424,6 @@ export function opOf(command: Command): (typeof commandTraits)[Command["kind"]][
   }
   if (command.kind === "range" || command.kind === "changes") return "scan";
   return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
-}
-
-export function versionRequiredByCommand(command: Command): number {
-  const traits: Traits<Command> = commandTraits[command.kind];
-  return isWrite(command) && command.writeId !== undefined ? 6 : traits.protocol(command);
 }
 
 /**

@@ -3,7 +3,6 @@ import { expect, test, vi } from "vitest";
 import { EngineError } from "../../native-free-engine/errors.ts";
 import { partitionOf } from "../../src/core/base/key.ts";
 import { keyRangeOf } from "../../src/core/base/key-range.ts";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { encodeIndexKey, metaKey } from "../../src/store/keyspace.ts";
 import { markIncomplete } from "../../src/store/mark-incomplete.ts";
 import {
@@ -23,17 +22,19 @@ const text = (bytes: Uint8Array) => Buffer.from(bytes).toString();
 const indexed = async (engine) =>
   (await engine.scan({ gte: Uint8Array.of(5) }).nextMany(10_000)).length;
 
-async function upgrade(store) {
-  await runWork(store, {
-    kind: "save-meta",
-    name: "ring",
-    bytes: Uint8Array.of(protocolVersionMax),
-  });
-  await store.ready();
+/** Returns the disk of a store whose records have no index, as releases before 0.3.0 left it. */
+async function writeWithoutIndex(keys: string[]) {
+  const { store, engine, disk } = await openIndexed();
+  await load(store, keys);
+  await store.close();
+  for (const key of keys) await engine.delete(encodeIndexKey(keyFrom(key)));
+  await engine.delete(metaKey("key-index"));
+  await engine.close();
+  return disk;
 }
 
-async function openIndexed(protocol?: number) {
-  const opened = await openStore(undefined, { protocol });
+async function openIndexed() {
+  const opened = await openStore();
   await opened.store.ready();
   return opened;
 }
@@ -62,26 +63,20 @@ function list(store, query = {}, work = {}) {
 
 const keysOf = (page) => page.entries.map(({ key }) => text(key.bytes));
 
-test("a store that may roll back has no index, and builds one after the upgrade", async () => {
-  const opened = await openStore(undefined, { protocol: 2 });
-  const { store, engine } = opened;
-  await load(store, names(900));
-  expect(await indexed(engine)).toBe(0);
+test("a store without an index builds one while it takes writes", async () => {
+  const opened = await openStore(await writeWithoutIndex(names(900)));
+  const { store } = opened;
   expect(await list(store)).toMatchObject({ code: "INDEX_BUILDING" });
-  await Promise.all([load(store, ["a"]), upgrade(store), load(store, ["z"])]);
+  await Promise.all([load(store, ["a"]), store.ready(), load(store, ["z"])]);
   expect(keysOf(await list(store))).toEqual(["a", ...names(900), "z"]);
   await closeStore(opened);
 });
 
 test("an interrupted build resumes after a restart", async () => {
-  const first = await openStore(undefined, { protocol: 2 });
-  await load(first.store, names(900));
-  await runWork(first.store, {
-    kind: "save-meta",
-    name: "ring",
-    bytes: Uint8Array.of(protocolVersionMax),
-  });
-  await closeStore(first);
+  const first = await openStore(await writeWithoutIndex(names(900)));
+  await first.store.close();
+  expect(await indexed(first.engine)).toBeLessThan(900);
+  await first.engine.close();
   const second = await openStore(first.disk);
   await second.store.ready();
   expect(keysOf(await list(second.store))).toEqual(names(900));
@@ -171,15 +166,12 @@ test("a filtered page in token order has no other keys and no unwanted values", 
   await closeStore(opened);
 });
 
-test.each([
-  [3, false],
-  [protocolVersionMax, true],
-])("with protocol %i, the index has the header of a large record: %s", async (protocol, has) => {
-  const opened = await openIndexed(protocol);
+test("the index has the header of a large record", async () => {
+  const opened = await openIndexed();
   const { store, engine } = opened;
   const key = keyFrom("k");
   const { context } = await writeDurably(store, key, change("v".repeat(2_000)));
-  expect((await engine.get(encodeIndexKey(key))).length > 0).toBe(has);
+  expect((await engine.get(encodeIndexKey(key))).length).toBeGreaterThan(0);
   await writeDurably(store, key, change(undefined), { context });
   expect((await list(store, { keysOnly: true })).entries[0].versions.siblings).toEqual([]);
   await closeStore(opened);

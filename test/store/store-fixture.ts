@@ -6,7 +6,6 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { StoreOutcome } from "../../src/core/events.ts";
 import { encodeRing } from "../../src/core/protocol/ring.ts";
 import {
@@ -42,24 +41,22 @@ export interface OpenStore {
 
 interface OpenStoreOptions extends Partial<StoreOptions> {
   readonly durability?: Durability;
-  /** The cluster protocol that selects the version of a new store. Default: the current one. */
-  readonly protocol?: number;
 }
 
 export async function openStore(
   disk = new MemoryDisk(),
-  { durability, protocol, ...options }: OpenStoreOptions = {},
+  { durability, ...options }: OpenStoreOptions = {},
 ): Promise<OpenStore> {
   const engine = await openEngineOn(disk, durability);
-  await saveFirstRing(engine, protocol);
+  await saveFirstRing(engine);
   const store = await Store.open({ engine, partitions, newActor, ...options });
   return { disk, engine, store };
 }
 
 /** Saves a ring in a new database, as a node does before it opens its store. That sets the store version. */
-export async function saveFirstRing(engine: Engine, protocol = protocolVersionMax): Promise<void> {
+export async function saveFirstRing(engine: Engine): Promise<void> {
   if ((await detectStoreFormat(engine)).kind !== "empty") return;
-  const ring = { ...ringOf(membersOf(3), partitions), protocol };
+  const ring = ringOf(membersOf(3), partitions);
   await engine.batch(ringWrites(encodeRing(ring)), { sync: true });
 }
 

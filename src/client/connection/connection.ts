@@ -15,7 +15,7 @@ import { SilenceTimer } from "../../core/base/silence.ts";
 import { type Command, type CommandOf, isKeyCommand, type Result } from "../../core/commands.ts";
 import type { ClientMessage, Message, MessageOf } from "../../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
-import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import { Redialer } from "../../transport/redialer.ts";
 import type { CloseDetails, DialOptions, DialTls, Socket } from "../../transport/sockets.ts";
@@ -355,7 +355,7 @@ export class Connection {
 
   /** Closes the connection and returns true if the cluster's protocol is too old for this client. */
   #refuseOldCluster(ring: RingState): boolean {
-    const problem = checkClusterProtocol(clusterProtocolOf(ring));
+    const problem = checkClusterProtocol(ring.protocol);
     if (problem !== undefined) this.abort(`${this.address}: ${problem}`, "PROTOCOL_UNSUPPORTED");
     return problem !== undefined;
   }

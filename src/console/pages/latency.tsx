@@ -1,7 +1,6 @@
 /** The Latency page: request rate, errors and latency of the cluster or of one node. */
 
 import { useState } from "preact/hooks";
-import { protocolSupports } from "../../core/ring/features.ts";
 import { Loading, Notice } from "../components/feedback.tsx";
 import { NodeName } from "../components/node.tsx";
 import { type Column, Table } from "../components/table.tsx";
@@ -70,17 +69,15 @@ export function Latency({ history, status }: { history: History; status: Status 
   );
 }
 
-/** Warns if the charts omit live nodes, as they do during an upgrade. */
+/** Warns if the charts omit live nodes. */
 export function MissingNodes({ history, status }: { history: History; status: Status }) {
   const missing = status.nodes.filter(({ id, live }) => live && !history.reporting.includes(id));
   if (missing.length === 0) return null;
   const ids = missing.map(({ id }) => id).join(", ");
   return (
     <Notice tone="info">
-      The charts and events omit {missing.length === 1 ? "node" : "nodes"} {ids}
-      {!protocolSupports(status.clusterProtocol, "activitySurveys")
-        ? " until every member is upgraded."
-        : ", which did not answer."}
+      The charts and events omit {missing.length === 1 ? "node" : "nodes"} {ids}, which did not
+      answer.
     </Notice>
   );
 }

@@ -7,7 +7,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { peerPollIntervalMs } from "../base/timeouts.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import { clusterProtocolOf, currentMemberIds, type RingState } from "../ring/ring-state.ts";
+import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { MembershipDeps } from "./membership.ts";
 import type { StateReport } from "./report.ts";
 import type { Surveys } from "./survey.ts";
@@ -28,7 +28,7 @@ export class ProtocolUpgrade {
   tick(now: Millis): void {
     this.#now = now;
     const { state, self } = this.#deps.ring();
-    if (clusterProtocolOf(state) >= protocolVersionMax || now < this.#nextPollAt) return;
+    if (state.protocol >= protocolVersionMax || now < this.#nextPollAt) return;
     this.#nextPollAt = now + peerPollIntervalMs;
     if (self !== Math.min(...votersOf(state))) return;
     this.#surveys.ask(now, { ask: "state", partitions: [] }, peerPollIntervalMs, (reports) => {
@@ -47,6 +47,6 @@ export function withCommonProtocol(
 ): RingState {
   const supported = currentMemberIds(state).map((id) => reports.get(id)?.protocol ?? 0);
   const protocol = Math.min(...supported);
-  if (protocol <= clusterProtocolOf(state)) return state;
+  if (protocol <= state.protocol) return state;
   return { ...state, epoch: state.epoch + 1, protocol };
 }

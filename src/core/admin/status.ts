@@ -11,7 +11,6 @@ import type { HealthView } from "../peers/health.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
 import { findSingleRackPartitions } from "../ring/planner.ts";
 import {
-  clusterProtocolOf,
   countPartitionsByNode,
   currentMembers,
   findUnderReplicated,
@@ -163,7 +162,7 @@ export function buildStatus(
   return {
     clusterId: state.clusterId,
     epoch: state.epoch,
-    clusterProtocol: clusterProtocolOf(state),
+    clusterProtocol: state.protocol,
     nodes: present.map(({ id, address, dc, rack, weight, state: role }) => ({
       id,
       address,

@@ -21,7 +21,6 @@ import type {
   RingState,
   StagedChange,
 } from "../ring/ring-state.ts";
-import { clusterProtocolOf } from "../ring/ring-state.ts";
 import { list, oneOf, struct, text, varint } from "./layout.ts";
 import { tryDecode, type WireReader } from "./reader.ts";
 import { readNodes } from "./replica.ts";
@@ -54,7 +53,7 @@ export const replicaEpochs = {
 
 /** Encodes a ring for storage. The first byte is the cluster protocol version. */
 export function encodeRing(state: RingState): Uint8Array {
-  return encodeVersioned(clusterProtocolOf(state), (writer) => {
+  return encodeVersioned(state.protocol, (writer) => {
     writeRing(writer, state);
     writer.u8(Number(state.replicaEpochs !== undefined));
     if (state.replicaEpochs !== undefined) replicaEpochs.write(writer, state.replicaEpochs);
@@ -211,7 +210,8 @@ function readRingFields(reader: WireReader): RingState {
   }
   const buckets = bucketList.read(reader);
   const staged = reader.list(readStagedChange, 2, stagedChangesMax);
-  return { clusterId, generation, epoch, n, members, owners, moves, buckets, staged };
+  // The caller reads the protocol. Only a message from a cluster of protocol 1 has none.
+  return { clusterId, generation, epoch, n, members, owners, moves, buckets, staged, protocol: 1 };
 }
 
 function readStagedChange(reader: WireReader): StagedChange {

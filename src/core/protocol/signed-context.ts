@@ -7,8 +7,9 @@
  * improve error messages. The MAC covers the preceding bytes and the full cluster ID, bucket and
  * key.
  *
- * Version 3 adds what the read saw of a counter after the context: a byte, and then the counts, or the
- * digest of the read if they are too large.
+ * Version 2 has the same layout as version 1. It is read, because applications may store contexts, but
+ * no longer written. Version 3 adds what the read saw of a counter after the context: a byte, and then
+ * the counts, or the digest of the read if they are too large.
  */
 
 import { readU32BE } from "../base/bytes.ts";
@@ -28,12 +29,7 @@ export interface ContextPayload {
   readonly context: CausalContext;
   /** The preferred coordinator for the next put, or 0 for none. */
   readonly fastest: NodeId;
-  /**
-   * Selects layout version 2, which clients before 0.4.0 decode as an empty context, so that their
-   * sessions do not compare it. Needs cluster protocol 4.
-   */
-  readonly isOpaque?: boolean | undefined;
-  /** Selects layout version 3, which needs protocol 6 on the client and the cluster. */
+  /** What the read saw of a counter. Selects layout version 3. */
   readonly counter?: CountsRead | { readonly readDigest: string } | undefined;
 }
 
@@ -52,7 +48,6 @@ export interface MacKey {
 export type ContextVerification = ({ readonly kind: "context" } & ContextPayload) | Failed;
 
 const plainVersion = 1;
-const opaqueVersion = 2;
 const counterVersion = 3;
 const headerBytes = 10;
 const macBytes = 8;
@@ -101,14 +96,14 @@ function trimOperations(payload: ContextPayload): ContextPayload {
 }
 
 function encodeAndSign(
-  { context, fastest, isOpaque, counter }: ContextPayload,
+  { context, fastest, counter }: ContextPayload,
   scope: ContextScope,
   newest: MacKey,
 ): Uint8Array {
   const { key } = scope;
   cacheClusterId(scope.clusterId);
   writer.at = 0;
-  writer.u8(counter ? counterVersion : isOpaque ? opaqueVersion : plainVersion);
+  writer.u8(counter ? counterVersion : plainVersion);
   writer.u8(newest.number & 0xff);
   writer.u32(clusterTag);
   writer.u32(key.low);
@@ -165,7 +160,6 @@ export function verifyContext(
   if (payload === undefined) return invalidContext("the context is malformed");
   const { context, fastest, counter } = payload;
   if (counter !== undefined) return { kind: "context", context, fastest, counter };
-  if (signed[0] === opaqueVersion) return { kind: "context", context, fastest, isOpaque: true };
   return { kind: "context", context, fastest };
 }
 

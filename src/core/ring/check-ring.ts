@@ -13,7 +13,7 @@ import {
   ttlMsMax,
 } from "../base/limits.ts";
 import { protocolVersionMax, protocolVersionMin } from "../base/protocol-version.ts";
-import { clusterProtocolOf, type Member, type RingState, storesData } from "./ring-state.ts";
+import { type Member, type RingState, storesData } from "./ring-state.ts";
 
 const partitionsMax = 1 << 12;
 const weightMax = 100;
@@ -21,13 +21,12 @@ const addressCharactersMax = 300;
 const nameCharactersMax = 64;
 
 export function checkRing(state: RingState): string[] {
-  const { clusterId, generation, epoch, n, owners } = state;
+  const { clusterId, generation, epoch, n, owners, protocol } = state;
   const problems: string[] = [];
   if (!/^[0-9a-f]{32}$/.test(clusterId)) problems.push(`invalid cluster id ${clusterId}`);
   if (!isPositiveInteger(generation)) problems.push(`invalid generation ${generation}`);
   if (!isPositiveInteger(epoch)) problems.push(`invalid epoch ${epoch}`);
   if (!isPositiveInteger(n) || n > nMax) problems.push(`n is ${n}, must be 1 to ${nMax}`);
-  const protocol = clusterProtocolOf(state);
   if (!(protocol >= protocolVersionMin && protocol <= protocolVersionMax)) {
     problems.push(`cluster protocol ${protocol} is not supported`);
   }
@@ -52,7 +51,7 @@ export function checkSuccessor(before: RingState, after: RingState): string[] {
   check(after.clusterId === before.clusterId, `the ring is from cluster ${after.clusterId}`);
   check(after.generation === before.generation, `the ring is from generation ${after.generation}`);
   check(after.epoch === before.epoch + 1, `epoch ${after.epoch} does not follow ${before.epoch}`);
-  check(clusterProtocolOf(after) >= clusterProtocolOf(before), "the protocol would be downgraded");
+  check(after.protocol >= before.protocol, "the protocol would be downgraded");
   check(after.n === before.n, `n cannot change from ${before.n} to ${after.n}`);
   check(after.owners.length === before.owners.length, "the number of partitions would change");
   const next = new Map(after.members.map((member) => [member.id, member]));

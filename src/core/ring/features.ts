@@ -3,7 +3,7 @@
  * cluster has switched to that version.
  */
 import { type Failed, failed } from "../base/failure.ts";
-import { clusterProtocolOf, type RingState } from "./ring-state.ts";
+import type { RingState } from "./ring-state.ts";
 
 const protocolOfFeature = {
   replicaBatches: 2,
@@ -101,7 +101,7 @@ const firstReleaseOfProtocol = {
 
 /** False for a client that has no ring yet. */
 export function supports(ring: RingState | undefined, feature: Feature): boolean {
-  return ring !== undefined && protocolSupports(clusterProtocolOf(ring), feature);
+  return ring !== undefined && protocolSupports(ring.protocol, feature);
 }
 
 /** Like `supports`, for the protocol of one connection. */

@@ -114,8 +114,8 @@ export interface RingState {
   readonly buckets: readonly RingBucket[];
   /** Uncommitted membership changes, oldest first. */
   readonly staged: readonly StagedChange[];
-  /** The protocol version that every member supports. Absent means 1. It never decreases. */
-  readonly protocol?: number;
+  /** The protocol version that every member supports. It never decreases. */
+  readonly protocol: number;
   /**
    * For each partition, the epoch in which each replica last had to rebuild: first the owners, then
    * the new owners of an active move. Absent in a cluster's first ring.
@@ -123,13 +123,9 @@ export interface RingState {
   readonly replicaEpochs?: readonly (readonly number[])[];
 }
 
-export function clusterProtocolOf(state: RingState): number {
-  return state.protocol ?? 1;
-}
-
 /** Returns an error message if a node's newest protocol `version` is too old for the cluster. */
 export function protocolMismatch(state: RingState, version: number): string | undefined {
-  const required = clusterProtocolOf(state);
+  const required = state.protocol;
   if (version >= required) return undefined;
   const problem = `the cluster uses protocol ${required} and the node supports only ${version}`;
   return `${problem}; upgrade Everwrite on that node`;

@@ -74,10 +74,6 @@ export class ClientConnection {
     if (socket.messages) socket.messages.onMessages = (messages) => this.#receive(messages);
   }
 
-  get protocolVersion(): number {
-    return this.#deps.socket.version;
-  }
-
   get inFlightCount(): number {
     return this.#inFlightRequests.size;
   }

@@ -15,7 +15,7 @@ import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { laneOf } from "../../core/protocol/kinds.ts";
 import type { MacKey } from "../../core/protocol/signed-context.ts";
 import type { MemberAddresses } from "../../core/ring/address-changes.ts";
-import { clusterProtocolOf, type Member, type RingState } from "../../core/ring/ring-state.ts";
+import type { Member, RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
 import {
   addressHeader,
@@ -378,7 +378,7 @@ export class Peers {
         dial,
         hello: () => this.#helloHeaders(id, lane),
         now,
-        versionMin: () => clusterProtocolOf(this.#ring),
+        versionMin: () => this.#ring.protocol,
         newFrame: (version) => new FrameWriter(version, frameHeader),
         onUp: (headers) => {
           const hello = decodeHello(headers);

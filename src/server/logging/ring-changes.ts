@@ -7,7 +7,6 @@
 import { formatTtl, plural } from "../../core/base/quantities.ts";
 import { bucketDefaults } from "../../core/ring/bucket-changes.ts";
 import type { Member, RingBucket, RingState, StagedChange } from "../../core/ring/ring-state.ts";
-import { clusterProtocolOf } from "../../core/ring/ring-state.ts";
 
 type BucketSettings = Pick<RingBucket, keyof typeof bucketDefaults>;
 /** Staged joins are not described, because they appear as member changes. */
@@ -43,8 +42,8 @@ function describeClusterChanges(before: RingState, after: RingState): string[] {
   const changes: string[] = [];
   if (after.generation !== before.generation)
     changes.push(`ring force started generation ${after.generation}`);
-  if (clusterProtocolOf(after) !== clusterProtocolOf(before))
-    changes.push(`the cluster uses protocol ${clusterProtocolOf(after)}`);
+  if (after.protocol !== before.protocol)
+    changes.push(`the cluster uses protocol ${after.protocol}`);
   const earlierMembers = new Map(before.members.map((member) => [member.id, member]));
   for (const member of after.members) {
     for (const change of describeMemberChanges(earlierMembers.get(member.id), member))

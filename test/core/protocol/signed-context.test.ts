@@ -127,11 +127,15 @@ test("only the two newest signing keys are accepted", () => {
   expect(codeOf(signed, {}, [macKey(10), macKey(9)])).toBe("CONTEXT_INVALID");
 });
 
-test("an opaque context has its own version, which the signature covers", () => {
-  const opaque = { ...payload, isOpaque: true };
-  const signed = signContext(opaque, scope, keys);
+test("a stored context of version 2 is accepted, and the signature covers the version", () => {
+  const signed = Uint8Array.from(
+    Buffer.from(
+      "0208674523011a8e6cb303010192a3b4c5d6e7f829808ad9a5aa3300018094b2cbd4660500000072a6fea3d9bb95d5",
+      "hex",
+    ),
+  );
   expect(signed[0]).toBe(2);
-  expect(verifyContext(signed, scope, keys)).toEqual({ kind: "context", ...opaque });
+  expect(verifyContext(signed, scope, keys)).toEqual({ kind: "context", ...payload });
   expect(decodeUnverifiedContext(signed)).toEqual(payload.context);
   expect(codeOf(signed.with(0, 1))).toBe("CONTEXT_INVALID");
 });
