@@ -26,15 +26,9 @@ export interface LockRecord {
   readonly livenessSocket: string;
   /** True if the directory may be on a network file system. */
   readonly isRemote: boolean;
-  /**
-   * The network namespace ID, written only by release 0.1.0. Must stay empty: 0.1.0 treats a LOCK
-   * file from its own namespace as stale, even if the holder is running on another Node version.
-   */
+  /** In a LOCK file of release 0.1.0, the network namespace ID. Later releases write it empty. */
   readonly namespace: string;
-  /**
-   * The holder's socket name, written only by release 0.1.0. Must stay empty: 0.1.0 truncates long
-   * socket paths, so it could probe the wrong file and conclude that a live holder is dead.
-   */
+  /** In a LOCK file of release 0.1.0, the name of the holder's socket. Later releases write it empty. */
   readonly socket: string;
 }
 

@@ -7,7 +7,7 @@
  * 2. On Linux, listen on a uniquely named liveness socket in the directory, then probe all others.
  *    If two processes compete, the later one always finds the other, even across containers.
  * 3. Create the LOCK file, or replace it if its holder is dead. The file identifies the holder.
- *    It also locks out release 0.1.0, other hosts, and processes that had to skip steps 1 and 2.
+ *    It also locks out other hosts, and processes that had to skip steps 1 and 2.
  *
  * process.exit() leaves the lock files behind, as a crash does. An "exit" listener must not remove
  * them: later listeners, compaction threads and queued file operations can still write, and a
@@ -42,10 +42,8 @@ const heldLocksKey = Symbol.for("everwrite.locks");
 const pollIntervalMs = 25;
 /** How many times to poll for competing processes to give up before failing with LOCKED. */
 const contenderPollsMax = 80;
-/** Age at which an empty LOCK file is stale. Release 0.1.0 briefly leaves a new LOCK file empty. */
+/** Age at which an empty LOCK file is stale. Without hard links, a new LOCK is briefly empty. */
 const emptyFileGraceMs = 1000;
-/** Stands for the process that has bound the abstract socket name without zero padding. */
-const unpaddedContender = "unpadded";
 const takeoverAttemptsMax = 8;
 const lockFileBytesMax = 4096;
 /** Size of `sun_path` on Linux. */
@@ -118,9 +116,7 @@ class DirectoryLock implements DiskLock {
   readonly #cleanups: (() => unknown)[] = [];
   #socketDirectory: string;
   #ownRecord: LockRecord;
-  /** True if this process also bound the abstract socket name without zero padding. */
-  #hasUnpaddedAbstractSocket = false;
-  /** True if an unrelated process has bound a name of the abstract socket. */
+  /** True if an unrelated process has bound the name of the abstract socket. */
   #hasUnrelatedListener = false;
   #descriptor: number | undefined;
   #releasePromise: Promise<void> | undefined;
@@ -147,7 +143,7 @@ class DirectoryLock implements DiskLock {
     this.#registerInThread();
     if (process.platform === "linux") {
       this.#shortenSocketDirectory();
-      await this.#bindAbstractSockets();
+      await this.#takeKernelLock();
       await this.#createLivenessSocket();
       // LOCK alone does not exclude a process that replaces a stale record at the same time.
       if (this.#hasUnrelatedListener && this.#ownRecord.livenessSocket === "")
@@ -165,9 +161,7 @@ class DirectoryLock implements DiskLock {
       throw await this.#lockedError();
 
     if (await this.#writeLockFile()) {
-      // Check that LOCK still holds our record. Release 0.1.0 does not look for competing
-      // processes, and may have removed our record while replacing a stale one.
-      await this.#waitForContendersToGiveUp(await this.#findContenders());
+      // A process that had to skip steps 1 and 2 may have removed our record while it replaced a stale one.
       const isOwner = () => this.#retry(() => this.#ownsLockFile());
       if (!(await isOwner())) await systemClock.sleep(pollIntervalMs);
       if (!(await isOwner())) throw await this.#lockedError();
@@ -206,16 +200,12 @@ class DirectoryLock implements DiskLock {
   /**
    * Takes the kernel lock on Linux by binding an abstract socket named after the directory. Node 20
    * pads socket names with zeros and Node 22 does not (nodejs/node#50889). Padding explicitly gives
-   * both versions the same name. On Node 22 and later, the unpadded name is bound too, because
-   * Everwrite 0.1.0 uses that name as its lock.
+   * both versions the same name.
    */
-  async #bindAbstractSockets(): Promise<void> {
+  async #takeKernelLock(): Promise<void> {
     const name = `\0everwrite:${this.#directoryId}`;
     if (!(await this.#bindAbstractSocket(name.padEnd(socketAddressBytes, "\0")))) return;
     this.#ownRecord = { ...this.#ownRecord, kernelLock: ownNamespaceId("net") };
-    if (Number.parseInt(process.versions.node, 10) >= 22) {
-      this.#hasUnpaddedAbstractSocket = await this.#bindAbstractSocket(name);
-    }
   }
 
   /** Returns false if sockets are not permitted, or if an unrelated process has the name. */
@@ -225,7 +215,7 @@ class DirectoryLock implements DiskLock {
       if (result !== "busy") return result === "listening";
       const holder = await this.#findLiveHolder();
       if (holder !== undefined) throw lockedError(this.#displayPath, holder);
-      if ((await this.#listeningSocketNames()).length > 0) throw await this.#lockedError();
+      if ((await this.#findContenders()).length > 0) throw await this.#lockedError();
       // A competing process creates its files soon after it has bound the name.
       if (poll === contenderPollsMax) break;
       await systemClock.sleep(pollIntervalMs);
@@ -350,7 +340,8 @@ class DirectoryLock implements DiskLock {
     return names.filter((name) => name !== this.#ownRecord.livenessSocket);
   }
 
-  async #listeningSocketNames(): Promise<string[]> {
+  /** Returns the socket names of the other processes that hold the lock or are acquiring it. */
+  async #findContenders(): Promise<string[]> {
     const names: string[] = [];
     for (const name of this.#otherSocketNames()) {
       if ((await this.#probeSocket(name)) === "listening") names.push(name);
@@ -358,30 +349,13 @@ class DirectoryLock implements DiskLock {
     return names;
   }
 
-  /** Returns the socket names of the other processes that hold the lock or are acquiring it. */
-  async #findContenders(): Promise<string[]> {
-    const contenders = await this.#listeningSocketNames();
-    const isUnpaddedKnown = this.#hasUnpaddedAbstractSocket || this.#hasUnrelatedListener;
-    if (process.platform === "linux" && !isUnpaddedKnown) {
-      // Release 0.1.0 on Node 22 binds its abstract socket name without zero padding. Node 20
-      // cannot bind or connect to such a name, so look for it in /proc.
-      const sockets = abstractSockets("self", this.#directoryId) ?? [];
-      if (sockets.some((entry) => !entry.endsWith("@"))) contenders.push(unpaddedContender);
-    }
-    return contenders;
-  }
-
   /** Waits for competing processes to give up. Throws LOCKED on timeout or if one of them wins. */
   async #waitForContendersToGiveUp(contenders: readonly string[]): Promise<void> {
     let remaining = contenders;
     for (let poll = 0; remaining.length > 0; poll++) {
       const holder = await this.#findLiveHolder();
-      if (holder !== undefined || poll === contenderPollsMax) {
-        const hasOnlyName = remaining.every((name) => name === unpaddedContender);
-        if (holder === undefined && hasOnlyName && this.#ownRecord.livenessSocket !== "")
-          return this.#requireUnrelatedListener();
+      if (holder !== undefined || poll === contenderPollsMax)
         throw lockedError(this.#displayPath, holder);
-      }
       await systemClock.sleep(pollIntervalMs);
       const current = await this.#findContenders();
       remaining = remaining.filter((name) => current.includes(name));
@@ -445,8 +419,8 @@ class DirectoryLock implements DiskLock {
   }
 
   /**
-   * Creates LOCK atomically by linking a complete temporary file into place. Release 0.1.0 would
-   * treat an empty or unreadable LOCK as stale and take over.
+   * Creates LOCK atomically by linking a complete temporary file into place, because another
+   * process treats an incomplete LOCK as stale.
    */
   async #createRecord(): Promise<void> {
     try {

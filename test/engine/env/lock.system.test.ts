@@ -17,6 +17,7 @@ import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import type { LockRecord } from "../../../native-free-engine/env/lock-record.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { lockDirectory } from "../../../native-free-engine/env/node-lock.ts";
+import { previousRelease } from "../../../src/core/base/protocol-version.ts";
 import { copyFiles, findNonRegularFile } from "../../../src/server/storage/checkpoint-files.ts";
 import { releasedCheckout } from "../../compat/released.mjs";
 import { spawnSync } from "../../support/blocking-spawn.mjs";
@@ -362,47 +363,32 @@ describe.runIf(hasContainers)("between containers", () => {
     "the host detects the crash of a 0.1.0 container with no socket",
     async () => {
       useDirectory("long".repeat(20));
-      const child = start({ container: "app", isReleased: true });
+      const child = start({ container: "app", release: "0.1.0" });
       expect(await child.open()).toBe("OK");
       await expect(lockDirectory(directory)).rejects.toThrow(errorWithCode("LOCKED"));
       await child.crash();
       await expectLockable();
     },
   );
-
-  test("0.1.0 is refused through a path that it would truncate", async () => {
-    expect(await start({ container: "app" }).open()).toBe("OK");
-    const contender = start({ isReleased: true });
-    for (const length of [102, 103, 106, 107, 108]) {
-      const alias = directory.padEnd(length, "x");
-      fs.symlinkSync(directory, alias);
-      expect(await contender.send("open", alias)).toMatchObject({ code: "LOCKED" });
-    }
-  });
 });
 
-describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () => {
+describe.skipIf(skipVersions)("across Node 20, 22 and 24 and the previous release", () => {
   /**
    * For each Node version, starts one child process on the host and, if containers are available,
-   * one in a container. `isReleased` selects release 0.1.0 instead of the current build.
+   * one in a container. `release` selects a release instead of the current build.
    */
-  function startAll(isReleased: boolean) {
+  function startAll(release?: string) {
     return versions.flatMap((version) => [
-      start({ version, isReleased }),
-      ...(hasContainers ? [start({ version, isReleased, container: "app" })] : []),
+      start({ version, release }),
+      ...(hasContainers ? [start({ version, release, container: "app" })] : []),
     ]);
   }
 
   test("every holder excludes every contender, and its crash frees the lock", async () => {
-    const current = startAll(false);
-    const released = startAll(true);
-    const all = [...current, ...released];
+    const all = [...startAll(), ...startAll(previousRelease)];
     for (const holder of all) {
       expect(await holder.open(), holder.name).toBe("OK");
-      // In release 0.1.0, the lock does not work between different Node versions. If a 0.1.0
-      // process holds the lock, use only the current build as a contender.
-      const contenders = released.includes(holder) ? current : all;
-      for (const contender of contenders) {
+      for (const contender of all) {
         expect(await contender.open(), `${contender.name} against ${holder.name}`).toBe("LOCKED");
       }
       await holder.send("close");
@@ -415,8 +401,11 @@ describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () 
   });
 
   test("a race to replace a stale record has exactly one winner", async () => {
-    const current = startAll(false);
-    const groups = [current, ...startAll(true).map((released) => [released, ...current])];
+    const current = startAll();
+    const groups = [
+      current,
+      ...startAll(previousRelease).map((released) => [released, ...current]),
+    ];
     for (const group of [...groups, ...groups.map((members) => members.toReversed())]) {
       fs.writeFileSync(lockPath(), "{");
       const codes = await Promise.all(group.map((child) => child.open()));
@@ -426,20 +415,20 @@ describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () 
     }
   });
 
-  test("0.1.0 opens a directory after the current release crashes", async () => {
+  test("the previous release opens a directory after the current release crashes", async () => {
     const holder = start({ version: "20" });
     expect(await holder.open()).toBe("OK");
     await holder.kill();
-    expect(await start({ version: "22", isReleased: true }).open()).toBe("OK");
+    expect(await start({ version: "22", release: previousRelease }).open()).toBe("OK");
   });
 });
 
 /** Starts a child process. `container` is the hostname of a new container to run it in. */
-function start(options: { version?: string; isReleased?: boolean; container?: string } = {}) {
-  const { version, isReleased, container } = options;
+function start(options: { version?: string; release?: string; container?: string } = {}) {
+  const { version, release, container } = options;
   const node = version === undefined ? process.execPath : cachedNode(version);
   if (!fs.existsSync(node)) throw new Error(`${node} is missing; run \`npm run install-nodes\``);
-  const args = [childScript, engineUrl(isReleased ? releasedCheckout() : root)];
+  const args = [childScript, engineUrl(release ? releasedCheckout(release) : root)];
   const shell = ["sh", "-c", `hostname ${container} && exec "$@"`, "sh"];
   const child =
     container === undefined
