@@ -10,7 +10,7 @@ import { AuthFixture } from "../server/auth-fixture.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { type KvctlResult, kvctlInProcess } from "./run-kvctl.ts";
 
-const released = new Build(releasedCheckout("0.4.0"));
+const released = new Build(releasedCheckout());
 
 function newWorld(): AuthFixture {
   const world = new AuthFixture();
@@ -160,28 +160,11 @@ test("a token with prefixes may not read the pages of a snapshot", () => {
   expect(authorizeCommand(principal, { ...page, snapshot })?.code).toBe("FORBIDDEN");
 });
 
-test("kvctl 0.4.0 restores a snapshot backup, and its own backup has no snapshot", async () => {
+test("kvctl of the previous release restores a snapshot backup", async () => {
   const { client, file, flagsOf, run } = await start();
   await run("reader", "backup", "create", file);
+  const count = await client.bucket("jobs").count();
   await client.dropBucket("jobs");
   await released.output([...flagsOf("admin"), "backup", "restore", file]);
-  await released.output([...flagsOf("reader"), "backup", "create", file]);
-  const { stdout } = await kvctlInProcess(["backup", "verify", file]);
-  expect(stdout).toMatch(/3 keys.*\nno snapshot: "accounts", "jobs" may hold parts/s);
-});
-
-test("a backup of a 0.4.0 node warns if it has a consistent bucket", async () => {
-  const world = newWorld();
-  const settings = { data: world.path("old"), listen: "127.0.0.1:0", n: 1, partitions: 4 };
-  const node = await (await released.import()).startNode(settings);
-  onTestFinished(() => node.close());
-  const create = () =>
-    kvctlInProcess(["-e", node.address, "backup", "create", world.path("backup"), "--json"]);
-  expect(outcome(await create())).toEqual([0]);
-  const client = await world.connect(node);
-  await client.createBucket("jobs", { consistent: true });
-  await client.bucket("jobs").set("k", "v");
-  const result = await create();
-  expect(outcome(result)).toEqual([9, "NO_SNAPSHOT"]);
-  expect(JSON.parse(result.stdout)).toMatchObject({ keys: 1, snapshot: null });
+  expect([count > 0, await client.bucket("jobs").count()]).toEqual([true, count]);
 });

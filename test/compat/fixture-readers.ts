@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, vi } from "vitest";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
-import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
 import type { Bucket, Client, NodeConfig } from "../../src/index.ts";
 import { ActorTable } from "../../src/store/actor-table.ts";
@@ -41,12 +40,6 @@ export const dates = [
   { date: beforeExpiry, expired: false },
   { date: "2020-01-02T01:00:00Z", expired: true },
 ];
-
-export function waitForNewestProtocol(client: Client): Promise<void> {
-  return expect
-    .poll(() => client.admin("status"))
-    .toMatchObject({ clusterProtocol: protocolVersionMax });
-}
 
 /** Counts the matching records in a stopped node's directory. */
 export async function countRecords(
@@ -91,9 +84,9 @@ export async function prepareCluster(fixtures: string, name = "cluster") {
     const options = args[0] as net.TcpNetConnectOpts;
     return original({ ...options, port: ports[Number(options.port) - 27_401]! });
   });
-  const start = (id: number) =>
+  const start = (id: number, folder = `node-${id}`) =>
     startNode({
-      data: join(directory, `node-${id}`),
+      data: join(directory, folder),
       listen: `127.0.0.1:${ports[id - 1]}`,
       advertise: `127.0.0.1:${27_400 + id}`,
     });

@@ -29,7 +29,6 @@ import {
   temporaryDirectory,
   text,
   texts,
-  waitForNewestProtocol,
 } from "./fixture-readers.ts";
 import { freePorts } from "./ports.mjs";
 import { releasedVersions, releases } from "./released.mjs";
@@ -265,7 +264,6 @@ describe.each(releasedVersions.filter(hasProtocol5))("data of release %s", (vers
         await expectContent(content);
         {
           await using db = await everwrite.open(directory);
-          await waitForNewestProtocol(db.client);
           const saved = JSON.parse(readFileSync(join(fixtures, "open.json"), "utf8"));
           const written = await db.set("profile", "next", { ifVersion: saved.version });
           expect(written.version > saved.version).toBe(true);
@@ -291,7 +289,6 @@ describe.each(releasedVersions.filter(hasProtocol5))("data of release %s", (vers
     const { start } = await prepareCluster(fixtures, row.name);
     const [{ address }] = await Promise.all([start(1), start(2)]);
     const client = await connect(address);
-    await waitForNewestProtocol(client);
     await waitForConvergence(client);
     const both = { r: 2, w: 2 };
     const totals = {

@@ -1,9 +1,9 @@
-/** Released clients on a consistent bucket. Those before 0.3.0 take it for an ordinary bucket. */
+/** The previous release's client on a consistent bucket. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { type Bucket, Context, connect } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { Build } from "./build.mjs";
-import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
+import { releasedCheckout } from "./released.mjs";
 
 const fixture = new NodeFixture();
 afterAll(() => fixture.close());
@@ -12,15 +12,14 @@ const options = { timeoutMs: 60_000 };
 const textOf = (values: Uint8Array[]) => values.map((value) => Buffer.from(value)).join();
 const read = async (bucket: Bucket, key: string) => textOf((await bucket.get(key)).values);
 
-describe.each(releasedVersions)("a client of %s", async (version) => {
-  const library = await new Build(releasedCheckout(version)).import();
-  const knowsConditions = releases[version].protocol >= 3;
-  const refusal = { code: knowsConditions ? "PRECONDITION_FAILED" : "CONFLICT", applied: "no" };
+describe("a client of the previous release", async () => {
+  const library = await new Build(releasedCheckout()).import();
+  const refusal = { code: "PRECONDITION_FAILED", applied: "no" };
   let address: string;
   let current: Bucket;
 
   beforeAll(async () => {
-    ({ address } = await fixture.start(version, { n: 1, partitions: 2 }));
+    ({ address } = await fixture.start("node", { n: 1, partitions: 2 }));
     const client = await connect(address, options);
     await client.createBucket("locks", { consistent: true });
     current = client.bucket("locks");
@@ -57,7 +56,7 @@ describe.each(releasedVersions)("a client of %s", async (version) => {
     expect(await read(session, "session")).toBe("");
   });
 
-  test("gets a code that it knows for a stale context, and can pass a context on", async () => {
+  test("is refused with a stale context, and can pass a context on", async () => {
     const bucket = await connectReleased();
     const { context } = await bucket.put("stale", "first");
     await current.put("stale", "second", { context: Context.parse(String(context)) });
@@ -71,21 +70,13 @@ describe.each(releasedVersions)("a client of %s", async (version) => {
     await current.set("scanned", "old");
     const contexts: Context[] = [];
     for await (const [, found] of bucket.scan({ prefix: "scanned" })) contexts.push(found.context);
-    const hasScanContexts = releases[version].protocol >= 4;
-    expect(contexts.map((one) => String(one) !== "")).toEqual([hasScanContexts]);
+    expect(contexts.map((one) => String(one) !== "")).toEqual([true]);
     const [context] = contexts;
     await current.set("scanned", "newer");
     await expect(bucket.put("scanned", "stale", { context })).rejects.toMatchObject(refusal);
     await expect(bucket.delete("scanned", { context })).rejects.toMatchObject(refusal);
     expect(await read(bucket, "scanned")).toBe("newer");
-    if (hasScanContexts) return;
-    // An empty context requires an absent key.
-    await bucket.put("absent", "created", { context });
-    expect(await read(bucket, "absent")).toBe("created");
   });
-
-  // Release 0.1.0 retries no refused write.
-  if (version === "0.1.0") return;
 
   test("retries the updates and deletes that race on one key", async () => {
     const buckets = [await connectReleased(), await connectReleased(), await connectReleased()];

@@ -1,12 +1,9 @@
-/** Released clients beside transactions. They may see a delay, but no lock and no uncommitted value. */
+/** The previous release's client beside transactions. It may see a delay, but no lock and no uncommitted value. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { openLocalEngine } from "../../native-free-engine/open-local.ts";
-import { decodeRing } from "../../src/core/protocol/ring.ts";
 import { type Bucket, type Client, connect, type RunningNode } from "../../src/index.ts";
-import { metaKey } from "../../src/store/keyspace.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { Build } from "./build.mjs";
-import { releasedCheckout, releasedVersions, releases } from "./released.mjs";
+import { releasedCheckout } from "./released.mjs";
 
 const fixture = new NodeFixture();
 afterAll(() => fixture.close());
@@ -54,12 +51,12 @@ function runTransactions(bucket: Bucket): { stop(): Promise<number> } {
   };
 }
 
-test.each(releasedVersions)("a client of %s sees only committed values", async (version) => {
-  const name = `accounts-${version.replaceAll(".", "")}`;
+test("a client of the previous release sees only committed values", async () => {
+  const name = "accounts";
   await client.createBucket(name, { consistent: true });
   const current = client.bucket(name);
   for (const key of keys) await current.set(key, "0");
-  const library = await new Build(releasedCheckout(version)).import();
+  const library = await new Build(releasedCheckout()).import();
   const oldClient = await library.connect(node.address, options);
   onTestFinished(() => oldClient.close());
   const old: Bucket = oldClient.bucket(name);
@@ -88,9 +85,8 @@ test.each(releasedVersions)("a client of %s sees only committed values", async (
     const { values, context } = await old.get("c");
     await old.put("c", `${Number(textOf(values)) + writes.amount}`, { context }).then(
       () => (writes.applied += 1),
-      ({ code }) => expect(["CONFLICT", "PRECONDITION_FAILED"]).toContain(code),
+      ({ code }) => expect(code).toBe("PRECONDITION_FAILED"),
     );
-    if (releases[version].protocol < 3) continue;
     await old.increment("c", writes.amount);
     writes.applied += 1;
   }
@@ -104,27 +100,4 @@ test.each(releasedVersions)("a client of %s sees only committed values", async (
   expect(others).toEqual({ a: `${commits}`, b: `${commits}`, c });
   expect(Number(d)).toBeGreaterThanOrEqual(writes.amount);
   expect(Number(d)).toBeLessThanOrEqual(writes.amount + commits - seen);
-});
-
-test("released clients connect to a cluster whose ring has a bucket's creation epoch", async () => {
-  const settings = { n: 1, partitions: 2 };
-  const first = await fixture.start("ring", settings);
-  {
-    await using admin = await connect(first.address, options);
-    await admin.createBucket("created", { consistent: true });
-  }
-  await first.close();
-  {
-    await using engine = await openLocalEngine(fixture.path("ring"), { readOnly: true });
-    const ring = decodeRing((await engine.get(metaKey("ring")))!)!;
-    expect(ring.buckets[0]?.consistency?.createdIn).toBeGreaterThan(0);
-  }
-  const { address } = await fixture.start("ring", settings);
-  for (const version of releasedVersions) {
-    const library = await new Build(releasedCheckout(version)).import();
-    const old = await library.connect(address, options);
-    onTestFinished(() => old.close());
-    await old.bucket("created").put("key", version);
-    expect(textOf((await old.bucket("created").get("key")).values)).toBe(version);
-  }
 });

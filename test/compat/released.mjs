@@ -17,6 +17,9 @@ export const releases = {
 
 export const releasedVersions = Object.keys(releases);
 
+/** The only release whose nodes and clients work with the current build. */
+export const previousVersion = releasedVersions.at(-1);
+
 const repository = join(import.meta.dirname, "../..");
 
 /**
@@ -24,7 +27,7 @@ const repository = join(import.meta.dirname, "../..");
  * and no type declarations. It is cached in the temporary directory, so do not modify it.
  * Concurrent callers build in separate directories, and the first finished build is kept.
  */
-export function buildReleased(version = releasedVersions[0]) {
+export function buildReleased(version = previousVersion) {
   const checkout = checkoutOf(version);
   if (isBuilt(checkout)) return checkout;
   const archive = archiveRelease(releases[version].commit);
@@ -44,7 +47,7 @@ export function buildReleased(version = releasedVersions[0]) {
 }
 
 /** Returns the checkout of a release without building it, because a build would block a test. */
-export function releasedCheckout(version = releasedVersions[0]) {
+export function releasedCheckout(version = previousVersion) {
   const checkout = checkoutOf(version);
   if (isBuilt(checkout)) return checkout;
   throw new Error(`release ${version} is not built; run \`npm run build-releases\``);

@@ -17,7 +17,6 @@ import {
   prepareCluster,
   setClock,
   text,
-  waitForNewestProtocol,
 } from "./fixture-readers.ts";
 import { releasedVersions, releases } from "./released.mjs";
 
@@ -42,7 +41,6 @@ describe.each(releasedVersions)("data of release %s", (version) => {
     const [first] = await Promise.all([start(1), start(2)]);
     const client = await connect(first.address);
     await expect.poll(() => client.admin("ring")).toMatchObject({ moves: [] });
-    await waitForNewestProtocol(client);
     await waitForConvergence(client);
     // The client may ask the node that installs the last epoch later.
     const readOwners = async () => (await client.admin("ring")).owners.flat().toSorted();
@@ -66,7 +64,6 @@ describe.each(releasedVersions)("data of release %s", (version) => {
     const [first] = await Promise.all([start(1), start(2)]);
     const client = await connect(first.address);
     await client.createBucket("next");
-    await waitForNewestProtocol(client);
     await waitForConvergence(client);
     const buckets = await client.buckets();
     expect(namesOf(buckets)).toEqual([...earlier, "next", "voted"]);
@@ -94,7 +91,6 @@ describe.each(releasedVersions)("data of release %s", (version) => {
 
     const [first, second] = await Promise.all([start(1), start(2)]);
     const client = await connect(first.address);
-    await waitForNewestProtocol(client);
     await expect
       .poll(() => client.admin("status"))
       .toMatchObject({ hintsPending: 0, underReplicated: 0 });

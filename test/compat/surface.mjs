@@ -30,13 +30,10 @@ const collectors = {
 
 export const sections = Object.keys(collectors);
 
-/** Returns the lines of one section, merged with the lines in `known`. */
-export async function collectSurface(build, section, known = []) {
+/** Returns the lines of one section. */
+export async function collectSurface(build, section) {
   const paths = new Map();
   const record = (path, name) => paths.set(path, (paths.get(path) ?? new Set()).add(name));
-  for (const [path, names] of known.map((line) => line.split(": "))) {
-    for (const name of names.split(" ")) record(path, name);
-  }
   await collectors[section](build, record);
   return [...paths].map(([path, names]) => `${path}: ${[...names].sort().join(" ")}`).sort();
 }

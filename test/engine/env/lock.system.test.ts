@@ -17,9 +17,8 @@ import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import type { LockRecord } from "../../../native-free-engine/env/lock-record.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { lockDirectory } from "../../../native-free-engine/env/node-lock.ts";
-import { previousRelease } from "../../../src/core/base/protocol-version.ts";
 import { copyFiles, findNonRegularFile } from "../../../src/server/storage/checkpoint-files.ts";
-import { releasedCheckout } from "../../compat/released.mjs";
+import { previousVersion, releasedCheckout } from "../../compat/released.mjs";
 import { spawnSync } from "../../support/blocking-spawn.mjs";
 // @ts-expect-error: a script without type declarations.
 import { cachedNode, lockTestVersions } from "../../support/nodes.mjs";
@@ -385,7 +384,7 @@ describe.skipIf(skipVersions)("across Node 20, 22 and 24 and the previous releas
   }
 
   test("every holder excludes every contender, and its crash frees the lock", async () => {
-    const all = [...startAll(), ...startAll(previousRelease)];
+    const all = [...startAll(), ...startAll(previousVersion)];
     for (const holder of all) {
       expect(await holder.open(), holder.name).toBe("OK");
       for (const contender of all) {
@@ -404,7 +403,7 @@ describe.skipIf(skipVersions)("across Node 20, 22 and 24 and the previous releas
     const current = startAll();
     const groups = [
       current,
-      ...startAll(previousRelease).map((released) => [released, ...current]),
+      ...startAll(previousVersion).map((released) => [released, ...current]),
     ];
     for (const group of [...groups, ...groups.map((members) => members.toReversed())]) {
       fs.writeFileSync(lockPath(), "{");
@@ -419,7 +418,7 @@ describe.skipIf(skipVersions)("across Node 20, 22 and 24 and the previous releas
     const holder = start({ version: "20" });
     expect(await holder.open()).toBe("OK");
     await holder.kill();
-    expect(await start({ version: "22", release: previousRelease }).open()).toBe("OK");
+    expect(await start({ version: "22", release: previousVersion }).open()).toBe("OK");
   });
 });
 
