@@ -201,8 +201,7 @@ export class UpgradeLoad extends CheckedLoad {
         ttl: (id) => this.#putWithTtl(client, id),
         update: (id) => this.#addToSet(client, id),
         scan: async () => assert.deepEqual(await scan(client.bucket("static")), staticValues),
-        // Clients of 0.1.0 have no `increment`.
-        ...(client.increment && { increment: () => this.#increment(client) }),
+        increment: () => this.#increment(client),
       };
       for (const [kind, operation] of Object.entries(operations))
         this.startWorker(`${name} ${kind}`, operation);

@@ -1,6 +1,5 @@
 /** The upgrade campaign's workers for a consistent bucket and for Redis values. */
 import assert from "node:assert/strict";
-import { RespClient } from "../server/redis/resp-client.mjs";
 
 /** Writes are spread over this many keys of each kind, so that every node leads some of them. */
 const keyCount = 8;
@@ -15,8 +14,7 @@ const collections = {
 
 export class ConsistentLoad {
   #clients;
-  #redisAddresses;
-  #redisCallCount = 0;
+  #redis;
   /** The version of each name that a client has taken. */
   #names = new Map();
   /** For each counter: `{ attempts, totals }`, where `totals` is the set of returned numbers. */
@@ -24,10 +22,10 @@ export class ConsistentLoad {
   /** For each Redis collection: `{ type, members }`, with the acknowledged members. */
   #collections = new Map();
 
-  /** `clients` is `{ old, new }`. */
-  constructor(clients, redisAddresses) {
+  /** `clients` is `{ old, new }`, and `redis` is a `RedisFailoverClient`. */
+  constructor(clients, redis) {
     this.#clients = clients;
-    this.#redisAddresses = redisAddresses;
+    this.#redis = redis;
   }
 
   /** Creates the bucket with the released client, and adds the workers to `load`. */
@@ -41,7 +39,7 @@ export class ConsistentLoad {
       );
     }
     load.startWorker("Redis counter", () =>
-      this.#increment("redis", (key) => this.#callRedis("INCR", key)),
+      this.#increment("redis", (key) => this.#redis.call("INCR", key)),
     );
     load.startWorker("Redis collections", (id) => this.#addMember(id));
   }
@@ -55,13 +53,13 @@ export class ConsistentLoad {
     }
     for (const [key, { attempts, totals }] of this.#counters) {
       const total = key.startsWith("redis/")
-        ? Number(await this.#callRedis("GET", key))
+        ? Number(await this.#redis.call("GET", key))
         : ((await buckets[0].getNumber(key)) ?? 0);
       assert(total >= Math.max(0, ...totals) && total <= attempts, `${key} is ${total}`);
       writes += totals.size;
     }
     for (const [key, { type, members }] of this.#collections) {
-      const stored = await this.#callRedis(...collections[type].list(key));
+      const stored = await this.#redis.call(...collections[type].list(key));
       assert.equal(new Set(stored).size, stored.length, `${key} has a member twice`);
       const lost = members.filter((member) => !stored.includes(member));
       assert.deepEqual(lost, [], `${key} lost members`);
@@ -97,22 +95,9 @@ export class ConsistentLoad {
   async #addMember(id) {
     const type = randomItem(Object.keys(collections));
     const key = randomKey(type);
-    await this.#callRedis(...collections[type].add(key, id));
+    await this.#redis.call(...collections[type].add(key, id));
     if (!this.#collections.has(key)) this.#collections.set(key, { type, members: [] });
     this.#collections.get(key).members.push(id);
-  }
-
-  /** Sends each command to the next node. Rejects with the cluster's error code. */
-  async #callRedis(...command) {
-    const address = this.#redisAddresses[this.#redisCallCount++ % this.#redisAddresses.length];
-    const redis = await RespClient.connect(`redis://${address}`).catch(() => undefined);
-    const reply = await redis?.call(...command);
-    await redis?.close();
-    if (reply === undefined)
-      throw errorOf(`no reply from ${address}`, { code: "CONNECTION_LOST", address });
-    if (reply?.type !== "-") return reply;
-    const [, code, applied] = /^\S+ (\S+)(?: applied=(\w+))?/.exec(reply.text) ?? [];
-    throw errorOf(reply.text, { code, applied });
   }
 }
 
@@ -122,8 +107,4 @@ function randomItem(items) {
 
 function randomKey(prefix) {
   return `${prefix}/${Math.floor(Math.random() * keyCount)}`;
-}
-
-function errorOf(message, fields) {
-  return Object.assign(new Error(message), fields);
 }

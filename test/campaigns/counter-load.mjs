@@ -49,6 +49,8 @@ const changeNames = Object.keys(changes);
 
 export class CounterLoad {
   #clients;
+  /** The failed calls of the campaign. A call that succeeds when it is repeated is listed too. */
+  #failures;
   /** Counters that change in every round, one for each pair of changes across a restart. */
   #active = [];
   /** Counters that the release writes before the upgrade, and that change again only in `verify`. */
@@ -65,6 +67,7 @@ export class CounterLoad {
 
   /** Writes each counter with the released client, and adds the workers to `load`. */
   async start(load) {
+    this.#failures = load.failures;
     await this.#clients.old.createBucket("resolved-counters", { resolver: "counter" });
     for (const ttlMs of [undefined, longTtlMs]) {
       for (const last of changeNames) {
@@ -131,7 +134,11 @@ export class CounterLoad {
       counter.history.push(`${clientName} ${name} (round ${this.#round})`);
       try {
         const change = () => changes[name]({ bucket, key, total: counter.total, options });
-        counter.total = await retry(change, ({ applied }) => applied !== "maybe");
+        counter.total = await this.#retry(
+          `${clientName} ${name}`,
+          change,
+          ({ applied }) => applied !== "maybe",
+        );
         this.#changeCount += 1;
       } catch (error) {
         if (!isTransient(error) || error.applied !== "maybe") throw failureOf(counter, error);
@@ -148,10 +155,10 @@ export class CounterLoad {
     try {
       for (const [name, client] of Object.entries(this.#clients)) {
         const bucket = client.bucket(bucketName);
-        const actual = await retry(() => bucket.getNumber(key, strict));
+        const actual = await this.#retry(`${name} getNumber`, () => bucket.getNumber(key, strict));
         assert.equal(actual, total, `the ${name} client read ${actual}, expected ${total}`);
         if (total === undefined) continue;
-        const left = await retry(() => bucket.ttl(key, strict));
+        const left = await this.#retry(`${name} ttl`, () => bucket.ttl(key, strict));
         const isRight = ttlMs ? left > ttlMs / 2 && left < 2 * ttlMs : left === Infinity;
         assert(isRight, `the ${name} client read a TTL of ${left} ms, expected ${ttlMs ?? "none"}`);
       }
@@ -159,22 +166,25 @@ export class CounterLoad {
       throw failureOf(counter, error);
     }
   }
+
+  async #retry(worker, call, isSafe = () => true) {
+    for (let attempt = 1; ; attempt++) {
+      const sentAt = performance.now();
+      try {
+        return await call();
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        this.#failures.push({ worker, error, sentAt, failedAt: performance.now() });
+        if (attempt === attemptsMax || !isSafe(error)) throw error;
+        await setTimeout(100);
+      }
+    }
+  }
 }
 
 function failureOf({ bucketName, key, ttlMs, history }, cause) {
   const subject = `${key} in ${bucketName}${ttlMs ? " with a TTL" : ""}`;
   return new Error(`${subject} failed after: ${history.slice(-12).join(", ")}`, { cause });
-}
-
-async function retry(call, isSafe = () => true) {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await call();
-    } catch (error) {
-      if (attempt === attemptsMax || !isTransient(error) || !isSafe(error)) throw error;
-      await setTimeout(100);
-    }
-  }
 }
 
 async function forEach(counters, visit) {

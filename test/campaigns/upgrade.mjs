@@ -1,37 +1,26 @@
 /**
- * `npm run campaign -- upgrade [VERSION...]` tests a rolling upgrade of three nodes from each
- * given release (default: all), under load from old and new clients. It also rolls one node back,
- * verifies every acknowledged write, and requires a cause for every failed call. From 0.3.0, the load
- * includes a consistent bucket and Redis values. From 0.4.0, it includes transactions, watches, and
- * ordinary counters that are set, deleted and expired.
+ * `npm run campaign -- upgrade` tests three nodes of the previous release under load from its client,
+ * the current client and a Redis client. It first kills one node to upgrade it, and again to roll it
+ * back. It then runs the rolling upgrade of docs/upgrading.md, in which no call may fail. At the end
+ * it verifies every acknowledged write.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { Build, waitForConvergence } from "../compat/build.mjs";
-import { incrementWith } from "../compat/increment.mjs";
-import { buildReleased, releasedVersions, releases } from "../compat/released.mjs";
-import {
-  checkHttpTransactionRefused,
-  checkTransactionsRefused,
-  checkTransactionsWork,
-} from "../compat/transactions.mjs";
-import { checkWatchesRefused, checkWatchesWork } from "../compat/watches.mjs";
+import { buildReleased, previousVersion, releases } from "../compat/released.mjs";
+import { checkTransactionsWork } from "../compat/transactions.mjs";
+import { checkWatchesWork } from "../compat/watches.mjs";
 import { ProcessCluster, reserveAddress } from "../support/process-cluster.mjs";
 import { waitFor } from "../support/wait-for.mjs";
 import { begin, conclude, log } from "./campaign.mjs";
 import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
 import { ConsistentLoad } from "./consistent-load.mjs";
 import { CounterLoad } from "./counter-load.mjs";
+import { RedisFailoverClient } from "./redis-failover-client.mjs";
 import { TransactionLoad } from "./transaction-load.mjs";
 import { explainFailures } from "./upgrade-failures.mjs";
-
-const versions = process.argv.length > 2 ? process.argv.slice(2) : releasedVersions;
-if (!versions.every((version) => releasedVersions.includes(version))) {
-  console.error(`usage: npm run campaign -- upgrade [${releasedVersions.join(" ")}]`);
-  process.exit(2);
-}
 
 /** Node 1 founds the cluster. The others join one at a time, so their IDs follow their order. */
 class JoinedCluster extends ProcessCluster {
@@ -42,30 +31,24 @@ class JoinedCluster extends ProcessCluster {
 
 // Small memtables make both versions flush and compact during the run.
 const env = { EVERWRITE_PARTITIONS: "16", EVERWRITE_MEMTABLE_BYTES: "65536" };
-const builds = { new: new Build() };
+const builds = { old: new Build(buildReleased()), new: new Build() };
 /** The newest protocol version of each build. */
-const protocols = {};
+const protocols = { old: releases[previousVersion].protocol };
 const clients = {};
-let cluster;
 
-for (const version of versions) {
-  builds.old = new Build(buildReleased(version));
-  protocols.old = releases[version].protocol;
-  const directory = begin("upgrade");
-  cluster = new JoinedCluster(builds.new, directory, { env, usesStatusWait: true });
-  const problems = [];
-  await run(join(directory, "peer.secret")).catch((error) => problems.push(error));
-  await cluster.close();
-  conclude(`upgrade from ${version}`, directory, problems);
-}
+const directory = begin("upgrade");
+const cluster = new JoinedCluster(builds.new, directory, { env, usesStatusWait: true });
+const problems = [];
+await run(join(directory, "peer.secret")).catch((error) => problems.push(error));
+await cluster.close();
+conclude(`upgrade from ${previousVersion}`, directory, problems);
 
 async function run(secretFile) {
   log(`start three nodes of release ${builds.old.manifest.version}`);
   await builds.old.output(["token", "secret", secretFile]);
   const redisAddresses = await Promise.all([1, 2, 3].map(reserveAddress));
   for (const [index, node] of (await cluster.create(3)).entries()) {
-    node.flags.push("--peer-secret-file", secretFile);
-    if (releaseHasProtocol3()) node.flags.push("--redis", redisAddresses[index]);
+    node.flags.push("--peer-secret-file", secretFile, "--redis", redisAddresses[index]);
     await spawn(node, "old");
   }
   await cluster.waitUntilHealthy();
@@ -76,49 +59,38 @@ async function run(secretFile) {
   await createLoadBuckets();
   const load = new UpgradeLoad(clients);
   await load.start();
-  const consistentLoad = releaseHasProtocol3()
-    ? new ConsistentLoad(clients, redisAddresses)
-    : undefined;
-  await consistentLoad?.start(load);
-  const transactionLoad = releaseHasProtocol4() ? new TransactionLoad(clients) : undefined;
-  await transactionLoad?.start(load);
-  const counterLoad = releaseHasProtocol4() ? new CounterLoad(clients) : undefined;
-  await counterLoad?.start(load);
+  const redis = new RedisFailoverClient(redisAddresses);
+  const consistentLoad = new ConsistentLoad(clients, redis);
+  const transactionLoad = new TransactionLoad(clients);
+  const counterLoad = new CounterLoad(clients);
+  for (const more of [consistentLoad, transactionLoad, counterLoad]) await more.start(load);
   await load.progress(20);
 
   const stops = [];
-  /** Stops a node, and records the time until `restart` has started it again. */
+  /** Stops a node, records the time, and calls `restart`. */
   const withStopped = async (step, id, signal, restart) => {
     log(step);
-    const releaseHasReceipts = protocols.old >= 6;
-    const hasReceipts = isUpgraded() || releaseHasReceipts;
-    const stop = {
-      step,
-      signal,
-      redisAddress: redisAddresses[id - 1],
-      hasReceipts,
-      releaseHasReceipts,
-    };
-    stop.stoppedAt = performance.now();
+    const stop = { step, signal, stoppedAt: performance.now() };
+    if (signal === "SIGKILL") redis.crashedAddress = redisAddresses[id - 1];
     await cluster.stop(cluster.nodes[id - 1], signal);
     await restart(cluster.nodes[id - 1]);
-    stops.push({ ...stop, startedAt: performance.now() });
+    redis.crashedAddress = undefined;
+    stops.push(stop);
   };
 
   // SIGKILL skips the clean shutdown, so an upgraded or rolled-back node must replay the WAL
   // written by the other release.
   for (const [action, id, version, signal] of [
-    ["upgrade", 1, "new", "SIGTERM"],
     ["upgrade", 2, "new", "SIGKILL"],
-    ["roll back", 1, "old", "SIGKILL"],
-    ["upgrade", 3, "new", "SIGTERM"],
+    ["roll back", 2, "old", "SIGKILL"],
     ["upgrade", 1, "new", "SIGTERM"],
-    ["restart", 2, "new", "SIGKILL"],
+    ["upgrade", 2, "new", "SIGTERM"],
+    ["upgrade", 3, "new", "SIGTERM"],
   ]) {
     await withStopped(`${action} node ${id} (${signal})`, id, signal, async (node) => {
       await load.progress(10);
       // The stopped node misses this round, and receives it from nodes of another release.
-      await counterLoad?.runRound();
+      await counterLoad.runRound();
       await spawn(node, version);
     });
     log(`  node ${id} runs ${builds[version].manifest.version}`);
@@ -129,9 +101,9 @@ async function run(secretFile) {
     await checkBlobFiles();
     await checkUpdateKeepsTtl();
     await checkSharedCounter();
-    await counterLoad?.runRound();
+    await counterLoad.runRound();
     await checkConsistentBucket();
-    await checkWatch();
+    await checkWatchesWork(clients.new.bucket("watched"), clients.old.bucket("watched"));
     await checkTransactions();
   }
 
@@ -140,15 +112,15 @@ async function run(secretFile) {
   await load.stop();
   await waitForConvergence(clients.new);
   log(`verified ${await load.verify()} keys with both clients`);
-  if (consistentLoad) log(`verified ${await consistentLoad.verify()} consistent and Redis writes`);
-  if (transactionLoad) log(`verified ${await transactionLoad.verify()} transfers and both watches`);
-  if (counterLoad) log(`verified ${await counterLoad.verify()}`);
+  log(`verified ${await consistentLoad.verify()} consistent and Redis writes`);
+  log(`verified ${await transactionLoad.verify()} transfers and both watches`);
+  log(`verified ${await counterLoad.verify()}`);
   log("completed operations:", load.completed);
   const { counts, unexplained } = explainFailures(load.failures, stops);
   log(`${load.failures.length} failed operations:`, counts);
-  assert.deepEqual(unexplained, [], "no stop of a node explains these failed calls");
+  assert.deepEqual(unexplained, [], "these calls failed, and were not in flight during a kill");
   await checkOldKvctl();
-  for (const client of Object.values(clients)) await client.close();
+  for (const client of [...Object.values(clients), redis]) await client.close();
   for (const node of cluster.nodes) await cluster.stop(node, "SIGTERM");
 }
 
@@ -157,18 +129,8 @@ async function run(secretFile) {
  * machine these can time out beside the load and the creation of `redis0`.
  */
 async function createLoadBuckets() {
-  if (releaseHasProtocol3()) await clients.old.createBucket("consistent", { consistent: true });
-  if (releaseHasProtocol4()) await clients.old.createBucket("bank", { consistent: true });
-}
-
-/** Protocol 3 added blob files, consistent buckets and Redis commands. */
-function releaseHasProtocol3() {
-  return protocols.old >= 3;
-}
-
-/** Protocol 4 added transactions, watches, and sets of a counter at its owner. */
-function releaseHasProtocol4() {
-  return protocols.old >= 4;
+  await clients.old.createBucket("consistent", { consistent: true });
+  await clients.old.createBucket("bank", { consistent: true });
 }
 
 /** `version` is "old" or "new". */
@@ -185,10 +147,10 @@ function isUpgraded() {
  * cluster protocol until all members are upgraded.
  */
 async function checkVersions() {
-  // Node 1 is upgraded first, and reports its own protocol version.
+  // Node 2 is upgraded first, and reports its own protocol version.
   protocols.new ??= JSON.parse(
-    await builds.new.output(["-e", cluster.addresses[0], "status", "--wait", "2m", "--json"]),
-  ).nodes[0].protocol;
+    await builds.new.output(["-e", cluster.addresses[1], "status", "--wait", "2m", "--json"]),
+  ).nodes[1].protocol;
   const expected = cluster.nodes.map(({ build, version }, index) => ({
     id: index + 1,
     version: build.manifest.version,
@@ -208,12 +170,11 @@ async function checkVersions() {
   }
 }
 
-/** Checks that no node has a blob file before protocol 3, and that all get one afterwards. */
+/** Checks that the load has made every node write a blob file. */
 async function checkBlobFiles() {
   for (const { data } of cluster.nodes) {
     const hasBlobFile = () => readdirSync(data).some((name) => name.endsWith(".blob"));
-    if (isUpgraded() || releaseHasProtocol3()) await waitFor(`a blob file in ${data}`, hasBlobFile);
-    else assert(!hasBlobFile(), `${data} has a blob file before the last upgrade`);
+    await waitFor(`a blob file in ${data}`, hasBlobFile);
   }
 }
 
@@ -227,45 +188,27 @@ async function checkUpdateKeepsTtl() {
     const key = randomUUID();
     await clients.old.bucket("ttl").put(key, "first", { ...options, ttlMs: 3_600_000 });
     const [before] = await expiryTimes(clients.new, "ttl", key);
-    const startedAt = Date.now();
     await clients.new.bucket("ttl").update(key, () => "second", options);
-    // Allow the expiry time to shift while the cluster uses protocol 1, which sends a relative TTL:
-    // request latency and clock skew change the resulting expiry time.
-    const toleranceMs = isUpgraded() || protocols.old > 1 ? 0 : Date.now() - startedAt + 250;
-    for (const after of await expiryTimes(clients.new, "ttl", key)) {
-      assert(Math.abs(after - before) <= toleranceMs, `update moved expiry ${before} to ${after}`);
-    }
+    for (const after of await expiryTimes(clients.new, "ttl", key))
+      assert.equal(after, before, "update moved the expiry time");
   }
 }
 
 /** Checks that old and new clients count exactly on one key. */
 async function checkSharedCounter() {
   await clients.old.createBucket("shared", { resolver: "counter" });
-  const library = await builds.old.import();
   const key = randomUUID();
   await Promise.all(
     Object.values(clients).map(async (client) => {
-      for (let count = 0; count < 10; count++)
-        await incrementWith(library, client.bucket("shared"), key);
+      for (let count = 0; count < 10; count++) await client.bucket("shared").increment(key);
     }),
   );
   assert.equal(await clients.new.bucket("shared").getNumber(key, { r: 3 }), 20);
 }
 
-/** Checks that consistent buckets are refused before protocol 3, and then serve both clients. */
+/** Checks that a consistent bucket of the current client serves both clients. */
 async function checkConsistentBucket() {
-  const create = () => clients.new.createBucket("locks", { consistent: true });
-  if (!isUpgraded() && !releaseHasProtocol3()) {
-    await assert.rejects(create(), { code: "PROTOCOL_UNSUPPORTED" });
-    assert(!(await clients.new.buckets()).some(({ name }) => name === "locks"));
-    return;
-  }
-  await waitFor("the client to see protocol 3", () =>
-    create().then(
-      () => true,
-      (error) => assert.equal(error.code, "PROTOCOL_UNSUPPORTED"),
-    ),
-  );
+  await clients.new.createBucket("locks", { consistent: true });
   const key = randomUUID();
   const [old, current] = [clients.old.bucket("locks"), clients.new.bucket("locks")];
   await current.set(key, "new", { ifAbsent: true });
@@ -274,35 +217,11 @@ async function checkConsistentBucket() {
   assert.equal(Buffer.from((await current.get(key)).value).toString(), "old");
 }
 
-/** Checks that watches are refused before protocol 4, and then see an old client's writes. */
-async function checkWatch() {
-  if (isUpgraded() || releaseHasProtocol4()) {
-    await checkWatchesWork(clients.new.bucket("watched"), clients.old.bucket("watched"));
-    return;
-  }
-  await checkWatchesRefused(clients.new);
-  for (const address of cluster.addresses) {
-    const { stderr } = await builds.new.kvctl(["-e", address, "watch", "key", "--json"]);
-    assert.equal(JSON.parse(stderr).error.code, "PROTOCOL_UNSUPPORTED");
-  }
-}
-
-/**
- * Checks that transactions are refused before protocol 4, and then work in a new bucket
- * and in one that the release has created.
- */
+/** Checks transactions in a bucket of the current client, and in one that the release has created. */
 async function checkTransactions() {
-  const oldBuckets = releaseHasProtocol3() ? ["consistent"] : [];
-  if (isUpgraded() || releaseHasProtocol4()) {
-    await clients.new.createBucket("transactions", { consistent: true });
-    for (const name of ["transactions", ...oldBuckets])
-      await checkTransactionsWork(clients.new.bucket(name), clients.old.bucket(name));
-    return;
-  }
-  const [name = "absent"] = oldBuckets;
-  await checkTransactionsRefused(clients.new.bucket(name));
-  for (const { address, version } of cluster.nodes)
-    if (version === "new") await checkHttpTransactionRefused(address, name);
+  await clients.new.createBucket("transactions", { consistent: true });
+  for (const name of ["transactions", "consistent"])
+    await checkTransactionsWork(clients.new.bucket(name), clients.old.bucket(name));
 }
 
 /**
@@ -328,8 +247,7 @@ async function checkOldKvctl() {
   assert.equal(await run("get", "key"), "value");
   const { expiresAt, ...exported } = JSON.parse(await run("export"));
   assert.deepEqual(exported, { key: "key", value: "value" });
-  // Release 0.1.0 exports no expiry time.
-  assert.equal(expiresAt > Date.now(), protocols.old > 1);
+  assert(expiresAt > Date.now(), "the export has no expiry time");
   for (const command of ["locate", "versions"]) await run(command, "key");
   await run("del", "key", "--w", "3");
   assert.equal(await run("scan", "--count"), "0\n");
