@@ -332,10 +332,18 @@ test("only env/ and the module for child processes ask for the operating system"
   expect(offendingNames(["process.platform", "os.platform", "platform"], others)).toEqual([]);
 });
 
-test("only the codec and the ring's validation compare a protocol version with a number", () => {
-  const comparison = /protocol(Of\(.*\)|Version)? (<|>|<=|>=) \d/i;
-  const exempt = /^(?!bin|src)|^src\/core\/(protocol\/|ring\/check-ring\.ts)/;
+test("only the decoder of stored rings compares a protocol version with a number", () => {
+  // Other code asks `supports` for a named feature, so that the old branch can be found and deleted.
+  const version = String.raw`(protocol\w*(\(.*?\))?|(socket|frame|writer|incoming)\w*\.version)`;
+  const operator = "(<|>|<=|>=|===|!==)";
+  const comparison = new RegExp(
+    String.raw`${version} ${operator} \d|\b\d+ ${operator} [\w.#]*${version}`,
+    "i",
+  );
+  const exempt = /^(?!bin|src)|^src\/core\/protocol\/ring\.ts/;
   expect(offendingLines(comparison).filter((place) => !exempt.test(place))).toEqual([]);
+  for (const line of ["ring.protocol >= 6", "5 < state.protocol", "socket.version === 1"])
+    expect(line).toMatch(comparison);
 });
 
 describe("names and comments", () => {
