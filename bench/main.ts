@@ -1,8 +1,8 @@
 /** Entry point of `npm run bench`. */
-import { runBench } from "./run.ts";
+import { runProgram } from "./lib/commands.ts";
+import { checkoutProgram } from "./program.ts";
 
-process.exitCode = await runBench(process.argv.slice(2), {
-  command: "npm run bench --",
+process.exitCode = await runProgram(checkoutProgram, process.argv.slice(2), {
   print: (text) => void process.stdout.write(`${text}\n`),
   note: (line) => void process.stderr.write(`${line}\n`),
 });

@@ -29,9 +29,9 @@ const entries = [
   ...["src/index", "native-free-engine/index", "native-free-engine/level"],
   ...["src/adapters/keyv", "src/adapters/unstorage"],
   ...["native-free-engine/compaction/thread-entry", "src/server/redis/script-thread"],
-  ...["bench/main", "bench/engine/child", "bench/engine/scene-child"],
-  ...["bench/engine/micro/micro-child", "bench/open/store-child", "bench/sizing/metrics-child"],
-  ...["bench/cluster/client-child", "bench/cluster/echo-server", "bench/cluster/watch/watch-child"],
+  ...["bench/main", "bench/engine/peer-engines"],
+  ...["bench/engine/engine-child", "bench/engine/scenario-child", "bench/engine/micro/micro-child"],
+  ...["bench/open/store-child", "bench/cluster/client-child", "bench/cluster/watch/watch-child"],
   "bench/cluster/overload/overload-child",
 ];
 
@@ -55,6 +55,8 @@ const chunkPatterns = {
   // A node loads the code of a port only if it opens that port.
   ports: /^src\/server\/listener\//,
   tools: /^src\/(?!server\/(redis\/|http\/|main-port\.ts))/,
+  // The code of `kvctl bench`: what its child process runs, and then its commands.
+  "bench-child": /^bench\/(lib\/child-calls|engine\/(load|targets\/choice))\.ts$/,
   bench: /^bench\/run\.ts$/,
   // Keep this chunk last. Otherwise it would also contain the library modules that kvctl imports.
   kvctl: /^bin\/program\.ts$/,
@@ -195,7 +197,7 @@ const esmBuild = build({
   output: {
     dir: "dist",
     // A process may import a chunk after an upgrade, and must not get one of another build.
-    chunkFileNames: `chunks/[name]-${stamp.buildId}.js`,
+    chunkFileNames: (chunk) => `${chunkFolder(chunk)}/[name]-${stamp.buildId}.js`,
     // V8 keeps each file's text, at two bytes per character unless it is Latin-1. These two options
     // save 4 MiB and 4 % of the start-up time. Lines and names stay, for stack traces.
     comments: { jsdoc: false },
@@ -280,6 +282,12 @@ function isStale(path) {
 
 function isDeclaration(path) {
   return path.endsWith(".d.ts");
+}
+
+/** Code that only `npm run bench` loads goes to dist/bench/, where the package omits it. */
+function chunkFolder({ name, moduleIds }) {
+  const isBenchmark = moduleIds.some((id) => toPosixPath(relative(root, id)).startsWith("bench/"));
+  return isBenchmark && !(name in chunkPatterns) ? "bench" : "chunks";
 }
 
 function outputName(path) {

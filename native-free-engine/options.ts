@@ -120,6 +120,11 @@ const engineOptionNames: Readonly<Record<keyof EngineOptions, true>> = {
 const codecs: readonly Codec[] = ["none", "values", "deflate"];
 const defaultOpenFiles = 1000;
 const defaultMemtableBytes = 16 << 20;
+/**
+ * The smallest value size at which blob files clearly save CPU time. Compared with tables, they
+ * write 0.55 times the bytes. A put then takes 0.97 times the CPU time at 512 bytes, and 0.55 times
+ * at 1 KiB. The cost is a slower scan: 1.4 times the CPU time at 1 KiB, and 2.1 times at 4 KiB.
+ */
 const defaultBlobValueBytesMin = 1024;
 /**
  * Default block cache size. It holds one million entries with 16-byte keys and 100-byte values.
@@ -246,6 +251,9 @@ export function tableFormatFor(
 /**
  * Chooses the codec for new tables. `auto` compresses only once the uncompressed database
  * (`databaseBytes`) outgrows the block cache, so that more of the data fits in the cache.
+ *
+ * It uses `values`, which keeps data compressed in the cache. On JSON records, `values` takes 55 % of
+ * the space without slower reads. `deflate` takes 34 %, but makes an uncached get four times slower.
  */
 export function codecForLevel(
   { compression, cacheBytes }: EngineSettings,

@@ -142,13 +142,9 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   },
   { files: /^bin\/commands\/bench\.ts$/, mayImport: /^(bin\/|bench\/run\.ts)/ },
   { files: /^bin\//, mayImport: kvctlImports },
+  // This reads a node's records, which the public `openEngine` refuses to open.
   {
-    files: /^bench\/sizing\/(manifest-size|read-floor|synthetic-version)\.ts$/,
-    mayImport: /^(bench|native-free-engine)\//,
-  },
-  // These read a node's records, which the public `openEngine` refuses to open.
-  {
-    files: /^bench\/(cluster\/versions|sizing\/node-sizing)\.ts$/,
+    files: /^bench\/cluster\/key-size\.ts$/,
     mayImport:
       /^(bench\/|src\/(index|process\/child-processes)|native-free-engine\/(index|inspect|open-local)\.ts)/,
   },
@@ -156,7 +152,7 @@ const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] 
   {
     files: /^bench\//,
     mayImport:
-      /^(bench\/|src\/(index|process\/child-processes)|native-free-engine\/(index|inspect|level|env\/free-space)\.ts)/,
+      /^(bench\/|src\/(index|errors|process\/child-processes)|native-free-engine\/(index|env\/free-space)\.ts)/,
   },
   // Examples import the package by name, as an application does.
   { files: /^examples\//, mayImport: /^examples\// },

@@ -62,7 +62,7 @@ describe("the tarball", () => {
 
   test("contains only build output, current declarations and documentation", () => {
     const unexpected = packed.filter((path) => {
-      if (path === "bench/package.json" || /^(docs|examples)\//.test(path)) return false;
+      if (/^(docs|examples)\//.test(path)) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
       // Check only for stale .d.ts files. The build already removes stale .js files.
       if (/\.c?js$|^dist\/console\//.test(path)) return false;
@@ -77,8 +77,9 @@ describe("the tarball", () => {
     }
   });
 
-  test("contains no tests or native code", () => {
-    expect(packed.filter((path) => /^dist\/test\/|\.node$/.test(path))).toEqual([]);
+  test("contains no tests, native code, or declarations of kvctl and the benchmarks", () => {
+    const unwanted = /^dist\/test\/|\.node$|^dist\/(bin|bench)\/.*\.d\.ts$/;
+    expect(packed.filter((path) => unwanted.test(path))).toEqual([]);
   });
 
   test("keeps the client and engine chunks independent", () => {
@@ -153,54 +154,25 @@ describe("the build", () => {
   });
 });
 
-describe("the packaged benchmarks", () => {
-  interface Pins {
-    readonly dependencies: Readonly<Record<string, string>>;
-    readonly devDependencies?: Readonly<Record<string, string>>;
-  }
-
-  test("pin their imports to the versions used in development", () => {
-    const { dependencies: pins } = readJson<Pins>("bench/package.json");
-    const benches = readSources(["bench"]);
-    const imported = new Set(
-      benches.flatMap(({ packages }) => packages).filter((name) => !name.startsWith("node:")),
-    );
-    expect([...imported].sort()).toEqual(["benny", "hdr-histogram-js"]);
-    for (const name of imported) {
-      expect(readJson<{ version: string }>(`node_modules/${name}/package.json`).version).toBe(
-        pins[name],
-      );
-      expect(manifest.dependencies).not.toHaveProperty(name);
-    }
-  });
-
-  test("run as kvctl bench and install their dependencies on demand", () => {
-    const peers = join(scratch, "peers");
+describe("kvctl bench", () => {
+  test("measures the engine without installing a package", () => {
     const json = join(scratch, "results.json");
     const rows = ["--workloads", "fillrandom,readrandom", "--n", "2000", "--rounds", "1"];
-    const pathFlags = ["--peers-dir", peers, "--json", json];
-    const result = bench(["engine", "--peers", "none", ...rows, ...pathFlags]);
-    expect(result.stderr).toContain("installing hdr-histogram-js into");
+    const offline = { npm_config_offline: "true", npm_config_cache: join(scratch, "empty") };
+    const result = bench(["engine", "--peers", "none", ...rows, "--json", json], offline);
     expect(result).toMatchObject({ status: 0 });
     expect(result.stdout).toMatch(/^readrandom ×128 +[\d,]+ /m);
-    expect(Object.keys(readJson<Pins>(join(peers, "package.json")).dependencies)).toEqual([
-      "hdr-histogram-js",
-    ]);
     const { rows: saved, command } = readJson<{ rows: object[]; command: string }>(json);
     expect(saved.length).toBe(4);
     expect(command).toMatch(/^kvctl bench engine /);
     expect(bench(["compare", json, json])).toMatchObject({ status: 0, stderr: "" });
   });
 
-  test("name the missing package in one line when installation fails", () => {
-    const offline = { npm_config_offline: "true", npm_config_cache: join(scratch, "empty") };
-    const options = ["--peers", "none", "--n", "1000", "--peers-dir", join(scratch, "none")];
-    const result = bench(["engine", ...options], offline);
-    expect(result).toMatchObject({ status: 1, stdout: "" });
-    const [installing, errorLine, ...rest] = result.stderr.trim().split("\n");
-    expect(installing).toContain("installing hdr-histogram-js into");
-    expect(errorLine).toMatch(/^the benchmark needs the package hdr-histogram-js, .*--peers-dir/);
-    expect(rest).toEqual([]);
+  test("is packed without the code that installs or starts other databases", () => {
+    const scripts = packed.filter((path) => /^dist\/(bench|chunks)\//.test(path));
+    const hasPeerCode = (path: string): boolean =>
+      /function (installPeers|startServer)\(/.test(readFileSync(join(root, path), "utf8"));
+    expect(scripts.filter(hasPeerCode)).toEqual([]);
   });
 });
 

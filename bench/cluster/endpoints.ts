@@ -2,224 +2,201 @@
  * `bench -e`: runs YCSB from this process against an existing cluster. Also reports the nodes' CPU
  * time and message counts if the client has the admin role.
  */
-import { type Client, type ConnectOptions, connect } from "../../src/index.ts";
+import { connect } from "../../src/index.ts";
+import { type CommandContext, defineCommand } from "../lib/commands.ts";
+import { forEachIndex } from "../lib/concurrency.ts";
 import { ValuePool, Xorshift32 } from "../lib/keys.ts";
+import { LatencyHistogram, type Percentiles } from "../lib/latency.ts";
 import type { ReportRow } from "../lib/measurement.ts";
-import type { BenchOutput } from "../lib/output.ts";
-import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
-import { getWorkload } from "../lib/workloads.ts";
+import {
+  integer,
+  type OptionsOf,
+  oneOf,
+  operands,
+  option,
+  optional,
+  required,
+  secondsOption,
+  toggle,
+  valueOption,
+} from "../lib/options.ts";
+import { type Metric, metricsOf } from "../lib/scenario.ts";
+import { getWorkload, type Workload } from "../lib/workloads.ts";
 import { captureEnvironment } from "../report/environment.ts";
 import { ReportWriter } from "../report/report.ts";
-import { alignColumns, everwriteName, formatFigure, formatLatency } from "../report/table.ts";
 import {
-  type EndpointsOptions,
-  endpointsUsage,
-  parseEndpointsOptions,
-  type YcsbLetter,
-} from "./endpoints-options.ts";
-import { closedLoop, LatencyHistogram, type LoadResult, openLoop } from "./load-generator.ts";
-import { messagesPerOperation, snapshotLiveNodes } from "./node-stats.ts";
-import {
-  createOperationGenerator,
-  type YcsbOperationKind,
-  YcsbRecords,
-  ycsbOperationKinds,
-} from "./ycsb.ts";
+  alignColumns,
+  everwriteName,
+  formatFigure,
+  latencyCells,
+  latencyHeadings,
+} from "../report/table.ts";
+import { jsonOption } from "../runner/benchmark.ts";
+import { closedLoop, type LoadResult, openLoop } from "./load-generator.ts";
+import { counterDeltas, messagesPerOperation, readLiveCounters } from "./node-stats.ts";
+import { createOperationGenerator, YcsbRecords, ycsbOperationKinds } from "./ycsb.ts";
 
-/** Runs `bench -e` and returns the exit code: 1 if any request failed, otherwise 0. */
-export async function runOnEndpoints(
-  argv: readonly string[],
-  output: BenchOutput,
-  credentials: ConnectOptions,
-): Promise<number> {
-  const options = parseEndpointsOptions(argv);
-  if (options === undefined) {
-    output.print(endpointsUsage);
-    return 0;
-  }
-  const command = `${output.command} ${argv.join(" ")}`;
-  const head = { command, environment: captureEnvironment(), notes: [] };
-  const results = new ReportWriter(options.json, head);
-  const client = await connect(options.endpoints, { ...credentials, routing: options.routing });
-  try {
-    const failed = await runYcsbWorkloads({ options, client, credentials, output, results });
-    if (options.json !== undefined) output.note(`saved ${options.json}`);
-    return failed === 0 ? 0 : 1;
-  } finally {
-    await client.close();
-  }
-}
+const ycsbLetters = ["a", "b", "c", "f", "d", "e"];
+const workloadOf = (letter: string): Workload => getWorkload(`ycsb-${letter}`);
+const quorumHelp = "quorum (default: that of the bucket or cluster)";
 
-interface RunContext {
-  readonly options: EndpointsOptions;
-  readonly client: Client;
-  readonly credentials: ConnectOptions;
-  readonly output: BenchOutput;
-  readonly results: ReportWriter;
-}
+const parameters = {
+  letters: operands(
+    "[workloads...]",
+    ycsbLetters.map((letter) => `${letter}: ${workloadOf(letter).what}`).join("\n"),
+    ycsbLetters,
+  ),
+  endpoints: required(
+    "-e, --endpoints <list>",
+    "comma-separated HOST:PORT of nodes; kvctl also takes --token-file, --tls, --tls-ca, --tls-cert and --tls-key",
+    String,
+  ),
+  n: option("--n <count>", "number of records", integer(100, 100_000_000), "10000"),
+  valueBytes: valueOption(100),
+  callers: option("--callers <count>", "concurrent requests", integer(1, 4_000), "64"),
+  seconds: secondsOption("duration of each workload", 10),
+  rate: optional(
+    "--rate <count>",
+    "send this many requests per second, instead of using --callers",
+    integer(1, 1_000_000),
+  ),
+  r: optional("--r <count>", `read ${quorumHelp}`, integer(1, 7)),
+  w: optional("--w <count>", `write ${quorumHelp}`, integer(1, 7)),
+  routing: option(
+    "--routing <mode>",
+    "aware sends to an owner of the key, and any to the endpoints in turn",
+    oneOf(["aware", "any"] as const),
+    "aware",
+  ),
+  bucket: optional("--bucket <name>", "bucket to use (default: the unnamed bucket)", String),
+  prefix: option("--prefix <text>", "prefix of the keys", String, "bench/"),
+  loadsRecords: toggle("--no-load", "reuse the records of an earlier run with --keep"),
+  keepsRecords: toggle("--keep", "do not delete the records afterwards"),
+  json: jsonOption,
+};
 
-/** Loads the records, runs each workload and prints the results. Returns the failure count. */
-async function runYcsbWorkloads({
-  options,
-  client,
-  credentials,
-  output,
-  results,
-}: RunContext): Promise<number> {
-  const { n, valueBytes, bucket, prefix, r, w } = options;
-  const values = new ValuePool(valueBytes);
-  const target = bucket === "" ? client : client.bucket(bucket);
-  const records = new YcsbRecords({ bucket: target, n, values, prefix, r, w });
-  let failed = 0;
-  if (options.loadRecords) {
-    const seconds = await forEachRecord(n, options, (index) => records.insert(index));
-    output.note(`loaded ${n} records of ${valueBytes} B at ${formatFigure(n / seconds)}/s`);
+type Options = OptionsOf<typeof parameters>;
+
+export const ycsbCommand = defineCommand({
+  name: "ycsb",
+  summary: 'run YCSB against a running cluster; "bench -e HOST:PORT" is short for this command',
+  parameters,
+  run: runYcsb,
+});
+
+/** Loads the records, runs each workload and prints the results. Returns 1 if a request failed. */
+async function runYcsb(options: Options, context: CommandContext): Promise<number> {
+  const { n, valueBytes, callers, routing, json } = options;
+  const { print, note, credentials, commandLine: command } = context;
+  const results = new ReportWriter(json, { command, environment: captureEnvironment() });
+  await using client = await connect(options.endpoints, { ...credentials, routing });
+  const bucket = options.bucket ? client.bucket(options.bucket) : client;
+  const records = new YcsbRecords({ ...options, bucket, values: new ValuePool(valueBytes) });
+  if (options.loadsRecords) {
+    const startedAt = performance.now();
+    await forEachIndex(n, callers, (index) => records.insert(index));
+    const rate = (1000 * n) / (performance.now() - startedAt);
+    note(`loaded ${n} records of ${valueBytes} B at ${formatFigure(rate)}/s`);
   }
-  const lines: string[][] = [];
+  const lines = [["", "operations", "ops/s", ...latencyHeadings, "failed"]];
   const costs: string[] = [];
-  for (const letter of options.ycsbLetters) {
-    output.note(`YCSB ${letter.toUpperCase()}: ${getWorkload(`ycsb-${letter}`).what}`);
-    const before = await snapshotLiveNodes(client, credentials);
-    const result = await runMix(records, letter, options);
-    const after = await snapshotLiveNodes(client, credentials);
-    failed += result.loadResult.failures;
-    lines.push(...tableLines(letter, result));
-    const facts = toMetrics(result);
+  let failures = 0;
+  for (const letter of options.letters) {
+    const [workload, title] = [workloadOf(letter), letter.toUpperCase()];
+    note(`YCSB ${title}: ${workload.what}`);
+    const before = await readLiveCounters(client, credentials);
+    const result = await runMix(records, workload, options);
+    const after = await readLiveCounters(client, credentials);
+    failures += result.failures;
+    lines.push(...tableLines(title, result));
+    const metrics = latencyMetrics(result);
     if (before !== undefined && after !== undefined) {
-      const { cpuMs, counts } = after.since(before);
-      const { operations } = result.loadResult;
-      const micros = (1000 * cpuMs) / operations;
-      const messages = messagesPerOperation(counts, operations);
-      const metric = { engine: everwriteName, name: "CPU of nodes", value: micros, unit: "µs" };
-      facts.push(metric, {
-        engine: everwriteName,
-        name: "messages",
-        value: messages,
-        unit: "messages",
-      });
-      costs.push(
-        `${letter.toUpperCase()}: ${formatFigure(micros)} µs, ${messages.toFixed(2)} messages`,
+      const counts = counterDeltas(before, after);
+      const micros = (1000 * counts["cpuMs"]!) / result.operations;
+      const messages = messagesPerOperation(counts, result.operations);
+      metrics.push(
+        { name: "CPU of nodes", value: micros, unit: "µs" },
+        { name: "messages", value: messages, unit: "messages" },
       );
+      costs.push(`${title}: ${formatFigure(micros)} µs, ${messages.toFixed(2)} messages`);
     }
-    const dataset = { n, valueBytes };
-    const scene: ScenarioReport = { scene: `ycsb-${letter}`, ...dataset, facts, failures: [] };
-    results.add({ rows: [toReportRow(letter, result, options)], scenes: [scene] });
+    const facts = metricsOf(everwriteName, metrics);
+    results.add({
+      rows: [toReportRow(workload, result, options)],
+      scenes: [{ scene: workload.name, n, valueBytes, facts, failures: [] }],
+    });
   }
-  const head = ["", "operations", "ops/s", "p50", "p99", "p99.9", "max", "failed"];
-  output.print(alignColumns([head, ...lines]).trimEnd());
-  if (costs.length > 0) output.print(`server cost per operation: ${costs.join("; ")}`);
-  if (records.siblingReadCount > 0)
-    output.print(`reads that found siblings: ${records.siblingReadCount}`);
-  if (!options.keepRecords) {
-    await forEachRecord(records.recordCount, options, (index) => records.remove(index));
-    output.note("removed the records");
+  print(alignColumns(lines).trimEnd());
+  if (costs.length > 0) print(`server cost per operation: ${costs.join("; ")}`);
+  if (records.siblingReadCount > 0) print(`reads that found siblings: ${records.siblingReadCount}`);
+  if (!options.keepsRecords) {
+    await forEachIndex(records.recordCount, callers, (index) => records.remove(index));
+    note("removed the records");
   }
-  return failed;
+  if (json !== undefined) note(`saved ${json}`);
+  return failures === 0 ? 0 : 1;
 }
 
-/** Calls `action` concurrently for each index below `end`. Returns the elapsed seconds. */
-async function forEachRecord(
-  end: number,
-  { callers }: EndpointsOptions,
-  action: (index: number) => Promise<void>,
-): Promise<number> {
-  const startedAt = performance.now();
-  let next = 0;
-  const runCaller = async (): Promise<void> => {
-    while (next < end) await action(next++);
-  };
-  await Promise.all(Array.from({ length: callers }, runCaller));
-  return (performance.now() - startedAt) / 1000;
-}
-
-interface MixResult {
-  readonly loadResult: LoadResult;
-  readonly byKind: ReadonlyMap<YcsbOperationKind, LatencyHistogram>;
+interface MixResult extends LoadResult {
+  /** The latency of each kind of operation that ran. */
+  readonly byKind: readonly (readonly [kind: string, Percentiles])[];
 }
 
 async function runMix(
   records: YcsbRecords,
-  letter: YcsbLetter,
-  { callers, seconds, rate }: EndpointsOptions,
+  { mix }: Workload,
+  { callers, seconds, rate }: Options,
 ): Promise<MixResult> {
-  const { mix } = getWorkload(`ycsb-${letter}`);
-  if (mix === undefined) throw new Error(`workload ${letter} has no operation mix`);
-  const next = createOperationGenerator(records, mix, new Xorshift32(callers));
-  const byKind = new Map(ycsbOperationKinds.map((kind) => [kind, new LatencyHistogram()]));
+  const next = createOperationGenerator(records, mix!, new Xorshift32(callers));
+  const histograms = new Map(ycsbOperationKinds.map((kind) => [kind, new LatencyHistogram()]));
   const operate = async (): Promise<void> => {
     const startedAt = performance.now();
     const { kind, done } = next();
     await done;
-    byKind.get(kind)?.record(performance.now() - startedAt);
+    histograms.get(kind)!.record(performance.now() - startedAt);
   };
-  const onResult = (): void => undefined;
-  const loadResult =
+  const result =
     rate === undefined
-      ? await closedLoop({ callers, seconds, operate, onResult })
-      : await openLoop({ rate, operate, onResult, shouldContinue: (ms) => ms < seconds * 1000 });
-  return { loadResult, byKind };
+      ? await closedLoop({ callers, seconds, operate })
+      : await openLoop({ rate, operate, shouldContinue: (ms) => ms < seconds * 1000 });
+  const byKind = [...histograms].map(([kind, times]) => [kind, times.percentiles()] as const);
+  return { ...result, byKind: byKind.filter(([, { samples }]) => samples > 0) };
 }
 
-function tableLines(letter: YcsbLetter, { loadResult, byKind }: MixResult): string[][] {
-  const { operations, seconds, latency, failures, errorMessages } = loadResult;
-  const line = (name: string, samples: number, found: typeof latency, failed: string): string[] => [
-    ...[name, samples.toLocaleString("en-US"), formatFigure(samples / seconds)],
-    ...[found.p50Ms, found.p99Ms, found.p999Ms, found.maxMs].map(formatLatency),
-    failed,
+function tableLines(title: string, result: MixResult): string[][] {
+  const { operations, seconds, failures, errorMessages, byKind } = result;
+  const line = (name: string, count: number, latency: Percentiles): string[] => [
+    name,
+    count.toLocaleString("en-US"),
+    formatFigure(count / seconds),
+    ...latencyCells([latency]),
   ];
   const failed = failures === 0 ? "0" : `${failures}: ${errorMessages.join("; ")}`;
-  const parts = [...byKind].flatMap(([kind, histogram]) => {
-    const found = histogram.percentiles();
-    return found.samples === 0 ? [] : [line(`  ${kind}`, found.samples, found, "")];
-  });
-  return [line(letter.toUpperCase(), operations, latency, failed), ...parts];
+  return [
+    [...line(title, operations, result.latency), failed],
+    ...byKind.map(([kind, latency]) => line(`  ${kind}`, latency.samples, latency)),
+  ];
 }
 
-function toMetrics({ byKind }: MixResult): BenchMetric[] {
-  return [...byKind].flatMap(([kind, histogram]) => {
-    const { samples, p50Ms, p99Ms, p999Ms } = histogram.percentiles();
-    const metric = (name: string, value: number): BenchMetric => ({
-      engine: everwriteName,
-      name: `${kind} ${name}`,
-      value,
-      unit: "ms",
-    });
-    if (samples === 0) return [];
-    return [metric("p50", p50Ms), metric("p99", p99Ms), metric("p99.9", p999Ms)];
-  });
+function latencyMetrics({ byKind }: MixResult): Metric[] {
+  return byKind.flatMap(([kind, { p50Ms, p99Ms, p999Ms }]) => [
+    { name: `${kind} p50`, value: p50Ms, unit: "ms" },
+    { name: `${kind} p99`, value: p99Ms, unit: "ms" },
+    { name: `${kind} p99.9`, value: p999Ms, unit: "ms" },
+  ]);
 }
 
-/** Builds a report row for `bench compare`. Server resource usage is unknown and left empty. */
 function toReportRow(
-  letter: YcsbLetter,
-  { loadResult }: MixResult,
-  options: EndpointsOptions,
+  { name }: Workload,
+  { operations, seconds, latency }: MixResult,
+  { n, valueBytes, callers, rate }: Options,
 ): ReportRow {
-  const { n, valueBytes, callers, rate } = options;
-  const { name, what } = getWorkload(`ycsb-${letter}`);
-  const { operations, seconds, latency } = loadResult;
-  const measurement = {
-    rate: operations / seconds,
-    operations,
-    seconds,
-    latency,
-    drainSeconds: 0,
-    cutShort: false,
-    cpuSeconds: 0,
-    peakBytes: 0,
-    diskBytes: 0,
-    writtenBytes: undefined,
-    writeAmplification: undefined,
-    spaceAmplification: undefined,
-    details: undefined,
-  };
+  const measurement = { rate: operations / seconds, operations, seconds, latency, costs: {} };
   return {
     workload: name,
-    what,
     n,
     valueBytes,
     callers: rate === undefined ? callers : 0,
-    durability: "os",
     engines: [{ engine: everwriteName, absent: undefined, rounds: [measurement] }],
   };
 }

@@ -3,8 +3,10 @@
  * previous one completes. The open loop measures latency: it sends requests at a fixed rate and
  * times each from its scheduled start, which avoids coordinated omission.
  */
-import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
+
+import { messageOf } from "../../src/errors.ts";
 import type { Percentiles } from "../lib/latency.ts";
+import { LatencyHistogram } from "../lib/latency.ts";
 
 export interface LoadResult {
   readonly operations: number;
@@ -21,7 +23,7 @@ export interface ClosedLoopOptions {
   readonly seconds: number;
   readonly operate: (caller: number) => unknown;
   /** Validates the result of `operate`. Throwing counts the request as failed. */
-  readonly onResult: (answer: unknown) => void;
+  readonly onResult?: (answer: unknown) => void;
 }
 
 export interface OpenLoopOptions {
@@ -30,10 +32,11 @@ export interface OpenLoopOptions {
   /** Called on each timer tick. The load stops when this returns false. */
   readonly shouldContinue: (elapsedMs: number) => boolean;
   readonly operate: (i: number) => unknown;
-  readonly onResult: (answer: unknown) => void;
-  /** Called after each request with its scheduled start, its latency and its outcome. */
-  readonly onRequestEnd?: (dueMs: number, latencyMs: number, succeeded: boolean) => void;
 }
+
+/** The keys in one call of a batch workload or a load, and the number of such calls in flight. */
+export const keysPerBatch = 100;
+export const batchCallers = 8;
 
 /** The run aborts after this many failed requests. */
 const failuresMax = 10_000;
@@ -54,7 +57,8 @@ export async function closedLoop(load: ClosedLoopOptions): Promise<LoadResult> {
     let since = performance.now();
     while (since < deadline) {
       try {
-        onResult(await operate(caller));
+        const answer = await operate(caller);
+        onResult?.(answer);
         operations += 1;
       } catch (error) {
         failures.add(error);
@@ -75,8 +79,18 @@ export async function closedLoop(load: ClosedLoopOptions): Promise<LoadResult> {
   };
 }
 
+/** Runs a closed loop, and throws if any request fails. */
+export async function checkedLoop(load: ClosedLoopOptions): Promise<LoadResult> {
+  return checkLoad(await closedLoop(load));
+}
+
+export function checkLoad(result: LoadResult): LoadResult {
+  if (result.failures === 0) return result;
+  throw new Error(`${result.failures} requests failed: ${result.errorMessages.join("; ")}`);
+}
+
 export async function openLoop(load: OpenLoopOptions): Promise<LoadResult> {
-  const { rate, shouldContinue, operate, onResult, onRequestEnd } = load;
+  const { rate, shouldContinue, operate } = load;
   const histogram = new LatencyHistogram();
   const failures = new FailureCounter();
   let operations = 0;
@@ -85,18 +99,14 @@ export async function openLoop(load: OpenLoopOptions): Promise<LoadResult> {
   const startedAt = performance.now();
   const sendRequest = async (dueMs: number): Promise<void> => {
     pending += 1;
-    let succeeded = false;
     try {
-      onResult(await operate(sent++));
+      await operate(sent++);
       operations += 1;
-      succeeded = true;
     } catch (error) {
       failures.add(error);
     }
     pending -= 1;
-    const latencyMs = performance.now() - startedAt - dueMs;
-    histogram.record(latencyMs);
-    onRequestEnd?.(dueMs, latencyMs, succeeded);
+    histogram.record(performance.now() - startedAt - dueMs);
   };
   let tick = 0;
   for (;;) {
@@ -132,36 +142,9 @@ class FailureCounter {
 
   add(error: unknown): void {
     this.count += 1;
-    const text = error instanceof Error ? error.message : String(error);
+    const text = messageOf(error);
     if (this.#errorMessages.size < errorMessagesMax) this.#errorMessages.add(text);
     if (this.count > failuresMax)
       throw new Error(`more than ${failuresMax} requests failed; last error: ${text}`);
-  }
-}
-
-const nanosecondsMax = 60_000_000_000;
-
-/**
- * A latency histogram with three significant digits from 1 ns to one minute. Uses Node's built-in
- * histogram, so that `kvctl bench -e` needs no extra package.
- */
-export class LatencyHistogram {
-  readonly #histogram: RecordableHistogram = createHistogram({
-    lowest: 1,
-    highest: nanosecondsMax,
-    figures: 3,
-  });
-
-  record(ms: number): void {
-    // Record at least 1 ns. A measured duration can be 0, which the histogram rejects.
-    this.#histogram.record(Math.max(1, Math.min(nanosecondsMax, Math.round(ms * 1e6))));
-  }
-
-  percentiles(): Percentiles {
-    const at = (percentile: number): number => this.#histogram.percentile(percentile) / 1e6;
-    const samples = this.#histogram.count;
-    if (samples === 0) return { p50Ms: 0, p99Ms: 0, p999Ms: 0, maxMs: 0, samples };
-    const maxMs = this.#histogram.max / 1e6;
-    return { p50Ms: at(50), p99Ms: at(99), p999Ms: at(99.9), maxMs, samples };
   }
 }

@@ -1,5 +1,7 @@
 /** Fetches and sums the counters of cluster nodes. */
-import { type Client, type ConnectOptions, connect } from "../../src/index.ts";
+
+import { type Client, type ConnectOptions, connect, type Status } from "../../src/index.ts";
+import { sum } from "../lib/statistics.ts";
 
 export interface NodeIo {
   /** Frames sent to peers and clients. */
@@ -12,18 +14,14 @@ export interface NodeIo {
 
 /** The reply to the admin command `stats`. */
 export interface NodeStatsReply {
-  readonly node: number;
-  readonly uptimeMs: number;
   readonly cpuMs: number;
   readonly residentBytes: number;
-  /** Since the node's start. Absent before release 0.4.0. */
-  readonly eventLoop?: { readonly stalls: number; readonly longestDelayMs: number };
-  /** Absent before release 0.5.0. */
-  readonly io?: NodeIo;
+  /** Since the node's start. */
+  readonly eventLoop: { readonly stalls: number; readonly longestDelayMs: number };
+  readonly io: NodeIo;
   readonly engine: {
-    readonly cacheBytes: number;
     readonly cacheBytesMax: number;
-    readonly cacheAllocatedBytes?: number;
+    readonly cacheAllocatedBytes: number;
   };
   /** Client requests received, by type. */
   readonly requests: Readonly<Record<string, number>>;
@@ -47,12 +45,12 @@ export function fetchNodeStats(
   return Promise.all(
     endpoints.map(async (endpoint) => {
       // With routing "any", the client uses only the given endpoint.
-      const client = await connect(endpoint, { timeoutMs: 2_000, ...options, routing: "any" });
-      try {
-        return (await client.admin("stats")) as NodeStatsReply;
-      } finally {
-        await client.close();
-      }
+      await using client = await connect(endpoint, {
+        timeoutMs: 2_000,
+        ...options,
+        routing: "any",
+      });
+      return (await client.admin("stats")) as NodeStatsReply;
     }),
   );
 }
@@ -87,47 +85,24 @@ export function messagesPerOperation(
   counts: Readonly<Record<string, number>>,
   operations: number,
 ): number {
-  const total = (names: readonly string[]): number =>
-    names.reduce((sum, name) => sum + (counts[name] ?? 0), 0);
+  const total = (names: readonly string[]): number => sum(names.map((name) => counts[name] ?? 0));
   return (2 * total(requests) + total(peerMessageCounters)) / Math.max(1, operations);
 }
 
-export class StatsSnapshot {
-  readonly #nodes: readonly NodeStatsReply[];
-
-  constructor(nodes: readonly NodeStatsReply[]) {
-    this.#nodes = nodes;
-  }
-
-  /** Returns the increase in CPU time and counters since `before`. */
-  since(before: StatsSnapshot): {
-    readonly cpuMs: number;
-    readonly counts: Record<string, number>;
-  } {
-    const counts = counterDeltas(sumCounters(before.#nodes), sumCounters(this.#nodes));
-    return { cpuMs: totalCpuMs(this.#nodes) - totalCpuMs(before.#nodes), counts };
-  }
-}
-
 /**
- * Captures the counters of all live nodes. Returns undefined if a live node does not reply or the
- * client lacks the admin role.
+ * Returns `sumCounters` of all live nodes, with their total CPU time as `cpuMs`. Returns undefined
+ * if a live node does not reply or the client lacks the admin role.
  */
-export async function snapshotLiveNodes(
+export async function readLiveCounters(
   client: Client,
   options: ConnectOptions,
-): Promise<StatsSnapshot | undefined> {
+): Promise<Record<string, number> | undefined> {
   try {
-    const { nodes } = (await client.admin("status")) as {
-      readonly nodes: readonly { readonly address: string; readonly live: boolean }[];
-    };
+    const { nodes } = (await client.admin("status")) as Status;
     const live = nodes.filter((node) => node.live).map(({ address }) => address);
-    return new StatsSnapshot(await fetchNodeStats(live, options));
+    const stats = await fetchNodeStats(live, options);
+    return { ...sumCounters(stats), cpuMs: sum(stats.map(({ cpuMs }) => cpuMs)) };
   } catch {
     return undefined;
   }
-}
-
-function totalCpuMs(nodes: readonly NodeStatsReply[]): number {
-  return nodes.reduce((sum, { cpuMs }) => sum + cpuMs, 0);
 }

@@ -2,11 +2,12 @@
  * Reads resource usage of other processes from Linux's /proc. The loopback byte count is
  * system-wide, so it is accurate only on an otherwise idle machine.
  */
-import { readFileSync } from "node:fs";
+
+import { readProc } from "../lib/resources.ts";
+import { sum } from "../lib/statistics.ts";
 
 export interface ProcessUsage {
   readonly cpuMs: number;
-  readonly residentBytes: number;
   readonly peakBytes: number;
   /** Bytes written to storage. Linux counts a page when the process dirties it in the cache. */
   readonly writtenBytes: number;
@@ -19,19 +20,21 @@ const msPerTick = 10;
 export function readProcessUsage(pid: number): ProcessUsage {
   const fields = readStatFields(pid);
   const [userTicks, systemTicks] = [fields[11], fields[12]].map(Number);
-  const status = readOrEmpty(`/proc/${pid}/status`);
-  const resident = /^VmRSS:\s+(\d+) kB$/m.exec(status);
+  const status = readProc(`/proc/${pid}/status`);
   const peak = /^VmHWM:\s+(\d+) kB$/m.exec(status);
-  const io = readOrEmpty(`/proc/${pid}/io`);
+  const io = readProc(`/proc/${pid}/io`);
   const written = /^write_bytes: (\d+)$/m.exec(io);
   const read = /^rchar: (\d+)$/m.exec(io);
   return {
     cpuMs: ((userTicks ?? 0) + (systemTicks ?? 0)) * msPerTick,
-    residentBytes: Number(resident?.[1] ?? 0) * 1024,
     peakBytes: Number(peak?.[1] ?? 0) * 1024,
     writtenBytes: Number(written?.[1] ?? 0),
     readBytes: Number(read?.[1] ?? 0),
   };
+}
+
+export function totalCpuMs(pids: readonly number[]): number {
+  return sum(pids.map((pid) => readProcessUsage(pid).cpuMs));
 }
 
 export function readMainThreadCpuMs(pid: number): number {
@@ -47,19 +50,11 @@ export function readChildrenCpuMs(): number {
 
 /** Total loopback traffic, including TCP headers and ACKs. */
 export function loopbackBytes(): number {
-  const found = /^\s*lo:\s*(\d+)/m.exec(readOrEmpty("/proc/net/dev"));
+  const found = /^\s*lo:\s*(\d+)/m.exec(readProc("/proc/net/dev"));
   return Number(found?.[1] ?? 0);
 }
 
 /** Splits only the text after the parenthesized process name, which may contain spaces. */
 function readStatFields(entry: number | string): string[] {
-  return readOrEmpty(`/proc/${entry}/stat`).split(") ").at(-1)?.split(" ") ?? [];
-}
-
-function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
+  return readProc(`/proc/${entry}/stat`).split(") ").at(-1)?.split(" ") ?? [];
 }

@@ -1,9 +1,10 @@
 /** Starts server processes on loopback, and kills them if the benchmark exits or is interrupted. */
+
 import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
-import { accessSync, constants } from "node:fs";
-import { createServer, connect as dial } from "node:net";
-import { delimiter, join } from "node:path";
-import { executableName, stopChild } from "../../src/process/child-processes.ts";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
+import { stopChild } from "../../src/process/child-processes.ts";
 import { onExit } from "../lib/cleanup.ts";
 
 export interface ServerProcess {
@@ -12,6 +13,15 @@ export interface ServerProcess {
   readonly firstLine: Promise<string>;
   /** Sends the signal and waits for the process to exit. Escalates to SIGKILL after 5 s by default. */
   stop(signal?: NodeJS.Signals, timeoutMs?: number): Promise<void>;
+}
+
+/** The server processes of one cluster. */
+export interface RunningStore extends AsyncDisposable {
+  /** Client addresses as HOST:PORT. */
+  readonly endpoints: readonly string[];
+  readonly pids: readonly number[];
+  /** Stops all server processes. Idempotent. */
+  stop(): Promise<void>;
 }
 
 export interface ServerProcessOptions {
@@ -59,8 +69,32 @@ export function startServer(options: ServerProcessOptions): ServerProcess {
   };
 }
 
-export async function stopAll(servers: readonly ServerProcess[]): Promise<void> {
-  await Promise.all(servers.map((server) => server.stop()));
+export function runningStore(
+  endpoints: readonly string[],
+  servers: readonly ServerProcess[],
+): RunningStore {
+  const stop = async (): Promise<void> => {
+    await Promise.all(servers.map((server) => server.stop()));
+  };
+  return { endpoints, pids: servers.map(({ pid }) => pid), stop, [Symbol.asyncDispose]: stop };
+}
+
+/** Returns the store once it is ready. */
+export async function stopIfRejected(
+  store: RunningStore,
+  ready: Promise<void>,
+): Promise<RunningStore> {
+  try {
+    await ready;
+    return store;
+  } catch (error) {
+    await store.stop();
+    throw error;
+  }
+}
+
+export function portOf(endpoint: string): number {
+  return Number(endpoint.split(":")[1]);
 }
 
 /** Finds unused TCP ports. They are not reserved, so another process could take one first. */
@@ -73,19 +107,10 @@ export async function withFreePorts<T>(
   count: number,
   use: (ports: number[]) => Promise<T>,
 ): Promise<T> {
-  const servers = Array.from({ length: count }, () => createServer());
-  const ports = await Promise.all(
-    servers.map(
-      (server) =>
-        new Promise<number>((resolve, reject) => {
-          server.once("error", reject);
-          server.listen(0, "127.0.0.1", () => {
-            const address = server.address();
-            resolve(typeof address === "object" && address !== null ? address.port : 0);
-          });
-        }),
-    ),
-  );
+  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  // A TCP listener's address is an object.
+  const ports = servers.map((server) => (server.address() as AddressInfo).port);
   try {
     return await use(ports);
   } finally {
@@ -105,33 +130,8 @@ export async function waitUntilReady(name: string, isReady: () => Promise<boolea
     }
     if (performance.now() > deadline)
       throw new Error(`${name} is not ready after ${readyTimeoutMs} ms${reason}`);
-    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+    await sleep(pollIntervalMs);
   }
-}
-
-/** Sends one line of a text protocol and returns the response. */
-export function sendLine(port: number, line: string): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const socket = dial(port, "127.0.0.1", () => socket.write(`${line}\r\n`));
-    let answer = "";
-    socket.setEncoding("utf8").on("data", (text: string) => {
-      answer += text;
-      socket.end();
-    });
-    socket.on("error", reject).on("close", () => resolve(answer));
-  });
-}
-
-/** Whether a command is on the PATH. */
-export function isInstalled(command: string): boolean {
-  return (process.env["PATH"] ?? "").split(delimiter).some((directory) => {
-    try {
-      accessSync(join(directory, executableName(command)), constants.X_OK);
-      return true;
-    } catch {
-      return false;
-    }
-  });
 }
 
 /** Drains the child's output so that it never blocks. Returns a getter for the last lines. */

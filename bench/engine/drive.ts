@@ -2,7 +2,7 @@
  * The measurement loop. Runs `callers` concurrent loops, each of which awaits an operation and then
  * starts the next. `runOperationsSync` is the equivalent for synchronous operations.
  */
-import { LatencyRecorder } from "../lib/latency.ts";
+import { LatencyHistogram } from "../lib/latency.ts";
 
 export interface OperationLoopOptions {
   /** Maximum number of operations. */
@@ -15,20 +15,22 @@ export interface OperationLoopOptions {
   readonly sampleEvery: number;
   readonly operate: (i: number) => unknown;
   /** Receives each result. A callback avoids wrapping every operation in another promise. */
-  readonly onResult: (answer: unknown, i: number) => void;
+  readonly onResult?: (answer: unknown, i: number) => void;
 }
 
 export interface OperationLoopResult {
   readonly operations: number;
   readonly endedAt: number;
-  readonly latencies: LatencyRecorder;
+  readonly latencies: LatencyHistogram;
 }
 
 const operationsPerDeadlineCheck = 64;
 
+function ignore(): void {}
+
 export async function runOperations(request: OperationLoopOptions): Promise<OperationLoopResult> {
-  const { callers, sampleEvery, operate, onResult } = request;
-  const latencies = new LatencyRecorder();
+  const { callers, sampleEvery, operate, onResult = ignore } = request;
+  const latencies = new LatencyHistogram();
   const deadline = performance.now() + request.secondsMax * 1000;
   let limit = request.operations;
   let next = 0;
@@ -55,8 +57,8 @@ export async function runOperations(request: OperationLoopOptions): Promise<Oper
 export function runOperationsSync(
   request: Omit<OperationLoopOptions, "callers">,
 ): OperationLoopResult {
-  const { operations, sampleEvery, operate, onResult } = request;
-  const latencies = new LatencyRecorder();
+  const { operations, sampleEvery, operate, onResult = ignore } = request;
+  const latencies = new LatencyHistogram();
   const deadline = performance.now() + request.secondsMax * 1000;
   let i = 0;
   for (; i < operations; i++) {

@@ -17,10 +17,12 @@ import { latencySampleInterval } from "../lib/latency.ts";
 import type { Measurement } from "../lib/measurement.ts";
 import {
   diskBytes,
+  mebibyte,
   peakBytes,
   resetPeakMemory,
   sampleResources,
   takeLastActivityTime,
+  writtenBytesSince,
 } from "../lib/resources.ts";
 import { entriesPerBatch, keysPerGetMany, type Workload } from "../lib/workloads.ts";
 import { type OperationLoopResult, runOperations, runOperationsSync } from "./drive.ts";
@@ -40,8 +42,6 @@ export interface MeasureWorkloadOptions {
   readonly directory: string;
   /** Set for the no-op baseline, which returns dummy results. */
   readonly skipVerification: boolean;
-  /** The workload accesses `operations * workload.share` entries. Defaults to the key count. */
-  readonly operations?: number;
 }
 
 const getsPerValueCheck = 1009;
@@ -54,7 +54,6 @@ export async function measureWorkload(
   const counters = emptyWorkloadCounters();
   const handlers = createOperation(request, counters);
   if (handlers === undefined) return undefined;
-  const { operate, onResult = ignore } = handlers;
   const { workload, target, callers, secondsMax } = request;
   const operations = operationCount(request);
   const sampleEvery =
@@ -66,8 +65,8 @@ export async function measureWorkload(
     secondsMax: number;
   }): Promise<OperationLoopResult> =>
     workload.operation === "getSync"
-      ? runOperationsSync({ ...limits, sampleEvery, operate, onResult })
-      : runOperations({ ...limits, callers, sampleEvery, operate, onResult });
+      ? runOperationsSync({ ...limits, ...handlers, sampleEvery })
+      : runOperations({ ...limits, callers, ...handlers, sampleEvery });
   if (workload.warmsUp && workload.durability === "read" && workload.operation !== "scan") {
     await run({ operations: Math.ceil(operations / 10), secondsMax: warmUpSecondsMax });
     Object.assign(counters, emptyWorkloadCounters());
@@ -87,35 +86,32 @@ export async function measureWorkload(
     workload.operation === "scan"
       ? counters.scannedEntryCount
       : loadResult.operations * workload.entriesPerOperation;
-  const writtenBytes =
-    after.writtenBytes === undefined || before.writtenBytes === undefined
-      ? undefined
-      : after.writtenBytes - before.writtenBytes;
+  const written = writtenBytesSince(before);
   const onDisk = diskBytes(request.directory);
-  const writes = counters.userBytes > 0 && writtenBytes !== undefined && !request.skipVerification;
+  const writes = counters.userBytes > 0 && !request.skipVerification;
+  const fills = writes && workload.plan === "fill" && workload.operation !== "queue";
   return {
     rate: counted / seconds,
     operations: counted,
     seconds,
-    drainSeconds: (ended - loadResult.endedAt) / 1000,
     cutShort: loadResult.operations < operations,
     latency: loadResult.latencies.percentiles(),
-    cpuSeconds: (after.cpuMs - before.cpuMs) / 1000,
-    peakBytes: peakBytes(),
-    diskBytes: onDisk,
-    writtenBytes,
-    writeAmplification: writes ? writtenBytes / counters.userBytes : undefined,
-    spaceAmplification:
-      workload.plan === "fill" && workload.operation !== "queue" && !request.skipVerification
-        ? onDisk / counters.userBytes
-        : undefined,
+    costs: {
+      "CPU µs": (1000 * (after.cpuMs - before.cpuMs)) / counted,
+      "peak MiB": peakBytes() / mebibyte,
+      "disk MiB": onDisk / mebibyte,
+      "written MiB": written && written / mebibyte,
+      "w-amp": writes ? written && written / counters.userBytes : undefined,
+      "s-amp": fills ? onDisk / counters.userBytes : undefined,
+      "drain ms": Math.round(ended - loadResult.endedAt),
+    },
     details: target.engineStats?.(),
   };
 }
 
-function operationCount({ workload, n, operations = n }: MeasureWorkloadOptions): number {
+function operationCount({ workload, n }: MeasureWorkloadOptions): number {
   if (workload.operation === "scan") return 1;
-  return Math.max(1, Math.floor((operations * workload.share) / workload.entriesPerOperation));
+  return Math.max(1, Math.floor((n * workload.share) / workload.entriesPerOperation));
 }
 
 /** Waits for flushes and compactions, and returns the time at which the last one ended. */
@@ -130,8 +126,6 @@ interface OperationHandlers {
   readonly operate: (i: number) => unknown;
   readonly onResult?: (answer: unknown, i: number) => void;
 }
-
-function ignore(): void {}
 
 function createOperation(
   request: MeasureWorkloadOptions,

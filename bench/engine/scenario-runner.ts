@@ -1,175 +1,185 @@
-/** Runs an engine scenario in child processes, with engines interleaved. */
+/** The engine benchmarks that report named metrics, such as the time of a recovery. */
 
-import { runChildForResult } from "../lib/child-process.ts";
+import { forkCallable } from "../lib/child-calls.ts";
 import { withTempDirectory } from "../lib/cleanup.ts";
-import type { BenchProgress } from "../lib/output.ts";
-import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
-import { baselineName, everwriteName } from "../report/table.ts";
-import { type DatasetSize, estimateLoadSeconds } from "./estimate.ts";
-import { compareSizes } from "./scenarios/growth.ts";
+import type { BenchCommand } from "../lib/commands.ts";
+import {
+  integer,
+  type OptionsOf,
+  option,
+  optional,
+  roundsOption,
+  secondsOption,
+  selection,
+  valueOption,
+} from "../lib/options.ts";
+import { type BenchMetric, type Metric, metricsOf } from "../lib/scenario.ts";
+import { shapeNames, shapes } from "../lib/shapes.ts";
+import { scenarioTables } from "../report/scenario-tables.ts";
+import { describeDataset } from "../report/table.ts";
+import { defineBenchmark, type Run } from "../runner/benchmark.ts";
+import { reportFailure } from "../runner/rounds.ts";
+import { defaultEngine, engineParameters, selectEngines } from "./engines.ts";
+import { peerEngines } from "./peer-engines.ts";
+import type { Phases } from "./scenario-child.ts";
+import type { ScenarioDataset, ScenarioInput } from "./scenarios/input.ts";
+import { checkDiskSpace, keyCount, loadRateMin } from "./suite.ts";
+import { type EngineChoice, noopEngine } from "./targets/choice.ts";
 
-/** The scenarios that use db_bench's keys and values. `bench all` runs them. */
-export const dbBenchScenarioNames = [
-  "growth",
-  "loop",
-  "paced",
-  "memory",
-  "recovery",
-  "cold",
-] as const;
-/** The scenarios that use the data sets of lib/shapes.ts. */
-export const shapeScenarioNames = ["large", "mixed", "capacity"] as const;
-export const engineScenarioNames = [...dbBenchScenarioNames, ...shapeScenarioNames] as const;
-export type EngineScenarioName = (typeof engineScenarioNames)[number];
+/**
+ * The phases of each scenario. Each list of phases uses a new database. Each phase runs in a new
+ * process, which ends with SIGKILL, so a phase that leaves the database open simulates a crash.
+ */
+const phasesOf = {
+  large: [["large"]],
+  mixed: [["mixed"]],
+  capacity: [["capacityLoad", "capacityRead"]],
+  loop: [["loop"]],
+  recovery: [
+    ["writeLog", "replayLog"],
+    ["writeAll", "openClean", "openKilled"],
+  ],
+  cold: [["cold"]],
+} satisfies Record<string, (keyof Phases)[][]>;
 
-/** The settings that determine a scenario's duration. */
-interface ScenarioSize extends DatasetSize {
-  /** Time limit of each workload. */
-  readonly secondsMax: number;
-  /** Time between the load and the first read of the `large` scenario. */
-  readonly pauseSeconds: number | undefined;
-}
+type ScenarioName = keyof typeof phasesOf;
 
-export interface ScenarioRunOptions extends ScenarioSize {
-  /** Name of the benchmark scenario. */
-  readonly scene: EngineScenarioName;
-  /** Engines to run. The `recovery` and `cold` scenarios ignore the list and run only Everwrite. */
-  readonly engines: readonly string[];
-  /** Number of times to repeat each measurement. */
+interface ScenarioPlan {
+  readonly datasets: readonly ScenarioDataset[];
+  readonly engines: readonly EngineChoice[];
   readonly rounds: number;
-  /** The read workloads of the `growth` scenario (all if empty). */
-  readonly selectedWorkloads: readonly string[];
-  readonly directory: string;
-  readonly progress: BenchProgress;
+  readonly seconds?: number;
+  readonly pauseSeconds?: number;
 }
 
-/** A child process may run this long, plus `timeoutFactor` times its estimated duration. */
-const timeoutMarginMinutes = 60;
-const timeoutFactor = 10;
-const defaultPauseSeconds = 10;
-const everwriteOnlyScenarios: readonly EngineScenarioName[] = ["recovery", "cold"];
+const timeoutMarginSeconds = 3600;
 
-export async function runEngineScenario(request: ScenarioRunOptions): Promise<ScenarioReport> {
-  const { scene, n, valueBytes, shape, rounds, progress } = request;
-  const engines = selectEngines(scene, request.engines);
-  const metrics: BenchMetric[] = [];
-  const title = shape === undefined ? scene : `${scene} ${shape}`;
-  const failures: string[] = [];
-  for (let round = 1; round <= rounds; round++) {
-    for (const engine of engines) {
-      progress.beginStep(`${title}, round ${round} of ${rounds}: ${engine}`);
-      try {
-        metrics.push(...(await runRound(request, engine)));
-      } catch (error) {
-        failures.push(`${engine}: ${error instanceof Error ? error.message : String(error)}`);
-      }
-      progress.endStep(estimateRoundSeconds(scene, request, engine));
-    }
-  }
-  const facts = metrics.filter(({ atSeconds }) => atSeconds === undefined);
-  const series = metrics.filter(({ atSeconds }) => atSeconds !== undefined);
-  return { scene, n, valueBytes, shape, facts, ...(series.length > 0 && { series }), failures };
-}
+const dbBenchParameters = {
+  n: option("--n <count>", "number of keys", keyCount, "1000000"),
+  valueBytes: valueOption(100),
+  rounds: roundsOption(3),
+};
 
-export function estimateScenarioSeconds(
-  scene: EngineScenarioName,
-  request: ScenarioSize & { readonly engines: readonly string[]; readonly rounds: number },
-): number {
-  const durations = selectEngines(scene, request.engines).map((engine) =>
-    estimateRoundSeconds(scene, request, engine),
-  );
-  return request.rounds * durations.reduce((sum, seconds) => sum + seconds, 0);
-}
-
-function selectEngines(scene: EngineScenarioName, engines: readonly string[]): readonly string[] {
-  if (everwriteOnlyScenarios.includes(scene)) return [everwriteName];
-  return engines.filter((name) => name !== baselineName || scene === "paced" || scene === "large");
-}
-
-function estimateRoundSeconds(
-  scene: EngineScenarioName,
-  size: ScenarioSize,
-  engine: string,
-): number {
-  const { n, valueBytes, secondsMax, pauseSeconds = defaultPauseSeconds } = size;
-  const load = 2 + estimateLoadSeconds({ n, valueBytes });
-  const awaitedReads = 100_000;
-  switch (scene) {
-    case "growth":
-      return 1.1 * load + (20 * (n / 10)) / awaitedReads;
-    case "loop":
-      return 1.5 * load;
-    case "paced":
-      return Math.min(300, n / 50_000) + 1;
-    case "memory":
-      return load + Math.min(n, 3_000_000) / awaitedReads;
-    case "recovery":
-      return load + 5;
-    case "cold":
-      return load + 6;
-    case "large":
-      return engine === baselineName ? 2 + n / 2e6 : load + pauseSeconds + 4 * secondsMax;
-    case "mixed":
-      return load + secondsMax;
-    case "capacity":
-      return 1.5 * load + 3 * secondsMax;
-    default:
-      return unreachable(scene);
-  }
-}
-
-function unreachable(scene: never): never {
-  throw new Error(`unknown scenario ${String(scene)}`);
-}
-
-async function runRound(request: ScenarioRunOptions, engine: string): Promise<BenchMetric[]> {
-  const { scene, n, valueBytes, shape, selectedWorkloads, secondsMax } = request;
-  const { pauseSeconds = defaultPauseSeconds } = request;
-  const minutesMax =
-    timeoutMarginMinutes + (timeoutFactor * estimateRoundSeconds(scene, request, engine)) / 60;
-  const runInChild = (phase: string, directory: string): Promise<BenchMetric[]> => {
-    const argument = JSON.stringify({
-      scene: phase,
-      engine,
-      n,
-      valueBytes,
-      shape,
-      selectedWorkloads,
-      secondsMax,
-      pauseSeconds,
-      directory,
-    });
-    return runChildForResult<BenchMetric[]>({
-      script: "scene-child",
-      argument,
-      minutesMax,
-      allowSigkill: true,
-    });
+function shapeParameters(defaultShapes: string, defaultPeers: string) {
+  return {
+    shapeNames: selection("--shapes <names>", "data sets", shapeNames, defaultShapes),
+    n: optional("--n <count>", "number of keys (default: that of each data set)", keyCount),
+    percent: option("--scale <percent>", "percentage of the keys to use", integer(1, 100), "100"),
+    rounds: roundsOption(1),
+    ...engineParameters(peerEngines, defaultPeers),
   };
-  const inTempDirectory = (
-    use: (runPhase: (phase: string) => Promise<BenchMetric[]>) => Promise<BenchMetric[]>,
-  ) =>
-    withTempDirectory(request.directory, (directory) =>
-      use((phase) => runInChild(phase, directory)),
-    );
-  if (scene === "growth") {
-    const small = await inTempDirectory((runPhase) => runPhase("growthSmall"));
-    return compareSizes(small, await inTempDirectory((runPhase) => runPhase("growthLarge")));
-  }
-  if (scene === "capacity") {
-    return inTempDirectory(async (runPhase) => [
-      ...(await runPhase("capacityLoad")),
-      ...(await runPhase("capacityRead")),
-    ]);
-  }
-  if (scene !== "recovery") return inTempDirectory((runPhase) => runPhase(scene));
-  const replayed = await inTempDirectory(async (runPhase) => {
-    await runPhase("writeLog");
-    return runPhase("replayLog");
+}
+
+export const scenarioBenchmarks: readonly BenchCommand[] = [
+  defineBenchmark({
+    name: "large",
+    summary: "load, read and overwrite data sets that are larger than the cache",
+    parameters: {
+      ...shapeParameters("all", "classic-level,lmdb,rocksdb"),
+      seconds: secondsOption("duration of each measurement", 2),
+      pauseSeconds: option("--pause <seconds>", "wait after the load", integer(0, 600), "10"),
+    },
+    savesResults: true,
+    measure(options, run) {
+      const plan = planShapes(options, run);
+      return runScenario("large", { ...plan, engines: [...plan.engines, noopEngine] }, run);
+    },
+  }),
+  defineBenchmark({
+    name: "mixed",
+    summary: "run gets, scans and overwrites, and report them over time",
+    parameters: { ...shapeParameters("100b", "none"), seconds: secondsOption("duration", 600) },
+    savesResults: true,
+    measure: (options, run) => runScenario("mixed", planShapes(options, run), run),
+  }),
+  defineBenchmark({
+    name: "capacity",
+    summary: "load 50 million keys, then open and read them in a new process",
+    parameters: {
+      ...shapeParameters("100b", "none"),
+      n: option("--n <count>", "number of keys", keyCount, "50000000"),
+      seconds: secondsOption("duration of each measurement", 10),
+    },
+    savesResults: true,
+    measure: (options, run) => runScenario("capacity", planShapes(options, run), run),
+  }),
+  defineBenchmark({
+    name: "loop",
+    summary: "measure the event-loop delay while a database is loaded",
+    parameters: { ...dbBenchParameters, ...engineParameters(peerEngines, "all") },
+    savesResults: true,
+    measure(options, run) {
+      const { n, valueBytes, rounds } = options;
+      const engines = selectEngines(options, peerEngines, run);
+      return runScenario("loop", { datasets: [{ n, valueBytes }], engines, rounds }, run);
+    },
+  }),
+  everwriteScenario("recovery", "measure the replay of a 64 MiB WAL, and the time to open"),
+  everwriteScenario("cold", "run 128 readers on a simulated disk with 5 ms read latency"),
+];
+
+function everwriteScenario(name: ScenarioName, summary: string): BenchCommand {
+  return defineBenchmark({
+    name,
+    summary,
+    parameters: dbBenchParameters,
+    savesResults: true,
+    measure: ({ n, valueBytes, rounds }, run) =>
+      runScenario(name, { datasets: [{ n, valueBytes }], engines: [defaultEngine], rounds }, run),
   });
-  const opened = await inTempDirectory(async (runPhase) => {
-    await runPhase("writeAll");
-    return [...(await runPhase("openClean")), ...(await runPhase("openKilled"))];
+}
+
+function planShapes(
+  options: OptionsOf<ReturnType<typeof shapeParameters>>,
+  run: Run,
+): ScenarioPlan {
+  const datasets = options.shapeNames.map((shape) => {
+    const { n, valueBytes } = shapes[shape];
+    const scaled = Math.round(((options.n ?? n) * options.percent) / 100);
+    return { shape, valueBytes, n: Math.max(1000, scaled) };
   });
-  return [...replayed, ...opened];
+  return { ...options, datasets, engines: selectEngines(options, peerEngines, run) };
+}
+
+/** Interleaves the engines' rounds. Prints and saves the results of each data set. */
+async function runScenario(scene: ScenarioName, plan: ScenarioPlan, run: Run): Promise<void> {
+  const { datasets, engines, rounds, seconds = 0, pauseSeconds = 0 } = plan;
+  await checkDiskSpace(datasets, run);
+  for (const dataset of datasets) {
+    const metrics: BenchMetric[] = [];
+    const failures: string[] = [];
+    for (let round = 1; round <= rounds; round++) {
+      for (const engine of engines) {
+        run.step(`${describeDataset(dataset)}, round ${round} of ${rounds}: ${engine.name}`);
+        try {
+          const input = { ...dataset, engine, seconds, pauseSeconds };
+          for (const phases of phasesOf[scene])
+            metrics.push(...metricsOf(engine.name, await runPhases(phases, input, run)));
+        } catch (error) {
+          failures.push(reportFailure(engine.name, error, run));
+        }
+      }
+    }
+    const facts = metrics.filter(({ atSeconds }) => atSeconds === undefined);
+    const series = metrics.filter(({ atSeconds }) => atSeconds !== undefined);
+    const report = { scene, ...dataset, facts, series, failures };
+    run.save({ scenes: [report] });
+    run.print(`\n${scenarioTables(report)}`);
+  }
+}
+
+function runPhases(
+  phases: readonly (keyof Phases)[],
+  input: Omit<ScenarioInput, "directory">,
+  run: Run,
+): Promise<Metric[]> {
+  const secondsMax = timeoutMarginSeconds + input.n / loadRateMin + 10 * input.seconds;
+  return withTempDirectory(run.directory, async (directory) => {
+    const metrics: Metric[] = [];
+    for (const phase of phases) {
+      await using child = forkCallable<Phases>({ script: "scenario-child", task: {}, secondsMax });
+      metrics.push(...(await child.call(phase, { ...input, directory })));
+    }
+    return metrics;
+  });
 }

@@ -1,202 +1,173 @@
-/** Runs the selected engine benchmarks, then prints and saves the results. */
-
-import { mkdirSync } from "node:fs";
-import { tmpdir } from "node:os";
+/** `bench engine`: runs the workloads of db_bench and YCSB on storage engines. */
 import { readFreeBytes } from "../../native-free-engine/env/free-space.ts";
-import { UsageError } from "../lib/arguments.ts";
-import { histogramPackage, latencySampleInterval } from "../lib/latency.ts";
-import { unsupportedReason } from "../lib/measurement.ts";
-import { type BenchOutput, BenchProgress, formatRoughDuration } from "../lib/output.ts";
-import { installPeers, installTools, usePeersDirectory } from "../lib/peers.ts";
+import { forkCallable } from "../lib/child-calls.ts";
+import type { BenchCommand } from "../lib/commands.ts";
+import { keyBytes, keysMax } from "../lib/keys.ts";
+import { latencySampleInterval } from "../lib/latency.ts";
+import type { Dataset, ReportRow, RowLoad } from "../lib/measurement.ts";
 import {
-  captureEnvironment,
-  describeEnvironment,
-  environmentWarnings,
-  watchStealTime,
-} from "../report/environment.ts";
-import { type BenchReport, ReportWriter } from "../report/report.ts";
-import { shapeTables } from "../report/shape-tables.ts";
-import {
-  costsTable,
-  everwriteName,
-  formatSize,
-  metricsTable,
-  ratesTable,
-} from "../report/table.ts";
-import { estimateDiskBytes } from "./estimate.ts";
-import { microPackage } from "./micro/harness.ts";
-import { microTable, runMicro } from "./micro/runner.ts";
-import type { BenchOptions } from "./options.ts";
-import { runStages } from "./rounds.ts";
-import { runEngineScenario } from "./scenario-runner.ts";
-import { type BenchSchedule, buildSchedule, estimateScheduleSeconds } from "./schedule.ts";
-import type { TargetAdapter } from "./target.ts";
-import { allTargets } from "./targets/all.ts";
-import { useBaselines } from "./targets/baseline.ts";
-import { useOtherCache } from "./targets/everwrite.ts";
+  integer,
+  listOf,
+  type OptionsOf,
+  option,
+  optional,
+  roundsOption,
+  secondsOption,
+  selection,
+  UsageError,
+} from "../lib/options.ts";
+import { getWorkload, type PlanKind, workloads } from "../lib/workloads.ts";
+import { baselineName, costsTable, describeDataset, ratesTable } from "../report/table.ts";
+import { defineBenchmark, type Run } from "../runner/benchmark.ts";
+import { compareEngines, type MeasureRow, type Turn } from "../runner/rounds.ts";
+import type { EngineCalls, EngineTask } from "./engine-child.ts";
+import { engineParameters, type PeerEngines, selectEngines } from "./engines.ts";
+import { noopEngine } from "./targets/choice.ts";
 
-interface Engines {
-  readonly targets: readonly TargetAdapter[];
-  /** Maps an engine name to the reason why the engine could not be installed. */
-  readonly unavailable: ReadonlyMap<string, string>;
-  readonly available: readonly TargetAdapter[];
-}
+export const keyCount = integer(1000, keysMax);
+/** The slowest expected load, in entries per second. It sets the time limit of a child process. */
+export const loadRateMin = 5_000;
+const timeoutMarginSeconds = 120;
 
-const longRunSeconds = 3600;
+const parameters = {
+  workloadNames: selection(
+    "--workloads <names>",
+    "workloads to run",
+    workloads.map(({ name }) => name),
+  ),
+  keyCounts: option("--n <counts>", "comma-separated numbers of keys", listOf(keyCount), "1000000"),
+  valueSizes: option(
+    "--value <sizes>",
+    "comma-separated value sizes in bytes",
+    listOf(integer(1, 1 << 20)),
+    "100",
+  ),
+  callerCounts: option(
+    "--callers <counts>",
+    "comma-separated numbers of concurrent operations",
+    listOf(integer(1, 10_000)),
+    "1,128",
+  ),
+  rounds: roundsOption(3),
+  secondsMax: secondsOption("time limit of each workload", 30),
+  pauseSeconds: optional(
+    "--pause <seconds>",
+    "start reading this long after the load (default: when compactions have finished)",
+    integer(0, 600),
+  ),
+};
 
-/** Runs the engine benchmarks and returns the exit code: 1 if an Everwrite benchmark failed. */
-export async function runEngineSuite(
-  options: BenchOptions,
-  argv: readonly string[],
-  output: BenchOutput,
-): Promise<number> {
-  const { json, peersDirectory, directory = tmpdir() } = options;
-  const { note, print, command } = output;
-  if (peersDirectory !== undefined) usePeersDirectory(peersDirectory);
-  useBaselines(options.baselineDirectories);
-  useOtherCache(options.cacheMib);
-  const schedule = buildSchedule(options);
-  const engines = installDependencies(schedule, options, note);
-  const seconds = estimateScheduleSeconds(schedule, options, engines.available);
-  if (seconds === 0)
-    throw new UsageError("the selected workloads support only one caller; use --callers 1");
-  mkdirSync(directory, { recursive: true });
-  const environment = captureEnvironment();
-  const notes = buildNotes(engines.targets, engines.unavailable, options);
-  const results = new ReportWriter(json, {
-    command: `${command} ${argv.join(" ")}`.trim(),
-    environment,
-    notes,
+export function engineBenchmark(peers: PeerEngines): BenchCommand {
+  return defineBenchmark({
+    name: "engine",
+    summary: "run the workloads of db_bench and YCSB on the storage engine",
+    parameters: { ...parameters, ...engineParameters(peers, "all") },
+    savesResults: true,
+    check(options) {
+      if (planStages(options).length === 0)
+        throw new UsageError("the selected workloads support only one caller; use --callers 1");
+    },
+    async measure(options, run) {
+      const { keyCounts, valueSizes, rounds, secondsMax, pauseSeconds } = options;
+      const datasets = keyCounts.flatMap((n) =>
+        valueSizes.map((valueBytes) => ({ n, valueBytes })),
+      );
+      await checkDiskSpace(datasets, run);
+      run.footnote(...describeMethod(options));
+      const engines = [...selectEngines(options, peers, run), noopEngine];
+      const stages = planStages(options);
+      for (const dataset of datasets) {
+        const results: ReportRow[] = [];
+        for (const [i, stage] of stages.entries()) {
+          const workloads = stage.map(({ workload }) => workload);
+          const task = { ...dataset, workloads, secondsMax, pauseSeconds };
+          const rows = await compareEngines(
+            {
+              title: `${describeDataset(dataset)}, stage ${i + 1} of ${stages.length}`,
+              engines,
+              rows: stage.map((load) => ({ ...load, ...dataset })),
+              rounds,
+              start: (engine, turn) => startChild({ ...task, engine }, turn),
+            },
+            run,
+          );
+          run.save({ rows });
+          results.push(...rows);
+        }
+        run.print(`\n${describeDataset(dataset)}\n${ratesTable(results)}\n${costsTable(results)}`);
+      }
+    },
   });
-  note(
-    `estimated duration: ${formatRoughDuration(seconds)}; ${await checkDiskSpace(schedule, directory)}`,
-  );
-  if (seconds > longRunSeconds)
-    note("to shorten the run, use --rounds, --seconds, --n, --peers or --workloads");
-  print(describeEnvironment(environment));
-  for (const warning of environmentWarnings(environment)) print(`warning: ${warning}`);
-  const stealWarnings = watchStealTime();
-  await runSchedule(
-    { schedule, options, engines, directory, results, output },
-    new BenchProgress(seconds, note),
-  );
-  for (const line of stealWarnings()) print(`warning: ${line}`);
-  if (json !== undefined) note(`saved ${json}`);
-  const failures = collectFailures(results.report);
-  for (const failure of new Set(failures)) note(failure);
-  return failures.some((failure) => failure.startsWith(`${everwriteName}:`)) ? 1 : 0;
 }
 
-interface RunContext {
-  readonly schedule: BenchSchedule;
-  readonly options: BenchOptions;
-  readonly engines: Engines;
-  readonly directory: string;
-  readonly results: ReportWriter;
-  readonly output: BenchOutput;
+type Options = OptionsOf<typeof parameters>;
+
+/**
+ * Groups the workloads into stages, each of which uses a new database:
+ * - Each fill workload gets one stage per concurrency level.
+ * - The db_bench workloads on preloaded data share one stage.
+ * - The YCSB workloads share two stages per concurrency level. D and E have their own, because
+ *   compactions of the other workloads' updates would slow them.
+ */
+function planStages({ workloadNames, callerCounts }: Options): RowLoad[][] {
+  const rowsOf = (kind: PlanKind): RowLoad[] =>
+    workloadNames
+      .map(getWorkload)
+      .filter(({ plan }) => plan === kind)
+      .flatMap(({ name, isSingleCaller }) =>
+        callerCounts
+          .filter((callers) => callers === 1 || !isSingleCaller)
+          .map((callers) => ({ workload: name, callers })),
+      );
+  const hasInserts = ({ workload }: RowLoad): boolean => getWorkload(workload).mix!.insert > 0;
+  const ycsbStages = callerCounts.flatMap((count) => {
+    const rows = rowsOf("ycsb").filter(({ callers }) => callers === count);
+    return [rows.filter((row) => !hasInserts(row)), rows.filter(hasInserts)];
+  });
+  const stages = [...rowsOf("fill").map((row) => [row]), rowsOf("stored"), ...ycsbStages];
+  return stages.filter((rows) => rows.length > 0);
 }
 
-async function runSchedule(
-  { schedule, options, engines, directory, results, output }: RunContext,
-  progress: BenchProgress,
-): Promise<void> {
-  const { note, print } = output;
-  const { suites, sizes, scenarios } = schedule;
-  if (suites.length > 0) {
-    results.add({ micro: await runMicro(suites, directory, progress) });
-    print(`\n${microTable(results.report.micro)}`.trimEnd());
-  }
-  if (sizes.length > 0) {
-    const { targets, unavailable } = engines;
-    const context = { directory, log: note, progress };
-    const onRows = (rows: BenchReport["rows"]): void => results.add({ rows });
-    await runStages({ ...options, sizes, targets, unavailable, ...context, onRows });
-    const { report } = results;
-    print(`\n${ratesTable(report)}\n${costsTable(report)}`);
-    for (const line of report.notes) print(`- ${line}`);
-  }
-  for (const scene of scenarios) {
-    const names = engines.available.map(({ name }) => name);
-    const context = { directory, progress, engines: names };
-    const result = await runEngineScenario({ ...options, ...scene, ...context });
-    results.add({ scenes: [result] });
-    const table = result.shape === undefined ? metricsTable(result) : shapeTables(result);
-    print(`\n${table.trimEnd()}`);
-  }
+async function startChild(
+  task: Omit<EngineTask, "round" | "directory">,
+  { round, directory, cleanup }: Turn,
+): Promise<MeasureRow<RowLoad>> {
+  const { n, workloads, secondsMax, pauseSeconds = 0 } = task;
+  const loadSeconds = n / loadRateMin + pauseSeconds;
+  const child = forkCallable<EngineCalls>({
+    script: "engine-child",
+    task: { ...task, round, directory },
+    secondsMax: timeoutMarginSeconds + loadSeconds + 3 * workloads.length * secondsMax,
+  });
+  cleanup.defer(child.close);
+  await child.call("open");
+  return (row) => child.call("measure", row);
 }
 
-/** Installs the measurement tools, and any other engines that the run compares with Everwrite. */
-function installDependencies(
-  { suites, sizes, scenarios }: BenchSchedule,
-  { peers }: BenchOptions,
-  note: (line: string) => void,
-): Engines {
-  const runsEngines = sizes.length > 0 || scenarios.length > 0;
-  const tools = [
-    ...(suites.length > 0 ? [microPackage] : []),
-    ...(runsEngines ? [histogramPackage] : []),
-  ];
-  installTools(tools, note);
-  const targets = allTargets().filter(
-    ({ name, package: packageName }) =>
-      packageName === undefined || (runsEngines && peers.includes(name)),
+/**
+ * Throws if the largest data set may not fit. A compaction or checkpoint can briefly store the data
+ * twice, LMDB's pages are half full, and an empty RocksDB database takes 74 MiB.
+ */
+export async function checkDiskSpace(datasets: readonly Dataset[], run: Run): Promise<void> {
+  const dataBytes = Math.max(...datasets.map(({ n, valueBytes }) => n * (keyBytes + valueBytes)));
+  const neededMB = Math.ceil(100 + (3 * dataBytes) / 1e6);
+  const freeMB = Math.floor((await readFreeBytes(run.directory)) / 1e6);
+  if (freeMB >= neededMB) return;
+  throw new Error(
+    `the run needs up to ${neededMB} MB in ${run.directory}, but ${freeMB} MB is free; choose another --dir`,
   );
-  const failures = installPeers(
-    targets.flatMap(({ package: packageName }) => packageName ?? []),
-    note,
-  );
-  const unavailable = new Map(
-    targets.flatMap(({ name, package: packageName }): [string, string][] => {
-      const failure = packageName === undefined ? undefined : failures.get(packageName);
-      return failure === undefined ? [] : [[name, failure]];
-    }),
-  );
-  const available = targets.filter(({ name }) => !unavailable.has(name));
-  return { targets, unavailable, available };
 }
 
-async function checkDiskSpace(
-  { sizes, scenarios }: BenchSchedule,
-  directory: string,
-): Promise<string> {
-  const needed = estimateDiskBytes([...sizes, ...scenarios]);
-  const text = `up to ${formatSize(needed)} of disk in ${directory}`;
-  if (sizes.length + scenarios.length === 0) return `temporary files in ${directory}`;
-  const freeBytes = await readFreeBytes(directory);
-  if (freeBytes < needed) {
-    throw new Error(
-      `the run needs ${text}, but ${formatSize(freeBytes)} is free; choose another --dir`,
-    );
-  }
-  return text;
-}
-
-/** Returns failures as "engine: message". An unsupported operation is not a failure. */
-function collectFailures({ rows, scenes }: BenchReport): string[] {
-  const rowFailures = rows.flatMap(({ engines }) =>
-    engines.flatMap(({ engine, absent }) =>
-      absent === undefined || absent === unsupportedReason ? [] : [`${engine}: ${absent}`],
-    ),
-  );
-  return [...rowFailures, ...scenes.flatMap(({ failures }) => failures)];
-}
-
-/** Builds the notes printed below the result tables. */
-function buildNotes(
-  targets: readonly TargetAdapter[],
-  unavailable: ReadonlyMap<string, string>,
-  { rounds, secondsMax }: BenchOptions,
-): string[] {
+function describeMethod({ rounds, secondsMax }: Options): string[] {
   return [
     `median (min–max) of ${rounds} interleaved rounds, one process per engine`,
-    "write rates include the wait for flushes and compactions, shown as drain s",
     `*: stopped at the time limit of ${secondsMax} s`,
-    "survives: the failure that an acknowledged put survives; power cut means fdatasync",
+    "fillsync waits for fdatasync; the other writes survive only a process crash",
+    "write rates include the wait for flushes and compactions, shown as drain ms",
     `latency samples: 1 in ${latencySampleInterval} operations; every batch and synced put`,
-    "written: write_bytes of /proc/self/io: a page changed again while still dirty counts once",
+    "CPU µs: per operation, in all threads; peak: VmHWM during the row; disk: allocated blocks",
+    "written: write_bytes of /proc/self/io, where a page that changes again while dirty counts once",
     "w-amp: bytes written / key and value bytes; s-amp: disk usage / key and value bytes",
-    "peak: VmHWM during the row; cpu: all threads; disk: allocated blocks",
-    ...targets.flatMap(({ name, notes }) => notes.map((line) => `${name}: ${line}`)),
-    ...[...unavailable].map(([name, why]) => `${name}: skipped because it ${why}`),
+    `${baselineName}: a no-op engine, which shows the highest rate that the harness can measure`,
   ];
 }

@@ -43,13 +43,11 @@ export interface BenchTarget {
   close(): Promise<void>;
 }
 
-/** Describes an engine to benchmark and opens its databases. */
-export interface TargetAdapter {
+/** Describes another engine and opens its databases. */
+export interface PeerAdapter {
   readonly name: string;
   /** The npm package to install on demand. */
-  readonly package?: string;
+  readonly package: string;
   readonly notes: readonly string[];
-  /** Speed relative to a typical engine, for duration estimates. Defaults to 1. */
-  readonly relativeSpeed?: number;
   open(request: TargetOpenOptions): Promise<BenchTarget>;
 }

@@ -28,6 +28,19 @@ export async function withTempDirectory<T>(
   }
 }
 
+/** Runs its steps in reverse order when it is disposed. A failed step does not stop the others. */
+export class Cleanup {
+  readonly #steps: (() => unknown)[] = [];
+
+  defer(step: () => unknown): void {
+    this.#steps.unshift(step);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const step of this.#steps) await Promise.allSettled([step()]);
+  }
+}
+
 /**
  * Installs process listeners that run the cleanup handlers on exit and on a stop signal.
  * Returns a function that removes the listeners.

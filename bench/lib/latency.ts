@@ -1,12 +1,11 @@
-/**
- * Latency histograms from hdr-histogram-js: three significant digits from 10 ns to one minute.
- * Reading the clock costs about 40 ns, so only one in 17 fast operations is timed. Concurrency
- * levels and batch sizes are powers of two, so an even interval would always skip the same request
- * loops and batch positions.
- */
-import type { Histogram } from "hdr-histogram-js";
-import { loadTool } from "./peers.ts";
+/** Latency histograms, with three significant digits from 1 ns to one minute. */
+import { createHistogram } from "node:perf_hooks";
 
+/**
+ * Reading the clock costs about 40 ns, so only one in 17 fast operations is timed. Concurrency
+ * levels and batch sizes are powers of two, so an even interval would always skip the same callers
+ * and batch positions.
+ */
 export const latencySampleInterval = 17;
 
 export interface Percentiles {
@@ -17,50 +16,21 @@ export interface Percentiles {
   readonly samples: number;
 }
 
-type HdrHistogramModule = typeof import("hdr-histogram-js");
+const nanosecondsMax = 60_000_000_000;
 
-const histogramUnitsPerMs = 100_000;
-const highestMs = 60_000;
-
-let library: HdrHistogramModule | undefined;
-
-export const histogramPackage = "hdr-histogram-js";
-
-export async function loadHistograms(): Promise<void> {
-  library ??= await loadTool<HdrHistogramModule>(
-    histogramPackage,
-    () => import("hdr-histogram-js"),
-  );
-}
-
-export class LatencyRecorder {
-  readonly #histogram: Histogram;
-
-  constructor() {
-    if (library === undefined) throw new Error("await loadHistograms() before recording latencies");
-    this.#histogram = library.build({
-      lowestDiscernibleValue: 1,
-      highestTrackableValue: highestMs * histogramUnitsPerMs,
-      numberOfSignificantValueDigits: 3,
-      bitBucketSize: 32,
-      autoResize: true,
-      useWebAssembly: false,
-    });
-  }
+export class LatencyHistogram {
+  readonly #histogram = createHistogram({ lowest: 1, highest: nanosecondsMax, figures: 3 });
 
   record(ms: number): void {
-    this.#histogram.recordValue(Math.max(1, Math.min(highestMs, ms) * histogramUnitsPerMs));
+    // Record at least 1 ns. A measured duration can be 0, which the histogram rejects.
+    this.#histogram.record(Math.max(1, Math.min(nanosecondsMax, Math.round(ms * 1e6))));
   }
 
   percentiles(): Percentiles {
-    const at = (percentile: number): number =>
-      this.#histogram.getValueAtPercentile(percentile) / histogramUnitsPerMs;
-    return {
-      p50Ms: at(50),
-      p99Ms: at(99),
-      p999Ms: at(99.9),
-      maxMs: this.#histogram.maxValue / histogramUnitsPerMs,
-      samples: this.#histogram.totalCount,
-    };
+    const at = (percentile: number): number => this.#histogram.percentile(percentile) / 1e6;
+    const samples = this.#histogram.count;
+    if (samples === 0) return { p50Ms: 0, p99Ms: 0, p999Ms: 0, maxMs: 0, samples };
+    const maxMs = this.#histogram.max / 1e6;
+    return { p50Ms: at(50), p99Ms: at(99), p999Ms: at(99.9), maxMs, samples };
   }
 }

@@ -4,8 +4,10 @@
  * does not count further changes to a page that is already dirty. The metric therefore favours
  * engines that write in place without syncing.
  */
+
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 
 export interface ResourceSample {
   readonly sampledAt: number;
@@ -13,6 +15,7 @@ export interface ResourceSample {
   readonly writtenBytes: number | undefined;
 }
 
+export const mebibyte = 2 ** 20;
 const pollIntervalMs = 5;
 const idleAfterMs = 100;
 /** Threads that use less than this fraction of one CPU count as idle. */
@@ -26,6 +29,12 @@ export function sampleResources(): ResourceSample {
     cpuMs: (user + system) / 1000,
     writtenBytes: found === null ? undefined : Number(found[1]),
   };
+}
+
+/** Returns undefined except on Linux. */
+export function writtenBytesSince({ writtenBytes: before }: ResourceSample): number | undefined {
+  const { writtenBytes } = sampleResources();
+  return before === undefined || writtenBytes === undefined ? undefined : writtenBytes - before;
 }
 
 /** Resets the kernel's record of peak resident memory, if supported. */
@@ -65,7 +74,7 @@ export async function waitUntilIdle(): Promise<void> {
   let last = sampleActivity();
   lastActiveAt = last.sampledAt;
   while (performance.now() - lastActiveAt < idleAfterMs) {
-    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+    await sleep(pollIntervalMs);
     const now = sampleActivity();
     const share = (now.backgroundCpuMs - last.backgroundCpuMs) / (now.sampledAt - last.sampledAt);
     if (share > idleCpuFraction || now.writtenBytes !== last.writtenBytes)
@@ -101,7 +110,8 @@ export function takeLastActivityTime(): number | undefined {
   return at;
 }
 
-function readProc(path: string): string {
+/** Returns "" if the file is missing, as on other systems than Linux. */
+export function readProc(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {

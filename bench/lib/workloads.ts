@@ -3,7 +3,12 @@
  * database. `stored` and `ycsb` plans preload the database and then run their workloads in order.
  * Preloading is not timed.
  */
-import type { DurabilityClass } from "./measurement.ts";
+
+/**
+ * The failure that a workload's writes survive: "os" means a process crash, and "power cut" means a
+ * power loss. Read-only workloads use "read".
+ */
+type DurabilityClass = "os" | "power cut" | "read";
 
 export type PlanKind = "fill" | "stored" | "ycsb";
 
@@ -43,8 +48,8 @@ export interface Workload {
   /** "fill" workloads start on an empty database; "stored" and "ycsb" on a preloaded one. */
   readonly plan: PlanKind;
   readonly operation: WorkloadOperation;
-  /** Concurrency levels to measure. */
-  readonly callers: readonly number[];
+  /** Whether the workload runs only with one caller. */
+  readonly isSingleCaller: boolean;
   readonly durability: DurabilityClass;
   readonly order: KeyOrder;
   readonly entriesPerOperation: number;
@@ -61,10 +66,8 @@ export const keysPerGetMany = 100;
 /** Maximum scan length in YCSB E. */
 export const scanEntriesMax = 100;
 
-const defaultCallers: readonly number[] = [1, 128];
-const singleCaller: readonly number[] = [1];
 const workloadDefaults = {
-  callers: defaultCallers,
+  isSingleCaller: false,
   entriesPerOperation: 1,
   share: 1,
   reverse: false,
@@ -101,7 +104,7 @@ export const workloads: readonly Workload[] = [
     name: "fillbatch",
     what: "batches of 1,000 puts, each key once, in random order",
     operation: "batch",
-    callers: singleCaller,
+    isSingleCaller: true,
     entriesPerOperation: entriesPerBatch,
   },
   {
@@ -131,7 +134,7 @@ export const workloads: readonly Workload[] = [
     what: "put the next key, read the first entry, delete it; counted in jobs",
     operation: "queue",
     order: "sequential",
-    callers: singleCaller,
+    isSingleCaller: true,
   },
   // Keep this workload before all other reads, which would warm the caches.
   {
@@ -139,7 +142,7 @@ export const workloads: readonly Workload[] = [
     name: "readfirst",
     what: "the first awaited gets after a random load, without warm-up",
     operation: "get",
-    callers: singleCaller,
+    isSingleCaller: true,
     share: 0.1,
     warmsUp: false,
   },
@@ -149,7 +152,7 @@ export const workloads: readonly Workload[] = [
     name: "getsync",
     what: "synchronous gets",
     operation: "getSync",
-    callers: singleCaller,
+    isSingleCaller: true,
   },
   {
     ...read,
@@ -168,7 +171,7 @@ export const workloads: readonly Workload[] = [
     name: "readmany",
     what: "getMany of 100 keys, counted in keys",
     operation: "getMany",
-    callers: singleCaller,
+    isSingleCaller: true,
     entriesPerOperation: keysPerGetMany,
   },
   {
@@ -176,14 +179,14 @@ export const workloads: readonly Workload[] = [
     name: "readseq",
     what: "a full scan, in entries",
     operation: "scan",
-    callers: singleCaller,
+    isSingleCaller: true,
   },
   {
     ...read,
     name: "readreverse",
     what: "a full scan from the end, in entries",
     operation: "scan",
-    callers: singleCaller,
+    isSingleCaller: true,
     reverse: true,
   },
   {
@@ -198,7 +201,7 @@ export const workloads: readonly Workload[] = [
     name: "seekmissing",
     what: "like seekrandom, but the scan starts between two keys",
     operation: "seekMissing",
-    callers: singleCaller,
+    isSingleCaller: true,
     share: 0.1,
   },
   { ...updateDefaults, name: "overwrite", what: "puts of random present keys", operation: "put" },
@@ -221,7 +224,7 @@ function ycsb(letter: string, what: string, mix: Partial<YcsbMix>, share = 1): W
   return {
     ...workloadDefaults,
     name: `ycsb-${letter}`,
-    what: `YCSB ${letter.toUpperCase()}, zipfian: ${what}`,
+    what,
     plan: "ycsb",
     operation: "mix",
     durability: mix.read === 100 ? "read" : "os",

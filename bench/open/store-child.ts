@@ -1,5 +1,5 @@
 /** The process that runs one store of `bench open`. */
-import { serveCalls } from "../lib/child-calls.ts";
+import { childTask, serveCalls } from "../lib/child-calls.ts";
 import { type LocalStore, storeKinds } from "./stores.ts";
 
 export interface StoreTask {
@@ -23,7 +23,7 @@ const note = "v".repeat(57);
 /** A prime, so that multiples of it reach each key once, out of order. */
 const stride = 7_919;
 
-const task = JSON.parse(process.argv[2] ?? "null") as StoreTask;
+const task = childTask<StoreTask>();
 const keys = Array.from({ length: keyCount }, (_, i) => `key${String(i).padStart(8, "0")}`);
 const anyKey = (): string => keys[Math.floor(Math.random() * (keyCount - scanLength))]!;
 let store: LocalStore;

@@ -1,6 +1,6 @@
 /** The stores of `bench open`. Each keeps JSON values, and syncs a write before it acknowledges it. */
 import type { open } from "../../src/index.ts";
-import { loadPeer, peerUrl } from "../lib/peers.ts";
+import { loadPeer, peerUrl } from "../runner/peers.ts";
 
 export interface LocalStore {
   /** Returns the value, or a promise of it. */

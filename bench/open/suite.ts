@@ -1,32 +1,19 @@
 /** `bench open`: measures `open` on a directory beside other local stores. Each has its own process. */
+
 import { execFile } from "node:child_process";
-import { existsSync, mkdirSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
-import { pathToFileURL } from "node:url";
+import { join } from "node:path";
 import { promisify } from "node:util";
 import { open } from "../../src/index.ts";
-import { median } from "../cluster/redis/throughput.ts";
-import { turnsOf } from "../cluster/watch/load.ts";
-import { parseBenchArguments, parseIntegerFlag, UsageError } from "../lib/arguments.ts";
+import { baselineOption } from "../lib/builds.ts";
 import { type CallableChild, forkCallable } from "../lib/child-calls.ts";
-import { withTempDirectory } from "../lib/cleanup.ts";
-import type { BenchOutput } from "../lib/output.ts";
-import { installPeers, usePeersDirectory } from "../lib/peers.ts";
-import { captureEnvironment, describeEnvironment } from "../report/environment.ts";
+import { Cleanup } from "../lib/cleanup.ts";
+import { roundsOption, secondsOption, toggle } from "../lib/options.ts";
+import { median } from "../lib/statistics.ts";
 import { alignColumns, formatFigure } from "../report/table.ts";
+import { defineBenchmark } from "../runner/benchmark.ts";
+import { installPeers } from "../runner/peers.ts";
 import type { Figure, StoreCalls, StoreTask, Workload } from "./store-child.ts";
 import { type StoreKind, storeKinds } from "./stores.ts";
-
-const openUsage = `\
-bench open             measure open() on a directory, beside SQLite, LMDB and Deno KV
-
---rounds 3             number of rounds after a warm-up; the table has their medians
---seconds 2            duration of each measurement
---baseline D           also measure the Everwrite build in this package directory, 0.5.0 or later
---no-peers             measure only Everwrite
---peers-dir D          where to install the other stores
---dir D                data directory (default: the system's temporary directory)`;
 
 interface Plan {
   readonly kinds: readonly StoreKind[];
@@ -44,54 +31,33 @@ const loads: readonly (readonly [label: string, Workload, callers: readonly numb
   ["scan of 20", "scan", [1]],
 ];
 
-export async function runOpenSuite(argv: readonly string[], output: BenchOutput): Promise<number> {
-  const { values, positionals } = parseBenchArguments(argv, {
-    rounds: { type: "string", default: "3" },
-    seconds: { type: "string", default: "2" },
-    baseline: { type: "string" },
-    "no-peers": { type: "boolean" },
-    "peers-dir": { type: "string" },
-    dir: { type: "string", default: tmpdir() },
-    help: { type: "boolean", short: "h" },
-  });
-  if (values.help) {
-    output.print(openUsage);
-    return 0;
-  }
-  if (positionals.length > 0) throw new UsageError(`bench open has no part ${positionals[0]}`);
-  const rounds = parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 });
-  const seconds = parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 });
-  const baselineUrl = values.baseline === undefined ? undefined : entryUrlOf(values.baseline);
-  if (values["peers-dir"] !== undefined) usePeersDirectory(values["peers-dir"]);
-  const wanted = storeKinds(baselineUrl).filter((kind) => !kind.package || !values["no-peers"]);
-  const packages = wanted.flatMap((kind) => kind.package ?? []);
-  const failures = installPeers(packages, output.note);
-  for (const [name, reason] of failures) output.note(`skipped ${name}, which ${reason}`);
-  const kinds = wanted.filter((kind) => !failures.has(kind.package ?? ""));
-  output.print(describeEnvironment(captureEnvironment()));
-  mkdirSync(values.dir, { recursive: true });
-  const rows = await withTempDirectory(values.dir, async (directory) => {
-    const plan = { kinds, baselineUrl, directory, rounds, seconds };
-    return [
+export const openBenchmark = defineBenchmark({
+  name: "open",
+  summary: "measure open() on a directory, beside SQLite, LMDB and Deno KV",
+  parameters: {
+    rounds: roundsOption(3),
+    seconds: secondsOption("duration of each measurement", 2),
+    baseline: baselineOption,
+    hasPeers: toggle("--no-peers", "measure only Everwrite"),
+  },
+  async measure({ rounds, seconds, baseline, hasPeers }, run) {
+    const baselineUrl = baseline?.clientUrl;
+    const wanted = storeKinds(baselineUrl).filter((kind) => hasPeers || !kind.package);
+    const kinds = installPeers(wanted, run);
+    const plan = { kinds, baselineUrl, directory: run.directory, rounds, seconds };
+    const rows = [
       ...(await measureCalls(plan)),
       ...(await measureFirstReads(plan)),
       ...(await measureFirstWrite(plan)),
     ];
-  });
-  output.print(alignColumns([["", ...kinds.map(({ name }) => name)], ...rows]));
-  if (kinds.length > 1) output.print("in parentheses: Everwrite's figure divided by that store's");
-  output.print(`a further ":memory:" database, with one write: ${await measureMemoryOpen()} ms`);
-  for (const { name, durability } of kinds) output.print(`${name}: ${durability}`);
-  return 0;
-}
-
-function entryUrlOf(directory: string): string {
-  const path = resolve(directory, "dist/src/index.js");
-  if (existsSync(path)) return pathToFileURL(path).href;
-  throw new UsageError(
-    `--baseline: ${path} does not exist; give the directory of a built or installed Everwrite`,
-  );
-}
+    run.print(alignColumns([["", ...kinds.map(({ name }) => name)], ...rows]));
+    run.print(`a further ":memory:" database, with one write: ${await measureMemoryOpen()} ms`);
+    run.footnote(
+      "medians after a warm-up round; in parentheses: Everwrite's figure divided by that store's",
+      ...kinds.map(({ name, durability }) => `${name}: ${durability}`),
+    );
+  },
+});
 
 /** Opens each kind's store in a new process. */
 async function withStores<T>(
@@ -99,18 +65,17 @@ async function withStores<T>(
   kinds: readonly StoreKind[],
   use: (stores: readonly CallableChild<StoreCalls>[]) => Promise<T>,
 ): Promise<T> {
+  await using cleanup = new Cleanup();
   const stores = kinds.map(({ name }) => {
     const task: StoreTask = { name, baselineUrl, path: join(directory, name) };
-    return forkCallable<StoreCalls>({ script: "store-child", label: name, task, execArgv: [] });
+    const store = forkCallable<StoreCalls>({ script: "store-child", task });
+    cleanup.defer(store.close);
+    return store;
   });
-  try {
-    for (const store of stores) await store.call("open");
-    const result = await use(stores);
-    for (const store of stores) await store.call("close");
-    return result;
-  } finally {
-    for (const store of stores) await store.close();
-  }
+  for (const store of stores) await store.call("open");
+  const result = await use(stores);
+  for (const store of stores) await store.call("close");
+  return result;
 }
 
 function measureCalls(plan: Plan): Promise<string[][]> {
@@ -162,7 +127,9 @@ async function compare<Side>(
   measure: (side: Side) => Promise<Figure>,
 ): Promise<string[][]> {
   const results = new Map(sides.map((side) => [side, [] as Figure[]]));
-  for (const side of turnsOf(sides, rounds + 1)) results.get(side)!.push(await measure(side));
+  for (let round = 0; round <= rounds; round++)
+    for (const side of round % 2 === 0 ? sides : sides.toReversed())
+      results.get(side)!.push(await measure(side));
   const measured = [...results.values()].map((figures) => figures.slice(1));
   const cells = measured
     .map((figures) => median(figures.map(({ value }) => value)))

@@ -1,13 +1,16 @@
 /** `bench publish`: measures the headline tables, and writes them and their charts to the manual. */
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+
+import { readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { parseBenchArguments, UsageError } from "../lib/arguments.ts";
 import { withTempDirectory } from "../lib/cleanup.ts";
-import type { BenchOutput } from "../lib/output.ts";
+import type { BenchCommand, BenchOutput } from "../lib/commands.ts";
+import { defineCommand } from "../lib/commands.ts";
+import { operands, option } from "../lib/options.ts";
 import { renderBenchChart } from "../report/chart.ts";
 import { describeEnvironment } from "../report/environment.ts";
 import { readReport } from "../report/report.ts";
+import { directoryOption } from "../runner/benchmark.ts";
 import { replaceSection, toMarkdown } from "./tables.ts";
 
 interface Headline {
@@ -39,59 +42,46 @@ const headlines: readonly Headline[] = [
     lines: ["large --shapes 100b,4k --scale 25 --peers lmdb --cache 1024 --rounds 3 --pause 3"],
   },
 ];
-const names = headlines.map(({ name }) => name);
 
-const publishUsage = `\
-bench publish [TABLE…]  measure the manual's headline tables (default: ${names.join(", ")})
+/** Runs another benchmark command, and returns its exit code. */
+type RunCommand = (argv: readonly string[], output: BenchOutput) => Promise<number>;
 
---page FILE            the page to update; charts go beside it (default: docs/benchmarks.md)
---dir D                data directory (default: the system's temporary directory)
---peers-dir D          where to install other engines and client libraries`;
-
-/** `runBench` runs another benchmark command, and returns its exit code. */
-export async function runPublishSuite(
-  argv: readonly string[],
-  output: BenchOutput,
-  runBench: (argv: readonly string[]) => Promise<number>,
-): Promise<number> {
-  const { values, positionals } = parseBenchArguments(argv, {
-    page: { type: "string", default: "docs/benchmarks.md" },
-    dir: { type: "string" },
-    "peers-dir": { type: "string" },
-    help: { type: "boolean", short: "h" },
+export function publishCommand(runCommand: RunCommand): BenchCommand {
+  return defineCommand({
+    name: "publish",
+    summary: "measure the manual's headline tables, and write them and their charts",
+    parameters: {
+      names: operands(
+        "[tables...]",
+        "tables to measure",
+        headlines.map(({ name }) => name),
+      ),
+      page: option(
+        "--page <file>",
+        "page to update; charts go beside it",
+        String,
+        "docs/benchmarks.md",
+      ),
+      dataDirectory: directoryOption,
+    },
+    run({ names, page, dataDirectory = tmpdir() }, { print, note }) {
+      const selected = headlines.filter(({ name }) => names.includes(name));
+      // Check the page first, because each table takes minutes.
+      for (const { name } of selected) replaceSection(readFileSync(page, "utf8"), name, "");
+      return withTempDirectory(tmpdir(), async (directory) => {
+        for (const headline of selected) {
+          const json = join(directory, `${headline.name}.json`);
+          const words = headline.lines.flatMap((line) => line.split(" "));
+          const argv = [...words, "--dir", dataDirectory, "--json", json];
+          const exitCode = await runCommand(argv, { print, note });
+          if (exitCode !== 0) return exitCode;
+          write(headline, json, page);
+          note(`updated the ${headline.name} table in ${page}`);
+        }
+        return 0;
+      });
+    },
   });
-  const { page, help, ...directories } = values;
-  if (help) {
-    output.print(publishUsage);
-    return 0;
-  }
-  const flags = Object.entries(directories).map(([flag, path]) => `--${flag}=${path}`);
-  const selected = select(positionals, page);
-  return withTempDirectory(tmpdir(), async (directory) => {
-    for (const headline of selected) {
-      const json = join(directory, `${headline.name}.json`);
-      const words = headline.lines.flatMap((line) => line.split(" "));
-      const exitCode = await runBench([...words, ...flags, "--json", json]);
-      if (exitCode !== 0) return exitCode;
-      write(headline, json, page);
-      output.note(`updated the ${headline.name} table in ${page}`);
-    }
-    return 0;
-  });
-}
-
-/** Also checks the page, because each table takes minutes. */
-function select(given: readonly string[], page: string): Headline[] {
-  const unknown = given.find((name) => !names.includes(name));
-  if (unknown !== undefined)
-    throw new UsageError(
-      `bench publish: unknown table ${unknown}; choose from ${names.join(", ")}`,
-    );
-  if (!existsSync(page))
-    throw new UsageError(`bench publish: ${page} does not exist; run in a checkout, or use --page`);
-  const selected = headlines.filter(({ name }) => given.length === 0 || given.includes(name));
-  for (const { name } of selected) replaceSection(readFileSync(page, "utf8"), name, "");
-  return selected;
 }
 
 function write({ name, lines, chartFile }: Headline, json: string, page: string): void {

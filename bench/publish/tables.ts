@@ -1,7 +1,9 @@
 /** Formats a report as the Markdown tables of the manual. */
-import { medianAndRange, rowLabel, unsupportedReason } from "../lib/measurement.ts";
+
+import { rowLabel, unsupportedReason } from "../lib/measurement.ts";
 import type { BenchReport } from "../report/report.ts";
-import { isBaseline } from "../report/table.ts";
+import { baselineName, formatSpread } from "../report/table.ts";
+import { skippedMarker } from "../runner/peers.ts";
 
 /** One round's result. */
 interface Sample {
@@ -13,7 +15,7 @@ interface Sample {
 /** Throws if a store failed or was missing, because a table without it would mislead. */
 export function toMarkdown({ rows, scenes, notes }: BenchReport): string {
   const [failure] = [
-    ...notes.filter((note) => note.includes(": skipped because")),
+    ...notes.filter((note) => note.includes(skippedMarker)),
     ...scenes.flatMap(({ failures }) => failures),
     ...rows
       .flatMap(({ engines }) => engines)
@@ -51,7 +53,7 @@ function formatTable(title: string, samples: readonly Sample[]): string {
   const distinct = (field: "row" | "engine"): string[] => [
     ...new Set(samples.map((sample) => sample[field])),
   ];
-  const engines = distinct("engine").filter((engine) => !isBaseline(engine));
+  const engines = distinct("engine").filter((engine) => engine !== baselineName);
   const lines = distinct("row").map((row) => [
     row,
     ...engines.map((engine) =>
@@ -65,10 +67,8 @@ function formatTable(title: string, samples: readonly Sample[]): string {
 }
 
 function formatCell(rounds: readonly Sample[]): string {
-  const spread = medianAndRange(rounds.map(({ value }) => value));
-  if (spread === undefined) return "—";
-  const [median, min, max] = [spread.median, spread.min, spread.max].map((value) =>
-    value.toLocaleString("en-US", { maximumSignificantDigits: 3 }),
+  return formatSpread(
+    rounds.map(({ value }) => value),
+    (value) => value.toLocaleString("en-US", { maximumSignificantDigits: 3 }),
   );
-  return min === max ? median! : `${median} (${min}–${max})`;
 }

@@ -6,7 +6,7 @@
 import { type EngineRow, type ReportRow, rowLabel } from "../lib/measurement.ts";
 import { describeEnvironment } from "./environment.ts";
 import type { BenchReport } from "./report.ts";
-import { everwriteName, formatFigure, rateSummary } from "./table.ts";
+import { describeDataset, everwriteName, formatFigure, rateSummary } from "./table.ts";
 
 const width = 860;
 const labelWidth = 190;
@@ -22,26 +22,13 @@ const colors: Readonly<Record<string, string>> = {
   sqlite: "#5f9ea0",
   "everwrite-sync": "#57b894",
   "everwrite-consistent": "#14532d",
-  redis: "#c0392b",
   "redis-wait": "#e29a8f",
-  nats: "#3e7cb1",
   etcd: "#9a6fb0",
 };
 
-/** Charts the first data set. Skips open-loop workloads, because their rate is fixed. */
-export function renderBenchChart(
-  report: BenchReport,
-  selectedWorkloads: readonly string[] = [],
-): string {
-  const all = report.rows.filter(
-    ({ workload }) => selectedWorkloads.length === 0 || selectedWorkloads.includes(workload),
-  );
-  const first = all[0];
-  if (first === undefined)
-    throw new Error("the report has no rows to draw for the selected workloads");
-  const rows = all.filter(
-    ({ n, valueBytes, callers }) => n === first.n && valueBytes === first.valueBytes && callers > 0,
-  );
+/** The report must have rows, and only one data set. */
+export function renderBenchChart({ rows, environment }: BenchReport): string {
+  const first = rows[0]!;
   const engines = first.engines.filter(({ engine }) => engine in colors);
   const drawn: string[] = [];
   let y = headHeight;
@@ -49,7 +36,7 @@ export function renderBenchChart(
     drawn.push(drawRow(row, y));
     y += chartedEngines(row).length * barHeight + rowGap;
   }
-  const values = `${first.n.toLocaleString("en-US")} keys of 16 B, values of ${first.valueBytes} B`;
+  const values = describeDataset(first);
   const legend = engines.map(({ engine }, i) => {
     const x = 16 + i * Math.min(150, (width - 16) / engines.length);
     const box = `<rect x="${x}" y="48" width="10" height="10" fill="${colors[engine]}"/>`;
@@ -61,7 +48,7 @@ export function renderBenchChart(
     `<title>Operations per second by engine, ${values}</title>\n`,
     `<rect width="${width}" height="${y + 8}" fill="#ffffff"/>\n`,
     text({ x: 16, y: 20, weight: 600 }, `Operations per second, higher is better: ${values}`),
-    text({ x: 16, y: 37, color: "#57606a" }, describeEnvironment(report.environment)),
+    text({ x: 16, y: 37, color: "#57606a" }, describeEnvironment(environment)),
     ...legend,
     ...drawn,
     "</svg>\n",
@@ -79,7 +66,7 @@ function drawRow(row: ReportRow, top: number): string {
   const parts = [text({ x: 16, y: middle, weight: 600 }, rowLabel(row))];
   for (const [i, bar] of bars.entries()) {
     const y = top + i * barHeight;
-    const rate = bar.absent === undefined ? rateSummary(bar) : undefined;
+    const rate = rateSummary(bar);
     if (rate === undefined) {
       parts.push(text({ x: labelWidth, y: y + 10, color: "#57606a" }, "—"));
       continue;

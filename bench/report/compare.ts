@@ -1,8 +1,13 @@
 /** `bench compare`: lists the changes between two reports. significance.ts filters out noise. */
 
-import { medianAndRange, rowLabel, sameRow } from "../lib/measurement.ts";
+import { defineCommand } from "../lib/commands.ts";
+import { rowLabel, sameRow } from "../lib/measurement.ts";
+import { operand } from "../lib/options.ts";
 import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
+import { median } from "../lib/statistics.ts";
 import type { BenchReport } from "./report.ts";
+import { readReport } from "./report.ts";
+import { scenarioTitle } from "./scenario-tables.ts";
 import {
   type ChangeVerdict,
   classifyChanges,
@@ -12,13 +17,12 @@ import {
 } from "./significance.ts";
 import {
   alignColumns,
+  baselineName,
   everwriteName,
   formatFigure,
+  formatSpread,
   higherIsBetterUnits,
-  isBaseline,
   isEverwrite,
-  metricLabel,
-  scenarioTitle,
 } from "./table.ts";
 
 export interface ResultChange extends SamplePair {
@@ -30,10 +34,21 @@ export interface ResultChange extends SamplePair {
 /** Warn of machine noise if more than this fraction of the other databases' results changed. */
 const peerChangeTolerance = 0.1;
 
+export const compareCommand = defineCommand({
+  name: "compare",
+  summary: "report significant changes between two result files; exit 1 if Everwrite regressed",
+  parameters: {
+    before: operand("<before.json>", "file that --json saved"),
+    after: operand("<after.json>", "file that --json saved in a later run"),
+  },
+  run: ({ before, after }, { print }) =>
+    compareReports(readReport(before), readReport(after), print),
+});
+
 /** Compares the rows and metrics present in both reports, except for no-op baselines. */
 export function changesBetween(before: BenchReport, after: BenchReport): ResultChange[] {
   const all = [...rowPairs(before, after), ...metricPairs(before, after)];
-  const pairs = all.filter(({ engine }) => !isBaseline(engine));
+  const pairs = all.filter(({ engine }) => engine !== baselineName);
   const verdicts = classifyChanges(pairs);
   return pairs.map((pair, i) => ({ ...pair, verdict: verdicts[i] ?? "unsure" }));
 }
@@ -47,17 +62,10 @@ export function compareReports(
   const changes = changesBetween(before, after);
   if (changes.length === 0) throw new Error("the two results have no row in common");
   const head = ["row", "engine", "before", "after", "change", "verdict"];
-  const lines = changes.flatMap(({ label, engine, before: from, after: to, verdict }) => {
-    const earlier = medianAndRange(from);
-    const later = medianAndRange(to);
-    if (earlier === undefined || later === undefined) return [];
-    const shown = [earlier, later].map(
-      ({ median, min, max }) =>
-        `${formatFigure(median)} (${formatFigure(min)}–${formatFigure(max)})`,
-    );
-    const percent = 100 * (later.median / earlier.median - 1);
+  const lines = changes.map(({ label, engine, before: from, after: to, verdict }) => {
+    const percent = 100 * (median(to) / median(from) - 1);
     const change = Number.isFinite(percent) ? `${percent.toFixed(1)} %` : "";
-    return [[label, engine, ...shown, change, verdict]];
+    return [label, engine, formatSpread(from), formatSpread(to), change, verdict];
   });
   log(alignColumns([head, ...lines]).trimEnd());
   log("");
@@ -123,7 +131,7 @@ function metricPairs(before: BenchReport, after: BenchReport): LabeledPair[] {
       };
       // Skip metrics without a unit. They are informational counts, neither better nor worse.
       if (values.after.length === 0 || unit === "") return [];
-      const label = `${scenarioTitle(scene)}: ${metricLabel(name)}, ${unit}`;
+      const label = `${scenarioTitle(scene)}: ${name}, ${unit}`;
       return [
         {
           ...pairLabels(label, engine),

@@ -25,22 +25,20 @@ export interface BenchReport {
   readonly scenes: readonly ScenarioReport[];
 }
 
-type ReportSections = Pick<BenchReport, "rows" | "micro" | "scenes">;
+export type ReportSections = Pick<BenchReport, "notes" | "rows" | "micro" | "scenes">;
 
 export class ReportWriter {
   readonly #path: string | undefined;
   #report: BenchReport;
 
   /** Throws if the file is not writable, so that the run fails before it starts. */
-  constructor(
-    path: string | undefined,
-    head: Pick<BenchReport, "command" | "environment" | "notes">,
-  ) {
+  constructor(path: string | undefined, head: Pick<BenchReport, "command" | "environment">) {
     this.#path = path;
     this.#report = {
       kind: "everwrite-bench",
       version: 1,
       ...head,
+      notes: [],
       rows: [],
       micro: [],
       scenes: [],
@@ -54,13 +52,14 @@ export class ReportWriter {
     return this.#report;
   }
 
-  add({ rows = [], micro = [], scenes = [] }: Partial<ReportSections>): void {
-    const { rows: previousRows, micro: previousMicro, scenes: previousScenarios } = this.#report;
+  add({ notes = [], rows = [], micro = [], scenes = [] }: Partial<ReportSections>): void {
+    const earlier = this.#report;
     this.#report = {
-      ...this.#report,
-      rows: [...previousRows, ...rows],
-      micro: [...previousMicro, ...micro],
-      scenes: [...previousScenarios, ...scenes],
+      ...earlier,
+      notes: [...earlier.notes, ...notes],
+      rows: [...earlier.rows, ...rows],
+      micro: [...earlier.micro, ...micro],
+      scenes: [...earlier.scenes, ...scenes],
     };
     if (this.#path === undefined) return;
     writeFileSync(this.#path, `${JSON.stringify(this.#report, null, 2)}\n`);
@@ -72,8 +71,7 @@ export function readReport(path: string): BenchReport {
   if (report?.kind !== "everwrite-bench" || report.version !== 1 || report.rows === undefined) {
     throw new Error(`${path} is not a result file; create one with "bench --json FILE"`);
   }
-  // Older files lack `micro` and `scenes`.
-  return { micro: [], scenes: [], ...report } as BenchReport;
+  return report as BenchReport;
 }
 
 function tryReadJson(path: string): Partial<BenchReport> | undefined {

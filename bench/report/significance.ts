@@ -10,10 +10,10 @@
  *   Their code is the same in both runs, so their change reflects machine speed.
  * - The change is at least 3 %.
  *
- * In a simulation with 40 workloads and unchanged code (test/bench/bench.system.test.ts), 95 % of report
+ * In a simulation with 40 workloads and unchanged code (test/bench/reports.test.ts), 95 % of report
  * comparisons have no false positive. The range test alone would average four false positives.
  */
-import { medianAndRange } from "../lib/measurement.ts";
+import { median, sum } from "../lib/statistics.ts";
 
 export type ChangeVerdict = "better" | "worse" | "same" | "unsure";
 
@@ -46,14 +46,14 @@ interface PairStats {
 export function classifyChanges(pairs: readonly SamplePair[]): ChangeVerdict[] {
   const allStats = pairs.map(computeStats);
   const known = allStats.flatMap((stats) => stats ?? []);
-  const overallVariance = median(known.map(({ variance }) => variance)) ?? 0;
+  const overallVariance = median(known.map(({ variance }) => variance));
   const rows = new Map<string, PairStats[]>();
   for (const stats of known) rows.set(stats.pair.row, [...(rows.get(stats.pair.row) ?? []), stats]);
   return allStats.map((stats) => {
     if (stats === undefined) return "unsure";
     const { pair, change, variance } = stats;
     const row = rows.get(pair.row) ?? [];
-    const rowVariance = median(row.map((other) => other.variance)) ?? 0;
+    const rowVariance = median(row.map((other) => other.variance));
     const { before, after } = pair;
     const error = Math.sqrt(
       Math.max(variance, rowVariance, overallVariance) * (1 / before.length + 1 / after.length),
@@ -73,9 +73,8 @@ export function minDetectableRegression(pairs: readonly SamplePair[]): number | 
     if (variance === undefined) return [];
     return Math.sqrt(variance * (1 / before.length + 1 / after.length));
   });
-  const error = median(losses);
-  if (error === undefined) return undefined;
-  return 1 - Math.exp(-Math.max(standardErrorsMin * error, logChangeMin));
+  if (losses.length === 0) return undefined;
+  return 1 - Math.exp(-Math.max(standardErrorsMin * median(losses), logChangeMin));
 }
 
 /**
@@ -84,7 +83,7 @@ export function minDetectableRegression(pairs: readonly SamplePair[]): number | 
  */
 function subtractPeerDrift(change: number, row: readonly PairStats[]): number {
   const peers = row.filter(({ pair }) => pair.isPeer).map((peer) => peer.change);
-  const drift = peers.length < peersNeeded ? 0 : (median(peers) ?? 0);
+  const drift = peers.length < peersNeeded ? 0 : median(peers);
   if (Math.sign(drift) !== Math.sign(change)) return change;
   return Math.sign(change) * Math.max(0, Math.abs(change) - Math.abs(drift));
 }
@@ -110,13 +109,9 @@ function rangesOverlap(a: readonly number[], b: readonly number[]): boolean {
 
 function sumSquaredDeviations(values: readonly number[]): number {
   const average = mean(values);
-  return values.reduce((sum, value) => sum + (value - average) ** 2, 0);
+  return sum(values.map((value) => (value - average) ** 2));
 }
 
 function mean(values: readonly number[]): number {
-  return values.reduce((sum, value) => sum + value, 0) / values.length;
-}
-
-function median(values: readonly number[]): number | undefined {
-  return medianAndRange(values)?.median;
+  return sum(values) / values.length;
 }

@@ -1,16 +1,16 @@
 /** Formats benchmark results as text tables. */
+import type { Percentiles } from "../lib/latency.ts";
 import {
+  type Dataset,
   type EngineRow,
-  type Measurement,
-  type MedianAndRange,
-  medianAndRange,
   type ReportRow,
   rowLabel,
+  unsupportedReason,
 } from "../lib/measurement.ts";
-import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
-import type { BenchReport } from "./report.ts";
+import { type MedianAndRange, median, medianAndRange } from "../lib/statistics.ts";
 
 export const everwriteName = "everwrite";
+/** The name of the no-op engine, which measures the harness overhead. */
 export const baselineName = "(driver)";
 /** The name, or the start of the name, of a build given with `--baseline`. */
 export const otherBuildName = "baseline";
@@ -23,18 +23,13 @@ export function isEverwrite(engine: string): boolean {
   return engine === everwriteName || engine.startsWith(`${everwriteName}-`);
 }
 
-/** Names in parentheses are no-op baselines, which measure the harness overhead. */
-export function isBaseline(engine: string): boolean {
-  return engine.startsWith("(");
-}
-
 function isOtherBuild(engine: string): boolean {
   return engine.startsWith(otherBuildName);
 }
 
 /** True for a database other than Everwrite. */
 export function isPeer(engine: string): boolean {
-  return !isEverwrite(engine) && !isBaseline(engine) && !isOtherBuild(engine);
+  return !isEverwrite(engine) && engine !== baselineName && !isOtherBuild(engine);
 }
 
 /** Aligns the first column left and the others right. */
@@ -54,62 +49,6 @@ export function alignColumns(lines: readonly (readonly string[])[]): string {
     .join("");
 }
 
-export function ratesTable({ rows }: BenchReport): string {
-  const engines = rows[0]?.engines.map(({ engine }) => engine) ?? [];
-  const parts = groupByDataset(rows).map(([title, members]) => {
-    const hasBuilds = engines.some(isOtherBuild);
-    const ratioHeads = ["vs best peer", ...(hasBuilds ? ["vs best baseline"] : [])];
-    const head = ["operations/s", "survives", ...engines, ...ratioHeads];
-    const lines = members.flatMap((row) => {
-      const rates = [
-        rowLabel(row),
-        row.durability === "read" ? "" : row.durability === "os" ? "kill -9" : row.durability,
-        ...row.engines.map(rateCell),
-        ratioCell(row, isPeer),
-        ...(hasBuilds ? [ratioCell(row, isOtherBuild)] : []),
-      ];
-      // The disk's sync latency varies between rounds far more than the CPU time does.
-      if (row.durability !== "power cut") return [rates];
-      return [rates, [`${rowLabel(row)}, CPU µs per put`, "", ...row.engines.map(cpuCell)]];
-    });
-    return `${title}\n${alignColumns([head, ...lines])}`;
-  });
-  return parts.join("\n");
-}
-
-export function costsTable({ rows }: BenchReport): string {
-  const head = [
-    ...["row", "engine", "p50", "p99", "p99.9", "max", "cpu s", "µs/op", "peak", "disk"],
-    ...["written", "w-amp", "s-amp", "drain s"],
-  ];
-  const parts = groupByDataset(rows).map(([title, members]) => {
-    const lines = members.flatMap((row) =>
-      row.engines.filter(({ rounds }) => rounds.length > 0).map((engine) => costLine(row, engine)),
-    );
-    return `${title}\n${alignColumns([head, ...lines])}`;
-  });
-  return parts.join("\n");
-}
-
-export function rateSummary({ rounds }: EngineRow): MedianAndRange | undefined {
-  return medianAndRange(rounds.map(({ rate }) => rate));
-}
-
-/** Returns the fastest of the engines that `isCandidate` accepts. */
-export function fastestOtherEngine(
-  row: ReportRow,
-  isCandidate = isPeer,
-): { readonly engine: string; readonly rate: MedianAndRange } | undefined {
-  let best: { readonly engine: string; readonly rate: MedianAndRange } | undefined;
-  for (const engine of row.engines) {
-    if (!isCandidate(engine.engine)) continue;
-    const rate = rateSummary(engine);
-    if (rate === undefined || (best !== undefined && best.rate.median >= rate.median)) continue;
-    best = { engine: engine.engine, rate };
-  }
-  return best;
-}
-
 export function formatFigure(number: number): string {
   if (number >= 9_995) return Math.round(number).toLocaleString("en-US");
   return Math.abs(number) >= 100 || number === 0
@@ -117,182 +56,90 @@ export function formatFigure(number: number): string {
     : number.toPrecision(3);
 }
 
-export function formatSize(number: number): string {
-  if (number >= 2 ** 30) return `${(number / 2 ** 30).toFixed(2)} GiB`;
-  return `${(number / 2 ** 20).toFixed(number >= 10 * 2 ** 20 ? 0 : 1)} MiB`;
+/** Formats the values of several rounds as "median (min–max)". */
+export function formatSpread(values: readonly number[], format = formatFigure): string {
+  const spread = medianAndRange(values);
+  if (spread === undefined) return "—";
+  const [middle, min, max] = [spread.median, spread.min, spread.max].map(format);
+  return min === max ? middle! : `${middle} (${min}–${max})`;
 }
 
-export function formatLatency(ms: number): string {
+export function formatRatios(ratios: readonly number[]): string {
+  return formatSpread(ratios, (ratio) => ratio.toFixed(2));
+}
+
+export const latencyHeadings = ["p50", "p99", "p99.9", "max"];
+
+/** Returns the median of each percentile, in the order of `latencyHeadings`. */
+export function latencyCells(rounds: readonly Percentiles[]): string[] {
+  return (["p50Ms", "p99Ms", "p999Ms", "maxMs"] as const).map((name) =>
+    formatLatency(median(rounds.map((round) => round[name]))),
+  );
+}
+
+function formatLatency(ms: number): string {
   if (ms >= 999.5) return `${(ms / 1000).toPrecision(3)} s`;
   return ms >= 1 ? `${ms.toPrecision(3)} ms` : `${(ms * 1000).toPrecision(3)} µs`;
 }
 
-function groupByDataset(rows: readonly ReportRow[]): [title: string, members: ReportRow[]][] {
-  const groups = new Map<string, ReportRow[]>();
-  for (const row of rows) {
-    const value = row.valueBytes >= 1024 ? `${row.valueBytes / 1024} KiB` : `${row.valueBytes} B`;
-    const title = `${row.n.toLocaleString("en-US")} keys of 16 B, values of ${value}`;
-    groups.set(title, [...(groups.get(title) ?? []), row]);
-  }
-  return [...groups];
+export function describeDataset({ n, valueBytes }: Dataset): string {
+  return `${n.toLocaleString("en-US")} keys of 16 B, values of ${valueBytes} B`;
 }
 
-export function rateCell(engine: EngineRow): string {
-  const rate = rateSummary(engine);
-  // If any round failed, hide the rates of the successful rounds too.
-  if (engine.absent !== undefined) return rate === undefined ? "—" : "failed";
-  if (rate === undefined) return "—";
-  const timeLimitMarker = engine.rounds.some(({ cutShort }) => cutShort) ? "*" : "";
-  if (engine.rounds.length === 1) return `${formatFigure(rate.median)}${timeLimitMarker}`;
-  const range = `${abbreviateRate(rate.min)}–${abbreviateRate(rate.max)}`;
-  return `${formatFigure(rate.median)}${timeLimitMarker} (${range})`;
-}
-
-function cpuCell({ rounds }: EngineRow): string {
-  const cpu = medianAndRange(rounds.map(cpuMicrosecondsPerOperation));
-  return cpu === undefined ? "—" : formatFigure(cpu.median);
-}
-
-function cpuMicrosecondsPerOperation({ cpuSeconds, operations }: Measurement): number {
-  return (cpuSeconds / operations) * 1e6;
-}
-
-function ratioCell(row: ReportRow, isCandidate: (engine: string) => boolean): string {
-  const everwrite = row.engines.find(({ engine }) => engine === everwriteName);
-  const best = fastestOtherEngine(row, isCandidate);
-  const rate = everwrite === undefined ? undefined : rateSummary(everwrite);
-  if (everwrite === undefined || everwrite.absent !== undefined) return "—";
-  if (rate === undefined || best === undefined) return "—";
-  const ratio = (rate.median / best.rate.median).toFixed(2);
-  if (everwrite.rounds.length === 1) return `${ratio} ${best.engine}`;
-  // Lowest and highest ratio of Everwrite's rate to the fastest other engine's, over all rounds.
-  const range = [rate.min / best.rate.max, rate.max / best.rate.min];
-  return `${ratio} (${range.map((bound) => bound.toFixed(2)).join("–")}) ${best.engine}`;
-}
-
-function costLine(row: ReportRow, engine: EngineRow): string[] {
-  const median = (pick: (round: Measurement) => number | undefined): number | undefined =>
-    medianAndRange(engine.rounds.flatMap((round) => pick(round) ?? []))?.median;
-  const show = (number: number | undefined, format: (number: number) => string): string =>
-    number === undefined ? "—" : format(number);
-  const fixed = (number: number): string => number.toFixed(2);
-  return [
+/** Returns a table with a line for each workload and a column for each engine. */
+export function ratesTable(rows: readonly ReportRow[]): string {
+  const engines = rows[0]?.engines.map(({ engine }) => engine) ?? [];
+  const ratios = Object.entries({
+    "vs best peer": isPeer,
+    "vs best baseline": isOtherBuild,
+  }).filter(([, isCandidate]) => engines.includes(everwriteName) && engines.some(isCandidate));
+  const lines = rows.map((row) => [
     rowLabel(row),
-    engine.engine,
-    show(
-      median(({ latency }) => latency.p50Ms),
-      formatLatency,
-    ),
-    show(
-      median(({ latency }) => latency.p99Ms),
-      formatLatency,
-    ),
-    show(
-      median(({ latency }) => latency.p999Ms),
-      formatLatency,
-    ),
-    show(
-      median(({ latency }) => latency.maxMs),
-      formatLatency,
-    ),
-    show(
-      median(({ cpuSeconds }) => cpuSeconds),
-      fixed,
-    ),
-    show(median(cpuMicrosecondsPerOperation), fixed),
-    show(
-      median(({ peakBytes }) => peakBytes),
-      formatSize,
-    ),
-    show(
-      median(({ diskBytes }) => diskBytes),
-      formatSize,
-    ),
-    show(
-      median(({ writtenBytes }) => writtenBytes),
-      formatSize,
-    ),
-    show(
-      median(({ writeAmplification }) => writeAmplification),
-      fixed,
-    ),
-    show(
-      median(({ spaceAmplification }) => spaceAmplification),
-      fixed,
-    ),
-    show(
-      median(({ drainSeconds }) => drainSeconds),
-      fixed,
-    ),
-  ];
+    ...row.engines.map(rateCell),
+    ...ratios.map(([, isCandidate]) => ratioCell(row, isCandidate)),
+  ]);
+  const headings = ["operations/s", ...engines, ...ratios.map(([heading]) => heading)];
+  return alignColumns([headings, ...lines]);
 }
 
-function abbreviateRate(rate: number): string {
-  if (rate >= 999_500) return `${(rate / 1e6).toFixed(2)}M`;
-  if (rate >= 9_950) return `${Math.round(rate / 1000)}k`;
-  return rate >= 1000 ? `${(rate / 1000).toFixed(1)}k` : String(Math.round(rate));
-}
-
-export function scenarioTitle({ scene, shape }: ScenarioReport): string {
-  return shape === undefined ? scene : `${scene} ${shape}`;
-}
-
-export function metricsTable({ scene, n, valueBytes, facts, failures }: ScenarioReport): string {
-  const seen = new Map<string, BenchMetric[]>();
-  for (const metric of facts) {
-    const key = `${metric.name}\n${metric.engine}`;
-    seen.set(key, [...(seen.get(key) ?? []), metric]);
-  }
-  const lines = [...seen.values()].flatMap((rounds) => {
-    const metric = rounds[0];
-    const spread = medianAndRange(rounds.map(({ value }) => value));
-    if (metric === undefined || spread === undefined) return [];
-    const { median, min, max } = spread;
-    const range = rounds.length > 1 ? `${formatFigure(min)}–${formatFigure(max)}` : "";
-    return [
-      [
-        metricLabel(metric.name),
-        metric.engine,
-        `${formatFigure(median)} ${metric.unit}`.trim(),
-        range,
-      ],
-    ];
+/** Returns a table of median latencies and costs, with a line for each workload and engine. */
+export function costsTable(rows: readonly ReportRow[]): string {
+  const results = rows
+    .flatMap((row) => row.engines.map((result) => ({ label: rowLabel(row), ...result })))
+    .filter(({ rounds }) => rounds.length > 0);
+  const names = [...new Set(results.flatMap(({ rounds }) => Object.keys(rounds[0]!.costs)))];
+  const lines = results.map(({ label, engine, rounds }) => {
+    const costCells = names.map((name) => {
+      const values = rounds.flatMap(({ costs }) => costs[name] ?? []);
+      return values.length === 0 ? "—" : formatFigure(median(values));
+    });
+    return [label, engine, ...latencyCells(rounds.map(({ latency }) => latency)), ...costCells];
   });
-  const title = `${scene}: ${n.toLocaleString("en-US")} keys, values of ${valueBytes} B`;
-  const failed = failures.map((failure) => `failed: ${failure}\n`).join("");
-  return `${title}\n${alignColumns(lines)}${failed}`;
+  return alignColumns([["costs", "", ...latencyHeadings, ...names], ...lines]);
 }
 
-/**
- * Text replacements that turn stored metric names into display labels, applied in order. The stored
- * names cannot change, because `bench compare` uses them to match metrics across files.
- */
-const metricWording: readonly (readonly [stored: string, displayed: string])[] = [
-  ["p99 meanwhile by that in peace", "p99 / baseline p99"],
-  ["p99 in peace", "baseline p99"],
-  ["p99 meanwhile", "p99"],
-  ["p99 above that before", "p99 increase"],
-  ["an old disk comes back", "repair after rollback"],
-  ["compaction works", "compaction"],
-  ["partitions that came to it", "partitions received"],
-  ["failed in a million", "failures per million"],
-  ["messages but for hedges", "messages, excluding hedged requests"],
-  ["hedges in a hundred", "hedged requests per 100"],
-  ["read of two", "read r=2"],
-  ["read of one", "read r=1"],
-  ["owner by any", "owner / any node"],
-  ["by the best peer's", "/ best peer"],
-  ["by redis's", "/ redis"],
-  ["version of a key", "version metadata per key"],
-  ["cleaned up", "after tombstone GC"],
-  ["of them blocking", "blocking disk reads"],
-  [", kept", ", rate retained"],
-  ["drain behind the load", "compaction wait after the load"],
-  ["put since due", "put latency from scheduled start"],
-  ["put since called", "put latency from call"],
-  ["while the kernel still writes them", "during kernel writeback"],
-];
+/** Returns undefined if any round failed, because the other rounds' rates may then mislead. */
+export function rateSummary({ rounds, absent }: EngineRow): MedianAndRange | undefined {
+  return absent === undefined ? medianAndRange(rounds.map(({ rate }) => rate)) : undefined;
+}
 
-export function metricLabel(name: string): string {
-  return metricWording.reduce((text, [stored, displayed]) => text.replace(stored, displayed), name);
+function rateCell({ rounds, absent }: EngineRow): string {
+  if (absent !== undefined) return absent === unsupportedReason ? "—" : "failed";
+  const timeLimitMarker = rounds.some(({ cutShort }) => cutShort) ? "*" : "";
+  return formatSpread(rounds.map(({ rate }) => rate)) + timeLimitMarker;
+}
+
+/** Compares Everwrite with the fastest of the engines that `isCandidate` accepts. */
+function ratioCell({ engines }: ReportRow, isCandidate: (engine: string) => boolean): string {
+  const rates = engines.flatMap((result) => {
+    const rate = rateSummary(result);
+    return rate === undefined ? [] : [{ engine: result.engine, ...rate }];
+  });
+  const ours = rates.find(({ engine }) => engine === everwriteName);
+  const [best] = rates
+    .filter(({ engine }) => isCandidate(engine))
+    .sort((a, b) => b.median - a.median);
+  if (ours === undefined || best === undefined) return "—";
+  const ratios = [ours.min / best.max, ours.median / best.median, ours.max / best.min];
+  return `${formatRatios(ratios)} ${best.engine}`;
 }

@@ -14,7 +14,7 @@ export const benchCommand: CommandSpec = {
   arguments: [["[arguments...]", "benchmark name and options"]],
   examples: [
     "kvctl bench engine --n 100000 --rounds 3",
-    "kvctl bench engine --peers none --workloads fillrandom,readrandom",
+    "kvctl bench engine --workloads fillrandom,readrandom",
     "kvctl bench compare before.json after.json",
     "kvctl bench -e localhost:7400 a b --seconds 30",
   ],
@@ -42,7 +42,7 @@ async function bench(invocation: Invocation): Promise<number> {
     );
   }
   const endpointArgs = endpoints === undefined ? [] : ["-e", endpoints];
-  const { flags, rest } = extractCredentialFlags([...endpointArgs, ...(args as readonly string[])]);
+  const { flags, rest } = extractCredentialFlags([...(args as readonly string[]), ...endpointArgs]);
   const target = flags["endpoints"];
   const credentials =
     typeof target === "string"
@@ -53,8 +53,7 @@ async function bench(invocation: Invocation): Promise<number> {
   const print = (line: string): void => {
     written = written.then(() => output.write(`${line}\n`));
   };
-  const terminal = { command: "kvctl bench", print, note: output.note };
-  const code = await runBench(rest, terminal, credentials);
+  const code = await runBench(rest, { print, note: output.note }, credentials);
   await written;
   return code;
 }

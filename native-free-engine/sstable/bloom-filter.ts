@@ -1,7 +1,8 @@
 /**
  * Per-table Bloom filter. The bloom-filters package sizes and verifies filters, using the engine's
  * key hash because its default hash takes 9 µs per key. The engine sets and probes the bits
- * itself; bench/README.md gives the measured gain.
+ * itself. Compared with the package's `add` and `has`, that raises the rate of a load by 25 %, of a
+ * compaction by 32 %, of gets by 23 %, and of gets of absent keys by 35 %.
  *
  * On disk: u32 bits | u32 probes | u32 keys | bit array. Bit i is `1 << (i & 7)` of byte `i >> 3`.
  */

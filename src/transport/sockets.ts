@@ -176,7 +176,7 @@ export function dial(options: DialOptions): Socket {
     followRedirects: false,
     // RFC 6455 requires random masking keys to protect HTTP proxies, and clients comply. Nodes
     // connect directly and use a zero key, for which `ws` skips its byte-by-byte XOR at both ends.
-    // bench/README.md gives the measured cost of masking.
+    // Without any masking, the rate of 32 KiB puts is 64 % higher, and that of 100-byte puts equal.
     ...(protocol === "peer" ? { generateMask: (mask: Buffer) => void mask.fill(0) } : {}),
   });
   let upgradeResponse: IncomingMessage | undefined;

@@ -1,9 +1,8 @@
 import { expect, test } from "vitest";
 import { computeFigures, findViolations } from "../../bench/cluster/faults/lasting/figures.ts";
 import type { CallSample } from "../../bench/cluster/faults/lasting/run.ts";
-import { planLastingFaults } from "../../bench/cluster/faults/lasting/suite.ts";
-import { parseClusterOptions } from "../../bench/cluster/options.ts";
-import { needsProc } from "../support/skips.ts";
+import { planBatches } from "../../bench/cluster/faults/lasting/suite.ts";
+import { optionsOf } from "./run-bench.ts";
 
 /** A get and a set each second, from 2 s before a fault of 20 s until 5 s after it. */
 function figuresOf(changeSet: (second: number) => Partial<CallSample>) {
@@ -54,16 +53,14 @@ test.each([
   expect(findViolations(figures, { controlMs: 50, mustBeReported: true }).join()).toMatch(expected);
 });
 
-test("a control of each size precedes the selected faults", needsProc, () => {
+test("a control of each size precedes the selected faults", () => {
   const plan = (flags: string) =>
-    planLastingFaults(
-      parseClusterOptions(`faults --stores everwrite ${flags}`.split(" "))!,
-      () => {},
-    ).batches.map((batch) => batch.map(({ fault, nodes }) => `${fault.name} ${nodes}`));
-  expect(plan("--faults cut --parallel 3")).toEqual([
+    planBatches([{ name: "store" }], optionsOf(`cluster faults ${flags}`)).map((batch) =>
+      batch.map(({ fault, nodes }) => `${fault.name} ${nodes}`),
+    );
+  expect(plan("--faults cut-link --parallel 3")).toEqual([
     ["control 3", "control 5", "cut-link 3"],
     ["cut-link 5"],
   ]);
-  expect(plan("--faults lasting --nodes 3")).toHaveLength(9);
-  expect(plan("--faults frozen")).toEqual([]);
+  expect(plan("--nodes 3")).toHaveLength(9);
 });

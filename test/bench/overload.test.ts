@@ -1,16 +1,16 @@
 import { expect, test } from "vitest";
-import { parseClusterOptions } from "../../bench/cluster/options.ts";
 import { parseFailure, rowOf } from "../../bench/cluster/overload/clients.ts";
 import { findMisses, loadFigures } from "../../bench/cluster/overload/figures.ts";
+import { selectCases } from "../../bench/cluster/overload/options.ts";
 import { OutcomeCounter, readDuring } from "../../bench/cluster/overload/outcomes.ts";
-import { planOverload } from "../../bench/cluster/overload/suite.ts";
+import { optionsOf } from "./run-bench.ts";
 
 const outcomes = { succeeded: 140, no: 5, maybe: 0, seconds: 2, errors: [] };
 const reads = { ...outcomes, no: 0, p99Ms: 399 };
 const readers = { "same client": reads, "other process": reads };
 const recording = { outcomes, readers, leaderChanges: 0, healthChanges: 0 };
 const conditions = { capacity: 100, syncMs: 100, mayRefuse: true };
-const plan = (words: string) => planOverload(parseClusterOptions(words.split(" "))!);
+const plan = (words: string) => selectCases(optionsOf(`cluster ${words}`));
 
 test("refused calls miss the goal of a burst, but not of an open loop", () => {
   expect(findMisses(loadFigures(recording, conditions))).toEqual([]);
@@ -61,13 +61,11 @@ test("a row has the given size as JSON", () => {
 });
 
 test("flags select the cases, and Redis skips the ordinary bucket", () => {
-  expect(plan("faults")).toEqual([]);
   expect(plan("overload")).toHaveLength(13);
   expect(plan("overload --loads redis --duration 1").map(({ target }) => target)).toEqual([
     "consistent",
     "directory",
   ]);
   expect(() => plan("overload --loads redis --targets ordinary")).toThrow("consistent bucket");
-  expect(() => plan("overload --loads grpc")).toThrow("choose from burst, native, http, redis");
-  expect(() => plan("overload faults --duration 1")).toThrow("from 11");
+  expect(() => plan("overload --loads grpc")).toThrow("Choose from burst, native, http, redis");
 });

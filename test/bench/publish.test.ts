@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { runPublishSuite } from "../../bench/publish/suite.ts";
+import { publishCommand } from "../../bench/publish/suite.ts";
 import { replaceSection } from "../../bench/publish/tables.ts";
 import { captureEnvironment } from "../../bench/report/environment.ts";
 
@@ -20,12 +20,14 @@ function publish(table, engines) {
     environment: captureEnvironment(),
     notes: [],
     rows,
+    scenes: [],
   };
-  const argv = [table, "--page", join(directory, "page.md")];
-  const done = runPublishSuite(argv, { note() {} }, async (words) => {
+  const command = publishCommand(async (words) => {
     writeFileSync(words.at(-1), JSON.stringify(report));
     return 0;
   });
+  const options = { names: [table], page: join(directory, "page.md") };
+  const done = Promise.resolve().then(() => command.run(options, { note() {} }));
   return { done, read: (name) => readFileSync(join(directory, name), "utf8") };
 }
 
@@ -42,7 +44,6 @@ test("a table gets medians, ranges, its command and a chart", async () => {
 test.each([
   ["cluster", "etcd: not on the PATH"],
   ["engine", "<!-- bench engine -->"],
-  ["clusters", "unknown table clusters"],
 ])("publishing %s fails with %j and leaves the page unchanged", async (table, message) => {
   const { done, read } = publish(table, [{ ...measured("etcd", []), absent: "not on the PATH" }]);
   await expect(done).rejects.toThrow(message);

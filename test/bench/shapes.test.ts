@@ -1,12 +1,10 @@
-/** Tests the data sets, verification, arguments and tables of `large`, `mixed` and `capacity`. */
+/** Tests the data sets, verification and tables of `large`, `mixed` and `capacity`. */
 import { deflateRawSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
-import { parseBenchOptions } from "../../bench/engine/options.ts";
 import { ShapeDriver } from "../../bench/engine/shape-driver.ts";
 import type { BatchEntry, BenchTarget } from "../../bench/engine/target.ts";
-import { UsageError } from "../../bench/lib/arguments.ts";
 import { createValueSource, hashedKeyAt, indexOfKey } from "../../bench/lib/shapes.ts";
-import { shapeTables } from "../../bench/report/shape-tables.ts";
+import { scenarioTables } from "../../bench/report/scenario-tables.ts";
 
 describe("shapes", () => {
   test.each([0, 1, 65_536, 199_999_999])("the hashed key of index %i gives its index", (index) => {
@@ -58,31 +56,6 @@ describe("read verification", () => {
   });
 });
 
-describe("arguments", () => {
-  test("--shapes selects data sets and --scale reduces their keys", () => {
-    expect(parseBenchOptions(["large", "--shapes", "4k,json", "--scale", "10"])).toMatchObject({
-      peers: ["classic-level", "lmdb", "rocksdb"],
-      sizes: [
-        { shape: "4k", n: 40_000 },
-        { shape: "json", n: 100_000 },
-      ],
-    });
-  });
-
-  test("mixed and capacity run Everwrite alone by default", () => {
-    expect(parseBenchOptions(["mixed"])).toMatchObject({ peers: [], secondsMax: 600 });
-    expect(parseBenchOptions(["capacity"])).toMatchObject({ peers: [], sizes: [{ n: 5e7 }] });
-  });
-
-  test.each([
-    [["large", "--shapes", "huge"]],
-    [["large", "--value", "100"]],
-    [["engine", "--scale", "10"]],
-  ])("%j is a usage error", (argv) => {
-    expect(() => parseBenchOptions(argv)).toThrow(UsageError);
-  });
-});
-
 test("the best peer has the highest rate or the lowest cost, and is no Everwrite build", () => {
   const results = { everwrite: 6, "baseline-0.1.0": 1, lmdb: 2, rocksdb: 3, "(driver)": 9 };
   const facts = Object.entries(results).flatMap(([engine, value]) => [
@@ -90,7 +63,7 @@ test("the best peer has the highest rate or the lowest cost, and is no Everwrite
     { engine, name: "disk / data", unit: "×", value },
   ]);
   const series = [{ engine: "everwrite", name: "tables", unit: "", value: 7, atSeconds: 20 }];
-  const text = shapeTables({ scene: "mixed", n: 1, valueBytes: 1, facts, series, failures: [] });
+  const text = scenarioTables({ scene: "mixed", n: 1, valueBytes: 1, facts, series });
   expect(text).toMatch(/^load.* 2\.00 rocksdb$/m);
   expect(text).toMatch(/^disk \/ data.* 3\.00 lmdb$/m);
   expect(text).toMatch(/^seconds +tables\n20 +7$/m);

@@ -6,7 +6,6 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { measureWorkload } from "../../bench/engine/row-runner.ts";
 import type { BenchTarget } from "../../bench/engine/target.ts";
 import { keyAt, ValuePool } from "../../bench/lib/keys.ts";
-import { loadHistograms } from "../../bench/lib/latency.ts";
 import { workloads } from "../../bench/lib/workloads.ts";
 
 describe("result verification", () => {
@@ -17,10 +16,13 @@ describe("result verification", () => {
       durability === "read" || (operation === "mix" && mix?.insert === 0),
   );
   const cases = readers.flatMap((workload) =>
-    workload.callers.map((callers) => ({ name: workload.name, callers, workload })),
+    (workload.isSingleCaller ? [1] : [1, 128]).map((callers) => ({
+      name: workload.name,
+      callers,
+      workload,
+    })),
   );
   const run = async (target: BenchTarget, { callers, workload }: (typeof cases)[number]) => {
-    await loadHistograms();
     const directory = mkdtempSync(join(tmpdir(), "everwrite-bench-test-"));
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
     const limits = { n, secondsMax: 10, seed: 3, directory, skipVerification: false };

@@ -13,7 +13,8 @@ export async function collectHelp(build, record) {
     const help = await build.output([...command, "--help"]);
     const path = ["help kvctl", ...command].join(" ");
     for (const [flags] of help.matchAll(/^ {0,2}-[\w-]+(( \w)?, --[\w-]+)?( <)?/gm)) {
-      const suffix = flags.endsWith("<") ? "=VALUE" : "";
+      // The released help of `bench` does not show which flags take a value.
+      const suffix = flags.endsWith("<") && command[0] !== "bench" ? "=VALUE" : "";
       for (const flag of flags.match(/-[\w-]+/g)) record(path, flag + suffix);
     }
     return help;
@@ -24,9 +25,9 @@ export async function collectHelp(build, record) {
     record("help commands", command);
     const text = await recordFlags(command);
     if (command !== "bench") continue;
-    for (const [, name] of text.matchAll(/^ *bench \[?([a-z]+)/gm)) record("help benchmarks", name);
+    for (const [, name] of text.matchAll(/^(?: *|Usage: kvctl )bench \[?([a-z]+)/gm))
+      record("help benchmarks", name);
   }
-  await recordFlags("bench", "cluster");
   await recordFlags("bench", "-e", "HOST");
 }
 

@@ -17,7 +17,6 @@ const copiedPaths = [
   "native-free-engine",
   "src",
   "bin",
-  "bench/sizing",
   "test",
   "docs",
   "examples",

@@ -1,10 +1,10 @@
 /** The workloads of `bench cpu` that run with a frozen node or a cold disk. */
 import { execFileSync } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
 import { onExit } from "../../lib/cleanup.ts";
 import { keyAt, ValuePool } from "../../lib/keys.ts";
-import { sleep } from "../faults/recording.ts";
-import { keysPerBatch } from "../plan.ts";
-import { waitUntilStable } from "../stores/everwrite.ts";
+import { keysPerBatch } from "../load-generator.ts";
+import { waitUntilStable } from "../nodes.ts";
 import { type CpuTarget, type CpuWorkload, putAll, randomKey, randomValue } from "./workloads.ts";
 
 const freezeAfterMs = 200;
@@ -30,7 +30,7 @@ export const degradedWorkloads: readonly CpuWorkload[] = [
         resume();
         forget();
         await sleep(1_000);
-        await waitUntilStable(endpoints, { nodes: pids.length, converged: true });
+        await waitUntilStable(endpoints, { converged: true });
       };
     },
   },

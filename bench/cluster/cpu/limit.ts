@@ -2,7 +2,7 @@
  * Decides how many rounds a row of `bench cpu` needs. Compilation and flushes move a round's ratio by
  * 20 % or more, so a few rounds cannot place a row on one side of a limit of 10 %.
  */
-import { medianAndRange } from "../../lib/measurement.ts";
+import { median } from "../../lib/statistics.ts";
 
 export interface RoundsOptions {
   /** The minimum. */
@@ -25,5 +25,5 @@ export function needsRound(ratios: readonly number[], { rounds, limit }: RoundsO
 
 /** Returns the names of the rows whose median is over the limit. */
 export function rowsOver(ratios: ReadonlyMap<string, readonly number[]>, limit: number): string[] {
-  return [...ratios].filter(([, row]) => medianAndRange(row)!.median > limit).map(([name]) => name);
+  return [...ratios].filter(([, row]) => median(row) > limit).map(([name]) => name);
 }

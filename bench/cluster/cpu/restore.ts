@@ -1,27 +1,22 @@
 /** The `restore` workload of `bench cpu`: each build's kvctl restores one backup into an empty bucket. */
+
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { gzipSync } from "node:zlib";
-import type { Client, Status } from "../../../src/index.ts";
 import { onExit } from "../../lib/cleanup.ts";
 import { keyAt, ValuePool } from "../../lib/keys.ts";
-import { medianAndRange } from "../../lib/measurement.ts";
-import { alignColumns, formatFigure } from "../../report/table.ts";
-import { sleep } from "../faults/recording.ts";
-import { readChildrenCpuMs, readProcessUsage } from "../process-usage.ts";
-import { waitUntilStable } from "../stores/everwrite.ts";
-import { baselineBuild, currentBuild, type EverwriteBuild } from "../stores/everwrite-build.ts";
+import { median } from "../../lib/statistics.ts";
+import { alignColumns, formatFigure, formatRatios } from "../../report/table.ts";
+import { waitUntilStable } from "../nodes.ts";
+import { readChildrenCpuMs, totalCpuMs } from "../process-usage.ts";
 import { needsRound, type RoundsOptions } from "./limit.ts";
+import type { CpuTarget } from "./workloads.ts";
 
 export const restoreWorkload = "restore";
-
-interface RestoreTarget {
-  readonly client: Client;
-  readonly pids: readonly number[];
-}
 
 interface RestoreOptions extends RoundsOptions {
   /** Holds the backup file. */
@@ -47,15 +42,15 @@ const settleMs = 200;
 
 /** Returns a table of this build's medians and ratios, and each round's ratio of the nodes' CPU time. */
 export async function compareRestores(
-  current: RestoreTarget,
-  baseline: RestoreTarget,
+  current: CpuTarget,
+  baseline: CpuTarget,
   options: RestoreOptions,
 ): Promise<{ table: string; nodeRatios: number[] }> {
   const { directory, seconds, warmUpSeconds } = options;
   const file = join(directory, "restore.backup");
   const sides = [
-    { target: current, build: currentBuild, samples: [] as Sample[] },
-    { target: baseline, build: baselineBuild, samples: [] as Sample[] },
+    { target: current, samples: [] as Sample[] },
+    { target: baseline, samples: [] as Sample[] },
   ] as const;
   const [{ samples: ours }, { samples: theirs }] = sides;
   const ratiosOf = (field: keyof Sample): number[] =>
@@ -65,16 +60,14 @@ export async function compareRestores(
     const keys = keysPerSecond * (round === 0 ? warmUpSeconds : seconds);
     const backup = { file, bucket: `restore-${round}`, keys };
     writeFileSync(file, buildBackup(backup.bucket, keys));
-    for (const { target, build, samples } of round % 2 === 0 ? sides : sides.toReversed()) {
-      const sample = await measureRestore(target, build, backup);
+    for (const { target, samples } of round % 2 === 0 ? sides : sides.toReversed()) {
+      const sample = await measureRestore(target, backup);
       if (round > 0) samples.push(sample);
     }
   }
   const lines = (Object.keys(labels) as (keyof Sample)[]).map((field) => {
-    const figure = medianAndRange(ours.map((sample) => sample[field]))!;
-    const ratio = medianAndRange(ratiosOf(field))!;
-    const range = `${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)}`;
-    return [labels[field], formatFigure(figure.median), `${ratio.median.toFixed(2)} (${range})`];
+    const figure = median(ours.map((sample) => sample[field]));
+    return [labels[field], formatFigure(figure), formatRatios(ratiosOf(field))];
   });
   const header = [`${restoreWorkload} (rounds: ${ours.length})`, "µs a key", "ratio"];
   return { table: alignColumns([header, ...lines]), nodeRatios: ratiosOf("nodesUs") };
@@ -97,21 +90,18 @@ export function buildBackup(bucket: string, keys: number): Buffer {
 }
 
 async function measureRestore(
-  { client, pids }: RestoreTarget,
-  build: EverwriteBuild,
+  { build, endpoints, pids }: CpuTarget,
   { file, bucket, keys }: { file: string; bucket: string; keys: number },
 ): Promise<Sample> {
-  const { nodes } = (await client.admin("status")) as Status;
-  const endpoints = nodes.map(({ address }) => address);
-  await waitUntilStable(endpoints, { nodes: nodes.length, converged: true });
+  await waitUntilStable(endpoints, { converged: true });
   const read = (): Sample => ({
-    nodesUs: 1000 * pids.reduce((sum, pid) => sum + readProcessUsage(pid).cpuMs, 0),
+    nodesUs: 1000 * totalCpuMs(pids),
     kvctlUs: 1000 * readChildrenCpuMs(),
     durationUs: 1000 * performance.now(),
   });
   const args = ["-e", endpoints.join(","), "backup", "restore", file, "--bucket", bucket, "--json"];
   const before = read();
-  const command = promisify(execFile)(process.execPath, [build.kvctlPath(), ...args]);
+  const command = promisify(execFile)(process.execPath, [build.kvctlPath, ...args]);
   const { stdout } = await command.finally(onExit(() => void command.child.kill("SIGKILL")));
   const { kvctlUs, durationUs } = read();
   const { restored } = JSON.parse(stdout) as { restored: number };

@@ -13,7 +13,7 @@ import {
 } from "./workloads.ts";
 
 const random = new Xorshift32(7);
-/** In 0.4.0, transactions on a busy key can queue for longer than the default timeout. */
+/** On a slow machine, transactions on a busy key can queue for longer than the default timeout. */
 const timeoutMs = 60_000;
 const keysPerCaller = Math.floor(loadedKeyCount / callers);
 const cursors = new Array<number>(callers).fill(0);

@@ -1,11 +1,14 @@
 /** The workloads of `bench cpu`. All but putMany use a fixed set of keys. */
+
 import type { Client } from "../../../src/index.ts";
+import type { EverwriteBuild } from "../../lib/builds.ts";
 import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
 import type { HttpConnection } from "../http-connection.ts";
-import { batchCallers, keysPerBatch } from "../plan.ts";
+import { batchCallers, keysPerBatch } from "../load-generator.ts";
 import type { RedisConnection } from "../redis/connection.ts";
 
 export interface CpuTarget {
+  readonly build: EverwriteBuild;
   readonly client: Client;
   readonly endpoints: readonly string[];
   readonly pids: readonly number[];

@@ -1,14 +1,15 @@
 /** Starts new nodes or a new directory with a load process, and reads the nodes' counters. */
+
 import { join } from "node:path";
 import { connect } from "../../../src/index.ts";
 import { type CallableChild, forkCallable } from "../../lib/child-calls.ts";
-import { withTempDirectory } from "../../lib/cleanup.ts";
+import { Cleanup, withTempDirectory } from "../../lib/cleanup.ts";
 import { SlowSyncs } from "../injection/slow-syncs.ts";
 import { fetchNodeStats, type NodeStatsReply, sumCounters } from "../node-stats.ts";
-import type { OverloadCase } from "../overload-options.ts";
+import type { ClusterStatus } from "../nodes.ts";
+import { spawnBenchCluster, withRedisPort } from "../nodes.ts";
 import { takeTurnsMs, turnTimingFlags } from "../scale/turns.ts";
 import { freePorts } from "../servers.ts";
-import { type ClusterStatus, spawnBenchCluster } from "../stores/everwrite.ts";
 import {
   type Addresses,
   bucketName,
@@ -16,11 +17,12 @@ import {
   connectNative,
   type RowClient,
 } from "./clients.ts";
-import type { LoadCalls, LoadTask } from "./overload-child.ts";
+import type { OverloadCase, OverloadOptions } from "./options.ts";
+import type { LoadCalls } from "./overload-child.ts";
 
 export interface DeploymentOptions extends OverloadCase {
   readonly directory: string;
-  readonly task: LoadTask;
+  readonly task: OverloadOptions;
 }
 
 export interface Changes {
@@ -42,7 +44,6 @@ export interface Deployment {
 }
 
 type Started = Addresses & { readonly pids?: readonly number[] };
-type Defer = (close: () => unknown) => void;
 
 /** These keys miss a given partition with a probability of e^-12. */
 const probeKeysPerPartition = 12;
@@ -55,28 +56,24 @@ export function withDeployment<T>(
   use: (deployment: Deployment) => Promise<T>,
 ): Promise<T> {
   return withTempDirectory(options.directory, async (directory) => {
-    const closers: (() => unknown)[] = [];
-    try {
-      return await use(await deploy({ ...options, directory }, (close) => closers.push(close)));
-    } finally {
-      for (const close of closers.reverse()) await Promise.allSettled([close()]);
-    }
+    await using cleanup = new Cleanup();
+    return await use(await deploy({ ...options, directory }, cleanup));
   });
 }
 
-async function deploy(options: DeploymentOptions, defer: Defer): Promise<Deployment> {
+async function deploy(options: DeploymentOptions, cleanup: Cleanup): Promise<Deployment> {
   const { directory, target, load, task } = options;
   const syncs = new SlowSyncs(join(directory, "sync-ms"));
   const start = target === "directory" ? startDirectory : startCluster;
   const timesTurns = load === "patch" && process.platform === "linux";
   const isOpenLoop = load !== "burst" && load !== "patch";
   const flags = isOpenLoop ? syncs.flags : timesTurns ? turnTimingFlags : [];
-  const { pids = [], ...addresses } = await start(options, flags, defer);
-  const generator = forkChild(task, ["--expose-gc"], defer);
+  const { pids = [], ...addresses } = await start(options, flags, cleanup);
+  const generator = forkChild(task, ["--expose-gc"], cleanup);
   await generator.call("connect", { addresses, load });
   const reader = await connectClient(addresses, load, 0);
-  defer(reader.close);
-  const observer = await observe(addresses, defer);
+  cleanup.defer(reader.close);
+  const observer = await observe(addresses, cleanup);
   syncs.setDelay(task.syncMs);
   const takeLongestTurnMs = (): number | undefined =>
     timesTurns ? Math.max(0, ...pids.flatMap((pid) => takeTurnsMs(directory, pid))) : undefined;
@@ -85,10 +82,10 @@ async function deploy(options: DeploymentOptions, defer: Defer): Promise<Deploym
 
 async function observe(
   addresses: Addresses,
-  defer: Defer,
+  cleanup: Cleanup,
 ): Promise<Pick<Deployment, "electLeaders" | "takeChanges">> {
   const { client, close } = await connectNative(addresses);
-  defer(close);
+  cleanup.defer(close);
   // With at most three nodes, each owns every partition.
   const { partitions } = ((await client.admin("status")) as ClusterStatus).nodes[0]!;
   const keys = Array.from({ length: partitions * probeKeysPerPartition }, (_, i) => `probe-${i}`);
@@ -122,53 +119,47 @@ async function observe(
 async function startCluster(
   { directory, target, load }: DeploymentOptions,
   flags: readonly string[],
-  defer: Defer,
+  cleanup: Cleanup,
 ): Promise<Started> {
-  const settings = load === "redis" ? { redis: "127.0.0.1:0" } : {};
-  const nodes = await spawnBenchCluster(
-    { directory, nodes: 3, durability: "sync", settings },
-    flags,
-  );
-  for (const { server } of nodes) defer(() => server.stop("SIGKILL"));
-  const endpoints = nodes.map(({ address }) => address);
+  const cluster = await spawnBenchCluster({
+    directory,
+    nodes: 3,
+    durability: "sync",
+    settings: load === "redis" ? withRedisPort : {},
+    nodeFlags: flags,
+  });
+  for (const { server } of cluster.nodes) cleanup.defer(() => server.stop("SIGKILL"));
+  const { endpoints, redisPorts, pids } = cluster;
   await using client = await connect(endpoints);
   await client.createBucket(bucketName, { consistent: target === "consistent" });
-  const redisPorts = nodes.flatMap(({ redisUrl }) =>
-    redisUrl ? Number(new URL(redisUrl).port) : [],
-  );
-  return { endpoints, redisPorts, pids: nodes.map(({ server }) => server.pid) };
+  return { endpoints, redisPorts, pids };
 }
 
 /** The process of a burst holds the directory itself. An open loop has a separate holder. */
 async function startDirectory(
   { directory, load, task }: DeploymentOptions,
   flags: readonly string[],
-  defer: Defer,
+  cleanup: Cleanup,
 ): Promise<Started> {
   const path = join(directory, "db");
   if (load === "burst") return { directory: path, endpoints: [], redisPorts: [] };
   const [httpPort, redisPort] = await freePorts(2);
   const node = { listen: `127.0.0.1:${httpPort}`, redis: `127.0.0.1:${redisPort}` };
-  await forkChild(task, flags, defer).call("holdDirectory", { path, node });
+  await forkChild(task, flags, cleanup).call("holdDirectory", { path, node });
   return { directory: path, endpoints: [node.listen], redisPorts: [redisPort!] };
 }
 
 function forkChild(
-  task: LoadTask,
+  task: OverloadOptions,
   execArgv: readonly string[],
-  defer: Defer,
+  cleanup: Cleanup,
 ): CallableChild<LoadCalls> {
   const child = forkCallable<LoadCalls>({
     script: "overload-child",
-    label: "the load process",
     task,
     execArgv,
+    secondsMax: task.seconds + 2 * task.capacitySeconds + overrunSecondsMax,
   });
-  const seconds = task.seconds + 2 * task.capacitySeconds + overrunSecondsMax;
-  const limit = setTimeout(child.close, 1000 * seconds);
-  defer(() => {
-    clearTimeout(limit);
-    return child.close();
-  });
+  cleanup.defer(child.close);
   return child;
 }

@@ -1,7 +1,6 @@
 /** The figures of an overload, with their goals. */
-import type { BenchMetric } from "../../lib/scenario.ts";
+import type { Metric } from "../../lib/scenario.ts";
 import { alignColumns } from "../../report/table.ts";
-import { metric } from "../faults/recording.ts";
 import type { Changes } from "./deployment.ts";
 import type { Outcomes, ReaderFigures } from "./outcomes.ts";
 import type { WriterFigures } from "./patches.ts";
@@ -18,19 +17,23 @@ interface LoadConditions {
   readonly mayRefuse: boolean;
 }
 
-type Goal = NonNullable<BenchMetric["goal"]>;
+type Goal = { readonly most: number } | { readonly least: number };
+
+export interface GoalMetric extends Metric {
+  readonly goal: Goal | undefined;
+}
 
 const zero: Goal = { most: 0 };
 
 /** Rounds down, so that "under 300" is "at most 299". */
-function figure(name: string, unit: string, value: number, goal?: Goal): BenchMetric {
-  return { ...metric(name, unit, Math.floor(value)), ...(goal && { goal }) };
+function figure(name: string, unit: string, value: number, goal?: Goal): GoalMetric {
+  return { name, unit, value: Math.floor(value), goal };
 }
 
 export function loadFigures(
   { outcomes, readers, leaderChanges, healthChanges }: LoadRecording,
   { capacity, syncMs, mayRefuse }: LoadConditions,
-): BenchMetric[] {
+): GoalMetric[] {
   const { succeeded, no, maybe, seconds } = outcomes;
   return [
     figure("calls", "", succeeded + no + maybe),
@@ -54,7 +57,7 @@ export function patchFigures(
   writer: WriterFigures,
   { leaderChanges, healthChanges }: Changes,
   longestTurnMs: number | undefined,
-): BenchMetric[] {
+): GoalMetric[] {
   return [
     figure("calls", "", succeeded + no + maybe),
     figure("successes", "calls/s", succeeded / seconds),
@@ -71,11 +74,11 @@ export function patchFigures(
   ];
 }
 
-export function memoryFigure(bytes: number): BenchMetric {
+export function memoryFigure(bytes: number): GoalMetric {
   return figure("memory besides its value", "bytes", bytes, { most: 1023 });
 }
 
-export function findMisses(figures: readonly BenchMetric[]): string[] {
+export function findMisses(figures: readonly GoalMetric[]): string[] {
   return figures.flatMap(({ name, value, goal }) =>
     goal !== undefined && !isMet(goal, value)
       ? `${name} is ${formatValue(value)}; the goal is ${describeGoal(goal)}`
@@ -83,7 +86,7 @@ export function findMisses(figures: readonly BenchMetric[]): string[] {
   );
 }
 
-export function figuresTable(title: string, figures: readonly BenchMetric[]): string {
+export function figuresTable(title: string, figures: readonly GoalMetric[]): string {
   const lines = figures.map(({ name, unit, value, goal }) => [
     unit === "" ? name : `${name}, ${unit}`,
     formatValue(value),

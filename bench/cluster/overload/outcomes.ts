@@ -1,6 +1,6 @@
 /** Counts the outcomes of calls, and runs the light reader. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { LatencyHistogram } from "../load-generator.ts";
+import { LatencyHistogram } from "../../lib/latency.ts";
 import type { Row, RowClient } from "./clients.ts";
 
 export interface Outcomes {

@@ -1,10 +1,11 @@
 /** The process that generates a load, or holds a directory. It needs `--expose-gc`. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { type OpenOptions, open } from "../../../src/index.ts";
-import { serveCalls } from "../../lib/child-calls.ts";
-import { closedLoop } from "../load-generator.ts";
-import type { Load, OverloadOptions } from "../overload-options.ts";
+import { childTask, serveCalls } from "../../lib/child-calls.ts";
+import { checkedLoop, closedLoop } from "../load-generator.ts";
 import { type Addresses, bucketName, connectClient, type RowClient, rowOf } from "./clients.ts";
+import type { Load, OverloadOptions } from "./options.ts";
 import {
   OutcomeCounter,
   type Outcomes,
@@ -13,11 +14,6 @@ import {
   readerKeys,
 } from "./outcomes.ts";
 import { type PatchLoad, preparePatches } from "./patches.ts";
-
-export interface LoadTask extends OverloadOptions {
-  readonly valueBytes: number;
-  readonly capacitySeconds: number;
-}
 
 export type LoadCalls = typeof calls;
 
@@ -28,7 +24,7 @@ const memorySampleCallsMax = 20_000;
 const inFlightCallsMax = 3_000;
 const sendIntervalMs = 5;
 
-const task = JSON.parse(process.argv[2] ?? "null") as LoadTask;
+const task = childTask<OverloadOptions>();
 const clients: RowClient[] = [];
 let running: Promise<[Outcomes, ReaderFigures]> | undefined;
 let endpoints: readonly string[] = [];
@@ -88,13 +84,10 @@ const calls = {
     let next = task.burstCalls;
     const operate = () =>
       kind === "set" ? client.set(rowAt(next++)) : client.get(idAt(next++ % task.burstCalls));
-    const load = { callers: capacityCallers, operate, onResult: () => undefined };
+    const load = { callers: capacityCallers, operate };
     await closedLoop({ ...load, seconds: capacityWarmUpSeconds });
-    const result = await closedLoop({ ...load, seconds: task.capacitySeconds });
-    if (result.failures === 0) return result.operations / result.seconds;
-    throw new Error(
-      `${result.failures} calls of ${capacityCallers} callers failed: ${result.errorMessages.join("; ")}`,
-    );
+    const result = await checkedLoop({ ...load, seconds: task.capacitySeconds });
+    return result.operations / result.seconds;
   },
 
   /** Returns the bytes that a waiting set retains besides its value. Leaves its sets pending. */

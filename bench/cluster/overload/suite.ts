@@ -1,10 +1,11 @@
 /** `bench cluster overload`: runs each selected load on a new deployment of each target. */
-import type { BenchOutput, BenchProgress } from "../../lib/output.ts";
-import type { BenchMetric } from "../../lib/scenario.ts";
-import type { ReportWriter } from "../../report/report.ts";
-import type { ClusterBenchOptions } from "../options.ts";
-import { type OverloadCase, selectCases, type Target } from "../overload-options.ts";
+
+import { metricsOf } from "../../lib/scenario.ts";
+import { everwriteName } from "../../report/table.ts";
+import type { Run } from "../../runner/benchmark.ts";
+import { defineBenchmark } from "../../runner/benchmark.ts";
 import { type Deployment, type DeploymentOptions, withDeployment } from "./deployment.ts";
+import type { GoalMetric } from "./figures.ts";
 import {
   figuresTable,
   findMisses,
@@ -13,62 +14,39 @@ import {
   memoryFigure,
   patchFigures,
 } from "./figures.ts";
+import type { OverloadOptions, Target } from "./options.ts";
+import { overloadParameters, selectCases } from "./options.ts";
 import { type Outcomes, readDuring } from "./outcomes.ts";
 import { describePatchLoad, patchLoads, writeDuring } from "./patches.ts";
 
-interface PlannedCase extends OverloadCase {
-  readonly seconds: number;
-}
+type Report = (name: string, figures: readonly GoalMetric[], errors?: readonly string[]) => void;
 
-interface SuiteContext {
-  readonly options: ClusterBenchOptions;
-  readonly directory: string;
-  readonly output: BenchOutput;
-  readonly results: ReportWriter;
-  readonly progress: BenchProgress;
-}
+export const overloadBenchmark = defineBenchmark({
+  name: "cluster overload",
+  summary: "send bursts and ten times capacity beside a light reader; exit 1 on a missed goal",
+  parameters: overloadParameters,
+  savesResults: true,
+  check: selectCases,
+  measure: runOverload,
+});
 
-type Report = (name: string, figures: readonly BenchMetric[], errors?: readonly string[]) => void;
-
-const estimatedSetupSeconds = 8;
-const estimatedCallsPerSecond = 12_000;
-
-export function planOverload({ parts, overload, seconds }: ClusterBenchOptions): PlannedCase[] {
-  if (!parts.includes("overload")) return [];
-  const burstSeconds = 2 * (seconds + overload.burstCalls / estimatedCallsPerSecond);
-  return selectCases(overload).map(({ target, load }) => ({
-    target,
-    load,
-    seconds: estimatedSetupSeconds + (load === "burst" ? burstSeconds : overload.seconds),
-  }));
-}
-
-/** Prints a table for each load. Each missed goal becomes a failure in `results`. */
-export async function runOverload(
-  cases: readonly PlannedCase[],
-  { options, directory, output, results, progress }: SuiteContext,
-): Promise<void> {
-  const { overload, valueBytes } = options;
-  const task = { ...overload, valueBytes, capacitySeconds: options.seconds };
+/** Prints a table for each load. Each missed goal is a failure. */
+async function runOverload(options: OverloadOptions, run: Run): Promise<void> {
+  const { burstCalls: n, valueBytes } = options;
   const capacities = new Map<Target, number>();
-  const misses: string[] = [];
-  const save = (
-    title: string,
-    facts: readonly BenchMetric[],
-    failures: readonly string[],
-  ): void => {
-    const scene = `overload, ${title}`;
-    results.add({ scenes: [{ scene, n: overload.burstCalls, valueBytes, facts, failures }] });
-    misses.push(...failures.map((failure) => `missed: ${title}: ${failure}`));
+  const save = (title: string, figures: readonly GoalMetric[], failures: string[]): void => {
+    const facts = metricsOf(everwriteName, figures);
+    run.save({ scenes: [{ scene: `overload, ${title}`, n, valueBytes, facts, failures }] });
+    for (const failure of failures) run.fail(`${title}: ${failure}`);
   };
-  for (const { target, load, seconds } of cases) {
-    const setup = { target, load, directory, task };
+  for (const { target, load } of selectCases(options)) {
+    const setup = { target, load, directory: run.directory, task: options };
     const report: Report = (name, figures, errors = []) => {
       const title = `${target}, ${name}`;
-      output.print(["", figuresTable(title, figures), ...errors].join("\n"));
+      run.print(["", figuresTable(title, figures), ...errors].join("\n"));
       save(title, figures, findMisses(figures));
     };
-    progress.beginStep(`overload, ${target}, ${load}`);
+    run.step(`${target}, ${load}`);
     try {
       if (load === "burst") await withDeployment(setup, (nodes) => runBursts(nodes, report));
       else if (load === "patch") await withDeployment(setup, (nodes) => runPatches(nodes, report));
@@ -80,9 +58,7 @@ export async function runOverload(
     } catch (error) {
       save(`${target}, ${load}`, [], [`not measured: ${String(error)}`]);
     }
-    progress.endStep(seconds);
   }
-  if (cases.length > 0) output.print(`\n${misses.join("\n") || "overload: every goal is met"}`);
 }
 
 /** Measures capacity after the bursts, so that the nodes are cold for the first. */

@@ -1,7 +1,9 @@
 /** Measures one connection's updates of a collection, up to the size limit of a value. */
+
 import { alignColumns, formatFigure } from "../../report/table.ts";
+import { checkedLoop } from "../load-generator.ts";
 import { type Argv, RedisConnection } from "./connection.ts";
-import { loop, measure, type Target, type Timing } from "./throughput.ts";
+import { measure, type Target, type Timing } from "./throughput.ts";
 
 interface Kind {
   /** The command that adds elements, and its arguments for one of them. */
@@ -39,30 +41,30 @@ const kinds: Readonly<Record<string, Kind>> = {
 };
 
 export async function collectionTable({ port, pids }: Target, timing: Timing): Promise<string> {
-  const connection = await RedisConnection.open(port);
+  using connection = await RedisConnection.open(port);
   const lines = [
     ["ms per update (server CPU ms)", ...sizes.map((size) => `${formatFigure(size)} elements`)],
   ];
-  try {
-    for (const [name, { add, element, update }] of Object.entries(kinds)) {
-      timing.note(name);
-      const cells = [name];
-      for (const size of sizes) {
-        const key = `${name} ${size}`;
-        const elements = Array.from({ length: size }, (_, i) => element(nameOf(i), i));
-        await connection.run([add, key, ...elements.flat()]);
-        let count = 0;
-        const run = (seconds: number) =>
-          loop(1, seconds, () => connection.run(update(key, size, count++)));
-        await run(timing.seconds / 3);
-        const { rate, cpuUs } = await measure(pids, () => run(timing.seconds / 3));
-        cells.push(`${formatFigure(1000 / rate)} (${formatFigure(cpuUs / 1000)})`);
-        await connection.run(["DEL", key]);
-      }
-      lines.push(cells);
+  for (const [name, { add, element, update }] of Object.entries(kinds)) {
+    timing.step(name);
+    const cells = [name];
+    for (const size of sizes) {
+      const key = `${name} ${size}`;
+      const elements = Array.from({ length: size }, (_, i) => element(nameOf(i), i));
+      await connection.run([add, key, ...elements.flat()]);
+      let count = 0;
+      const run = (seconds: number) =>
+        checkedLoop({
+          callers: 1,
+          seconds,
+          operate: () => connection.run(update(key, size, count++)),
+        });
+      await run(timing.seconds / 3);
+      const { rate, cpuUs } = await measure(pids, () => run(timing.seconds / 3));
+      cells.push(`${formatFigure(1000 / rate)} (${formatFigure(cpuUs / 1000)})`);
+      await connection.run(["DEL", key]);
     }
-  } finally {
-    connection.close();
+    lines.push(cells);
   }
   return alignColumns(lines);
 }

@@ -40,6 +40,10 @@ export class RedisConnection {
     this.#socket.destroy();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   #receive(text: string): void {
     this.#input += text;
     const lines = this.#input.split("\r\n").slice(0, -1);

@@ -1,19 +1,13 @@
 /** The `pipelines` part of `bench redis`: one pipelined connection, on three and on five nodes. */
-import { mkdirSync } from "node:fs";
+
 import { join } from "node:path";
-import { stopAll } from "../servers.ts";
-import { spawnBenchCluster } from "../stores/everwrite.ts";
-import { baselineBuild, currentBuild } from "../stores/everwrite-build.ts";
+import type { EverwriteBuild } from "../../lib/builds.ts";
+import { currentBuild } from "../../lib/builds.ts";
+import { Cleanup } from "../../lib/cleanup.ts";
+import { checkedLoop } from "../load-generator.ts";
+import { spawnBenchCluster, withRedisPort } from "../nodes.ts";
 import { type Argv, RedisConnection } from "./connection.ts";
-import {
-  loop,
-  measureRows,
-  type Row,
-  randomKey,
-  type Target,
-  type Timing,
-  value,
-} from "./throughput.ts";
+import { measureRows, type Row, randomKey, type Target, type Timing, value } from "./throughput.ts";
 
 const set = (): Argv => ["SET", randomKey("key"), value];
 
@@ -29,39 +23,31 @@ const pipelines: readonly { name: string; length: number; commands: () => Argv[]
 export async function pipelineTable(
   directory: string,
   nodes: number,
-  hasBaseline: boolean,
+  baseline: EverwriteBuild | undefined,
   timing: Timing,
 ): Promise<string> {
-  const targets: Target[] = [];
-  const stops: (() => Promise<void>)[] = [];
-  try {
-    for (const build of hasBaseline ? [baselineBuild, currentBuild] : [currentBuild]) {
-      const own = join(directory, `pipelines-${nodes}-${targets.length}`);
-      mkdirSync(own);
-      const settings = { redis: "127.0.0.1:0" };
-      const started = await spawnBenchCluster({
-        directory: own,
-        nodes,
-        durability: "sync",
-        settings,
-        build,
-      });
-      const servers = started.map(({ server }) => server);
-      stops.push(() => stopAll(servers));
-      const port = Number(new URL(started.at(-1)!.redisUrl!).port);
-      targets.push({ port, pids: servers.map(({ pid }) => pid) });
-    }
-    const rows = pipelines.flatMap((pipeline) => {
-      const name = `${nodes} nodes, ${pipeline.length} × ${pipeline.name}`;
-      const current = rowOf(name, pipeline, targets.at(-1)!);
-      if (!hasBaseline) return [current];
-      const baseline = rowOf(`${name}, baseline`, pipeline, targets[0]!);
-      return [baseline, { ...current, baseline }];
+  await using cleanup = new Cleanup();
+  const start = async (name: string, build: EverwriteBuild): Promise<Target> => {
+    const { redisPorts, pids, stop } = await spawnBenchCluster({
+      directory: join(directory, name),
+      nodes,
+      durability: "sync",
+      settings: withRedisPort,
+      build,
     });
-    return await measureRows(rows, timing, "the baseline");
-  } finally {
-    for (const stop of stops) await stop();
-  }
+    cleanup.defer(stop);
+    return { port: redisPorts.at(-1)!, pids };
+  };
+  const theirs = baseline && (await start("baseline", baseline));
+  const ours = await start("current", currentBuild);
+  const rows = pipelines.flatMap((pipeline) => {
+    const name = `${nodes} nodes, ${pipeline.length} × ${pipeline.name}`;
+    const row = rowOf(name, pipeline, ours);
+    if (theirs === undefined) return [row];
+    const baselineRow = rowOf(`${name}, baseline`, pipeline, theirs);
+    return [baselineRow, { ...row, baseline: baselineRow }];
+  });
+  return await measureRows(rows, timing, "the baseline");
 }
 
 function rowOf(
@@ -70,13 +56,13 @@ function rowOf(
   { port, pids }: Target,
 ): Row {
   const run: Row["run"] = async (seconds) => {
-    const connection = await RedisConnection.open(port);
+    using connection = await RedisConnection.open(port);
     const send = (): Promise<unknown> => {
       const pipeline: Argv[] = [];
       while (pipeline.length < length) pipeline.push(...commands());
       return connection.run(...pipeline);
     };
-    const result = await loop(1, seconds, send).finally(() => connection.close());
+    const result = await checkedLoop({ callers: 1, seconds, operate: send });
     return { operations: length * result.operations, seconds: result.seconds };
   };
   return { name, pids, run };

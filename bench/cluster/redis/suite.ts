@@ -1,136 +1,73 @@
 /** `bench redis`: measures the Redis port beside the Node client and beside Redis. */
-import { mkdirSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "../../../src/index.ts";
-import { parseBenchArguments, parseIntegerFlag, UsageError } from "../../lib/arguments.ts";
-import { withTempDirectory } from "../../lib/cleanup.ts";
-import type { BenchOutput } from "../../lib/output.ts";
-import {
-  captureEnvironment,
-  describeEnvironment,
-  environmentWarnings,
-} from "../../report/environment.ts";
-import { isInstalled, stopAll } from "../servers.ts";
-import { spawnBenchCluster } from "../stores/everwrite.ts";
-import { useBaselineBuild } from "../stores/everwrite-build.ts";
+import { baselineOption } from "../../lib/builds.ts";
+import { operands, roundsOption, secondsOption, warmUpOption } from "../../lib/options.ts";
+import { defineBenchmark, type Run } from "../../runner/benchmark.ts";
+import { isOnPath } from "../../runner/peers.ts";
+import { spawnBenchCluster, withRedisPort } from "../nodes.ts";
+import { portOf, type RunningStore } from "../servers.ts";
 import { startRedis } from "../stores/redis.ts";
 import { collectionTable } from "./collections.ts";
 import { pipelineTable } from "./pipelines.ts";
-import { clientTable, durabilityTable, type Timing } from "./throughput.ts";
+import { clientTable, durabilityTable, type Target, type Timing } from "./throughput.ts";
 
-const partNames = ["clients", "durability", "collections", "pipelines"];
+const partsHelp = `\
+clients: SET, GET and INCR with redis-benchmark, beside the Node client
+durability: SET beside three Redis servers that sync every write, and beside default Redis
+collections: the cost of an update, by the size of the collection
+pipelines: one pipelined connection, on three and on five nodes; only this part uses --baseline`;
 
-const redisUsage = `\
-bench redis [PART…]    measure the Redis port of three nodes (default: every part)
-  clients              SET, GET and INCR with redis-benchmark, beside the Node client
-  durability           SET beside three Redis servers that sync every write, and beside default Redis
-  collections          the cost of an update, by the size of the collection
-  pipelines            the commands per second of one pipelined connection, on three and on five nodes
+const programOfPart = { clients: "redis-benchmark", durability: "redis-server" };
 
---baseline D           package directory of another build, which pipelines also measures
---rounds 3             number of rounds; the rows of a part are interleaved
---seconds 3            duration of each measurement
---warm-up S            seconds of load before a row's first round (default: twice --seconds)
---dir D                server data directory (default: the system's temporary directory)`;
-
-export async function runRedisSuite(argv: readonly string[], output: BenchOutput): Promise<number> {
-  const { values, positionals } = parseBenchArguments(argv, {
-    rounds: { type: "string", default: "3" },
-    seconds: { type: "string", default: "3" },
-    "warm-up": { type: "string" },
-    baseline: { type: "string" },
-    dir: { type: "string", default: tmpdir() },
-    help: { type: "boolean", short: "h" },
-  });
-  if (values.help) {
-    output.print(redisUsage);
-    return 0;
-  }
-  const parts = positionals.length === 0 ? partNames : positionals;
-  const unknown = parts.find((part) => !partNames.includes(part));
-  if (unknown !== undefined)
-    throw new UsageError(
-      `bench redis: unknown part ${unknown}; choose from ${partNames.join(", ")}`,
-    );
-  for (const [part, program] of [
-    ["clients", "redis-benchmark"],
-    ["durability", "redis-server"],
-  ] as const)
-    if (parts.includes(part) && !isInstalled(program))
-      throw new Error(`bench redis ${part} needs ${program} on the PATH`);
-  const seconds = parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 });
-  const timing: Timing = {
-    seconds,
-    rounds: parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 }),
-    warmUpSeconds: parseIntegerFlag("warm-up", values["warm-up"] ?? `${2 * seconds}`, {
-      min: 1,
-      max: 7200,
-    }),
-    note: output.note,
-  };
-  const environment = captureEnvironment();
-  output.print(describeEnvironment(environment));
-  for (const warning of environmentWarnings(environment)) output.print(`warning: ${warning}`);
-  mkdirSync(values.dir, { recursive: true });
-  if (values.baseline !== undefined) useBaselineBuild(values.baseline);
-  await withTempDirectory(values.dir, async (directory) => {
-    if (parts.some((part) => part !== "pipelines")) await measure(directory, parts, timing, output);
+export const redisBenchmark = defineBenchmark({
+  name: "redis",
+  summary: "measure the Redis port beside the Node client and Redis",
+  parameters: {
+    parts: operands("[parts...]", partsHelp, ["clients", "durability", "collections", "pipelines"]),
+    baseline: baselineOption,
+    rounds: roundsOption(3),
+    seconds: secondsOption("duration of each measurement", 3),
+    warmUpSeconds: warmUpOption("load before a row's first round", 6),
+  },
+  check({ parts }) {
+    for (const [part, program] of Object.entries(programOfPart))
+      if (parts.some((name) => name === part) && !isOnPath(program))
+        throw new Error(`bench redis ${part} needs ${program} on the PATH`);
+  },
+  async measure({ parts, baseline, ...options }, run) {
+    const timing = { ...options, step: run.step };
+    if (parts.some((part) => part !== "pipelines")) await measureThreeNodes(parts, timing, run);
     if (!parts.includes("pipelines")) return;
-    for (const nodes of [3, 5])
-      output.print(
-        `\n${await pipelineTable(directory, nodes, values.baseline !== undefined, timing)}`,
-      );
-  });
-  return 0;
-}
+    for (const nodes of [3, 5]) {
+      const directory = join(run.directory, `pipelines-${nodes}`);
+      run.print(`\n${await pipelineTable(directory, nodes, baseline, timing)}`);
+    }
+  },
+});
 
-async function measure(
-  directory: string,
+async function measureThreeNodes(
   parts: readonly string[],
   timing: Timing,
-  output: BenchOutput,
-) {
-  await using cleanup = new Cleanup();
-  const settings = { redis: "127.0.0.1:0" };
-  const nodes = await spawnBenchCluster({ directory, nodes: 3, durability: "sync", settings });
-  const servers = nodes.map(({ server }) => server);
-  cleanup.add(() => stopAll(servers));
-  const port = Number(new URL(nodes[0]!.redisUrl!).port);
-  const pids = servers.map(({ pid }) => pid);
+  { directory, print }: Run,
+): Promise<void> {
+  const options = { directory, nodes: 3, durability: "sync", settings: withRedisPort } as const;
+  await using cluster = await spawnBenchCluster(options);
+  const everwrite = { port: cluster.redisPorts[0]!, pids: cluster.pids };
   if (parts.includes("clients")) {
-    const client = await connect(nodes.map(({ address }) => address));
-    cleanup.add(() => client.close());
+    await using client = await connect(cluster.endpoints);
     await client.createBucket("redis0", { consistent: true });
-    output.print(`\n${await clientTable(client.bucket("redis0"), { port, pids }, timing)}`);
+    print(`\n${await clientTable(client.bucket("redis0"), everwrite, timing)}`);
   }
   if (parts.includes("durability")) {
-    const start = async (name: string, ...settings: [replicas: number, appendfsync?: string]) => {
-      mkdirSync(join(directory, name));
-      const { endpoints, pids, stop } = await startRedis(join(directory, name), ...settings);
-      cleanup.add(stop);
-      return { port: Number(endpoints[0]!.split(":")[1]), pids };
-    };
-    const targets = {
-      everwrite: { port, pids },
-      synced: await start("synced", 2, "always"),
-      plain: await start("plain", 0),
-    };
-    output.print(`\n${await durabilityTable(targets, timing)}`);
+    await using synced = await startRedis(join(directory, "synced"), 2, "always");
+    await using plain = await startRedis(join(directory, "plain"), 0);
+    const targets = { everwrite, synced: primaryOf(synced), plain: primaryOf(plain) };
+    print(`\n${await durabilityTable(targets, timing)}`);
   }
-  if (parts.includes("collections"))
-    output.print(`\n${await collectionTable({ port, pids }, timing)}`);
+  if (parts.includes("collections")) print(`\n${await collectionTable(everwrite, timing)}`);
 }
 
-/** Runs its actions in reverse order. */
-class Cleanup {
-  readonly #actions: (() => Promise<void>)[] = [];
-
-  add(action: () => Promise<void>): void {
-    this.#actions.unshift(action);
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    for (const action of this.#actions) await action();
-  }
+function primaryOf({ endpoints, pids }: RunningStore): Target {
+  return { port: portOf(endpoints[0]!), pids };
 }

@@ -1,18 +1,20 @@
 /** The throughput tables of `bench redis`. Every row has 64 requests in flight, on random keys. */
+
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import type { Bucket } from "../../../src/index.ts";
 import { Xorshift32 } from "../../lib/keys.ts";
+import { median } from "../../lib/statistics.ts";
 import { alignColumns, formatFigure } from "../../report/table.ts";
-import { closedLoop } from "../load-generator.ts";
-import { readProcessUsage } from "../process-usage.ts";
+import { checkedLoop } from "../load-generator.ts";
+import { totalCpuMs } from "../process-usage.ts";
 import { type Argv, RedisConnection } from "./connection.ts";
 
 export interface Timing {
   readonly rounds: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
-  note(line: string): void;
+  step(name: string): void;
 }
 
 export interface Target {
@@ -56,7 +58,7 @@ export async function clientTable(bucket: Bucket, { port, pids }: Target, timing
     const client = {
       name: `${name}, Node client`,
       pids,
-      run: (seconds: number) => loop(callers, seconds, operate),
+      run: (seconds: number) => checkedLoop({ callers, seconds, operate }),
     };
     const run = (...flags: string[]) => redisBenchmark(port, [...flags, "-t", name]);
     const many = {
@@ -91,7 +93,7 @@ export async function durabilityTable(
         const replies = await connections[caller]!.run(["SET", randomKey("key"), value], ...after);
         if (replies.includes(":0")) throw new Error("no replica acknowledged the write");
       };
-      return loop(callers, seconds, operate).finally(() => {
+      return checkedLoop({ callers, seconds, operate }).finally(() => {
         for (const connection of connections) connection.close();
       });
     },
@@ -108,19 +110,11 @@ export async function durabilityTable(
   );
 }
 
-/** Runs a closed loop, and throws if any request fails. */
-export async function loop(count: number, seconds: number, operate: (caller: number) => unknown) {
-  const result = await closedLoop({ callers: count, seconds, operate, onResult: () => undefined });
-  if (result.failures > 0) throw new Error(result.errorMessages.join("; "));
-  return result;
-}
-
 /** Returns the rate, and the CPU time that the servers took per operation. */
 export async function measure(pids: readonly number[], run: () => Promise<Throughput>) {
-  const cpuMs = (): number => pids.reduce((sum, pid) => sum + readProcessUsage(pid).cpuMs, 0);
-  const before = cpuMs();
+  const before = totalCpuMs(pids);
   const { operations, seconds } = await run();
-  return { rate: operations / seconds, cpuUs: (1000 * (cpuMs() - before)) / operations };
+  return { rate: operations / seconds, cpuUs: (1000 * (totalCpuMs(pids) - before)) / operations };
 }
 
 /** redis-benchmark runs for a number of requests, so each run takes it from the rate of the last. */
@@ -140,7 +134,7 @@ function redisBenchmark(port: number, flags: readonly string[]): Row["run"] {
 export async function measureRows(rows: readonly Row[], timing: Timing, baselineName: string) {
   const results = new Map(rows.map((row) => [row, [] as { rate: number; cpuUs: number }[]]));
   for (let round = 0; round <= timing.rounds; round++) {
-    timing.note(round === 0 ? "warm-up" : `round ${round}`);
+    timing.step(round === 0 ? "warm-up" : `round ${round}`);
     for (const row of rows) {
       if (round === 0) await row.run(timing.warmUpSeconds);
       else results.get(row)!.push(await measure(row.pids, () => row.run(timing.seconds)));
@@ -152,9 +146,4 @@ export async function measureRows(rows: readonly Row[], timing: Timing, baseline
     return [name, ...medians.map((numbers) => (numbers ? formatFigure(median(numbers)) : ""))];
   });
   return alignColumns([["", "per second", "server µs", `ratio to ${baselineName}`], ...lines]);
-}
-
-export function median(numbers: readonly number[]): number {
-  const sorted = numbers.toSorted((a, b) => a - b);
-  return (sorted[(sorted.length - 1) >> 1]! + sorted[sorted.length >> 1]!) / 2;
 }

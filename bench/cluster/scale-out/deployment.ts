@@ -1,13 +1,15 @@
 /** The clusters of one row of `bench scale-out`, and their costs under a load. */
-import { mkdirSync } from "node:fs";
+
 import { join } from "node:path";
 import type { Client } from "../../../src/index.ts";
-import { closedLoop } from "../load-generator.ts";
+import type { EverwriteBuild } from "../../lib/builds.ts";
+import type { Cleanup } from "../../lib/cleanup.ts";
+import { sum } from "../../lib/statistics.ts";
+import { checkedLoop } from "../load-generator.ts";
 import { fetchNodeStats, type NodeIo } from "../node-stats.ts";
+import type { StartedNode } from "../nodes.ts";
+import { spawnBenchCluster } from "../nodes.ts";
 import { readMainThreadCpuMs, readProcessUsage } from "../process-usage.ts";
-import { stopAll } from "../servers.ts";
-import { type StartedNode, spawnBenchCluster } from "../stores/everwrite.ts";
-import type { EverwriteBuild } from "../stores/everwrite-build.ts";
 import { prepareCluster, type Workload } from "./workloads.ts";
 
 export interface Layout {
@@ -17,7 +19,7 @@ export interface Layout {
   readonly nodesPerCluster: number;
 }
 
-/** Costs per key. The counts are NaN for a build that lacks them. */
+/** Costs per key. */
 export interface Sample extends NodeIo {
   /** The CPU time of each node. */
   readonly nodeUs: readonly number[];
@@ -56,22 +58,22 @@ export class Deployment {
     return this.#nodes.length;
   }
 
-  /** Call `stop` also after a failure. */
-  async start(parent: string): Promise<void> {
+  async start(parent: string, cleanup: Cleanup): Promise<void> {
     const { build, clusters, nodesPerCluster } = this.#layout;
     while (this.#clients.length < clusters) {
       const directory = join(parent, `${this.#clients.length}`);
-      mkdirSync(directory, { recursive: true });
-      const nodes = await spawnBenchCluster({
+      const { nodes, endpoints, stop } = await spawnBenchCluster({
         directory,
         build,
         nodes: nodesPerCluster,
         durability: "sync",
       });
+      cleanup.defer(stop);
       this.#nodes.push(...nodes);
-      const endpoints = nodes.map(({ address }) => address);
-      this.#clients.push(await build.connect(endpoints, { timeoutMs }));
-      await prepareCluster(this.#clients.at(-1)!, nodesPerCluster);
+      const client = await build.connect(endpoints, { timeoutMs });
+      cleanup.defer(() => client.close());
+      this.#clients.push(client);
+      await prepareCluster(client, nodesPerCluster);
     }
   }
 
@@ -81,7 +83,7 @@ export class Deployment {
     this.#ioBefore ??= await this.#readIo();
     this.#backgroundMsBefore ??= this.#readBackgroundMs();
     this.#addCpuTimes(-1);
-    const load = await closedLoop({
+    const load = await checkedLoop({
       callers: this.nodeCount * Math.ceil(keysPerNode / workload.keysPerCall),
       seconds: this.nodeCount * secondsPerNode,
       operate: (caller) =>
@@ -90,10 +92,8 @@ export class Deployment {
           this.#layout.nodesPerCluster,
           this.#callCount++ / clients.length,
         ),
-      onResult: () => {},
     });
     this.#addCpuTimes(1);
-    if (load.failures > 0) throw new Error(`${workload.name} failed: ${load.errorMessages[0]}`);
     this.#keyCount += load.operations * workload.keysPerCall;
   }
 
@@ -116,15 +116,10 @@ export class Deployment {
       fsyncs: (io.fsyncs - before.fsyncs) / keys,
       nodeUs,
       withBackgroundUs,
-      totalUs: nodeUs.reduce((sum, us) => sum + us),
+      totalUs: sum(nodeUs),
       busiestUs: Math.max(...nodeUs),
       eventLoopUs: toUsPerKey(Math.max(...eventLoopMs)),
     };
-  }
-
-  async stop(): Promise<void> {
-    await Promise.allSettled(this.#clients.map((client) => client.close()));
-    await stopAll(this.#nodes.map(({ server }) => server));
   }
 
   #addCpuTimes(sign: 1 | -1): void {
@@ -146,8 +141,7 @@ export class Deployment {
       this.#nodes.map(({ address }) => address),
       { timeoutMs },
     );
-    const sumOf = (name: keyof NodeIo): number =>
-      stats.reduce((sum, { io }) => sum + (io?.[name] ?? Number.NaN), 0);
+    const sumOf = (name: keyof NodeIo): number => sum(stats.map(({ io }) => io[name]));
     return { frames: sumOf("frames"), batches: sumOf("batches"), fsyncs: sumOf("fsyncs") };
   }
 }

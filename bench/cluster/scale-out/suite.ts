@@ -2,17 +2,29 @@
  * `bench scale-out`: projects the capacity of clusters of several sizes from the CPU time of their
  * busiest node. The nodes share this machine's cores, so their measured rate would say nothing.
  */
-import { mkdirSync } from "node:fs";
+
 import { join } from "node:path";
-import { withTempDirectory } from "../../lib/cleanup.ts";
-import { medianAndRange } from "../../lib/measurement.ts";
-import type { BenchOutput } from "../../lib/output.ts";
-import { captureEnvironment, describeEnvironment } from "../../report/environment.ts";
-import { alignColumns, formatFigure } from "../../report/table.ts";
-import { baselineBuild, currentBuild, useBaselineBuild } from "../stores/everwrite-build.ts";
+import { baselineOption, currentBuild } from "../../lib/builds.ts";
+import { Cleanup } from "../../lib/cleanup.ts";
+import type { OptionsOf } from "../../lib/options.ts";
+import {
+  integer,
+  listOf,
+  operands,
+  option,
+  roundsOption,
+  secondsOption,
+  toggle,
+  UsageError,
+  warmUpOption,
+} from "../../lib/options.ts";
+import { median, sum } from "../../lib/statistics.ts";
+import { alignColumns, formatFigure, formatRatios } from "../../report/table.ts";
+import type { Run } from "../../runner/benchmark.ts";
+import { defineBenchmark } from "../../runner/benchmark.ts";
 import { Deployment, type Layout, type Sample } from "./deployment.ts";
-import { parseScaleOutOptions, type ScaleOutOptions, scaleOutUsage } from "./options.ts";
 import type { Workload } from "./workloads.ts";
+import { workloads } from "./workloads.ts";
 
 /** The samples of one layout: the warm-up, and then each round. */
 export interface Row {
@@ -25,43 +37,63 @@ type Figure = Exclude<keyof Sample, NodeTimes>;
 
 const turnSecondsPerNode = 0.25;
 
-const legend = `\
-- per key, as medians: frames that the nodes send, batches that they send to replicas, and WAL fsyncs
-- capacity: keys a second at which the busiest node would use one core; ratio: to the first row, by round
-- all rounds: that ratio for the node with the most CPU time in all rounds together
-- background: the same, with the work of compaction and other threads between a cluster's turns
-- warm-up: the busiest node before the rounds; event loop: without V8's compiler and other threads`;
+const parameters = {
+  names: operands(
+    "[workloads...]",
+    "workloads to run",
+    workloads.map(({ name }) => name),
+  ),
+  nodeCounts: option(
+    "--nodes <counts>",
+    "sizes of the clusters, which grow by joins and use durability sync",
+    listOf(integer(3, 30)),
+    "3,6,9",
+  ),
+  callersPerNode: option("--callers <count>", "keys in flight per node", integer(1, 1000), "170"),
+  hasControl: toggle("--control", "also run as many nodes as separate clusters of three"),
+  baseline: baselineOption,
+  rounds: roundsOption(3),
+  seconds: secondsOption("load in a round, for each node; the clusters take turns", 3),
+  warmUpSeconds: warmUpOption("load before a workload's first round, for each node", 6),
+  ageSeconds: option(
+    "--age <seconds>",
+    "minimum of the first workload's warm-up; tombstone GC starts after 120 s",
+    integer(0, 3600),
+    "450",
+  ),
+};
 
-export async function runScaleOutSuite(
-  argv: readonly string[],
-  output: BenchOutput,
-): Promise<number> {
-  const options = parseScaleOutOptions(argv);
-  if (options === undefined) {
-    output.print(scaleOutUsage);
-    return 0;
-  }
-  if (process.platform !== "linux")
-    throw new Error("bench scale-out reads /proc, so it needs Linux");
-  if (options.baseline !== undefined) useBaselineBuild(options.baseline);
-  mkdirSync(options.directory, { recursive: true });
-  output.print(describeEnvironment(captureEnvironment()));
-  await withTempDirectory(options.directory, async (directory) => {
+type ScaleOutOptions = OptionsOf<typeof parameters>;
+
+export const scaleOutBenchmark = defineBenchmark({
+  name: "scale-out",
+  summary: "project the capacity of clusters of 3, 6 and 9 nodes",
+  parameters,
+  needsLinux: true,
+  check({ hasControl, nodeCounts }) {
+    if (hasControl && nodeCounts.some((count) => count % 3 !== 0))
+      throw new UsageError(`--control needs multiples of 3 in --nodes, got ${nodeCounts}`);
+  },
+  async measure(options, run) {
+    await using cleanup = new Cleanup();
     const deployments = layoutsOf(options).map((layout) => new Deployment(layout));
-    try {
-      for (const [i, deployment] of deployments.entries())
-        await deployment.start(join(directory, `${i}`));
-      for (const workload of options.workloads)
-        output.print(
-          formatTable(workload.name, await measure(deployments, workload, options, output)),
-        );
-    } finally {
-      await Promise.all(deployments.map((deployment) => deployment.stop()));
+    for (const [i, deployment] of deployments.entries())
+      await deployment.start(join(run.directory, `${i}`), cleanup);
+    const selected = workloads.filter(({ name }) => options.names.includes(name));
+    for (const [i, workload] of selected.entries()) {
+      // The first GC rounds make V8 compile the write path again, so only the first workload waits.
+      const timing = { ...options, ageSeconds: i === 0 ? options.ageSeconds : 0 };
+      run.print(formatTable(workload.name, await measure(deployments, workload, timing, run)));
     }
-  });
-  output.print(legend);
-  return 0;
-}
+    run.footnote(
+      "per key, as medians: frames that the nodes send, batches that they send to replicas, and WAL fsyncs",
+      "capacity: keys a second at which the busiest node would use one core; ratio: to the first row, by round",
+      "all rounds: that ratio for the node with the most CPU time in all rounds together",
+      "background: as all rounds, with the work of compaction and other threads between a cluster's turns",
+      "warm-up: the busiest node before the rounds; event loop: without V8's compiler and other threads",
+    );
+  },
+});
 
 export function layoutsOf({ nodeCounts, hasControl, baseline }: ScaleOutOptions): Layout[] {
   return nodeCounts.flatMap((nodes) => {
@@ -73,7 +105,7 @@ export function layoutsOf({ nodeCounts, hasControl, baseline }: ScaleOutOptions)
     };
     const layouts = [layout];
     if (baseline !== undefined)
-      layouts.push({ ...layout, label: `${nodes} nodes, baseline`, build: baselineBuild });
+      layouts.push({ ...layout, label: `${nodes} nodes, baseline`, build: baseline });
     const clusters = nodes / 3;
     if (hasControl && clusters > 1)
       layouts.push({ ...layout, label: `${clusters} × 3 nodes`, clusters, nodesPerCluster: 3 });
@@ -86,12 +118,11 @@ export async function measure(
   deployments: readonly Deployment[],
   workload: Workload,
   options: ScaleOutOptions,
-  output: BenchOutput,
+  run: Run,
 ): Promise<Row[]> {
-  const { callersPerNode, rounds, seconds, warmUpSeconds, ageSeconds, workloads } = options;
-  const nodeCount = deployments.reduce((sum, one) => sum + one.nodeCount, 0);
-  // The first GC rounds make V8 compile the write path again.
-  const warmUp = Math.max(warmUpSeconds, workload === workloads[0] ? ageSeconds / nodeCount : 0);
+  const { callersPerNode, rounds, seconds, warmUpSeconds, ageSeconds } = options;
+  const nodeCount = sum(deployments.map((one) => one.nodeCount));
+  const warmUp = Math.max(warmUpSeconds, ageSeconds / nodeCount);
   const rows = deployments.map(({ label }) => ({ label, samples: [] as Sample[] }));
   for (let round = 0; round <= rounds; round++) {
     for (let left = round === 0 ? warmUp : seconds; left > 0; left -= turnSecondsPerNode)
@@ -99,7 +130,7 @@ export async function measure(
     for (const [i, one] of deployments.entries()) rows[i]!.samples.push(await one.takeSample());
     const times = rows.map(({ samples }) => formatFigure(samples[round]!.busiestUs));
     const name = round === 0 ? "warm-up" : `round ${round}`;
-    output.note(`${workload.name}, ${name}: ${times.join(", ")} µs at the busiest nodes`);
+    run.step(`${workload.name}, ${name}: ${times.join(", ")} µs at the busiest nodes`);
   }
   return rows;
 }
@@ -120,25 +151,17 @@ export function formatTable(title: string, rows: readonly Row[]): string {
     "background",
   ];
   const lines = rows.map(({ label, samples: [warmUp, ...rounds] }) => {
-    const median = (name: Figure): number => medianAndRange(rounds.map((one) => one[name]))!.median;
-    const count = (name: Figure): string =>
-      Number.isNaN(warmUp![name]) ? "-" : median(name).toFixed(3);
-    const times = [
-      median("totalUs"),
-      median("busiestUs"),
-      median("eventLoopUs"),
-      warmUp!.busiestUs,
-    ];
-    const ratio = medianAndRange(
-      rounds.map(({ busiestUs }, i) => rows[0]!.samples[i + 1]!.busiestUs / busiestUs),
-    )!;
+    const medianOf = (name: Figure): number => median(rounds.map((one) => one[name]));
+    const counts = [medianOf("frames"), medianOf("batches"), medianOf("fsyncs")];
+    const times = [medianOf("totalUs"), medianOf("busiestUs"), medianOf("eventLoopUs")];
+    const ratios = rounds.map(({ busiestUs }, i) => rows[0]!.samples[i + 1]!.busiestUs / busiestUs);
     const ratioOverAll = (name: NodeTimes): string =>
       (busiestOverAll(rows[0]!.samples.slice(1), name) / busiestOverAll(rounds, name)).toFixed(2);
     return [
       label,
-      ...[count("frames"), count("batches"), count("fsyncs")],
-      ...[...times, 1e6 / median("busiestUs")].map(formatFigure),
-      `${ratio.median.toFixed(2)} (${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)})`,
+      ...counts.map((count) => count.toFixed(3)),
+      ...[...times, warmUp!.busiestUs, 1e6 / medianOf("busiestUs")].map(formatFigure),
+      formatRatios(ratios),
       ratioOverAll("nodeUs"),
       ratioOverAll("withBackgroundUs"),
     ];
@@ -151,8 +174,6 @@ export function formatTable(title: string, rows: readonly Row[]): string {
  * busiest of one round is such a node, although it is no busier over time.
  */
 function busiestOverAll(rounds: readonly Sample[], name: NodeTimes): number {
-  const totals = rounds[0]![name].map((_, node) =>
-    rounds.reduce((sum, round) => sum + round[name][node]!, 0),
-  );
+  const totals = rounds[0]![name].map((_, node) => sum(rounds.map((round) => round[name][node]!)));
   return Math.max(...totals);
 }

@@ -2,7 +2,7 @@
 import type { Client, Context } from "../../../src/index.ts";
 import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
 import { consistentBucket, putAll, randomValue } from "../cpu/workloads.ts";
-import { keysPerBatch } from "../plan.ts";
+import { keysPerBatch } from "../load-generator.ts";
 
 export interface Workload {
   readonly name: string;

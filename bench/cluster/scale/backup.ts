@@ -31,7 +31,7 @@ async function measureCommand(
   file: string,
 ): Promise<Figure[]> {
   const { build, n } = cluster.options;
-  const args = [build.kvctlPath(), "-e", cluster.endpoints.join(","), "backup", verb, file];
+  const args = [build.kvctlPath, "-e", cluster.endpoints.join(","), "backup", verb, file];
   const usage = cluster.watchUsage();
   const startedAt = performance.now();
   const command = promisify(execFile)(process.execPath, args);

@@ -1,18 +1,13 @@
 /** The three node processes and the data set that `bench scale` measures. */
 import { rmSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Client } from "../../../src/index.ts";
+import type { EverwriteBuild } from "../../lib/builds.ts";
 import { keyAt, Xorshift32 } from "../../lib/keys.ts";
 import { randomValues, type ValueSource } from "../../lib/shapes.ts";
-import { sleep } from "../faults/recording.ts";
+import type { ClusterStatus, StartedNode } from "../nodes.ts";
+import { spawnBenchCluster, spawnBenchNode } from "../nodes.ts";
 import { readProcessUsage } from "../process-usage.ts";
-import { stopAll } from "../servers.ts";
-import {
-  type ClusterStatus,
-  type StartedNode,
-  spawnBenchCluster,
-  spawnBenchNode,
-} from "../stores/everwrite.ts";
-import type { EverwriteBuild } from "../stores/everwrite-build.ts";
 import { takeTurnsMs, turnTimingFlags } from "./turns.ts";
 
 export interface ScaleClusterOptions {
@@ -45,6 +40,7 @@ const stopTimeoutMs = 120_000;
 /** Each status call surveys every node, so faster polling would add to the measured CPU time. */
 const statusPollMs = 250;
 const verifiedKeyCount = 500;
+const nodeOptions = { durability: "os", nodeFlags: turnTimingFlags } as const;
 
 export class ScaleCluster {
   readonly options: ScaleClusterOptions;
@@ -62,15 +58,11 @@ export class ScaleCluster {
 
   static async start(options: ScaleClusterOptions): Promise<ScaleCluster> {
     const { directory, build } = options;
-    const nodes = await spawnBenchCluster(
-      { directory, build, nodes: nodeCount, durability: "os" },
-      turnTimingFlags,
-    );
+    const cluster = await spawnBenchCluster({ ...nodeOptions, directory, build, nodes: nodeCount });
     try {
-      const client = await build.connect(nodes.map(({ address }) => address));
-      return new ScaleCluster(options, nodes, client);
+      return new ScaleCluster(options, [...cluster.nodes], await build.connect(cluster.endpoints));
     } catch (error) {
-      await stopAll(nodes.map(({ server }) => server));
+      await cluster.stop();
       throw error;
     }
   }
@@ -115,13 +107,8 @@ export class ScaleCluster {
   async startLastNode(): Promise<void> {
     const { directory, build } = this.options;
     this.nodes[nodeCount - 1] = await spawnBenchNode(
-      { directory, build, durability: "os" },
-      {
-        number: nodeCount,
-        listen: this.lastNode.address,
-        join: this.endpoints[0],
-        nodeFlags: turnTimingFlags,
-      },
+      { ...nodeOptions, directory, build },
+      { number: nodeCount, listen: this.lastNode.address, join: this.endpoints[0] },
     );
     // Loading the program delays no request.
     takeTurnsMs(directory, this.lastNode.server.pid);

@@ -1,22 +1,23 @@
 /** Measures an idle node, its memory, a restart and a rebuild for `bench scale`. */
+
 import { rmSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { keyAt, Xorshift32 } from "../../lib/keys.ts";
-import { diskBytes } from "../../lib/resources.ts";
-import { p999MsMax, sleep } from "../faults/recording.ts";
+import { diskBytes, mebibyte } from "../../lib/resources.ts";
 import { openLoop } from "../load-generator.ts";
 import { fetchNodeStats } from "../node-stats.ts";
+import type { ClusterStatus } from "../nodes.ts";
 import { readProcessUsage } from "../process-usage.ts";
 import { waitUntilReady } from "../servers.ts";
-import type { ClusterStatus } from "../stores/everwrite.ts";
 import { nodeCount, type ScaleCluster, totalUsage } from "./cluster.ts";
 import { type Figure, figureGroup } from "./table.ts";
 
-const mebibyte = 2 ** 20;
 const rebuildTimeoutMs = 24 * 3_600_000;
 const agreementTimeoutMs = 600_000;
 const idleTimeoutMs = 3_600_000;
 const idleCpuShareMax = 0.08;
 const turnMsMax = 100;
+const p999MsMax = 300;
 
 /** Waits until every node has been idle for `windowMs`. Compactions can outlast a load by minutes. */
 export async function measureSettling(cluster: ScaleCluster, windowMs: number): Promise<Figure[]> {
@@ -62,8 +63,7 @@ export async function measureMemory(cluster: ScaleCluster): Promise<Figure[]> {
   const highest = (bytes: readonly number[]): number => Math.max(...bytes) / mebibyte;
   const peaks = cluster.nodes.map(({ server }) => readProcessUsage(server.pid).peakBytes);
   const others = stats.map(
-    ({ residentBytes, engine }) =>
-      residentBytes - (engine.cacheAllocatedBytes ?? engine.cacheBytes),
+    ({ residentBytes, engine }) => residentBytes - engine.cacheAllocatedBytes,
   );
   const disk = Math.max(...cluster.nodes.map(({ data }) => diskBytes(data)));
   const figure = figureGroup("node after the load");
@@ -81,8 +81,7 @@ export async function measureStalls(
   group: string,
   endpoints: readonly string[],
 ): Promise<Figure[]> {
-  const loops = (await fetchNodeStats(endpoints)).flatMap(({ eventLoop }) => eventLoop ?? []);
-  if (loops.length === 0) return [];
+  const loops = (await fetchNodeStats(endpoints)).map(({ eventLoop }) => eventLoop);
   const figure = figureGroup(group);
   const longestMs = Math.max(...loops.map(({ longestDelayMs }) => longestDelayMs));
   return [
@@ -198,6 +197,5 @@ function runForegroundLoad(cluster: ScaleCluster, rate: number, shouldContinue: 
       if (value === undefined) throw new Error(`key ${key} was not found`);
       return value;
     },
-    onResult: () => undefined,
   });
 }

@@ -1,7 +1,7 @@
 /** Measures the load and the listings of `bench scale`. */
 import type { Bucket } from "../../../src/index.ts";
 import { keyAt, keyBytes, Permutation, Xorshift32 } from "../../lib/keys.ts";
-import { batchCallers, keysPerBatch } from "../plan.ts";
+import { batchCallers, keysPerBatch } from "../load-generator.ts";
 import { requestTimeoutMs, type ScaleCluster, totalUsage, type Usage } from "./cluster.ts";
 import { measureStalls } from "./nodes.ts";
 import { type Figure, figureGroup } from "./table.ts";

@@ -1,17 +1,23 @@
 /** `bench scale`: measures a new cluster at each data size, then prints and saves the results. */
-import { mkdirSync } from "node:fs";
-import { tmpdir } from "node:os";
+
+import { messageOf } from "../../../src/errors.ts";
+import { baselineOption, currentBuild } from "../../lib/builds.ts";
 import { withTempDirectory } from "../../lib/cleanup.ts";
-import type { BenchOutput } from "../../lib/output.ts";
+import { keysMax } from "../../lib/keys.ts";
+import type { OptionsOf } from "../../lib/options.ts";
 import {
-  captureEnvironment,
-  describeEnvironment,
-  environmentWarnings,
-  watchStealTime,
-} from "../../report/environment.ts";
-import { ReportWriter } from "../../report/report.ts";
-import { everwriteName, formatFigure } from "../../report/table.ts";
-import { baselineBuild, currentBuild, useBaselineBuild } from "../stores/everwrite-build.ts";
+  integer,
+  listOf,
+  option,
+  positiveNumber,
+  secondsOption,
+  selection,
+  UsageError,
+  valueOption,
+} from "../../lib/options.ts";
+import { metricsOf } from "../../lib/scenario.ts";
+import { everwriteName, otherBuildName } from "../../report/table.ts";
+import { defineBenchmark } from "../../runner/benchmark.ts";
 import { measureBackup } from "./backup.ts";
 import { ScaleCluster, type ScaleClusterOptions } from "./cluster.ts";
 import {
@@ -22,71 +28,94 @@ import {
   measureSettling,
   measureTurns,
 } from "./nodes.ts";
-import { parseScaleOptions, type ScaleOptions, type ScaleRow, scaleUsage } from "./options.ts";
 import { measureListings, measureLoad } from "./requests.ts";
 import { type Column, type Figure, formatValue, scaleTable } from "./table.ts";
 
 const progressIntervalMs = 10_000;
 
-/** Runs `bench scale` and returns the exit code: 1 if a row failed. A missed goal is no failure. */
-export async function runScaleSuite(argv: readonly string[], output: BenchOutput): Promise<number> {
-  const options = parseScaleOptions(argv);
-  if (options === undefined) {
-    output.print(scaleUsage);
-    return 0;
-  }
-  if (process.platform !== "linux") throw new Error("bench scale reads /proc, so it needs Linux");
-  const { valueBytes, baselineDirectory, json, directory: parent = tmpdir() } = options;
-  const builds = new Map([[everwriteName, currentBuild]]);
-  if (baselineDirectory !== undefined) {
-    useBaselineBuild(baselineDirectory);
-    builds.set("baseline", baselineBuild);
-  }
-  mkdirSync(parent, { recursive: true });
-  const environment = captureEnvironment();
-  const command = `${output.command} scale ${argv.join(" ")}`.trim();
-  const notes = [
-    `three nodes with durability os; each holds every key, with ${valueBytes} random bytes`,
-    "bytes read: all read system calls, including sockets and the OS page cache",
-  ];
-  const results = new ReportWriter(json, { command, environment, notes });
-  output.print(describeEnvironment(environment));
-  for (const warning of environmentWarnings(environment)) output.print(`warning: ${warning}`);
-  const stealWarnings = watchStealTime();
-  const startedAt = performance.now();
-  const columns: Column[] = [];
-  for (const n of options.keyCounts) {
-    for (const [engine, build] of builds) {
-      const size = `${(n * valueBytes) / 1e9} GB`;
-      const title = build === currentBuild ? size : `${size}, ${engine}`;
-      const note = (line: string): void =>
-        output.note(`[${Math.round((performance.now() - startedAt) / 1000)} s] ${title}: ${line}`);
-      const { figures, failures } = await withTempDirectory(parent, (directory) =>
-        measureSize(options, { directory, build, n, valueBytes }, note),
-      );
-      const facts = figures.map(({ name, value, unit }) => ({ engine, name, value, unit }));
-      results.add({ scenes: [{ scene: "scale", n, valueBytes, facts, failures }] });
-      columns.push({ title, figures });
-      output.print(`\n${scaleTable(columns)}`);
+/** The row groups of the table, in the order in which they are measured. */
+const rowNames = ["load", "idle", "memory", "list", "restart", "rebuild", "backup"] as const;
+type ScaleRow = (typeof rowNames)[number];
+const keysMin = 100;
+
+const parameters = {
+  sizes: option(
+    "--sizes <GB>",
+    "comma-separated GB of values on each node; the disk needs about five times the largest",
+    listOf(positiveNumber),
+    "0.5,5",
+  ),
+  rows: selection(
+    "--rows <names>",
+    "steps to measure, with backup only at the smallest size",
+    rowNames,
+    "load,idle,memory,list,restart,rebuild",
+  ),
+  valueBytes: valueOption(1000, 64 << 10),
+  seconds: secondsOption("length of the idle window; the other windows shrink with it", 60),
+  rate: option(
+    "--rate <count>",
+    "requests per second during the rebuild",
+    integer(1, 100_000),
+    "200",
+  ),
+  baseline: baselineOption,
+};
+
+type ScaleOptions = OptionsOf<typeof parameters>;
+
+export const scaleBenchmark = defineBenchmark({
+  name: "scale",
+  summary: "measure how the costs of a three-node cluster depend on its data size",
+  parameters,
+  savesResults: true,
+  needsLinux: true,
+  check: keyCountsOf,
+  async measure(options, run) {
+    const { valueBytes, baseline } = options;
+    const builds = new Map([[everwriteName, currentBuild]]);
+    if (baseline !== undefined) builds.set(otherBuildName, baseline);
+    run.footnote(
+      `three nodes with durability os; each holds every key, with ${valueBytes} random bytes`,
+      "bytes read: all read system calls, including sockets and the OS page cache",
+    );
+    const columns: Column[] = [];
+    for (const n of keyCountsOf(options)) {
+      for (const [engine, build] of builds) {
+        const size = `${(n * valueBytes) / 1e9} GB`;
+        const title = build === currentBuild ? size : `${size}, ${engine}`;
+        const note = (line: string): void => run.step(`${title}: ${line}`);
+        const { figures, failures } = await withTempDirectory(run.directory, (directory) =>
+          measureSize(options, { directory, build, n, valueBytes }, note),
+        );
+        const facts = metricsOf(engine, figures);
+        run.save({ scenes: [{ scene: "scale", n, valueBytes, facts, failures }] });
+        for (const failure of failures) run.fail(`${title}: ${failure}`);
+        columns.push({ title, figures });
+        run.print(`\n${scaleTable(columns)}`);
+      }
     }
-  }
-  for (const line of notes) output.print(`- ${line}`);
-  for (const line of stealWarnings()) output.print(`warning: ${line}`);
-  const failures = results.report.scenes.flatMap(({ n, failures }) =>
-    failures.map((failure) => `failed with ${formatFigure(n)} keys: ${failure}`),
-  );
-  for (const line of failures) output.print(line);
-  if (json !== undefined) output.note(`saved ${json}`);
-  return failures.length > 0 ? 1 : 0;
+  },
+});
+
+/** Returns the number of keys of each size, in ascending order. */
+export function keyCountsOf({ sizes, valueBytes }: ScaleOptions): number[] {
+  const counts = sizes.map((gigabytes) => Math.round((gigabytes * 1e9) / valueBytes));
+  if (counts.every((count) => count >= keysMin && count <= keysMax))
+    return [...new Set(counts)].sort((a, b) => a - b);
+  const [min, max] = [keysMin, keysMax].map((keys) => (keys * valueBytes) / 1e9);
+  throw new UsageError(`--sizes takes numbers of GB from ${min} to ${max}, got ${sizes}`);
 }
 
 /** Loads a new cluster and measures the selected rows. A failed row does not stop later rows. */
 async function measureSize(
-  { rows, seconds, rate, keyCounts }: ScaleOptions,
+  options: ScaleOptions,
   clusterOptions: ScaleClusterOptions,
   note: (line: string) => void,
 ): Promise<{ figures: Figure[]; failures: string[] }> {
+  const { rows, seconds, rate } = options;
   const { n } = clusterOptions;
+  const isSmallest = n === keyCountsOf(options)[0];
   const figures: Figure[] = [];
   const failures: string[] = [];
   let notedAt = 0;
@@ -119,13 +148,13 @@ async function measureSize(
       for (const figure of measured) note(`  ${figure.name}: ${formatValue(figure)}`);
       figures.push(...measured);
     } catch (error) {
-      failures.push(`${row}: ${error instanceof Error ? error.message : String(error)}`);
+      failures.push(`${row}: ${messageOf(error)}`);
       note(`failed: ${failures.at(-1)}`);
     }
   };
   try {
     await run("load");
-    const later = rows.filter((row) => row !== "load" && (row !== "backup" || n === keyCounts[0]));
+    const later = rows.filter((row) => row !== "load" && (row !== "backup" || isSmallest));
     if (failures.length === 0) for (const row of later) await run(row);
   } finally {
     await cluster.destroy();

@@ -1,10 +1,8 @@
 /** The figures of `bench scale`, their goals and their table. */
+import type { Metric } from "../../lib/scenario.ts";
 import { alignColumns, formatFigure } from "../../report/table.ts";
 
-export interface Figure {
-  readonly name: string;
-  readonly value: number;
-  readonly unit: string;
+export interface Figure extends Metric {
   /** Applies to the default value size and windows. */
   readonly goal?: string | undefined;
 }

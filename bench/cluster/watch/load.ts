@@ -1,52 +1,40 @@
-/** Sends numbered writes, and records when each was sent and acknowledged. */
-import { openLoop } from "../load-generator.ts";
-import { loop } from "../redis/throughput.ts";
-import { monotonicMs } from "./consumer.ts";
-import { callers, type TopicWriter } from "./deployment.ts";
+/** Sends numbered writes, and records when each was acknowledged. */
+import { checkedLoop, checkLoad, openLoop } from "../load-generator.ts";
+import type { Writer } from "./stores.ts";
+import { monotonicMs } from "./subscription.ts";
 
-/** Writes per second, or as many as 64 callers achieve. */
+/** Writes per second, or as many as `fullRateCallers` achieve. */
 export type WriteRate = number | "full";
 
-export class WriteLoad {
-  /** The times of `monotonicMs`, by the index of the write. */
-  readonly sentAt: number[] = [];
-  readonly ackedAt: number[] = [];
-  readonly #writer: TopicWriter;
+const fullRateCallers = 64;
 
-  constructor(writer: TopicWriter) {
+export class WriteLoad {
+  /** The number of writes sent so far. */
+  count = 0;
+  /** The times of `monotonicMs`, by the index of the write. */
+  readonly repliedAt: number[] = [];
+  readonly #writer: Writer;
+
+  constructor(writer: Writer) {
     this.#writer = writer;
   }
 
-  get count(): number {
-    return this.sentAt.length;
+  /** Returns the seconds until every write was acknowledged. Rejects if one fails. */
+  async run(rate: WriteRate, seconds: number): Promise<number> {
+    const operate = async (): Promise<void> => {
+      const index = this.count++;
+      await this.#writer.write(index);
+      this.repliedAt[index] = monotonicMs();
+    };
+    const shouldContinue = (elapsedMs: number): boolean => elapsedMs < 1000 * seconds;
+    const result =
+      rate === "full"
+        ? await checkedLoop({ callers: fullRateCallers, seconds, operate })
+        : checkLoad(await openLoop({ rate, shouldContinue, operate }));
+    return result.seconds;
   }
 
-  /** Resolves once every write is acknowledged. Rejects if one fails. */
-  async run(rate: WriteRate, seconds: number): Promise<void> {
-    const operate = (): Promise<void> => this.writeNext();
-    if (rate === "full") {
-      await loop(callers, seconds, operate);
-      return;
-    }
-    const { failures, errorMessages } = await openLoop({
-      rate,
-      shouldContinue: (elapsedMs) => elapsedMs < 1000 * seconds,
-      operate,
-      onResult: () => undefined,
-    });
-    if (failures > 0) throw new Error(errorMessages.join("; "));
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#writer.close();
   }
-
-  async writeNext(): Promise<void> {
-    const index = this.sentAt.push(monotonicMs()) - 1;
-    await this.#writer.write(index);
-    this.ackedAt[index] = monotonicMs();
-  }
-}
-
-/** Returns the sides in the order of their turns. Each runs first in every other round. */
-export function turnsOf<T>(sides: readonly T[], rounds: number): T[] {
-  return Array.from({ length: rounds }, (_, round) =>
-    round % 2 === 0 ? sides : sides.toReversed(),
-  ).flat();
 }

@@ -1,27 +1,13 @@
 /** The keys and values that `bench watch` writes, and the subscriptions that receive them. */
 
-export interface Topic {
-  /** A bucket, a key prefix or a channel. Each measurement uses a new one. */
-  readonly name: string;
-  /** If set, write number `index` overwrites key number `index % hotKeys`. */
-  readonly hotKeys?: number | undefined;
-}
-
 export interface Subscription {
-  readonly topic: Topic;
-  /** Watch this key instead of the prefix of all writes. Pub/sub ignores it. */
-  readonly key?: string | undefined;
-  /** Stop reading once the subscription is ready. */
-  readonly stalls: boolean;
-  /** HTTP only: resume from this cursor. */
-  readonly cursor?: string | undefined;
+  /** A bucket, a key prefix or a channel. */
+  readonly topic: string;
   /** `at` is the time of arrival, by default now. */
   onWrite(index: number, at?: number): void;
   onReset(): void;
-  onStale(reason: string): void;
+  onStale(): void;
   onError(error: unknown): void;
-  /** HTTP only: called instead of `onError` if the stream ends after it was ready. */
-  readonly onEnd?: ((cursor: string | undefined) => void) | undefined;
 }
 
 export const keyPrefix = "key-";
@@ -40,4 +26,10 @@ export function valueFor(index: number): string {
 /** Returns the number in a key or a value. */
 export function indexOf(text: string): number {
   return Number(text.slice(-indexDigits));
+}
+
+/** A clock that all processes of a machine share. */
+export function monotonicMs(): number {
+  const [seconds, nanoseconds] = process.hrtime();
+  return 1e3 * seconds + nanoseconds / 1e6;
 }

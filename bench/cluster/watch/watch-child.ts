@@ -1,125 +1,75 @@
-/** The consumer process of `bench watch`: subscribes, and records when each write arrives. */
-
+/** The process that holds the viewers of `bench watch`, and records when each write arrives. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { serveCalls } from "../../lib/child-calls.ts";
-import { LatencyHistogram } from "../load-generator.ts";
+import { childTask, serveCalls } from "../../lib/child-calls.ts";
+import { forEachIndex } from "../../lib/concurrency.ts";
+import { LatencyHistogram } from "../../lib/latency.ts";
 import { Arrivals } from "./arrivals.ts";
-import { type ConsumerCalls, type ConsumerTask, monotonicMs } from "./consumer.ts";
 import { watchStores } from "./stores.ts";
-import { keyOf, type Subscription } from "./subscription.ts";
+import { monotonicMs } from "./subscription.ts";
+
+export interface ViewerTask {
+  readonly store: string;
+  readonly endpoints: readonly string[];
+}
+
+export type ViewerCalls = typeof calls;
 
 const openingConcurrency = 64;
-/** The consumer gives up after this long without an event. */
+/** `waitForEvents` gives up after this long without an event. */
 const silenceMsMax = 20_000;
-/** The delay that a node asks an EventSource to keep between requests. */
-const retryMs = 1_000;
-const resumeMsMax = 60_000;
 
-const task = JSON.parse(process.argv[2]!) as ConsumerTask;
-const store = watchStores
-  .flatMap((one) => [one, one.baseline ?? one])
-  .find(({ name }) => name === task.store)!;
-/** One for each viewer of the prefix. Viewers of one key each share one. */
+const task = childTask<ViewerTask>();
+const store = watchStores.find(({ name }) => name === task.store)!;
+/** One for each viewer. */
 let arrivals: Arrivals[] = [];
-/** The streams that have ended, with their cursors. */
-const ended: Subscription[] = [];
 let [events, resets, stale] = [0, 0, 0];
 let failure: unknown;
 
-function onError(error: unknown): void {
-  failure ??= error;
-}
-
-async function waitFor(isDone: () => boolean, describe: () => string): Promise<void> {
-  let progressAt = monotonicMs();
-  while (failure === undefined && !isDone()) {
-    const before = events;
-    await sleep(10);
-    if (events > before) progressAt = monotonicMs();
-    else if (monotonicMs() - progressAt > silenceMsMax) throw new Error(describe());
-  }
-  if (failure !== undefined) throw failure;
-}
-
-const calls: ConsumerCalls = {
-  async open({ topic, count = 1, selection = "prefix", stalls = false, countsStale, resumes }) {
+const calls = {
+  /** Resolves once every viewer is ready. Later calls ignore the viewers of an earlier `open`. */
+  async open({ topic, count }: { topic: string; count: number }) {
     [resets, stale] = [0, 0];
-    const length = selection === "prefix" ? count : 1;
-    arrivals = Array.from({ length }, () => new Arrivals(topic.hotKeys));
-    const subscribe = (viewer: number): Promise<void> => {
-      const received = arrivals[viewer % length]!;
-      const subscription: Subscription = {
+    arrivals = Array.from({ length: count }, () => new Arrivals());
+    await forEachIndex(count, openingConcurrency, (viewer) => {
+      const received = arrivals[viewer]!;
+      return store.subscribe(task.endpoints, {
         topic,
-        key: selection === "key" ? keyOf(viewer) : undefined,
-        stalls,
-        onWrite: (index, at = monotonicMs()) => {
+        onWrite(index, at = monotonicMs()) {
           events += 1;
-          if (selection === "prefix" || index === viewer) received.record(index, at);
-          else onError(new Error(`the viewer of ${keyOf(viewer)} got ${keyOf(index)}`));
+          received.record(index, at);
         },
         onReset: () => void resets++,
-        onStale: (reason) => {
-          if (countsStale) stale += 1;
-          else onError(new Error(`the watch is stale: ${reason}`));
+        onStale: () => void stale++,
+        onError(error) {
+          failure ??= error;
         },
-        onError,
-        onEnd: resumes ? (cursor) => void ended.push({ ...subscription, cursor }) : undefined,
-      };
-      return store.subscribe(task.endpoints, subscription);
-    };
-    let next = 0;
-    const openNext = async (): Promise<void> => {
-      while (next < count) await subscribe(next++);
-    };
-    await Promise.all(Array.from({ length: openingConcurrency }, openNext));
+      });
+    });
   },
 
-  async deliveries(count) {
-    const incomplete = (): number => arrivals.filter((one) => !one.has(count)).length;
-    await waitFor(
-      () => arrivals.every((one) => one.has(count)),
-      () => `${incomplete()} of ${arrivals.length} viewers lack some of ${count} writes`,
-    );
-    return { resets, stale };
+  /** Waits until every viewer has the first `count` writes. Rejects if a subscription has failed. */
+  async waitForEvents(count: number) {
+    let progressAt = monotonicMs();
+    while (failure === undefined && !arrivals.every((viewer) => viewer.has(count))) {
+      const before = events;
+      await sleep(10);
+      if (events > before) progressAt = monotonicMs();
+      if (monotonicMs() - progressAt < silenceMsMax) continue;
+      const behind = arrivals.filter((viewer) => !viewer.has(count));
+      throw new Error(
+        `${behind.length} of ${arrivals.length} viewers lack some of ${count} writes`,
+      );
+    }
+    if (failure !== undefined) throw failure;
   },
 
-  backlog: async (since) => {
-    const late = arrivals[0]!.times.filter((time) => time > since);
-    const lastAt = late.reduce((last, time) => Math.max(last, time), since);
-    return { writes: late.length, ms: lastAt - since };
-  },
-
-  async latency({ first, since }) {
+  /** Returns the time from `repliedAt[i]` to the event of write `first + i`, over all viewers. */
+  async summarize({ first, repliedAt }: { first: number; repliedAt: readonly number[] }) {
     const histogram = new LatencyHistogram();
     for (const { times } of arrivals)
-      for (const [offset, time] of since.entries()) histogram.record(times[first + offset]! - time);
-    return histogram.percentiles();
-  },
-
-  async resume() {
-    await waitFor(
-      () => ended.length === arrivals.length,
-      () => `only ${ended.length} of ${arrivals.length} streams ended`,
-    );
-    const deadline = monotonicMs() + resumeMsMax;
-    const errors: string[] = [];
-    const reconnect = async (subscription: Subscription): Promise<void> => {
-      try {
-        await store.subscribe(task.endpoints, { ...subscription, onEnd: undefined });
-      } catch (error) {
-        if (monotonicMs() > deadline) throw error;
-        errors.push(messageOf(error));
-        await sleep(retryMs);
-        await reconnect(subscription);
-      }
-    };
-    await Promise.all(ended.splice(0).map(reconnect));
-    return errors;
+      for (const [i, time] of repliedAt.entries()) histogram.record(times[first + i]! - time);
+    return { ...histogram.percentiles(), resets, stale };
   },
 };
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
 
 serveCalls(calls);

@@ -3,7 +3,9 @@
  * registration, so cases must tolerate extra calls. benny's reporters are not used, because they
  * write terminal escape codes even to pipes.
  */
-import { loadTool } from "../../lib/peers.ts";
+
+import benny from "benny";
+import { Cleanup } from "../../lib/cleanup.ts";
 import type { MicroResult } from "../../report/report.ts";
 
 export interface MicroCase {
@@ -22,29 +24,21 @@ export interface MicroTask {
   readonly endpoints: readonly string[];
 }
 
-type Cleanup = () => Promise<void>;
-
 export interface MicroSuite {
   readonly name: string;
   readonly prepare: (
     task: MicroTask,
-    onFinish: (cleanup: Cleanup) => void,
+    cleanup: Cleanup,
   ) => Promise<readonly MicroCase[]> | readonly MicroCase[];
 }
 
-type BennyModule = typeof import("benny");
-
-export const microPackage = "benny";
-
 export async function runMicroSuite(suite: MicroSuite, task: MicroTask): Promise<MicroResult[]> {
-  const benny = await loadTool<BennyModule>(microPackage, () => import("benny"));
-  const cleanups: Cleanup[] = [];
-  const cases = await suite.prepare(task, (cleanup) => cleanups.push(cleanup));
+  await using cleanup = new Cleanup();
+  const cases = await suite.prepare(task, cleanup);
   const summary = await benny.suite(
     suite.name,
     ...cases.map(({ name, run }) => benny.add(name, run, { minSamples: 20, maxTime: 1 })),
   );
-  for (const cleanup of cleanups) await cleanup();
   return summary.results.map(({ name, details, margin }): MicroResult => {
     const operationsPerCall =
       cases.find((candidate) => candidate.name === name)?.operationsPerCall ?? 1;

@@ -22,9 +22,9 @@ const values: Readonly<Record<string, unknown>> = {
 
 export const jsonSuite: MicroSuite = {
   name: "json",
-  async prepare({ directory }, onFinish) {
+  async prepare({ directory }, cleanup) {
     const db = await open(directory);
-    onFinish(() => db.close());
+    cleanup.defer(() => db.close());
     const keys = Array.from({ length: callers }, (_, i) => `key-${i}`);
     return Object.entries(values).flatMap(([name, value]): MicroCase[] => [
       {

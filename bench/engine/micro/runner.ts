@@ -1,18 +1,15 @@
 /** `bench micro`: runs each microbenchmark suite in a separate process. */
-
-import { stopAll } from "../../cluster/servers.ts";
-import { spawnBenchCluster } from "../../cluster/stores/everwrite.ts";
-import { runChildForResult } from "../../lib/child-process.ts";
+import { spawnBenchCluster } from "../../cluster/nodes.ts";
+import { forkCallable } from "../../lib/child-calls.ts";
 import { withTempDirectory } from "../../lib/cleanup.ts";
-import type { BenchProgress } from "../../lib/output.ts";
+import { operands } from "../../lib/options.ts";
 import type { MicroResult } from "../../report/report.ts";
 import { alignColumns } from "../../report/table.ts";
-import type { MicroTask } from "./harness.ts";
+import { defineBenchmark } from "../../runner/benchmark.ts";
+import type { MicroCalls } from "./micro-child.ts";
 
-const suiteTimeoutMinutes = 5;
-/** Estimated duration of a suite: setup, plus a few cases of about one second. */
-const suiteSeconds = 8;
-export const microSuiteNames = [
+const suiteSecondsMax = 300;
+const suiteNames = [
   "block-search",
   "filter",
   "memtable",
@@ -21,43 +18,38 @@ export const microSuiteNames = [
   "json",
   "engine",
   "cluster",
-] as const;
+];
 
-export async function runMicro(
-  names: readonly string[],
-  parentDirectory: string,
-  progress: BenchProgress,
-): Promise<MicroResult[]> {
-  const results: MicroResult[] = [];
-  for (const name of names) {
-    progress.beginStep(`micro: ${name}`);
-    results.push(...(await withTempDirectory(parentDirectory, (path) => runSuite(name, path))));
-    progress.endStep(suiteSeconds);
-  }
-  return results;
-}
+export const microBenchmark = defineBenchmark({
+  name: "micro",
+  summary: "run microbenchmarks of the hot paths",
+  parameters: { names: operands("[suites...]", "suites to run", suiteNames) },
+  savesResults: true,
+  async measure({ names }, run) {
+    const results: MicroResult[] = [];
+    for (const name of names) {
+      run.step(name);
+      const micro = await withTempDirectory(run.directory, (path) => runSuite(name, path));
+      run.save({ micro });
+      results.push(...micro);
+    }
+    run.print(`\n${microTable(results)}`);
+  },
+});
 
 async function runSuite(name: string, directory: string): Promise<MicroResult[]> {
   // The parent starts the nodes, so that it can stop them even if the child is killed.
-  const nodes =
-    name === "cluster" ? await spawnBenchCluster({ directory, nodes: 3, durability: "os" }) : [];
-  const task: MicroTask = { name, directory, endpoints: nodes.map(({ address }) => address) };
-  try {
-    return await runChildForResult<MicroResult[]>({
-      script: "micro-child",
-      argument: JSON.stringify(task),
-      minutesMax: suiteTimeoutMinutes,
-    });
-  } finally {
-    await stopAll(nodes.map(({ server }) => server));
-  }
+  await using cluster =
+    name === "cluster" ? await spawnBenchCluster({ directory, nodes: 3, durability: "os" }) : null;
+  await using child = forkCallable<MicroCalls>({
+    script: "micro-child",
+    task: {},
+    secondsMax: suiteSecondsMax,
+  });
+  return await child.call("run", { name, directory, endpoints: cluster?.endpoints ?? [] });
 }
 
-export function estimateMicroSeconds(names: readonly string[]): number {
-  return names.length * suiteSeconds;
-}
-
-export function microTable(results: readonly MicroResult[]): string {
+function microTable(results: readonly MicroResult[]): string {
   const lines = results.map(({ suite, name, nanoseconds, marginPercent }) => [
     `${suite}: ${name}`,
     nanoseconds >= 1000 ? nanoseconds.toFixed(0) : nanoseconds.toPrecision(3),

@@ -2,8 +2,10 @@
  * Read and write throughput of the engine and of a three-node cluster, through the public API with
  * 16-byte keys, 100-byte values and 64 concurrent callers. Writes do not wait for an fsync.
  */
+
 import { openEngine } from "../../../native-free-engine/index.ts";
 import { connect } from "../../../src/index.ts";
+import { forEachIndex } from "../../lib/concurrency.ts";
 import { hashToRange, keyAt, ValuePool } from "../../lib/keys.ts";
 import type { MicroCase, MicroSuite } from "./harness.ts";
 
@@ -21,17 +23,17 @@ const preloadedKeys = 50_000;
 export const throughputSuites: readonly MicroSuite[] = [
   {
     name: "engine",
-    prepare: async ({ directory }, onFinish) => {
+    prepare: async ({ directory }, cleanup) => {
       const engine = await openEngine(directory);
-      onFinish(() => engine.close());
+      cleanup.defer(() => engine.close());
       return throughputCases(engine);
     },
   },
   {
     name: "cluster",
-    prepare: async ({ endpoints }, onFinish) => {
+    prepare: async ({ endpoints }, cleanup) => {
       const client = await connect(endpoints);
-      onFinish(() => client.close());
+      cleanup.defer(() => client.close());
       return throughputCases({
         put: (key, value) => client.put(key, value),
         get: async (key) => (await client.get(key)).value,
@@ -50,24 +52,20 @@ async function throughputCases(store: Store): Promise<MicroCase[]> {
     const key = keyAt(hashToRange(reads++, preloadedKeys));
     if ((await store.get(key)) === undefined) throw new Error(`preloaded key ${key} is missing`);
   };
-  await runConcurrently(preloadedKeys, put);
+  await forEachIndex(preloadedKeys, callers, put);
   await store.flush?.();
   // Warm up the caches and the JIT compiler.
-  await runConcurrently(preloadedKeys, get);
+  await forEachIndex(preloadedKeys, callers, get);
   return [
-    { name: "random get", operationsPerCall, run: () => runConcurrently(operationsPerCall, get) },
+    {
+      name: "random get",
+      operationsPerCall,
+      run: () => forEachIndex(operationsPerCall, callers, get),
+    },
     {
       name: "sequential put",
       operationsPerCall,
-      run: () => runConcurrently(operationsPerCall, put),
+      run: () => forEachIndex(operationsPerCall, callers, put),
     },
   ];
-}
-
-async function runConcurrently(count: number, operation: () => Promise<unknown>): Promise<void> {
-  let started = 0;
-  const runCaller = async (): Promise<void> => {
-    while (started++ < count) await operation();
-  };
-  await Promise.all(Array.from({ length: callers }, runCaller));
 }

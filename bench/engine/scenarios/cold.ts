@@ -2,17 +2,19 @@
  * Measures 128 concurrent readers with a 1 MiB cache on a simulated slow disk. Once the database is
  * open, each disk read takes 5 ms. As in Node's thread pool, four asynchronous reads run at once.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { threadWorkers } from "../../../native-free-engine/compaction/thread-workers.ts";
 import type { Disk, DiskFile } from "../../../native-free-engine/env/disk.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { hashToRange, keyAt, ValuePool } from "../../lib/keys.ts";
-import { LatencyRecorder } from "../../lib/latency.ts";
-import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
+import { LatencyHistogram } from "../../lib/latency.ts";
+import type { Metric } from "../../lib/scenario.ts";
 import { runOperations } from "../drive.ts";
 import { loadAndQuiesce } from "../load.ts";
-import { everwrite } from "../targets/everwrite.ts";
+import { openTarget } from "../targets/choice.ts";
+import type { ScenarioInput } from "./input.ts";
 
 const readLatencyMs = 5;
 const poolThreads = 4;
@@ -20,7 +22,6 @@ const callers = 128;
 const seconds = 5;
 const cacheBytes = 1 << 20;
 const timerIntervalMs = 1;
-const p99MsMax = 10;
 
 interface SlowDisk {
   readonly disk: Disk;
@@ -34,9 +35,9 @@ interface SlowDisk {
 }
 
 /** Measures read latency and event-loop delay with a small cache and a slow disk. */
-export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
-  const { directory, engine, n } = request;
-  const target = await everwrite.open({ directory, durable: false });
+export async function cold(request: ScenarioInput): Promise<Metric[]> {
+  const { directory, n } = request;
+  const target = await openTarget(request.engine, { directory, durable: false });
   await loadAndQuiesce({ target, n, values: new ValuePool(request.valueBytes) });
   await target.close();
   const slow = createSlowDisk();
@@ -49,7 +50,7 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
     { memoryBytes: 2 ** 30, newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }) },
   );
   slow.isDelayEnabled = true;
-  const delays = new LatencyRecorder();
+  const delays = new LatencyHistogram();
   let last = performance.now();
   const timer = setInterval(() => {
     const now = performance.now();
@@ -63,23 +64,19 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
     callers,
     sampleEvery: 1,
     operate: (i) => opened.get(keyAt(hashToRange(i, n))),
-    onResult: () => {},
   });
   clearInterval(timer);
   const rate = (1000 * loadResult.operations) / (loadResult.endedAt - startedAt);
   slow.isDelayEnabled = false;
   await opened.close();
   const delay = delays.percentiles();
-  // Attach latency goals only if reads reached the disk. A small database stays in memory.
-  const wasCold = slow.readCount > 0;
-  const goalIfCold = (most: number) => (wasCold ? { goal: { most } } : {});
   return [
-    { engine, name: "timer delay p99", value: delay.p99Ms, unit: "ms", ...goalIfCold(p99MsMax) },
-    { engine, name: "timer delay max", value: delay.maxMs, unit: "ms" },
-    { engine, name: "reads of the disk", value: slow.readCount, unit: "" },
-    { engine, name: "of them blocking", value: slow.blockingReadCount, unit: "", ...goalIfCold(1) },
-    { engine, name: "gets ×128", value: rate, unit: "/s" },
-    { engine, name: "get p99", value: loadResult.latencies.percentiles().p99Ms, unit: "ms" },
+    { name: "timer delay p99", value: delay.p99Ms, unit: "ms" },
+    { name: "timer delay max", value: delay.maxMs, unit: "ms" },
+    { name: "reads of the disk", value: slow.readCount, unit: "" },
+    { name: "blocking reads of the disk", value: slow.blockingReadCount, unit: "" },
+    { name: "gets ×128", value: rate, unit: "/s" },
+    { name: "get p99", value: loadResult.latencies.percentiles().p99Ms, unit: "ms" },
   ];
 }
 
@@ -131,7 +128,7 @@ function createReadSimulator(): () => Promise<void> {
   return async () => {
     if (free > 0) free -= 1;
     else await new Promise<void>((resolve) => waiting.push(resolve));
-    await new Promise((resolve) => setTimeout(resolve, readLatencyMs));
+    await sleep(readLatencyMs);
     const next = waiting.shift();
     if (next === undefined) free += 1;
     else next();

@@ -2,18 +2,24 @@
  * Measures data sets that are larger than the cache. `large` runs in one process. `capacity` loads
  * in one process and reads in another, to measure the time to open the database.
  */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { latencySampleInterval } from "../../lib/latency.ts";
-import { diskBytes, peakBytes, sampleResources } from "../../lib/resources.ts";
-import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
-import { baselineName } from "../../report/table.ts";
+import {
+  diskBytes,
+  mebibyte,
+  peakBytes,
+  sampleResources,
+  writtenBytesSince,
+} from "../../lib/resources.ts";
+import type { Metric } from "../../lib/scenario.ts";
 import { runOperations } from "../drive.ts";
 import { drainBackgroundWork } from "../row-runner.ts";
 import { entriesPerScan, ShapeDriver, type ShapeOperation } from "../shape-driver.ts";
 import type { BenchTarget } from "../target.ts";
-import { getTarget } from "../targets/all.ts";
+import { openTarget } from "../targets/choice.ts";
+import type { ScenarioInput } from "./input.ts";
 
-const mebibyte = 2 ** 20;
 const overwriteCallers = 128;
 const warmUpSeconds = 0.3;
 /** Uniform gets fill the cache for this many times the length of a row. */
@@ -23,12 +29,12 @@ const noopSeconds = 0.2;
 
 type Row = readonly [name: string, value: number | undefined, unit: string];
 
-export async function large(request: ScenarioInput): Promise<BenchMetric[]> {
+export async function large(request: ScenarioInput): Promise<Metric[]> {
   const { engine, directory, n } = request;
-  const isNoop = engine === baselineName;
-  const seconds = isNoop ? noopSeconds : request.secondsMax;
+  const isNoop = engine.kind === "no-op";
+  const seconds = isNoop ? noopSeconds : request.seconds;
   const driver = createShapeDriver(request);
-  const target = await getTarget(engine).open({ directory, durable: false });
+  const target = await openTarget(engine, { directory, durable: false });
   const before = sampleResources();
   const dataBytes = await driver.load(target);
   const load: Row = ["load", (1000 * n) / (performance.now() - before.sampledAt), "/s"];
@@ -36,9 +42,9 @@ export async function large(request: ScenarioInput): Promise<BenchMetric[]> {
   const diskAtFirstRead = diskBytes(directory);
   const reads = await measureReads(driver, target, seconds);
   const wait = await measureDrain(target);
-  const written = writtenBytesSince(before.writtenBytes);
+  const written = writtenBytesSince(before);
   const diskAfterDrain = diskBytes(directory);
-  const overwrites = { operate: () => driver.overwrite(target), onResult: ignore };
+  const overwrites = { operate: () => driver.overwrite(target) };
   const overwriteRate = await measureRate(overwrites, overwriteCallers, seconds);
   const rates: Row[] = [load, ...reads, [`overwrite ×${overwriteCallers}`, overwriteRate, "/s"]];
   const costs: Row[] = [
@@ -49,21 +55,21 @@ export async function large(request: ScenarioInput): Promise<BenchMetric[]> {
     ["peak memory", peakBytes() / mebibyte, "MiB"],
   ];
   await target.close();
-  return toMetrics(engine, isNoop ? rates : [...rates, ...costs]);
+  return toMetrics(isNoop ? rates : [...rates, ...costs]);
 }
 
 /** Loads the data set, waits for compactions and closes the database. */
-export async function capacityLoad(request: ScenarioInput): Promise<BenchMetric[]> {
+export async function capacityLoad(request: ScenarioInput): Promise<Metric[]> {
   const { engine, directory, n } = request;
   const driver = createShapeDriver(request);
-  const target = await getTarget(engine).open({ directory, durable: false });
+  const target = await openTarget(engine, { directory, durable: false });
   const before = sampleResources();
   const dataBytes = await driver.load(target);
   const rate = (1000 * n) / (performance.now() - before.sampledAt);
   const wait = await measureDrain(target);
   await target.close();
-  const written = writtenBytesSince(before.writtenBytes);
-  return toMetrics(engine, [
+  const written = writtenBytesSince(before);
+  return toMetrics([
     ["load", rate, "/s"],
     ["compaction wait after the load", wait, "s"],
     ["disk / data", diskBytes(directory) / dataBytes, "×"],
@@ -73,17 +79,17 @@ export async function capacityLoad(request: ScenarioInput): Promise<BenchMetric[
 }
 
 /** Opens the database that `capacityLoad` left, and reads from it. */
-export async function capacityRead(request: ScenarioInput): Promise<BenchMetric[]> {
-  const { engine, directory, secondsMax } = request;
+export async function capacityRead(request: ScenarioInput): Promise<Metric[]> {
+  const { engine, directory, seconds } = request;
   const driver = createShapeDriver(request);
   const startedAt = performance.now();
-  const target = await getTarget(engine).open({ directory, durable: false });
+  const target = await openTarget(engine, { directory, durable: false });
   const openMs = performance.now() - startedAt;
   await driver.get(target);
   const firstGetMs = performance.now() - startedAt;
-  const reads = await measureReads(driver, target, secondsMax);
+  const reads = await measureReads(driver, target, seconds);
   await target.close();
-  return toMetrics(engine, [
+  return toMetrics([
     ["open", openMs, "ms"],
     ["open and first get", firstGetMs, "ms"],
     ...reads,
@@ -93,7 +99,7 @@ export async function capacityRead(request: ScenarioInput): Promise<BenchMetric[
 
 export function createShapeDriver({ engine, shape, n }: ScenarioInput): ShapeDriver {
   if (shape === undefined) throw new Error("the scenario needs a shape");
-  return new ShapeDriver({ shape, n, skipVerification: engine === baselineName });
+  return new ShapeDriver({ shape, n, skipVerification: engine.kind === "no-op" });
 }
 
 async function measureReads(
@@ -104,7 +110,7 @@ async function measureReads(
   const operations: [string, ShapeOperation][] = [
     ["uniform get", driver.gets(target, "uniform")],
     ["skewed get", driver.gets(target, "skewed")],
-    [`scan of ${entriesPerScan} entries`, { operate: () => driver.scan(target), onResult: ignore }],
+    [`scan of ${entriesPerScan} entries`, { operate: () => driver.scan(target) }],
   ];
   await measureRate(driver.gets(target, "uniform"), 1, cacheFillRows * seconds);
   const rows: Row[] = [];
@@ -137,15 +143,8 @@ async function measureDrain(target: BenchTarget): Promise<number> {
   return ((await drainBackgroundWork(target, startedAt)) - startedAt) / 1000;
 }
 
-function writtenBytesSince(before: number | undefined): number | undefined {
-  const { writtenBytes } = sampleResources();
-  return before === undefined || writtenBytes === undefined ? undefined : writtenBytes - before;
-}
-
-function toMetrics(engine: string, rows: readonly Row[]): BenchMetric[] {
+function toMetrics(rows: readonly Row[]): Metric[] {
   return rows.flatMap(([name, value, unit]) =>
-    value === undefined ? [] : [{ engine, name, value, unit }],
+    value === undefined ? [] : [{ name, value, unit }],
   );
 }
-
-function ignore(): void {}

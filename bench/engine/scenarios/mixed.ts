@@ -2,12 +2,14 @@
  * Runs gets, short scans and overwrites without idle time, starting directly after a load. Reports
  * throughput, latency and table counts for each interval, to show whether compaction keeps up.
  */
+
 import { Xorshift32 } from "../../lib/keys.ts";
-import { medianAndRange } from "../../lib/measurement.ts";
-import { diskBytes, peakBytes } from "../../lib/resources.ts";
-import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
+import { diskBytes, mebibyte, peakBytes } from "../../lib/resources.ts";
+import type { Metric } from "../../lib/scenario.ts";
+import { medianAndRange } from "../../lib/statistics.ts";
 import { runOperations } from "../drive.ts";
-import { getTarget } from "../targets/all.ts";
+import { openTarget } from "../targets/choice.ts";
+import type { ScenarioInput } from "./input.ts";
 import { createShapeDriver } from "./large.ts";
 
 const getPercent = 50;
@@ -21,10 +23,10 @@ const tableCountNames = {
   sortedRuns: "sorted runs",
 };
 
-export async function mixed(request: ScenarioInput): Promise<BenchMetric[]> {
-  const { engine, directory, secondsMax } = request;
+export async function mixed(request: ScenarioInput): Promise<Metric[]> {
+  const { engine, directory, seconds: secondsMax } = request;
   const driver = createShapeDriver(request);
-  const target = await getTarget(engine).open({ directory, durable: false });
+  const target = await openTarget(engine, { directory, durable: false });
   const dataBytes = await driver.load(target);
   const random = new Xorshift32(2);
   const operate = (): unknown => {
@@ -32,9 +34,9 @@ export async function mixed(request: ScenarioInput): Promise<BenchMetric[]> {
     if (draw < getPercent) return driver.get(target);
     return draw < getPercent + scanPercent ? driver.scan(target) : driver.overwrite(target);
   };
-  const loop = { operate, onResult: () => {}, operations: Number.POSITIVE_INFINITY, callers };
+  const loop = { operate, operations: Number.POSITIVE_INFINITY, callers };
   const intervals = Math.min(intervalsMax, secondsMax);
-  const series: BenchMetric[] = [];
+  const series: Metric[] = [];
   for (let interval = 1; interval <= intervals; interval++) {
     const startedAt = performance.now();
     const result = await runOperations({
@@ -44,7 +46,7 @@ export async function mixed(request: ScenarioInput): Promise<BenchMetric[]> {
     });
     const atSeconds = Math.round((interval * secondsMax) / intervals);
     const add = (name: string, value: number, unit: string) =>
-      series.push({ engine, name, value, unit, atSeconds });
+      series.push({ name, value, unit, atSeconds });
     const { p999Ms, maxMs } = result.latencies.percentiles();
     add("throughput", (1000 * result.operations) / (result.endedAt - startedAt), "/s");
     add("p99.9", p999Ms, "ms");
@@ -56,20 +58,20 @@ export async function mixed(request: ScenarioInput): Promise<BenchMetric[]> {
     }
     add("disk / data", diskBytes(directory) / dataBytes, "×");
   }
-  const peak = { engine, name: "peak memory", value: peakBytes() / 2 ** 20, unit: "MiB" };
+  const peak = { name: "peak memory", value: peakBytes() / mebibyte, unit: "MiB" };
   await target.close();
   return [...summarize(series), peak, ...series];
 }
 
 /** Returns the median and the worst value of each metric, over all intervals. */
-function summarize(series: readonly BenchMetric[]): BenchMetric[] {
+function summarize(series: readonly Metric[]): Metric[] {
   const distinct = new Map(series.map((metric) => [metric.name, metric]));
-  return [...distinct.values()].flatMap(({ engine, name, unit }) => {
+  return [...distinct.values()].flatMap(({ name, unit }) => {
     const values = series.filter((metric) => metric.name === name).map(({ value }) => value);
     const { median, min, max } = medianAndRange(values)!;
     return [
-      { engine, name: `${name}, median interval`, value: median, unit },
-      { engine, name: `${name}, worst interval`, value: unit === "/s" ? min : max, unit },
+      { name: `${name}, median interval`, value: median, unit },
+      { name: `${name}, worst interval`, value: unit === "/s" ? min : max, unit },
     ];
   });
 }

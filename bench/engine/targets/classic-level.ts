@@ -1,14 +1,15 @@
 /** Adapter for classic-level, the Node binding of LevelDB. */
-import { loadPeer } from "../../lib/peers.ts";
+
 import { waitUntilIdle } from "../../lib/resources.ts";
-import type { BenchTarget, TargetAdapter } from "../target.ts";
+import { loadPeer } from "../../runner/peers.ts";
+import type { BenchTarget, PeerAdapter } from "../target.ts";
 import { bytesOptions, type PeerLevel, putAll, scanLevel } from "./abstract-level.ts";
 
 interface ClassicLevel extends PeerLevel {
   getSync(key: Buffer): Buffer | undefined;
 }
 
-export const classicLevel: TargetAdapter = {
+export const classicLevel: PeerAdapter = {
   name: "classic-level",
   package: "classic-level",
   notes: [

@@ -1,33 +1,9 @@
-/** Adapter for Everwrite's engine, through its public API with default options. */
-import { type Engine, openEngine } from "../../../native-free-engine/index.ts";
-import type { BenchTarget, TargetAdapter, TargetScanOptions } from "../target.ts";
+/** Adapter for Everwrite's engine, through its public API. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Engine } from "../../../native-free-engine/index.ts";
+import type { BenchTarget, TargetScanOptions } from "../target.ts";
 
 const drainPollMs = 2;
-
-export const everwrite: TargetAdapter = {
-  name: "everwrite",
-  notes: ["all options at their defaults; scans by nextMany(1000)"],
-  relativeSpeed: 3,
-  open: async ({ directory }) => engineTarget(await openEngine(directory)),
-};
-
-/** Passes `--cache` to child processes. */
-const cacheVariable = "EVERWRITE_BENCH_CACHE_MIB";
-
-export function useOtherCache(mib: number | undefined): void {
-  process.env[cacheVariable] = `${mib ?? ""}`;
-}
-
-/** Returns an adapter with the cache that `useOtherCache` selected, if any. */
-export function otherCacheTargets(): TargetAdapter[] {
-  const mib = Number(process.env[cacheVariable]);
-  if (!mib) return [];
-  const open: TargetAdapter["open"] = async ({ directory }) =>
-    engineTarget(await openEngine(directory, { cacheBytes: mib * 2 ** 20 }));
-  return [
-    { ...everwrite, name: `everwrite-${mib}MiB`, notes: [`a block cache of ${mib} MiB`], open },
-  ];
-}
 
 export function engineTarget(engine: Engine): BenchTarget {
   return {
@@ -54,20 +30,15 @@ export function engineTarget(engine: Engine): BenchTarget {
       return entries;
     },
     drain: async () => {
-      while (engine.stats().backgroundJobs > 0) {
-        await new Promise((resolve) => setTimeout(resolve, drainPollMs));
-      }
+      while (engine.stats().backgroundJobs > 0) await sleep(drainPollMs);
     },
     engineStats: () => {
       const stats = engine.stats();
       const levels = stats.levels.filter(({ tables }) => tables > 0);
-      const level0Tables = levels.find(({ level }) => level === 0)?.tables ?? 0;
       return {
-        level0Tables,
+        level0Tables: levels.find(({ level }) => level === 0)?.tables ?? 0,
         tables: levels.reduce((sum, { tables }) => sum + tables, 0),
-        // Builds before 0.3.0 lack this statistic, and read each level 0 table separately.
-        sortedRuns:
-          stats.sortedRuns ?? level0Tables + levels.filter(({ level }) => level > 0).length,
+        sortedRuns: stats.sortedRuns,
         levels: levels.map(({ level, bytes }) => `L${level} ${bytes >> 20} MiB`).join(", "),
         writeAmplification: stats.writeAmplification,
         flushes: stats.flushes,

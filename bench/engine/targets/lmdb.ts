@@ -2,8 +2,8 @@
  * Adapter for lmdb-js. Workloads without fsync open LMDB with `noSync`, to match the durability of
  * the other engines. In workloads with fsync, each put also awaits LMDB's `flushed` promise.
  */
-import { loadPeer } from "../../lib/peers.ts";
-import type { BenchTarget, TargetAdapter, TargetScanOptions } from "../target.ts";
+import { loadPeer } from "../../runner/peers.ts";
+import type { BenchTarget, PeerAdapter, TargetScanOptions } from "../target.ts";
 
 interface LmdbEntry {
   readonly key: Buffer;
@@ -21,7 +21,7 @@ interface Lmdb {
   close(): Promise<void>;
 }
 
-export const lmdb: TargetAdapter = {
+export const lmdb: PeerAdapter = {
   name: "lmdb",
   package: "lmdb",
   notes: [

@@ -1,6 +1,7 @@
 /** Adapter for @nxtedition/rocksdb, which implements version 1 of the abstract-level API. */
-import { loadPeer } from "../../lib/peers.ts";
-import type { BenchTarget, TargetAdapter } from "../target.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { loadPeer } from "../../runner/peers.ts";
+import type { BenchTarget, PeerAdapter } from "../target.ts";
 import { bytesOptions, type PeerLevel, putAll, scanLevel } from "./abstract-level.ts";
 
 interface RocksLevel extends PeerLevel {
@@ -16,7 +17,7 @@ const pendingWorkProperties = [
   "rocksdb.num-running-compactions",
 ];
 
-export const rocksdb: TargetAdapter = {
+export const rocksdb: PeerAdapter = {
   name: "rocksdb",
   package: "@nxtedition/rocksdb",
   notes: [
@@ -45,9 +46,8 @@ export const rocksdb: TargetAdapter = {
       getMany: (keys) => level.getMany(keys),
       scan: (request) => scanLevel(level, request),
       drain: async () => {
-        while (pendingWorkProperties.some((name) => level.getProperty(name) !== "0")) {
-          await new Promise((resolve) => setTimeout(resolve, drainPollMs));
-        }
+        while (pendingWorkProperties.some((name) => level.getProperty(name) !== "0"))
+          await sleep(drainPollMs);
       },
       close: () => level.close(),
     };

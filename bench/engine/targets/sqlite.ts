@@ -1,7 +1,7 @@
 /** Adapter for better-sqlite3: one WITHOUT ROWID table in WAL mode, with synchronous calls. */
 import { join } from "node:path";
-import { loadPeer } from "../../lib/peers.ts";
-import type { BenchTarget, TargetAdapter, TargetScanOptions } from "../target.ts";
+import { loadPeer } from "../../runner/peers.ts";
+import type { BenchTarget, PeerAdapter, TargetScanOptions } from "../target.ts";
 
 interface Statement {
   run(...values: readonly unknown[]): unknown;
@@ -16,7 +16,7 @@ interface Sqlite {
   close(): unknown;
 }
 
-export const sqlite: TargetAdapter = {
+export const sqlite: PeerAdapter = {
   name: "sqlite",
   package: "better-sqlite3",
   notes: [

@@ -1,6 +1,5 @@
 /** Tests engine format 3, in which the manifest leaves long lists of blob files to the tables. */
 import { expect, onTestFinished, test } from "vitest";
-import { syntheticState } from "../../../bench/sizing/synthetic-version.ts";
 import type { EngineOptions } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { encodeState } from "../../../native-free-engine/manifest/json.ts";
@@ -12,6 +11,7 @@ import { newIdentity } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 import { memtableBytes, newValue } from "../blob/space-fixture.ts";
+import { syntheticState } from "./synthetic-version.ts";
 
 async function open(disk: MemoryDisk, options: EngineOptions = {}, repair?: TableRepair) {
   const clock = new ModelClock();

@@ -1,4 +1,7 @@
 /** What the benchmark of lasting faults needs from a store. */
+
+import type { Cleanup } from "../../../lib/cleanup.ts";
+import type { Requirements } from "../../../runner/peers.ts";
 import type { FaultTarget } from "../../injection/lasting-faults.ts";
 import type { LoopbackNetwork } from "../../injection/network.ts";
 
@@ -26,11 +29,10 @@ export interface ClusterSetup {
   readonly directory: string;
   readonly nodes: number;
   readonly network: LoopbackNetwork;
-  /** Registers a cleanup step. The steps run in reverse order, also after a failed start. */
-  defer(close: () => unknown): void;
+  /** Runs after the measurement, and also after a failed start. */
+  readonly cleanup: Cleanup;
 }
 
-export interface FaultStore {
-  readonly name: string;
+export interface FaultStore extends Requirements {
   start(setup: ClusterSetup): Promise<FaultCluster>;
 }

@@ -1,17 +1,17 @@
 /** An etcd cluster with default settings, whose client and peer ports are behind proxies. */
-import { loadPeer } from "../../../lib/peers.ts";
+
 import { TracedSyncs } from "../../injection/traced-syncs.ts";
 import { waitUntilReady, withFreePorts } from "../../servers.ts";
-import { type EtcdModule, spawnEtcdMembers, waitForEtcd } from "../../stores/etcd.ts";
+import { connectEtcd, etcdRequirements, spawnEtcdMembers, waitForEtcd } from "../../stores/etcd.ts";
 import { type ClusterSetup, type FaultCluster, type FaultStore, keysPerCall } from "./cluster.ts";
 
 const row = "etcd";
 /** Equals the default timeout of Everwrite's client. etcd3 has no default. */
 const timeoutMs = 5_000;
 
-export const etcdUnderFaults: FaultStore = { name: row, start };
+export const etcdUnderFaults: FaultStore = { ...etcdRequirements, start };
 
-async function start({ directory, nodes, network, defer }: ClusterSetup): Promise<FaultCluster> {
+async function start({ directory, nodes, network, cleanup }: ClusterSetup): Promise<FaultCluster> {
   const members = await withFreePorts(2 * nodes, (ports) =>
     Promise.all(
       Array.from({ length: nodes }, async (_, i) => ({
@@ -25,15 +25,14 @@ async function start({ directory, nodes, network, defer }: ClusterSetup): Promis
   );
   for (const [i, server] of spawnEtcdMembers(directory, members).entries()) {
     network.pids.set(i + 1, server.pid);
-    defer(() => server.stop("SIGKILL"));
+    cleanup.defer(() => server.stop("SIGKILL"));
   }
   await waitForEtcd(members);
-  const { Etcd3 } = await loadPeer<EtcdModule>("etcd3");
-  const client = new Etcd3({
-    hosts: members.map(({ clientProxy }) => `http://${clientProxy}`),
-    defaultCallOptions: () => ({ deadline: Date.now() + timeoutMs }),
-  });
-  defer(() => client.close());
+  const client = await connectEtcd(
+    members.map(({ clientProxy }) => clientProxy),
+    { defaultCallOptions: () => ({ deadline: Date.now() + timeoutMs }) },
+  );
+  cleanup.defer(() => client.close());
   const key = (prefix: string, i: number): string => `${prefix}-${i % keysPerCall}`;
   const setTwo = (i: number, value: Buffer): Promise<unknown> =>
     client.kv.txn({

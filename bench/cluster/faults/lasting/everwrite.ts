@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { type Bucket, type Client, connect } from "../../../../src/index.ts";
 import { everwriteName } from "../../../report/table.ts";
 import { SlowSyncs } from "../../injection/slow-syncs.ts";
+import { spawnBenchNode, waitUntilStable } from "../../nodes.ts";
 import { withFreePorts } from "../../servers.ts";
-import { spawnBenchNode, waitUntilStable } from "../../stores/everwrite.ts";
 import {
   type CallKind,
   type ClusterSetup,
@@ -29,7 +29,7 @@ type KeyFinder = (prefix: string) => Promise<(index: number) => string>;
 async function start(setup: ClusterSetup): Promise<FaultCluster> {
   const nodes = await spawnNodes(setup);
   const client = await connect(nodes.map(({ address }) => address));
-  setup.defer(() => client.close());
+  setup.cleanup.defer(() => client.close());
   await client.createBucket("ordinary");
   await client.createBucket("consistent", { consistent: true });
   const owners = (await locate(client, "consistent", "value-0")).flatMap((owner) =>
@@ -38,7 +38,7 @@ async function start(setup: ClusterSetup): Promise<FaultCluster> {
   const { host, address, syncs } = owners[0]!;
   const peers = [...new Set([...owners, ...nodes])].slice(1);
   const observer = await connect(peers.at(-1)!.listen, { routing: "any" });
-  setup.defer(() => observer.close());
+  setup.cleanup.defer(() => observer.close());
   const keysIn = (bucket: string): KeyFinder => keyFinder(client, bucket, address);
   const consistent = client.bucket("consistent");
   const account = await keysIn("consistent")("account");
@@ -83,7 +83,7 @@ async function spawnNodes({
   directory,
   nodes: count,
   network,
-  defer,
+  cleanup,
 }: ClusterSetup): Promise<ProxiedNode[]> {
   const addNode = async (port: number, i: number): Promise<ProxiedNode> => ({
     host: i + 1,
@@ -96,21 +96,25 @@ async function spawnNodes({
   await Promise.all(
     nodes.map(({ host, listen, address, syncs }) =>
       spawnBenchNode(
-        { directory, durability: "sync", settings: { advertise: address, bootstrapExpect: count } },
+        {
+          directory,
+          durability: "sync",
+          settings: { advertise: address, bootstrapExpect: count },
+          nodeFlags: syncs.flags,
+        },
         {
           number: host,
           listen,
           join: addresses.join(),
-          nodeFlags: syncs.flags,
           onSpawn(server) {
             network.pids.set(host, server.pid);
-            defer(() => server.stop("SIGKILL"));
+            cleanup.defer(() => server.stop("SIGKILL"));
           },
         },
       ),
     ),
   );
-  await waitUntilStable(addresses, { nodes: count });
+  await waitUntilStable(addresses);
   return nodes;
 }
 

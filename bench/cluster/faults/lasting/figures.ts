@@ -1,5 +1,4 @@
 /** Computes the figures of a lasting fault, and checks them against the availability bounds. */
-import { summarizeWindow } from "../recording.ts";
 import type { CallSample, FaultRecording } from "./run.ts";
 
 const bounds = {
@@ -32,14 +31,14 @@ export function computeFigures(
   const calls = samples.filter((call) => call.row === row && endOf(call) >= 0);
   const between = (fromMs: number, toMs: number) =>
     summarizeWindow(calls.filter(({ dueMs }) => dueMs >= fromMs && dueMs < toMs));
-  const { latency } = between(bounds.latencyFromMs, endMs);
+  const settled = between(bounds.latencyFromMs, endMs);
   return {
     failedEarly: between(Number.NEGATIVE_INFINITY, bounds.successFromMs).failureCount,
     failedLater: between(bounds.successFromMs, endMs).failureCount,
     failedAfter: between(endMs, Number.POSITIVE_INFINITY).failureCount,
     longestGapMs: Math.max(...groupByKind(calls).map(longestGapMs)),
-    p999Ms: latency.p999Ms,
-    sampleCount: latency.samples,
+    p999Ms: settled.p999Ms,
+    sampleCount: settled.count,
     report,
   };
 }
@@ -70,15 +69,24 @@ export function describeOutliers({ samples, endMs }: FaultRecording, row: string
       : dueMs >= bounds.successFromMs,
   );
   return groupByKind(outliers.filter((call) => call.row === row)).map((calls) => {
-    const { failureCount, latency } = summarizeWindow(calls);
+    const { failureCount, maxMs } = summarizeWindow(calls);
     const seconds = [...new Set(calls.map(({ dueMs }) => Math.floor(dueMs / 1000)))];
     const error = calls.find(({ succeeded }) => !succeeded)?.error;
     return (
       `${calls[0]?.name}: ${failureCount} failed and ${calls.length - failureCount} slow, ` +
-      `up to ${Math.round(latency.maxMs)} ms, in seconds ${seconds.join(",")}` +
+      `up to ${Math.round(maxMs)} ms, in seconds ${seconds.join(",")}` +
       (error === undefined ? "" : `; ${error}`)
     );
   });
+}
+
+/** The latencies are NaN if there are no calls. */
+function summarizeWindow(calls: readonly CallSample[]) {
+  const latencies = calls.map(({ latencyMs }) => latencyMs).sort((a, b) => a - b);
+  const at = (share: number): number =>
+    latencies[Math.ceil(share * calls.length) - 1] ?? Number.NaN;
+  const failureCount = calls.filter(({ succeeded }) => !succeeded).length;
+  return { count: calls.length, failureCount, p999Ms: at(0.999), maxMs: at(1) };
 }
 
 function longestGapMs(calls: readonly CallSample[]): number {

@@ -1,15 +1,20 @@
 /** Records every call of a fixed-rate load before, during and after one fault. */
+
+import { setTimeout as sleep } from "node:timers/promises";
 import { ValuePool } from "../../../lib/keys.ts";
 import type { LastingFault } from "../../injection/lasting-faults.ts";
 import type { LinkTable } from "../../injection/links.ts";
-import { type RequestSample, sleep } from "../recording.ts";
 import { type CallKind, type FaultCluster, keysPerCall } from "./cluster.ts";
 
 /** Load after the fault's end. It includes the return of the leadership after a first outage. */
 export const recoverySeconds = 15;
 const statusIntervalMs = 500;
 
-export interface CallSample extends RequestSample {
+export interface CallSample {
+  /** Scheduled start of the call. */
+  readonly dueMs: number;
+  readonly latencyMs: number;
+  readonly succeeded: boolean;
   readonly row: string;
   readonly name: string;
   readonly error?: string | undefined;

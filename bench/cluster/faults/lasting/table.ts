@@ -1,5 +1,7 @@
 /** Formats the results of lasting faults as Markdown and as the metrics of a result file. */
+
 import type { BenchMetric } from "../../../lib/scenario.ts";
+import { metricsOf } from "../../../lib/scenario.ts";
 import type { FaultFigures } from "./figures.ts";
 
 export interface FaultRow {
@@ -39,21 +41,16 @@ export function faultLine({ fault, nodes, row, figures, controlMs, violations }:
 
 export function faultMetrics({ store, figures }: FaultRow): BenchMetric[] {
   if (figures === undefined) return [];
-  const metric = (name: string, unit: string, value: number): BenchMetric => ({
-    engine: store,
-    name,
-    unit,
-    value,
-  });
-  return [
-    metric("failed in the first 5 s", "requests", figures.failedEarly),
-    metric("failed later", "requests", figures.failedLater),
-    metric("failed after the end", "requests", figures.failedAfter),
-    metric("longest gap", "ms", figures.longestGapMs),
-    metric("p99.9 from 10 s", "ms", figures.p999Ms),
-    metric("samples", "", figures.sampleCount),
-    ...(figures.report === undefined ? [] : [metric("named in status", "ms", figures.report.atMs)]),
-  ];
+  const { report } = figures;
+  return metricsOf(store, [
+    { name: "failed in the first 5 s", unit: "requests", value: figures.failedEarly },
+    { name: "failed later", unit: "requests", value: figures.failedLater },
+    { name: "failed after the end", unit: "requests", value: figures.failedAfter },
+    { name: "longest gap", unit: "ms", value: figures.longestGapMs },
+    { name: "p99.9 from 10 s", unit: "ms", value: figures.p999Ms },
+    { name: "samples", unit: "", value: figures.sampleCount },
+    ...(report === undefined ? [] : [{ name: "named in status", unit: "ms", value: report.atMs }]),
+  ]);
 }
 
 function formatInteger(value: number): string {

@@ -1,0 +1,43 @@
+/** The commands of `npm run bench`. The package contains only those of run.ts. */
+import { cpuBenchmark } from "./cluster/cpu/suite.ts";
+import { ycsbCommand } from "./cluster/endpoints.ts";
+import { faultsBenchmark } from "./cluster/faults/lasting/suite.ts";
+import { keySizeBenchmark } from "./cluster/key-size.ts";
+import { overloadBenchmark } from "./cluster/overload/suite.ts";
+import { redisBenchmark } from "./cluster/redis/suite.ts";
+import { scaleBenchmark } from "./cluster/scale/suite.ts";
+import { scaleOutBenchmark } from "./cluster/scale-out/suite.ts";
+import { speedBenchmark } from "./cluster/speed.ts";
+import { watchBenchmark } from "./cluster/watch/suite.ts";
+import { microBenchmark } from "./engine/micro/runner.ts";
+import { peerEngines } from "./engine/peer-engines.ts";
+import { scenarioBenchmarks } from "./engine/scenario-runner.ts";
+import { engineBenchmark } from "./engine/suite.ts";
+import { type BenchProgram, runProgram } from "./lib/commands.ts";
+import { openBenchmark } from "./open/suite.ts";
+import { publishCommand } from "./publish/suite.ts";
+import { compareCommand } from "./report/compare.ts";
+
+export const checkoutProgram: BenchProgram = {
+  name: "npm run bench --",
+  commands: [
+    engineBenchmark(peerEngines),
+    ...scenarioBenchmarks,
+    microBenchmark,
+    openBenchmark,
+    speedBenchmark,
+    faultsBenchmark,
+    overloadBenchmark,
+    cpuBenchmark,
+    scaleBenchmark,
+    scaleOutBenchmark,
+    keySizeBenchmark,
+    redisBenchmark,
+    watchBenchmark,
+    ycsbCommand,
+    compareCommand,
+    publishCommand((argv, output) => runProgram(checkoutProgram, argv, output)),
+  ],
+  hint: "Add -h after a command to list its options.",
+  hasFullHelp: false,
+};
