@@ -1,7 +1,7 @@
 /** The commands of `npm run bench`. The package contains only those of run.ts. */
 import { cpuBenchmark } from "./cluster/cpu/suite.ts";
 import { ycsbCommand } from "./cluster/endpoints.ts";
-import { faultsBenchmark } from "./cluster/faults/lasting/suite.ts";
+import { faultsBenchmark } from "./cluster/faults/suite.ts";
 import { keySizeBenchmark } from "./cluster/key-size.ts";
 import { overloadBenchmark } from "./cluster/overload/suite.ts";
 import { redisBenchmark } from "./cluster/redis/suite.ts";

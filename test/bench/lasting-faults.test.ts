@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { computeFigures, findViolations } from "../../bench/cluster/faults/lasting/figures.ts";
-import type { CallSample } from "../../bench/cluster/faults/lasting/run.ts";
-import { planBatches } from "../../bench/cluster/faults/lasting/suite.ts";
+import { computeFigures, findViolations } from "../../bench/cluster/faults/figures.ts";
+import type { CallSample } from "../../bench/cluster/faults/run.ts";
+import { planBatches } from "../../bench/cluster/faults/suite.ts";
 import { optionsOf } from "./run-bench.ts";
 
 /** A get and a set each second, from 2 s before a fault of 20 s until 5 s after it. */

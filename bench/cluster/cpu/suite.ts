@@ -24,7 +24,7 @@ import { HttpConnection } from "../http-connection.ts";
 import { closedLoop, type LoadResult } from "../load-generator.ts";
 import { spawnBenchCluster, withRedisPort } from "../nodes.ts";
 import { readProcessUsage } from "../process-usage.ts";
-import { RedisConnection } from "../redis/connection.ts";
+import { RedisConnection } from "../redis-connection.ts";
 import { degradedWorkloads } from "./degraded.ts";
 import { hotKeyWorkloads } from "./hot-keys.ts";
 import { addedRoundsMax, decidingLead, needsRound, rowsOver } from "./limit.ts";

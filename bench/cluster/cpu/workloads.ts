@@ -5,7 +5,7 @@ import type { EverwriteBuild } from "../../lib/builds.ts";
 import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
 import type { HttpConnection } from "../http-connection.ts";
 import { batchCallers, keysPerBatch } from "../load-generator.ts";
-import type { RedisConnection } from "../redis/connection.ts";
+import type { RedisConnection } from "../redis-connection.ts";
 
 export interface CpuTarget {
   readonly build: EverwriteBuild;

@@ -8,8 +8,8 @@ import { SlowSyncs } from "../injection/slow-syncs.ts";
 import { fetchNodeStats, type NodeStatsReply, sumCounters } from "../node-stats.ts";
 import type { ClusterStatus } from "../nodes.ts";
 import { spawnBenchCluster, withRedisPort } from "../nodes.ts";
-import { takeTurnsMs, turnTimingFlags } from "../scale/turns.ts";
 import { freePorts } from "../servers.ts";
+import { takeTurnsMs, turnTimingFlags } from "../turns.ts";
 import {
   type Addresses,
   bucketName,

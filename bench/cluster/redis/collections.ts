@@ -2,7 +2,7 @@
 
 import { alignColumns, formatFigure } from "../../report/table.ts";
 import { checkedLoop } from "../load-generator.ts";
-import { type Argv, RedisConnection } from "./connection.ts";
+import { type Argv, RedisConnection } from "../redis-connection.ts";
 import { measure, type Target, type Timing } from "./throughput.ts";
 
 interface Kind {

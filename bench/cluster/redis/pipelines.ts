@@ -6,7 +6,7 @@ import { currentBuild } from "../../lib/builds.ts";
 import { Cleanup } from "../../lib/cleanup.ts";
 import { checkedLoop } from "../load-generator.ts";
 import { spawnBenchCluster, withRedisPort } from "../nodes.ts";
-import { type Argv, RedisConnection } from "./connection.ts";
+import { type Argv, RedisConnection } from "../redis-connection.ts";
 import { measureRows, type Row, randomKey, type Target, type Timing, value } from "./throughput.ts";
 
 const set = (): Argv => ["SET", randomKey("key"), value];

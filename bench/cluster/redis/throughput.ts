@@ -8,7 +8,7 @@ import { median } from "../../lib/statistics.ts";
 import { alignColumns, formatFigure } from "../../report/table.ts";
 import { checkedLoop } from "../load-generator.ts";
 import { totalCpuMs } from "../process-usage.ts";
-import { type Argv, RedisConnection } from "./connection.ts";
+import { type Argv, RedisConnection } from "../redis-connection.ts";
 
 export interface Timing {
   readonly rounds: number;

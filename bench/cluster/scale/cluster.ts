@@ -8,7 +8,7 @@ import { randomValues, type ValueSource } from "../../lib/shapes.ts";
 import type { ClusterStatus, StartedNode } from "../nodes.ts";
 import { spawnBenchCluster, spawnBenchNode } from "../nodes.ts";
 import { readProcessUsage } from "../process-usage.ts";
-import { takeTurnsMs, turnTimingFlags } from "./turns.ts";
+import { takeTurnsMs, turnTimingFlags } from "../turns.ts";
 
 export interface ScaleClusterOptions {
   readonly directory: string;

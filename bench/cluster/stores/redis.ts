@@ -5,7 +5,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { loadPeer } from "../../runner/peers.ts";
-import { RedisConnection } from "../redis/connection.ts";
+import { RedisConnection } from "../redis-connection.ts";
 import {
   freePorts,
   portOf,

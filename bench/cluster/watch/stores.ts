@@ -4,7 +4,7 @@ import { createInterface } from "node:readline";
 import { type Client, connect } from "../../../src/index.ts";
 import type { Requirements } from "../../runner/peers.ts";
 import { spawnBenchCluster, withRedisPort } from "../nodes.ts";
-import { RedisConnection } from "../redis/connection.ts";
+import { RedisConnection } from "../redis-connection.ts";
 import { portOf, type RunningStore } from "../servers.ts";
 import { connectEtcd, type EtcdClient, etcdRequirements, startEtcd } from "../stores/etcd.ts";
 import { startRedis } from "../stores/redis.ts";

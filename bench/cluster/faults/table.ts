@@ -1,7 +1,7 @@
 /** Formats the results of lasting faults as Markdown and as the metrics of a result file. */
 
-import type { BenchMetric } from "../../../lib/scenario.ts";
-import { metricsOf } from "../../../lib/scenario.ts";
+import type { BenchMetric } from "../../lib/scenario.ts";
+import { metricsOf } from "../../lib/scenario.ts";
 import type { FaultFigures } from "./figures.ts";
 
 export interface FaultRow {

@@ -1,10 +1,10 @@
 /** An Everwrite cluster with default settings behind proxies. One node is the first owner of every key used. */
 import { join } from "node:path";
-import { type Bucket, type Client, connect } from "../../../../src/index.ts";
-import { everwriteName } from "../../../report/table.ts";
-import { SlowSyncs } from "../../injection/slow-syncs.ts";
-import { spawnBenchNode, waitUntilStable } from "../../nodes.ts";
-import { withFreePorts } from "../../servers.ts";
+import { type Bucket, type Client, connect } from "../../../src/index.ts";
+import { everwriteName } from "../../report/table.ts";
+import { SlowSyncs } from "../injection/slow-syncs.ts";
+import { spawnBenchNode, waitUntilStable } from "../nodes.ts";
+import { withFreePorts } from "../servers.ts";
 import {
   type CallKind,
   type ClusterSetup,

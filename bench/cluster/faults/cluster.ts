@@ -1,9 +1,9 @@
 /** What the benchmark of lasting faults needs from a store. */
 
-import type { Cleanup } from "../../../lib/cleanup.ts";
-import type { Requirements } from "../../../runner/peers.ts";
-import type { FaultTarget } from "../../injection/lasting-faults.ts";
-import type { LoopbackNetwork } from "../../injection/network.ts";
+import type { Cleanup } from "../../lib/cleanup.ts";
+import type { Requirements } from "../../runner/peers.ts";
+import type { FaultTarget } from "../injection/lasting-faults.ts";
+import type { LoopbackNetwork } from "../injection/network.ts";
 
 /** Number of keys that each kind of call cycles through. */
 export const keysPerCall = 64;

@@ -1,9 +1,9 @@
 /** Records every call of a fixed-rate load before, during and after one fault. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { ValuePool } from "../../../lib/keys.ts";
-import type { LastingFault } from "../../injection/lasting-faults.ts";
-import type { LinkTable } from "../../injection/links.ts";
+import { ValuePool } from "../../lib/keys.ts";
+import type { LastingFault } from "../injection/lasting-faults.ts";
+import type { LinkTable } from "../injection/links.ts";
 import { type CallKind, type FaultCluster, keysPerCall } from "./cluster.ts";
 
 /** Load after the fault's end. It includes the return of the leadership after a first outage. */

@@ -2,8 +2,8 @@
 
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
-import { Cleanup, withTempDirectory } from "../../../lib/cleanup.ts";
-import type { OptionsOf } from "../../../lib/options.ts";
+import { Cleanup, withTempDirectory } from "../../lib/cleanup.ts";
+import type { OptionsOf } from "../../lib/options.ts";
 import {
   integer,
   listOf,
@@ -11,13 +11,13 @@ import {
   selection,
   valueOption,
   warmUpOption,
-} from "../../../lib/options.ts";
-import { everwriteName } from "../../../report/table.ts";
-import type { Run } from "../../../runner/benchmark.ts";
-import { defineBenchmark } from "../../../runner/benchmark.ts";
-import { installPeers } from "../../../runner/peers.ts";
-import { type LastingFault, selectLastingFaults } from "../../injection/lasting-faults.ts";
-import { LoopbackNetwork } from "../../injection/network.ts";
+} from "../../lib/options.ts";
+import { everwriteName } from "../../report/table.ts";
+import type { Run } from "../../runner/benchmark.ts";
+import { defineBenchmark } from "../../runner/benchmark.ts";
+import { installPeers } from "../../runner/peers.ts";
+import { type LastingFault, selectLastingFaults } from "../injection/lasting-faults.ts";
+import { LoopbackNetwork } from "../injection/network.ts";
 import { type FaultStore, keysPerCall } from "./cluster.ts";
 import { etcdUnderFaults } from "./etcd.ts";
 import { everwriteUnderFaults } from "./everwrite.ts";
