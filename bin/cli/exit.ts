@@ -20,6 +20,7 @@ export const exitCodes = {
 } as const;
 
 export interface CommandErrorOptions {
+  readonly line?: number;
   /** The process exit code. */
   readonly exit?: number;
   /** The remedy, as one sentence without a full stop. */
@@ -68,6 +69,8 @@ export class CommandError extends Error {
   /** The process exit code. */
   readonly exit: number;
   readonly hint: string | undefined;
+  /** The line of the input that the message names, if any. */
+  readonly line: number | undefined;
 
   constructor(code: string, message: string, options: CommandErrorOptions = {}) {
     super(message, "cause" in options ? { cause: options.cause } : undefined);
@@ -75,6 +78,7 @@ export class CommandError extends Error {
     const known: Partial<Record<string, { exit: number }>> = commandCodes;
     this.exit = options.exit ?? known[code]?.exit ?? exitCodes.usage;
     this.hint = options.hint ?? advice[code];
+    this.line = options.line;
   }
 }
 

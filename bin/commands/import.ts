@@ -223,7 +223,7 @@ async function importLines(target: ImportTarget, job: ImportJob): Promise<void> 
   } catch (error) {
     // Ignore the error after Ctrl-C, because destroying the input stream makes the read throw.
     if (progress.interrupted) return;
-    const lacksLine = error instanceof CommandError && !error.message.startsWith("line ");
+    const lacksLine = error instanceof CommandError && error.line === undefined;
     if (lacksLine && error.code === "FILE" && progress.lineCount > 0) {
       error.message += ` (after line ${progress.lineCount})`;
     }

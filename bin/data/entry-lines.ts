@@ -59,6 +59,8 @@ export interface InvalidLine {
   readonly problem: string;
   /** A remedy that replaces the default advice to skip the line. */
   readonly hint?: string;
+  /** Set if the record lacks a field that the import needs. */
+  readonly lacksField?: true;
 }
 
 export const columnsHint = "choose what to store with --key, and --value or --row-json";
@@ -344,6 +346,7 @@ function parseJsonFields(
       return {
         problem: `missing "${hasKey ? "value" : "key"}"; found ${found}`,
         hint: `${columnsHint}; ${mapHint}`,
+        lacksField: true,
       };
     }
   }
@@ -421,7 +424,7 @@ function decodeField(
     if (text !== undefined) return { problem: `use "${name}" or "${name}Base64", not both` };
     return decode(base64, "base64") ?? { problem: `"${name}Base64" is not base64` };
   }
-  if (text === undefined) return { problem: `missing "${name}"` };
+  if (text === undefined) return { problem: `missing "${name}"`, lacksField: true };
   if (encoding === "text") return text;
   return decode(text, encoding) ?? { problem: `${name} is not ${encoding}: ${quote(text)}` };
 }

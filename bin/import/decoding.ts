@@ -65,7 +65,7 @@ export async function* decodeInput(source: Chunks, charset?: string): Chunks {
       const hint =
         "name the character set with --encoding, such as windows-1252, or check that the file is complete";
       const message = `line ${line} is not valid ${name.toUpperCase()}`;
-      throw new CommandError("FILE", message, { cause, hint });
+      throw new CommandError("FILE", message, { cause, hint, line });
     }
   };
   for await (const chunk of chunks) yield convert(chunk);

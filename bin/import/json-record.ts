@@ -41,8 +41,7 @@ export function jsonRecordParser(context: ReadContext, stringSource?: "cell"): R
     : keyValueParser(context, stringSource);
   return (text, line) => {
     const entry = parse(text, line);
-    if (entry === undefined || !("problem" in entry) || !entry.problem.startsWith("missing"))
-      return entry;
+    if (entry === undefined || !("problem" in entry) || !entry.lacksField) return entry;
     const path = context.options.records === undefined ? findList(text) : undefined;
     if (path === undefined) return entry;
     const hint = `to import the list in ${quote(path)}, pass --records ${quote(path)}`;
@@ -141,7 +140,7 @@ function selectedFieldsParser(context: ReadContext): RecordParser {
     const missing = paths[fields.indexOf(undefined)];
     if (missing !== undefined) {
       const problem = `missing ${quote(missing.join("."))}; found ${listNames(namesOf(record))}`;
-      return { problem, hint: columnsHint };
+      return { problem, hint: columnsHint, lacksField: true };
     }
     resolved = paths;
     if (paths[1]?.join(".") === "value") refuseValueFields(record, line, context);
