@@ -4,6 +4,13 @@
  *
  * Like TCP's congestion window, it starts small and grows with replies. It shrinks when replies take
  * twice as long as they do with a small window, because further requests then only queue in the node.
+ *
+ * - The cost of a request is 1, plus 1 for each 8 KiB. A transaction counts once for each key.
+ * - The load is the total cost of the requests in flight. The window is full if that reaches its size.
+ *
+ * Example: the window has its initial size of 64, and replies take 10 ms. Under a burst, each reply
+ * adds 1/4 to the size. At a size of 200, say, replies take over 20 ms, and each then subtracts 1/2.
+ * The size stays near 200, where the node is busy but its queue is short.
  */
 
 /** Maximum in-flight requests per connection. It is just below the server's limit of 1,024. */

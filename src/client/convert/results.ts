@@ -37,7 +37,10 @@ export function foundFromReply(
   );
 }
 
-/** The values are unaligned views of a buffer that other replies share. Decoded text is a copy already. */
+/**
+ * Copies the values, because they are unaligned views of a buffer that other replies share. A text
+ * codec makes its own copy.
+ */
 function valuesFor(
   codec: ValueCodec | undefined,
   values: readonly Uint8Array[],

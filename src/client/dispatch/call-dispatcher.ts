@@ -1,7 +1,17 @@
 /**
- * Sends the requests of running calls, and handles timeouts, retries and hedging. One deadline covers
- * all attempts of a call. All attempts of a write share an operation ID, so it applies once. A write
- * that nodes do not deduplicate is sent again only if it was certainly not applied.
+ * Sends the requests of running calls, and handles their timeouts, retries and hedging.
+ *
+ * - A call, in this folder, is one request with all its attempts. One deadline covers them.
+ * - An attempt is one transmission of the request to one node.
+ * - A write is repeatable if nodes deduplicate it by its operation ID, which all attempts share. Any
+ *   other write is sent again only if every earlier attempt was certainly not applied.
+ * - A failover is a retry on another node, after an error that concerns only the first node.
+ *
+ * Example: a put to an ordinary bucket goes to node 1, whose connection then closes. Node 1 may have
+ * stored the put, so the call is marked `mayBeApplied`. The put is repeatable, so a second attempt
+ * goes to node 2 with the same operation ID, and the value is stored once. If node 2 refuses it and no
+ * retry helps, the error has `applied: "maybe"` because of the first attempt. A write to a consistent
+ * bucket is not repeatable: it fails here, and resolving-calls.ts finds its outcome.
  */
 
 import { performance, queueMicrotask } from "../../../native-free-engine/base/real-timers.ts";
@@ -57,7 +67,10 @@ import { endsReservation } from "./reservation.ts";
  * may wait, so that one full window leaves no other connection idle.
  */
 const waitingPerLaneMax = 16;
-/** Many calls are checked less often than each tick, which would take a tenth of a busy client's CPU. */
+/**
+ * With many pending calls, timeout checks are spaced to visit this many calls per ms. A check on every
+ * tick would take a tenth of a busy client's CPU.
+ */
 const checkedCallsPerMs = 16;
 const checkIntervalMsMax = 20;
 const attemptsMax = 12;
@@ -173,7 +186,7 @@ export class CallDispatcher {
     const connection = this.#connections.choose(call.request, call.triedConnections, now);
     const { lane, deadline } = call.request;
     const waiting = this.#waitingCalls[lane]!;
-    // A retry needs no room, or the calls of a failed node would wait behind a burst.
+    // A retry ignores a full window. Otherwise the calls of a failed node would wait behind a burst.
     const isFull =
       call.attemptCount === 0 &&
       connection?.windows[lane]?.isFull === true &&
@@ -225,7 +238,8 @@ export class CallDispatcher {
 
   #onDelayed(call: Call, attempt: CallAttempt, now: number): Command | undefined {
     const { attempts, triedConnections } = call;
-    // The command and the error are those of a call without this attempt.
+    // The attempt has not left this process, so build its command and any error as if it did not
+    // exist.
     call.attempts = attempts.filter((other) => other !== attempt);
     call.triedConnections = triedConnections.slice(0, -1);
     const { deadline } = call.request;
@@ -252,7 +266,8 @@ export class CallDispatcher {
       const time = this.clock.timeAt(now);
       // A pause of this process is no latency of the node.
       this.progress[lane]!.recordReply(time, Math.min(waitedMs, time - deadline.startedAt));
-      // The request has waited in the node behind this client's burst. The call's next one will too.
+      // The request waited in the node behind this client's own burst, and so will the call's next
+      // request. Restart the timeout, so that the next request has all of it.
       if (this.#waitingCalls[lane]!.size > 0 && call.request.command.kind !== "atomic")
         deadline.restart(time);
       attempt.window.recordServed(attempt.sentAt, time, resultBytesOf(result));
@@ -275,16 +290,18 @@ export class CallDispatcher {
     }
   }
 
-  /** A refused call is waiting its turn again. Returns the least delay before its next attempt. */
+  /** Handles a refusal by an overloaded node. Returns the minimum delay before the next attempt. */
   #onOverloaded(call: Call, { window, cost }: CallAttempt, failed: Failed, now: number): number {
     const { deadline, lane } = call.request;
     window.recordRefusal(now, cost);
     deadline.hasWaited = true;
     deadline.restart(this.progress[lane]!.servedAt);
-    // The excess of a burst needs room in a window again, and has used up no attempt.
+    // A request that was refused during a burst counts as unsent: it waits for room in a window again,
+    // and does not count against `attemptsMax`.
     if (!call.mayBeApplied && (window.isFull || this.#waitingCalls[lane]!.size > 0))
       call.triedConnections = [];
-    // A node asks for a long delay if it expects the deadline to pass, but this one can still move.
+    // A node asks for a long delay if it expects the call to time out. The default timeout can still
+    // restart, so limit that delay.
     return deadline.isHard ? failed.retryAfterMs : Math.min(failed.retryAfterMs, backoffMsMax);
   }
 
@@ -313,7 +330,8 @@ export class CallDispatcher {
       this.#fail(call, callFailedError(call, failed));
       return;
     }
-    // The node's deadline has passed, but the call's has moved since.
+    // The read timed out in the node, but the call's timeout has restarted since it was sent. Send it
+    // again.
     if (
       failed.code === "READ_TIMEOUT" &&
       !hasSideEffects(call) &&
@@ -458,7 +476,10 @@ export class CallDispatcher {
     for (const { request } of this.#calls) request.deadline.restart(time);
   }
 
-  /** Returns true if the call waits for a silent node, and can neither fail over nor wait longer. */
+  /**
+   * Returns true if the call should fail now: its node has been silent for too long, and the write is
+   * not repeatable. A write with an ID is then resolved through another node.
+   */
   #checkSilence(call: Call, now: number): boolean {
     const last = call.attempts.at(-1);
     if (last === undefined || !isServedByFirstOwner(call.request)) return false;

@@ -109,7 +109,7 @@ export class CallAttempt implements ReplyListener {
   readonly #observer: AttemptObserver;
   readonly connection: NodeConnection;
   readonly window: RequestWindow;
-  /** What the attempt takes of its window, and what all attempts took when it was sent. */
+  /** `cost` is the attempt's share of its window. `load` is the window's total cost when it was sent. */
   readonly cost: number;
   readonly load: number;
   sentAt: number;
@@ -339,7 +339,7 @@ export function callTimeoutError(
   const { timeoutMs } = deadline;
   const applied = appliedStatusOf(call);
   if (call.attempts.length > 0) {
-    // The silent node was only the last resort.
+    // The call reached the silent node only after another node reported a full disk, so report that.
     if (call.lastFailure?.code === "DISK_FULL") return callFailedError(call, call.lastFailure);
     const message = withSlowFailure(call, `the node did not reply within ${timeoutMs} ms`);
     return !isReadOnly(command) && isWrite(command)

@@ -1,9 +1,17 @@
 /**
- * Client-side hedging: an overdue request is also sent to another node.
+ * Client-side hedging: an overdue request is also sent to another node, and the first success counts.
  *
- * A coordinator hedges its own reads, but that does not help if the coordinator itself hangs with
- * its connections open. With client-side hedging, the call then waits for one hedge delay instead
- * of timing out. A write is hedged only if nodes deduplicate it by its operation ID.
+ * A coordinator hedges its own reads, but that does not help if the coordinator itself hangs with its
+ * connections open. A write is hedged only if nodes deduplicate it by its operation ID.
+ *
+ * - A hedge is sent because one request is slow. The whole cluster may be overloaded, so a token
+ *   bucket limits the rate of hedges.
+ * - A failover is sent because the node is silent or passed over (routing/node-status.ts), while
+ *   another node responds. It needs no token.
+ *
+ * Example: node 1 replies in 2 ms on average, and is then paused. After 25 ms, the minimum delay, a
+ * get is also sent to node 2, and new calls avoid node 1 for 500 ms. Gets that find no token wait
+ * until node 1 has been silent for 100 ms, and then fail over.
  */
 import { HedgeBudget } from "../../core/base/hedge-budget.ts";
 import { hedgeOneIn } from "../../core/base/limits.ts";

@@ -1,4 +1,7 @@
-/** The reservation that a read asks for after a lost round (core/owner/reservations.ts). */
+/**
+ * Sizes the reservation that a `modify` asks for after another client's write has made it read again.
+ * For the reservation's duration, the key's owner delays other writes (core/owner/reservations.ts).
+ */
 
 import { reservationMsMax } from "../../core/base/limits.ts";
 import type { Command, Reservation } from "../../core/commands.ts";

@@ -1,4 +1,15 @@
-/** Runs requests, and finds the outcome of a consistent write whose reply is uncertain or missing. */
+/**
+ * Runs requests, and finds the outcome of a consistent write whose reply is uncertain or missing.
+ *
+ * Each such write has a write ID. A write that is applied leaves a receipt with its result in the
+ * key's record (core/consistent/receipts.ts). A `resolve` request returns that result. If there is no
+ * receipt, it cancels the ID, so that the write can never be applied later.
+ *
+ * Example: the leader dies before it answers increment(k). The client sends a `resolve` to the new
+ * leader. If the increment was applied, the caller gets its total from the receipt. If it is
+ * cancelled, the client sends the increment again under a new ID. The caller sees `applied: "maybe"`
+ * only if no `resolve` finds the outcome within the timeout.
+ */
 
 import { type SentWrite, WriteSender } from "../../calls/write-once.ts";
 import { failed } from "../../core/base/failure.ts";

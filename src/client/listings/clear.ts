@@ -1,6 +1,11 @@
 /**
- * Implements `clear` in call order, without delaying later calls until it ends. A later call of a key that
- * the clear has yet to reach is preceded by that key's delete, and the clear then skips the key.
+ * Implements `clear`, which lists the keys of a range and deletes them. It takes effect in call order,
+ * but later calls do not wait until it ends. If a later call uses a key that the clear has not
+ * reached, that key is deleted first (an early delete), and the clear then skips it.
+ *
+ * Example: a program calls clear() and then set("z", 1), while the clear is still at "a". The client
+ * queues delete("z") ahead of the set. When the listing reaches "z", the clear skips it, so the new
+ * value stays.
  */
 import { AsyncResource } from "node:async_hooks";
 import { deleteScannedKeys } from "../../calls/clear.ts";

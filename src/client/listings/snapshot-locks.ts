@@ -1,10 +1,16 @@
 /**
- * Resolves the locks in a snapshot of one bucket, as a recovery would: a transaction has committed if
- * its primary's lock has the new values.
+ * Resolves the locks in a snapshot of one bucket, as a recovery would. A transaction locks each of its
+ * keys, and one of them is its primary. It has committed if the primary's lock holds the new values.
+ * An attempt is one run of a transaction, which all its locks name.
  *
- * A commit that was in flight is in some majorities of the snapshots and not in others, and pages may
- * come from different majorities. So each transaction is decided once. The decisions take memory in
- * proportion to the transactions that were running, and not to the bucket.
+ * A commit that was in flight is in the snapshots of some majorities of the owners and not of others,
+ * and pages may come from different majorities. So each attempt is decided once, and the decision
+ * applies to all its keys. The decisions take memory in proportion to the transactions that were
+ * running, and not to the bucket.
+ *
+ * Example: a transfer has locked the keys a and b, and b is the primary. The scan finds the lock on a,
+ * and reads b. If b's lock holds the new values, the export has the new values of both keys. Otherwise
+ * it has the old values of both.
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../../core/base/ids.ts";

@@ -1,6 +1,20 @@
 /**
- * Decides when each call of a client starts. A call waits for the earlier calls of its keys, and then for
- * room in a request window. Until then it has built no request, so it is small and certainly not applied.
+ * Decides when each call of a client starts. A call first waits for the earlier calls of its keys, and
+ * then for room in a request window. Until it starts it has built no request, so it takes little
+ * memory, and it is certainly not applied if it fails.
+ *
+ * A call is in one of these states:
+ * - `blocked`: an earlier call of one of its keys has not ended (key-order.ts).
+ * - `ready`: it waits only for room in its lane (timing/lane.ts).
+ * - `running`: its task sends requests through the dispatcher.
+ *
+ * The default timeout limits the time without progress, not the total wait. It restarts whenever a
+ * call ahead in the same queue is served (timing/deadline.ts).
+ *
+ * Example: a program calls `set` for 100,000 different keys without awaiting them. The first calls
+ * start at once and fill the request windows. The others become `ready`, and start as replies arrive.
+ * The last one may wait far longer than the default timeout of 5 s, and still succeeds. If the cluster
+ * stops replying, the waiting calls fail 5 s after the last reply, with `applied: "no"`.
  */
 
 import { AsyncResource } from "node:async_hooks";
@@ -37,14 +51,20 @@ import { ReadyCalls } from "./ready-calls.ts";
 export type CallLimits = Pick<CallOptions, "timeoutMs" | "signal">;
 
 export interface CallSpec {
-  /** The result of `toMapKey`, or several with whether the call writes each. */
+  /**
+   * The name of one key (see `toMapKey`), or a map from the name of each key to whether the call
+   * writes it.
+   */
   readonly keys: string | ReadonlyMap<string, boolean> | undefined;
   readonly access: Access;
   readonly lane: number;
   /** The size of the keys and values that the call holds. */
   readonly bytes: number;
   readonly limits: CallLimits;
-  /** Set for one key of a call that `checkRoom` has admitted. Each write has a timeout of its own. */
+  /**
+   * Set for one key of a call such as `setMany`, which `checkRoom` has admitted as a whole. The
+   * timeout of such a write restarts as the default timeout does.
+   */
   readonly isInBatch?: boolean | undefined;
   /** The call starts at the end of the turn or later, so that the turn's other calls can share its request. */
   readonly isDeferred?: boolean;
@@ -54,9 +74,15 @@ export interface CallSpec {
   readonly command?: Command;
 }
 
-/** A check of the timeouts visits every waiting call. This rate keeps it to a small share of the CPU. */
+/**
+ * A timeout check visits every waiting call. Checks are spaced so that they visit at most this many
+ * calls per ms, which bounds their CPU time.
+ */
 const checkedCallsPerMs = 1_000;
-/** A read with a hard deadline passes a function that has taken this share of its timeout. */
+/**
+ * A read with a hard deadline stops waiting for a `modify` or `update` function of its key once that
+ * function has made no progress for this fraction of the read's timeout.
+ */
 const passFraction = 0.75;
 
 export class CallQueue {
@@ -76,7 +102,9 @@ export class CallQueue {
     this.fail(call, abortedError(call.signal, "no")),
   );
   readonly #sleepAborts = new AbortWatch<() => void>((wake) => wake());
-  /** Ends the sleep of a call when another one queues behind it. */
+  /**
+   * For each sleeping call that yields, the function that wakes it when another call queues behind it.
+   */
   readonly #wakeUps = new Map<QueuedCall | undefined, () => void>();
   readonly #endListeners = new Set<(call: QueuedCall) => void>();
   readonly #now = (): number => this.#dispatcher.clock.timeAt(performance.now());
@@ -122,7 +150,10 @@ export class CallQueue {
     return this.#dispatcher.progress[lane]!;
   }
 
-  /** Whether a call of the key could take effect now, without passing a call of that key or lane. */
+  /**
+   * Whether a call of the key may skip the queue: no call of that key is pending, and none waits for
+   * room in the lane.
+   */
   mayBypass(name: string, lane: number): boolean {
     return !this.#isClosed && this.#lanes[lane]!.ready.size === 0 && !this.#order.has(name);
   }
@@ -307,7 +338,8 @@ export class CallQueue {
 
   #onUnblocked(call: QueuedCall): void {
     if (this.#hasTime(call, performance.now())) this.#makeReady(call, true);
-    // Its key is stuck. As a ready call, it would have its timeout restarted by other keys.
+    // The call has used up its timeout behind a stuck call of its key. It must fail now, because the
+    // replies for other keys would restart the timeout of a ready call.
     else queueMicrotask(() => this.fail(call, this.#timeoutError(call)));
   }
 
@@ -414,7 +446,8 @@ export class CallQueue {
   #checkTimeouts(now: number): void {
     const nested = [...this.#waiting].filter(({ parent }) => parent !== undefined);
     if (nested.length > 0) {
-      // The calls of a function come after those that wait for it.
+      // Update all timeouts before any is checked. A nested call is newer than the calls that wait for
+      // its function, so a single pass would report its progress too late.
       for (const call of this.#waiting) this.#restartTimeout(call);
       passProgressAlongChains(nested);
     }
@@ -435,8 +468,9 @@ export class CallQueue {
   }
 
   /**
-   * A function may be waiting for a read that it has not made. That read must not fail for it. A write
-   * times out instead: if it ran first, the function's result would replace a later write.
+   * Lets a read run ahead of a `modify` or `update` function that has blocked it for too long. The
+   * function may be awaiting that read, for example through a shared promise, which is a deadlock.
+   * A blocked write times out instead: if it ran first, the function's result would overwrite it.
    */
   #passFunctions(call: QueuedCall, now: number): void {
     if (call.access !== "read") return;

@@ -1,4 +1,13 @@
-/** Identifies the `modify` or `update` function that is making a call, also after an `await`. */
+/**
+ * Identifies the `modify` or `update` function that is making a call, also after an `await`. The queue
+ * uses this to order such a nested call, and to tell a function that waits for the cluster from one
+ * that is stuck.
+ *
+ * Example: the function of modify(a) awaits get(b), which waits behind 10,000 writes of b. A set(a)
+ * waits for the modify. Each write of b that ends counts as progress of the get, so of the function,
+ * and so of set(a), whose default timeout restarts. If the function awaited a promise that never
+ * settles, set(a) would time out.
+ */
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { QueuedCall } from "./queued-call.ts";
 

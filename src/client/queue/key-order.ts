@@ -1,11 +1,25 @@
 /**
- * Keeps a client's calls of each key in call order, as a FIFO reader-writer lock does. A call enters the
- * queues of all its keys at once, so calls cannot deadlock, except through a caller's function.
- * Keys are named by the result of `toMapKey`.
+ * Keeps a client's calls of each key in call order, as a FIFO reader-writer lock does. A call enters
+ * the queues of all its keys at once, so calls cannot deadlock, except through a caller's function.
+ *
+ * - A name is the result of `toMapKey` for a key.
+ * - An entry is one call's position in the queue of one key.
+ * - An entry is granted if it is first in its queue, or if it and all entries ahead of it are reads. A
+ *   call may start once all its entries are granted.
+ * - A function is the callback of a `modify` or `update`. A call that it makes is nested.
+ *
+ * Example: a program calls get(k), get(k), set(k) and get(k). The first two gets are granted and run
+ * together. The set is granted when both have ended, and the last get when the set has ended.
+ *
+ * A nested call would deadlock if it queued behind the call whose function awaits it. So if the
+ * function of modify(k) calls get(k), that entry is inserted ahead of the modify's.
  */
 import { KeyEntry, KeyQueue, type QueuedCall } from "./queued-call.ts";
 
-/** Keeps a check of all waiting reads of a key linear in their number. */
+/**
+ * `functionAhead` looks past at most this many reads, so that checking all waiting reads of a key
+ * takes linear time.
+ */
 const skippedReadsMax = 64;
 
 export class KeyOrder {
@@ -37,7 +51,10 @@ export class KeyOrder {
     if (!entry.isGranted) call.blockedCount += 1;
   }
 
-  /** `progressAt` restarts the default timeouts of the calls that follow. */
+  /**
+   * Removes the call's entries, and grants those that follow. Their default timeouts restart at
+   * `progressAt()`.
+   */
   delete(call: QueuedCall, progressAt: () => number): void {
     for (let entry = call.entry; entry !== undefined; entry = entry.sibling) {
       const { queue, next } = entry;
@@ -49,7 +66,7 @@ export class KeyOrder {
     call.entry = undefined;
   }
 
-  /** Moves the entry ahead of the result of `functionAhead`. */
+  /** Moves a read ahead of `holder`, the entry of the running function that blocks it. */
   pass(entry: KeyEntry, holder: KeyEntry, time: number): void {
     unlink(entry);
     link(entry, holder);
@@ -79,10 +96,13 @@ export class KeyOrder {
   }
 }
 
-/** Returns `first` and the waiting calls that wait only for each other, in an order that they allow. */
+/**
+ * Returns `first` and the waiting calls that can share its request, in an order that keeps the call
+ * order of every key. A call can join once all calls ahead of it have joined.
+ */
 export function batchOf(first: QueuedCall, accepts: (call: QueuedCall) => boolean): QueuedCall[] {
   const members = new Set([first]);
-  // The head of a queue is its first entry that is no member's.
+  // The head of a queue is its first entry whose call has not joined.
   const heads = new Map<KeyQueue, KeyEntry | undefined>();
   const unvisited: KeyEntry[] = [];
   const headOf = (queue: KeyQueue): KeyEntry | undefined => {
@@ -98,7 +118,7 @@ export function batchOf(first: QueuedCall, accepts: (call: QueuedCall) => boolea
   };
   advanceHeads(first);
   for (const { call } of unvisited) {
-    // Through another kind of call, a batch of one key would reach the calls of other keys.
+    // Skip tasks of another kind. Visiting a transaction would lead a batch of one key to other keys.
     if (members.has(call) || call.task.constructor !== first.task.constructor) continue;
     let mayJoin = call.state === "ready" || (call.state === "blocked" && call.blockedCount > 0);
     if (!mayJoin) continue;
@@ -184,7 +204,7 @@ function waitsFor(call: QueuedCall, target: QueuedCall, visited: Set<QueuedCall>
     if (next.state !== "blocked") continue;
     for (let entry = next.entry; entry !== undefined; entry = entry.sibling) {
       if (entry.isGranted) continue;
-      // An entry that waits itself stands for all those ahead of it.
+      // A blocked entry waits for all entries ahead of it, so its own visit covers those.
       for (let ahead = entry.previous; ahead !== undefined; ahead = ahead.previous) {
         stack.push(ahead.call);
         if (!ahead.isGranted && ahead.call.state === "blocked") break;

@@ -23,7 +23,10 @@ export interface Task<T = unknown> {
 export interface RunningFunction {
   /** The pending calls that it has made. */
   readonly calls: Set<QueuedCall>;
-  /** Its start, or the last progress of a queue in which one of those waited. On the call clock. */
+  /**
+   * When the function started, or when a queue in which one of its calls waited last made progress. On
+   * the call clock.
+   */
   progressAt: number;
 }
 
@@ -32,7 +35,10 @@ export class QueuedCall implements CallScope {
   readonly access: Access;
   readonly lane: number;
   readonly deadline: Deadline;
-  /** The deadline of the request that the call shares. Only that one restarts while the request waits. */
+  /**
+   * Set while the call is part of a batch: the deadline of the batch, which restarts while its request
+   * waits.
+   */
   batchDeadline: Deadline | undefined;
   signal: AbortSignal | undefined;
   /** `blocked` waits for earlier calls of its keys, and `ready` for room in a request window. */
@@ -45,7 +51,7 @@ export class QueuedCall implements CallScope {
   isCounted = false;
   /** The first of the call's entries, one for each key. */
   entry: KeyEntry | undefined;
-  /** The entries that are not granted yet. */
+  /** The number of the call's entries that are not granted yet. */
   blockedCount = 0;
   /** The call whose function made this one. */
   parent: QueuedCall | undefined;
@@ -82,7 +88,7 @@ export class QueuedCall implements CallScope {
 /** The pending calls of one key, in call order. */
 export class KeyQueue {
   readonly name: string;
-  /** Of the call that created the queue. */
+  /** The sequence number of the call that created the queue. */
   readonly sequence: number;
   first: KeyEntry | undefined;
   last: KeyEntry | undefined;

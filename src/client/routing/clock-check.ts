@@ -19,7 +19,10 @@ export class ClockCheck {
     this.#offsetMs = wallTime - performance.now();
   }
 
-  /** Returns false if the nodes are known not to rely on this client's operation IDs. */
+  /**
+   * Returns false if the clocks differ so much that the nodes distrust the time in this client's
+   * operation IDs.
+   */
   check(): boolean {
     if (this.#offsetMs === undefined) return true;
     const now = performance.now();

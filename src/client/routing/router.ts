@@ -1,4 +1,19 @@
-/** Chooses among a pool's connections, by the ring and by the nodes that the endpoints report as down. */
+/**
+ * Chooses the connection for each attempt of a request, from the ring and from the nodes' reports.
+ *
+ * - A request that the key's first owner must run, such as an update or any request of a consistent
+ *   bucket, goes to the first owner that is not passed over (node-status.ts).
+ * - Any other request of a key goes to the local owner with the lowest expected latency. A put prefers
+ *   the owner that answered the preceding read first.
+ * - A request without a key, and every request with `routing: "any"`, goes to the nodes in turn.
+ *
+ * Every node can coordinate or forward any request, so a poor choice only adds latency. A retry
+ * prefers a node that the call has not tried.
+ *
+ * Example: a key has the owners 1, 2 and 3, and node 1 is passed over. An increment goes to node 2. A
+ * get goes to node 2 or 3, whichever is expected to be faster, and its retry to the other. The next
+ * attempts go to nodes that do not own the key, and only then to node 1.
+ */
 
 import type { NodeId, Partition } from "../../core/base/ids.ts";
 import { partitionOf } from "../../core/base/key.ts";
@@ -151,7 +166,8 @@ export class Router {
       const owner = downOwners.find((one) => !one.isUnresponsive && !tried.includes(one));
       if (owner !== undefined) return owner;
     }
-    // Several slow owners indicate overload, and another node would only forward to them.
+    // If several owners answer but are slow, the cluster is overloaded. A node that is no owner would
+    // only forward to them.
     const answering = liveOwners.filter((one) => now - one.lastReceivedAt < unresponsiveMs);
     const untried = answering.find((one) => !tried.includes(one));
     if (answering.length > 1 && untried !== undefined) return untried;
@@ -183,8 +199,8 @@ export class Router {
   }
 
   /**
-   * A listing needs a quorum of every partition's owners, which one network fault can hide from most
-   * nodes. Availability promises that it succeeds, because this client reaches those owners.
+   * A listing needs a quorum of every partition's owners. One network fault can hide most owners of a
+   * partition from the other nodes, while the client still reaches them. Returns such an owner.
    */
   #hiddenOwnerConnection(tried: readonly NodeConnection[]): Connection | undefined {
     const hidden = (this.#ring?.owners ?? []).flatMap((row) => {

@@ -1,14 +1,23 @@
 /**
- * The timeout of one call, which all its requests share. A timeout that the caller gave is a hard
- * deadline. The default timeout runs on the `CallClock`, and restarts whenever the queue in which the
- * call waits makes progress.
+ * The timeout of one call, which all its requests share. There are two kinds:
+ *
+ * - A hard deadline is a `timeoutMs` that the caller gave. It runs in real time from the call.
+ * - The default timeout runs on the `CallClock`, and restarts whenever the queue in which the call
+ *   waits makes progress.
+ *
+ * Example: a call waits behind a burst that the cluster takes 20 s to serve. With the default timeout
+ * of 5 s it succeeds, because each reply restarts the timeout. With `timeoutMs: 5000` it fails after 5
+ * s.
  */
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import type { CallClock } from "./call-clock.ts";
 
 export class Deadline {
   readonly timeoutMs: number;
-  /** The last start or restart, on the call clock. A hard deadline has it for the calls behind it. */
+  /**
+   * The last start or restart, on the call clock. A hard deadline does not depend on it, but the calls
+   * behind it do.
+   */
   startedAt: number;
   /** True once the call has waited for other calls, or for an overloaded node. */
   hasWaited = false;

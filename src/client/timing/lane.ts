@@ -1,6 +1,10 @@
 /**
- * A client's calls are divided into lanes, each with its own queue and request windows. So writes that
- * wait for a disk delay no read, and a consistent bucket without a majority delays no ordinary one.
+ * A client's calls are divided into five lanes: ordinary reads, consistent reads, calls without a key,
+ * ordinary writes and consistent writes. Each lane has its own queue and request windows. So writes
+ * that wait for a disk delay no read, and a consistent bucket without a majority delays no ordinary
+ * one.
+ *
+ * These lanes are unrelated to the lanes between nodes, and to the lane of a write ID.
  */
 import type { Deadline } from "./deadline.ts";
 
@@ -37,7 +41,10 @@ const marginFraction = 0.1;
 export class LaneProgress {
   /** When a node last served a request, on the call clock. */
   servedAt = Number.NEGATIVE_INFINITY;
-  /** When a transaction last committed over half a timeout after its call, as those of a burst do. */
+  /**
+   * When a transaction last committed more than half a timeout after it was called. That shows a burst
+   * that is slow but still progressing.
+   */
   lateCommitAt = Number.NEGATIVE_INFINITY;
   /** The highest latency of the current round trip and of the one before. */
   #latencyMs = 0;

@@ -1,6 +1,14 @@
 /**
- * Sends a transaction, in one batch with the client's waiting transactions of the same keys. If a node
- * refuses the batch because of some of them, all return to the queue, and form smaller batches.
+ * Sends a transaction, in one batch with the client's waiting transactions of the same keys. A batch
+ * locks its keys once, so transactions on a busy key need not each wait for a commit.
+ *
+ * A part is one transaction of a batch. The node runs the parts in order and reports a result for
+ * each, so a part whose condition is false fails alone. If the node refuses the whole batch because of
+ * some parts, the batch is split: all parts return to the queue, and form two smaller batches.
+ *
+ * Example: T1 writes the keys a and b, T2 writes b and c, and T3 writes a. They wait together, and
+ * form one batch. The token may not write c, so the node refuses the batch. After one or more splits,
+ * T2 runs alone and fails with FORBIDDEN, while T1 and T3 succeed.
  */
 import { newOperation } from "../../calls/operation-ids.ts";
 import { toMapKey } from "../../core/base/key.ts";
@@ -31,7 +39,10 @@ type Part = QueuedCall & { readonly task: TransactionTask };
 
 /** The errors of a batch that one part, or the total size, can cause. So can any error with an index. */
 const partErrorCodes = new Set(["CONFLICT", "FORBIDDEN", "VALUE_TOO_LARGE"]);
-/** With a smaller share of its timeout left, a part fails with the error of its batch. */
+/**
+ * A part is sent again only if more than this fraction of its timeout is left. Otherwise it fails with
+ * the error of its batch.
+ */
 const retryFractionMin = 0.25;
 /** The errors of a transaction whose time ends while it waits for a lock, a node or a step. */
 const waitCodes = new Set(["CONFLICT", "OVERLOADED", "QUORUM_UNAVAILABLE"]);
@@ -69,7 +80,10 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     }
   }
 
-  /** Returns true if a wait in a node has used up the default timeout while the client's burst made progress. */
+  /**
+   * Restarts the default timeout, and returns true, if the transaction timed out while waiting in a
+   * node and other slow transactions of this client have committed recently.
+   */
   #restartTimeout({ deadline, lane }: QueuedCall, error: unknown): boolean {
     if (!isClusterError(error) || error.applied !== "no" || !waitCodes.has(error.code))
       return false;

@@ -1,5 +1,19 @@
 /**
- * Changes a key in the client, with a read and then a put. It serves `modify`, `update` and sessions.
+ * Changes a key in the client, with a read and then a write. It serves `modify`, `update` and
+ * sessions.
+ *
+ * - A round is one read, one call of the caller's function, and one write.
+ * - A round is lost if the write's condition fails, because another client changed the key first.
+ * - After a lost round, the next read asks for a reservation. The owner then delays other writes until
+ *   this client's write arrives, so that a slow client is not starved.
+ *
+ * In an ordinary bucket, `update` writes without a condition, so concurrent calls create siblings
+ * instead of losing rounds. The call then reads again and merges them: with the resolver or the
+ * value's CRDT type if there is one, and otherwise by calling the function with all siblings.
+ *
+ * Example: two clients read the G-Set {a}. One writes {a, b} and the other {a, c}, so the key has two
+ * siblings. A client that finds its own value among siblings waits for a random delay, reads again,
+ * and writes {a, b, c}. The other client then finds one value, and writes nothing.
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
@@ -40,7 +54,10 @@ const mergeRoundsMax = 16;
 const backoffFactorMax = 32;
 /** A backoff takes at most this fraction of the remaining time, so older calls retry sooner. */
 const backoffFractionMax = 1 / 8;
-/** A longer round has waited for an election or a move, and says little about the next one. */
+/**
+ * A round that took longer than this waited for an election or a move, so it does not predict the next
+ * one.
+ */
 const usualRoundMsMax = 500;
 
 const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
@@ -165,7 +182,8 @@ export class ReadThenWrite {
           if (this.remainingMs() <= marginMs) throw versionConflictError(this.#key, error);
           this.#lostRounds += 1;
           this.#reservation = reservationAfter(this.#lostRounds, changeMs);
-          // The first reservation of an ordinary key does not delay the sets that have already begun.
+          // Retry without a backoff after the first two lost rounds. One reservation may not be
+          // enough, because in an ordinary bucket it does not delay the sets that have already begun.
           if (this.#reservation !== undefined && this.#lostRounds <= 2) continue;
         } else if (!isContentionError(error) || this.remainingMs() <= deadlineMsMin) throw error;
       }
@@ -184,7 +202,8 @@ export class ReadThenWrite {
         return await this.read({ ...this.#reservation!, ageMs });
       } catch (error) {
         if (!isContentionError(error)) throw error;
-        // Older calls are being served. A full restart could keep two calls that always lose running for ever.
+        // The owner is serving older calls, so restore the time that this call had left. A full
+        // restart would let two calls that always lose run for ever.
         if (!deadline.isHard) deadline.setRemaining(performance.now(), remainingMs);
         else if (this.remainingMs() <= Math.min(usualRoundMsMax, remainingMs / 4)) throw error;
       }
@@ -284,7 +303,10 @@ export class ReadThenWrite {
     );
   }
 
-  /** A change must lose to a value that its read could not reach. */
+  /**
+   * Ranks the write against concurrent values. After a degraded read, it must lose to any value that
+   * the read missed.
+   */
   #rankOfChange(found: Found): Pick<WriteOptions, "role" | "writtenAt"> {
     if (!found.degraded) return { role: "modify" };
     if (this.#isLww)

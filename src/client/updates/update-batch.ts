@@ -1,6 +1,11 @@
 /**
- * Combines a client's waiting writes of one kind into one request. Each call gets the result that it
- * would have had if the writes had run one at a time, in call order.
+ * Combines a client's waiting writes of one key and one kind into one request. Each call gets the
+ * result that it would have had if the writes had run one at a time, in call order. A `Combiner`
+ * defines this for one kind of write.
+ *
+ * Example: a counter is 0, and a program calls increment(k, 1), increment(k, 2) and increment(k, 3)
+ * without awaiting them. The first is sent at once, and returns 1. The other two wait for it, and are
+ * then sent as one increment of 5. The reply has the total 6, so they return 3 and 6.
  */
 
 import type { IncrementOptions } from "../api.ts";

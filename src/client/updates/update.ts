@@ -1,4 +1,17 @@
-/** Chooses how a call changes one key: at the key's owner if possible, or else in the client. */
+/**
+ * Chooses how a call changes one key. There are three ways:
+ *
+ * - At the owner: the key's first owner reads, changes and writes the key, in the order of arrival.
+ *   This serves `increment`, `patch`, `expire`, `delete`, and `set` in a consistent bucket.
+ * - At the coordinator: a put with `readFirst` makes the node read the context and replace what it
+ *   finds. This serves `set` in an ordinary bucket, and takes one round trip.
+ * - In the client: a get, then a write (read-then-write.ts). This serves the functions of `modify` and
+ *   `update`, a session's `set` and `delete`, and a `set` that contention made the coordinator refuse.
+ *
+ * Example: two clients call modify(k, n => n + 1) in an ordinary bucket, and both read 5. Each sends 6
+ * to the owner, with a digest of its read as the condition. The owner applies the first, and refuses
+ * the second with PRECONDITION_FAILED. That client reads 6, calls its function again, and writes 7.
+ */
 
 import { dateNow, performance } from "../../../native-free-engine/base/real-timers.ts";
 import { toWireTtl } from "../../calls/arguments.ts";
@@ -91,7 +104,8 @@ export class KeyUpdate {
     if (isFromConsistentKey(found.context)) return this.#inClient.write(value, found);
     const condition = { kind: "unchanged", digest: readDigestOf(found) } as const;
     const expiry = value === undefined ? {} : this.#inClient.defaultExpiry(found);
-    // Another node may disagree with the owner for long, for example about whether a value expired.
+    // Later rounds read at the owner. Another node may disagree with it for a long time, for example
+    // about whether a value has expired, and the condition would then keep failing.
     this.#inClient.readsAtOwner = true;
     const { stored } = await this.#applyAtOwner(replacementOf(value, expiry, condition)).catch(
       (error) => throwUncertainAsConflict(this.#key, error),
@@ -175,7 +189,8 @@ export class KeyUpdate {
     // A delete always reads first. A retry with `readFirst` may supersede nothing, and would then
     // report success without deleting.
     const isSet = choice === "set" && value !== undefined;
-    // With a wrong clock, such a retry replaces only counters, so the client reads first too.
+    // If the client's clock is wrong, a retried set with `readFirst` replaces only counters, so the
+    // client reads first then too.
     const hasWrongClock = isSet && !this.#deps.checkClock();
     const stored = isSet && !hasWrongClock && (await this.#trySetAtNode(value, expiry));
     if (stored) return stored;
