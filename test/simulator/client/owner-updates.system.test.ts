@@ -195,34 +195,29 @@ test("a total near 2^53 is exact", () =>
 
 test("a repeated delete at a stale owner keeps a later value", () =>
   runInBucket("siblings", {}, async (s) => {
-    const [first, second, third] = s.ownersOf("k");
-    const operation = { at: Math.floor(s.cluster.timeline.now), nonce: 1, retried: false };
-    const request = (node: number, retried: boolean) =>
-      s.cluster.runRequest(node, {
-        kind: "update",
-        key: keyOf("siblings", Buffer.from("k")),
-        update: { kind: "delete", condition: undefined },
-        operation: { ...operation, retried },
-        r: 2,
-        w: 2,
-        strict: true,
-        deadlineMs: 4_000,
-        trace: false,
-      });
+    const { cluster } = s;
+    const [first, second] = s.ownersOf("k");
+    const key = keyOf("siblings", Buffer.from("k"));
+    const request = { key, r: 2, w: 2, strict: true, deadlineMs: 4_000, trace: false };
+    const operation = { at: Math.floor(cluster.timeline.now), nonce: 1, retried: false };
     const bucket = await s.via([second]);
-    s.cluster.intercept = (_from, to, { kind }) =>
+    cluster.intercept = (_from, to, { kind }) =>
       to === first && ["write", "write-batch", "hints"].includes(kind);
     // A replica drops a read repair under load. Here it drops one because the deadline has passed.
-    s.cluster.beforeEffect = (_node, effect) => {
+    cluster.beforeEffect = (_node, effect) => {
       if (effect.kind === "send" && effect.message.kind === "write" && effect.message.repair)
         Object.assign(effect.message, { deadlineMs: 0 });
     };
-    s.cluster.freeze(first);
-    await request(third, false);
+    // The first attempt is a put, so that it bypasses the first owner although that node is healthy.
+    await cluster.runRequest(second, { ...request, kind: "put", value: undefined, operation });
     await s.settle(bucket.set("k", 1));
-    s.cluster.thaw(first);
-    await s.cluster.run(100);
-    expect(await request(first, true)).toMatchObject({ kind: "stored" });
+    const retry = await cluster.runRequest(first, {
+      ...request,
+      kind: "update",
+      update: { kind: "delete", condition: undefined },
+      operation: { ...operation, retried: true },
+    });
+    expect(retry).toMatchObject({ kind: "stored", fastest: first });
     expect((await s.settle(bucket.get("k", { r: 3 }))).values).toEqual([1]);
   }));
 

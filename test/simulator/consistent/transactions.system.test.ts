@@ -106,10 +106,8 @@ test("a read-only transaction starts again if its locks were released as stale",
     expect(await cluster.settle(scenario.incrementAll(1))).toMatchObject({ kind: "atomic" });
     await cluster.run(200);
     release();
-    const results = ["4", "1", "1"].map((text) => ({
-      value: expect.toSatisfy((bytes) => `${Buffer.from(bytes ?? [])}` === text),
-    }));
-    expect(await cluster.settle(reply)).toMatchObject({ results });
+    const { results } = await cluster.settle(reply);
+    expect(results.map(({ value }) => `${Buffer.from(value ?? [])}`)).toEqual(["4", "1", "1"]);
   }));
 
 test("competing transactions all finish although a lock is stale before its next step arrives", () =>
