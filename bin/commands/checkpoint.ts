@@ -41,7 +41,7 @@ async function checkpoint(invocation: Invocation): Promise<number> {
   if (directory === "")
     throw usageError("missing checkpoint directory", "use a path that does not exist");
   await withDatabase(invocation, "write", async (engine) => {
-    const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+    const { isNodeDirectory } = await import("../../src/store/encoding/store-format.ts");
     // A node's database contains cluster secrets.
     if (await isNodeDirectory(engine)) process.umask(0o077);
     await engine.checkpoint(directory);

@@ -6,7 +6,7 @@ import type { Client, ExportedSibling } from "../../src/client/api.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord, Resolver } from "../../src/index.ts";
-import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import type { NodeDirectory } from "../../src/store/offline/node-directory.ts";
 import { parseRange } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";

@@ -5,7 +5,7 @@ import type { ResolverName } from "../../src/calls/resolvers.ts";
 import type { Found } from "../../src/client/api.ts";
 import type { NumberVerdict } from "../../src/core/updates/counter.ts";
 import { readNumber } from "../../src/core/updates/counter.ts";
-import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import type { NodeDirectory } from "../../src/store/offline/node-directory.ts";
 import { parseKeyArgument } from "../cli/arguments.ts";
 import { escapeBytes, parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";

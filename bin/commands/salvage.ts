@@ -38,10 +38,10 @@ async function salvage(invocation: Invocation): Promise<number> {
  * records that were deleted because their version metadata is lost.
  */
 async function repairNode(engine: Engine): Promise<number> {
-  const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+  const { isNodeDirectory } = await import("../../src/store/encoding/store-format.ts");
   if (!(await isNodeDirectory(engine))) return 0;
-  const { markIncomplete } = await import("../../src/store/mark-incomplete.ts");
-  const { repairLostActors } = await import("../../src/store/lost-actors.ts");
+  const { markIncomplete } = await import("../../src/store/offline/mark-incomplete.ts");
+  const { repairLostActors } = await import("../../src/store/offline/lost-actors.ts");
   const { newActor } = await import("../../src/server/clock.ts");
   await markIncomplete(engine);
   return repairLostActors(engine, newActor);

@@ -2,7 +2,7 @@
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client, Found } from "../../src/client/api.ts";
-import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import type { NodeDirectory } from "../../src/store/offline/node-directory.ts";
 import { parseRange } from "../cli/arguments.ts";
 import { parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";

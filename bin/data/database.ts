@@ -5,7 +5,7 @@
 
 import type { Engine, EngineStats } from "../../native-free-engine/index.ts";
 import { devDirectoryProblem, findDatabaseDirectory } from "../../src/files/volumes.ts";
-import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import type { NodeDirectory } from "../../src/store/offline/node-directory.ts";
 import type { Invocation } from "../cli/command.ts";
 import { CommandError, usageError } from "../cli/exit.ts";
 
@@ -20,7 +20,7 @@ export function writeDirectory<T>(
   options: { readonly workers?: boolean } = {},
 ): Promise<T> {
   const useUnlessNode = async (engine: Engine): Promise<T> => {
-    const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+    const { isNodeDirectory } = await import("../../src/store/encoding/store-format.ts");
     if (!(await isNodeDirectory(engine))) return use(engine);
     throw new CommandError("NODE_DIRECTORY", "cannot write directly to a node's data directory", {
       hint: 'start the node with "kvctl serve", and write with -e HOST:PORT',
@@ -36,9 +36,9 @@ export function readDirectory<T>(
   readNode: (directory: NodeDirectory) => Promise<T>,
 ): Promise<T> {
   return withDatabase(invocation, "read", async (engine) => {
-    const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+    const { isNodeDirectory } = await import("../../src/store/encoding/store-format.ts");
     if (!(await isNodeDirectory(engine))) return readEngine(engine);
-    const { NodeDirectory } = await import("../../src/store/node-directory.ts");
+    const { NodeDirectory } = await import("../../src/store/offline/node-directory.ts");
     return readNode(await NodeDirectory.open(engine, Date.now()));
   });
 }
@@ -70,7 +70,9 @@ export async function withDatabase<T>(
   let result: T;
   try {
     if (mode !== "read") {
-      const { raiseEngineFormatIfAllowed } = await import("../../src/store/store-format.ts");
+      const { raiseEngineFormatIfAllowed } = await import(
+        "../../src/store/encoding/store-format.ts"
+      );
       await raiseEngineFormatIfAllowed(engine);
     }
     result = await use(engine);

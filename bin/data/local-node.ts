@@ -56,7 +56,7 @@ async function holdsNode(data: string): Promise<boolean> {
   if (readHolderRecord(directory) !== undefined) return true;
   if (checkpointPath.test(resolve(data))) return false;
   const { openLocalEngine } = await import("../../native-free-engine/open-local.ts");
-  const { hasNewestStoreFormat } = await import("../../src/store/store-format.ts");
+  const { hasNewestStoreFormat } = await import("../../src/store/encoding/store-format.ts");
   const engine = await openLocalEngine(directory, { readOnly: true });
   return hasNewestStoreFormat(engine).finally(() => engine.close());
 }

@@ -1,6 +1,6 @@
 /** Reads user entries from a node's data directory, in token order. */
 
-import type { NodeDirectory, UserEntry } from "../../src/store/node-directory.ts";
+import type { NodeDirectory, UserEntry } from "../../src/store/offline/node-directory.ts";
 import { boundFlags, parseKeyOption, parseLimit } from "../cli/arguments.ts";
 import { parseEncoding } from "../cli/bytes.ts";
 import type { Invocation } from "../cli/command.ts";

@@ -20,7 +20,7 @@ export async function opensReadOnly(
   }
   if (mayStartNode) return true;
   const { openLocalEngine } = await import("../../native-free-engine/open-local.ts");
-  const { isNodeDirectory } = await import("../../src/store/store-format.ts");
+  const { isNodeDirectory } = await import("../../src/store/encoding/store-format.ts");
   const engine = await openLocalEngine(directory, { readOnly: true });
   return isNodeDirectory(engine).finally(() => engine.close());
 }

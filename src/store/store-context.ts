@@ -5,14 +5,14 @@ import type { Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
-import type { ChangeFeed } from "./change-feed.ts";
-import type { DotAllocator } from "./dot-allocator.ts";
-import type { GcStatistics } from "./gc-statistics.ts";
-import type { GcWatermarks } from "./gc-watermarks.ts";
-import type { HintCounts } from "./hint-counts.ts";
-import type { KeyIndex } from "./key-index.ts";
-import type { MerkleTrees } from "./merkle-trees.ts";
-import type { SweptWatermarks } from "./swept-watermarks.ts";
+import type { DotAllocator } from "./state/dot-allocator.ts";
+import type { GcStatistics } from "./state/gc-statistics.ts";
+import type { GcWatermarks } from "./state/gc-watermarks.ts";
+import type { HintCounts } from "./state/hint-counts.ts";
+import type { KeyIndex } from "./state/key-index.ts";
+import type { MerkleTrees } from "./state/merkle-trees.ts";
+import type { SweptWatermarks } from "./state/swept-watermarks.ts";
+import type { ChangeFeed } from "./watch/change-feed.ts";
 
 export interface StoreClock {
   /** Wall-clock time in Unix milliseconds. */

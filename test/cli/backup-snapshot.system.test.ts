@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { Admin } from "../../src/core/admin/admin.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { authorizeCommand } from "../../src/server/auth/authorization.ts";
-import { StoreSnapshots } from "../../src/store/snapshots.ts";
+import { StoreSnapshots } from "../../src/store/listings/snapshots.ts";
 import { Build } from "../compat/build.mjs";
 import { releasedCheckout } from "../compat/released.mjs";
 import { AuthFixture } from "../server/auth-fixture.ts";

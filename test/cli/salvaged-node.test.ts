@@ -7,8 +7,8 @@ import type { Invocation } from "../../bin/cli/command.ts";
 import { salvageCommand } from "../../bin/commands/salvage.ts";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { allVotesLostRecord } from "../../src/core/consensus/vote-recovery.ts";
-import { metaKey } from "../../src/store/keyspace.ts";
-import { ensureStoreFormat } from "../../src/store/store-format.ts";
+import { metaKey } from "../../src/store/encoding/keyspace.ts";
+import { ensureStoreFormat } from "../../src/store/encoding/store-format.ts";
 
 const directories: string[] = [];
 afterEach(() => {

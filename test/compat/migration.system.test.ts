@@ -7,7 +7,7 @@ import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { protocolVersionMin, savedRingVersion } from "../../src/core/base/protocol-version.ts";
 import { voteRecord } from "../../src/core/consensus/vote.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
-import { kindHint, kindMeta, metaKey } from "../../src/store/keyspace.ts";
+import { kindHint, kindMeta, metaKey } from "../../src/store/encoding/keyspace.ts";
 import { kvctlInProcess } from "../cli/run-kvctl.ts";
 import { Build, waitForConvergence } from "./build.mjs";
 import {

@@ -6,7 +6,7 @@ import { savedRingVersion } from "../../src/core/base/protocol-version.ts";
 import { voteRecord } from "../../src/core/consensus/vote.ts";
 import { decodeRing } from "../../src/core/protocol/ring.ts";
 import type { Client } from "../../src/index.ts";
-import { kindData, kindHint, metaKey, rangeOfKind } from "../../src/store/keyspace.ts";
+import { kindData, kindHint, metaKey, rangeOfKind } from "../../src/store/encoding/keyspace.ts";
 import { waitForConvergence } from "./build.mjs";
 import {
   beforeExpiry,

@@ -13,10 +13,10 @@ import {
 import { WireWriter } from "../../src/core/protocol/writer.ts";
 import { clusterCodes, isClusterError } from "../../src/errors.ts";
 import { decodeIdentity, encodeIdentity, newMacKey } from "../../src/server/membership/identity.ts";
-import { ActorTable } from "../../src/store/actor-table.ts";
-import { GcWatermarks } from "../../src/store/gc-watermarks.ts";
-import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
-import { detectStoreFormat } from "../../src/store/store-format.ts";
+import { ActorTable } from "../../src/store/encoding/actor-table.ts";
+import { decodeRecord, encodeRecord } from "../../src/store/encoding/record.ts";
+import { detectStoreFormat } from "../../src/store/encoding/store-format.ts";
+import { GcWatermarks } from "../../src/store/state/gc-watermarks.ts";
 import { anyContext, anyMessageOf } from "../core/any-message.ts";
 import { type FuzzSample, mutateSample } from "./bytes-mutator.ts";
 import type { CaseGenerator, FuzzCase, FuzzTarget } from "./fuzzer.ts";

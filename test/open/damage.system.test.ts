@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { type Client, type Database, open, type Status } from "../../src/index.ts";
-import { invalidateKeyIndex } from "../../src/store/key-index.ts";
-import { kindData, kindIndex, metaKey, rangeOfKind } from "../../src/store/keyspace.ts";
+import { kindData, kindIndex, metaKey, rangeOfKind } from "../../src/store/encoding/keyspace.ts";
+import { invalidateKeyIndex } from "../../src/store/state/key-index.ts";
 import { kvctlInProcess, scratch } from "../cli/run-kvctl.ts";
 import {
   type Damage,

@@ -6,7 +6,7 @@ import type { NodeConfig } from "../../src/server/config/config.ts";
 import { identityRecordName } from "../../src/server/membership/identity.ts";
 import { sendSeedRequest } from "../../src/server/membership/seed-request.ts";
 import type { RunningNode } from "../../src/server/server.ts";
-import { metaKey } from "../../src/store/keyspace.ts";
+import { metaKey } from "../../src/store/encoding/keyspace.ts";
 import { closedAddress } from "../support/closed-address.ts";
 import { startCluster } from "./cluster-fixture.ts";
 import { until } from "./network-fixture.ts";

@@ -3,8 +3,8 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { EngineScan } from "../../native-free-engine/iterator/scan.ts";
 import { leavesPerTree } from "../../src/core/anti-entropy/merkle.ts";
 import type { StoreWork } from "../../src/core/events.ts";
-import { repairLostActors } from "../../src/store/lost-actors.ts";
-import { NodeDirectory } from "../../src/store/node-directory.ts";
+import { repairLostActors } from "../../src/store/offline/lost-actors.ts";
+import { NodeDirectory } from "../../src/store/offline/node-directory.ts";
 import { Store } from "../../src/store/store.ts";
 import {
   change,

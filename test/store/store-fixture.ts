@@ -16,8 +16,8 @@ import {
   noVersions,
   type Versions,
 } from "../../src/core/versions/versions.ts";
+import { detectStoreFormat, ringWrites } from "../../src/store/encoding/store-format.ts";
 import { Store, type StoreOptions } from "../../src/store/store.ts";
-import { detectStoreFormat, ringWrites } from "../../src/store/store-format.ts";
 import { membersOf, ringOf } from "../core/harness/rings.ts";
 import { runTestWork, type TestWork } from "../core/harness/single-writes.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";

@@ -8,7 +8,7 @@ import type { Engine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Member } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
-import { metaKey } from "../../store/keyspace.ts";
+import { metaKey } from "../../store/encoding/keyspace.ts";
 import { bootstrappingRecordName } from "./initial-members.ts";
 import type { StartupDeps } from "./startup.ts";
 

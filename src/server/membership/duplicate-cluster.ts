@@ -8,7 +8,7 @@ import type { Engine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
-import { metaKey } from "../../store/keyspace.ts";
+import { metaKey } from "../../store/encoding/keyspace.ts";
 import type { Log } from "../logging/log.ts";
 
 /** A connection attempt from another cluster, whose ring lists this node's address as a member. */

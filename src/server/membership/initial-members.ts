@@ -5,7 +5,7 @@
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { replicaStateRecordName } from "../../core/rebalance/replica-state.ts";
 import { encodeReplicaState } from "../../core/rebalance/replica-state-record.ts";
-import { metaKey } from "../../store/keyspace.ts";
+import { metaKey } from "../../store/encoding/keyspace.ts";
 import type { JoinResult } from "./join.ts";
 
 /** Stores one `bootstrapKey` per line, in order of node ID. */

@@ -15,13 +15,13 @@ import {
 } from "../../../native-free-engine/online-repair.ts";
 import { type ClusterCode, ClusterError, isClusterError } from "../../errors.ts";
 import { devDirectoryProblem } from "../../files/volumes.ts";
-import type { Healer } from "../../store/healing/healer.ts";
-import { metaKey } from "../../store/keyspace.ts";
+import { metaKey } from "../../store/encoding/keyspace.ts";
 import {
   detectStoreFormat,
   engineDirectoryError,
   ensureStoreFormat,
-} from "../../store/store-format.ts";
+} from "../../store/encoding/store-format.ts";
+import type { Healer } from "../../store/healing/healer.ts";
 import type { Settings } from "../config/config.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
 import { cacheBudget, descriptorBudget } from "../resource-limits.ts";

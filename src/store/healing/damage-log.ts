@@ -16,7 +16,7 @@ import {
   decodeReplicaState,
   encodeReplicaState,
 } from "../../core/rebalance/replica-state-record.ts";
-import { kindData, metaKey } from "../keyspace.ts";
+import { kindData, metaKey } from "../encoding/keyspace.ts";
 import { dataKeyAt } from "./sole-copies.ts";
 
 /** An inclusive range of the upper 32 bits of key tokens. */

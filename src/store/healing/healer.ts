@@ -38,14 +38,14 @@ import { decodeRing } from "../../core/protocol/ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { Versions } from "../../core/versions/versions.ts";
 import { messageOf } from "../../errors.ts";
+import { kindData, metaKey } from "../encoding/keyspace.ts";
+import type { OutcomeCallback } from "../outcomes.ts";
 import {
   affectsKeyIndex,
   invalidateKeyIndex,
   isIndexComplete,
   losesIndexEntries,
-} from "../key-index.ts";
-import { kindData, metaKey } from "../keyspace.ts";
-import type { OutcomeCallback } from "../outcomes.ts";
+} from "../state/key-index.ts";
 import { Store, type StoreOptions } from "../store.ts";
 import {
   affectedPartitions,

@@ -1,10 +1,10 @@
 /** Restores the lost keys after the operator has put back an intact copy of the damaged files. */
 import type { BatchOperation, Engine } from "../../../native-free-engine/index.ts";
 import { LostKeysError, type TableRepair } from "../../../native-free-engine/online-repair.ts";
-import { invalidateKeyIndex } from "../key-index.ts";
-import { decodeRecordKey, kindData, selfTarget } from "../keyspace.ts";
-import { readRecord } from "../read-record.ts";
-import { scanRangesInBatches } from "../scan-batches.ts";
+import { decodeRecordKey, kindData, selfTarget } from "../encoding/keyspace.ts";
+import { readRecord } from "../engine/read-record.ts";
+import { scanRangesInBatches } from "../engine/scan-batches.ts";
+import { invalidateKeyIndex } from "../state/key-index.ts";
 
 const recordsPerBatch = 512;
 

@@ -11,7 +11,7 @@ import type {
 } from "../../../native-free-engine/online-repair.ts";
 import type { ScrubProgress } from "../../core/base/damage.ts";
 import { messageOf } from "../../errors.ts";
-import { metaKey } from "../keyspace.ts";
+import { metaKey } from "../encoding/keyspace.ts";
 
 export interface ScrubSettings {
   /** Read rate of the background scrub. 0 disables it. Default: follows the size of the store. */

@@ -12,7 +12,7 @@ import type {
   LostKeys,
   TableLoss,
 } from "../../../native-free-engine/online-repair.ts";
-import { kindData, kindIndex, rangeOfKind } from "../keyspace.ts";
+import { kindData, kindIndex, rangeOfKind } from "../encoding/keyspace.ts";
 
 export interface SoleCopies {
   /** The data keys of the partitions that no other node owns, in ascending order. */

@@ -25,8 +25,8 @@ import {
   kindIndex,
   rangeOfKind,
   selfTarget,
-} from "../keyspace.ts";
-import { scanBatches } from "../scan-batches.ts";
+} from "../encoding/keyspace.ts";
+import { scanBatches } from "../engine/scan-batches.ts";
 import type { UnrefilledKeysView } from "../store-context.ts";
 import { affectedPartitions, type DamageEntry } from "./damage-log.ts";
 

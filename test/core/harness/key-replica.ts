@@ -9,7 +9,7 @@ import { baseOfOverwrite } from "../../../src/core/updates/counter-base.ts";
 import { CounterWriters } from "../../../src/core/updates/counter-writers.ts";
 import { applyEdit } from "../../../src/core/versions/edit.ts";
 import { applyWrite, contextOf, merge, noVersions } from "../../../src/core/versions/versions.ts";
-import { decodeRecord, encodeRecord } from "../../../src/store/record.ts";
+import { decodeRecord, encodeRecord } from "../../../src/store/encoding/record.ts";
 import { dotOf } from "./versions.ts";
 
 const actorTable = {

@@ -3,7 +3,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { decodeRing } from "../../../src/core/protocol/ring.ts";
 import { encodeIdentity, identityRecordName } from "../../../src/server/membership/identity.ts";
 import { updateRestoredMetadata } from "../../../src/server/storage/restore.ts";
-import { metaKey } from "../../../src/store/keyspace.ts";
+import { metaKey } from "../../../src/store/encoding/keyspace.ts";
 import { macKeys } from "../client/client-network.ts";
 import { EngineClock } from "../harness/clocks.ts";
 import type { SimCluster } from "../harness/cluster.ts";

@@ -2,8 +2,8 @@
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { fromSiblings, orSet } from "../../../src/index.ts";
-import { ActorTable } from "../../../src/store/actor-table.ts";
-import { encodeRecord } from "../../../src/store/record.ts";
+import { ActorTable } from "../../../src/store/encoding/actor-table.ts";
+import { encodeRecord } from "../../../src/store/encoding/record.ts";
 import { versionsAt } from "../harness/inspect.ts";
 import { counterType } from "./calls.ts";
 import {

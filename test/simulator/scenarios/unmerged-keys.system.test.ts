@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { Status } from "../../../src/core/admin/status.ts";
 import { partitionOf } from "../../../src/core/base/key.ts";
 import { isEmpty } from "../../../src/core/versions/versions.ts";
-import { encodeRecordKey, selfTarget } from "../../../src/store/keyspace.ts";
+import { encodeRecordKey, selfTarget } from "../../../src/store/encoding/keyspace.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import { versionsAt } from "../harness/inspect.ts";

@@ -1,0 +1,343 @@
+/**
+ * Encodes and decodes the stored versions of a key. Numbers are varints of up to 53 bits, and
+ * actors are indexes into the actor table.
+ *
+ *   record      header (1), receipts?, vector?, dots?, operations?, siblings
+ *   receipts    length, bytes
+ *   vector      2 × count + 1 if entries have times, then each: actor, counter, time?
+ *   dots        count, then each: actor, counter
+ *   operations  count, then each, newest first: 2 × time + 1 if retried, nonce (4);
+ *               each time after the first is the difference from the previous one
+ *   siblings    single: sibling, value to the end of the record
+ *               otherwise: count, then each: flags (1), sibling, value length, value
+ *   sibling     actor, counter, time, operation?, expiry?, time of the expiry change?, counter base?,
+ *               field name?, role (1)?, time − since?
+ *
+ * The header is 0x40 plus the flags defined below, and 0x80 with receipts. After tombstone GC, a record with one sibling
+ * has about 12 bytes of overhead.
+ */
+import { append } from "../../core/base/append.ts";
+import { MalformedError, WireReader } from "../../core/protocol/reader.ts";
+import {
+  noOperations,
+  type Operation,
+  type OperationList,
+} from "../../core/versions/operations.ts";
+import {
+  hasOptionalFields,
+  type SiblingRole,
+  siblingRoles,
+  withOptionalFields,
+} from "../../core/versions/sibling.ts";
+import { emptyVector, type Vector, type VectorEntry } from "../../core/versions/vector.ts";
+import {
+  type Dot,
+  type Sibling,
+  type Versions,
+  withReceipts,
+} from "../../core/versions/versions.ts";
+import type { ActorIndex } from "./actor-table.ts";
+import { RecordWriter } from "./record-writer.ts";
+
+export type DecodedRecord =
+  | { readonly kind: "versions"; readonly versions: Versions }
+  | { readonly kind: "invalid"; readonly why: string };
+
+interface EncodeOptions {
+  readonly keepTimes: boolean;
+}
+
+const headerTag = 0x40;
+const headerTagMask = 0xc0;
+/** Header flags. Each `has` flag is set if the record contains that optional section. */
+const hasReceipts = 0x80;
+const hasVector = 1;
+const hasDots = 2;
+const hasOperations = 4;
+const isSingleSibling = 8;
+/** If a record has one sibling, the header byte stores the sibling's flags at this bit offset. */
+const singleFlagsShift = 4;
+const siblingHasOperation = 1;
+const siblingExpires = 2;
+/** These do not fit in the header, so their record uses the layout for several siblings. */
+const siblingHasExpirySetAt = 4;
+const siblingHasCounterBase = 8;
+const siblingHasField = 16;
+const siblingHasRole = 32;
+const siblingHasSince = 64;
+
+const recordWriter = new RecordWriter();
+/** Headers have their own buffer, because one batch holds a record and its header. */
+const headerWriter = new RecordWriter();
+/** The writer of the running call. */
+let writer = recordWriter;
+const noBytes = new Uint8Array(0);
+const reader = new WireReader(noBytes);
+const noDots: readonly Dot[] = [];
+const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/**
+ * Encodes a key's versions. The next call overwrites the returned bytes. With `keepTimes`, the
+ * record includes the time of each version vector entry.
+ */
+export function encodeRecord(
+  versions: Versions,
+  actors: ActorIndex,
+  options: EncodeOptions,
+): Uint8Array {
+  writer = recordWriter;
+  return encode(versions, actors, options);
+}
+
+/** Encodes a record without its values. Only the next call of this function overwrites the result. */
+export function encodeHeader(
+  versions: Versions,
+  actors: ActorIndex,
+  options: EncodeOptions,
+): Uint8Array {
+  writer = headerWriter;
+  return encode(withoutValues(versions), actors, options);
+}
+
+function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions): Uint8Array {
+  const { vector, dots, operations, siblings, receipts } = versions;
+  const single =
+    siblings.length === 1 && !hasOptionalFields(siblings[0]!) ? siblings[0] : undefined;
+  let header = receipts === undefined ? headerTag : headerTag | hasReceipts;
+  if (vector.length > 0) header |= hasVector;
+  if (dots.length > 0) header |= hasDots;
+  if (operations.length > 0) header |= hasOperations;
+  if (single !== undefined) header |= isSingleSibling | (flagsOf(single) << singleFlagsShift);
+  writer.reset(encodedBytesMax(versions) + (receipts?.length ?? 0));
+  writer.byte(header);
+  if (receipts !== undefined) writeBlock(receipts);
+  if (vector.length > 0) writeVector(vector, actors, options.keepTimes);
+  if (dots.length > 0) {
+    writer.varint(dots.length);
+    for (const dot of dots) writeDot(dot, actors);
+  }
+  if (operations.length > 0) writeOperations(operations);
+  if (single === undefined) writeSiblings(siblings, actors);
+  else {
+    writeSibling(single, actors);
+    writer.bytes(single.value);
+  }
+  return writer.take();
+}
+
+/** Decodes a key's versions. The values are views of `bytes` and keep its buffer alive. */
+export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedRecord {
+  reader.setRange(bytes, 0, bytes.length);
+  try {
+    return { kind: "versions", versions: readRecord(actors) };
+  } catch (error) {
+    if (!(error instanceof MalformedError)) throw error;
+    return { kind: "invalid", why: `a damaged record (at byte ${error.offset}: ${error.message})` };
+  } finally {
+    // The reader is reused, and must not keep the last record's buffer alive.
+    reader.setRange(noBytes, 0, 0);
+  }
+}
+
+function readRecord(actors: ActorIndex): Versions {
+  const header = reader.u8();
+  if ((header & headerTag) === 0) reader.fail(`unknown header byte ${header}`, 0);
+  const receipts = (header & hasReceipts) === 0 ? undefined : reader.view(reader.varint());
+  const vector = (header & hasVector) === 0 ? emptyVector : readVector(actors);
+  const dots = (header & hasDots) === 0 ? noDots : readDots(actors);
+  const operations = (header & hasOperations) === 0 ? noOperations : readOperations();
+  const siblings =
+    (header & isSingleSibling) === 0
+      ? readSiblings(actors)
+      : [readSibling(actors, (header & ~headerTagMask) >> singleFlagsShift, true)];
+  reader.finish();
+  return withReceipts({ vector, dots, operations, siblings }, receipts);
+}
+
+/**
+ * Keeps what is needed to decide whether the key exists. A field loses its name, and so its ID: a
+ * merge would take the nameless fields of one patch for attempts of one write.
+ */
+export function withoutValues(versions: Versions): Versions {
+  const siblings = versions.siblings.map((sibling) =>
+    sibling.field === undefined
+      ? { ...sibling, value: noBytes }
+      : { ...sibling, value: noBytes, field: "", operation: undefined },
+  );
+  const { vector, dots, operations } = versions;
+  return { vector, dots, operations, siblings };
+}
+
+export function valueBytesOf({ siblings }: Versions): number {
+  let bytes = 0;
+  for (const { value, field } of siblings) bytes += value.length + (field?.length ?? 0);
+  return bytes;
+}
+
+function encodedBytesMax({ vector, dots, operations, siblings }: Versions): number {
+  let bytes = 40 + 24 * vector.length + 16 * dots.length + 16 * operations.length;
+  for (const { value, counterBase, field } of siblings)
+    bytes += 100 + value.length + (counterBase?.replaced.length ?? 0) + 3 * (field?.length ?? 0);
+  return bytes;
+}
+
+function writeVector(vector: Vector, actors: ActorIndex, keepTimes: boolean): void {
+  writer.varint(2 * vector.length + (keepTimes ? 1 : 0));
+  for (const { actor, counter, time } of vector) {
+    writer.varint(actors.indexOf(actor));
+    writer.varint(counter);
+    if (keepTimes) writer.varint(time);
+  }
+}
+
+function writeDot({ actor, counter }: Dot, actors: ActorIndex): void {
+  writer.varint(actors.indexOf(actor));
+  writer.varint(counter);
+}
+
+/** Writes the operation IDs. Delta encoding shrinks each timestamp from 7 bytes to about 2. */
+function writeOperations(operations: OperationList): void {
+  writer.varint(operations.length);
+  let previousAt = 0;
+  for (const { at, nonce, retried } of operations) {
+    writer.varint(2 * (previousAt === 0 ? at : previousAt - at) + (retried ? 1 : 0));
+    writer.u32(nonce);
+    previousAt = at;
+  }
+}
+
+function writeOperation({ at, nonce, retried }: Operation): void {
+  writer.varint(2 * at + (retried ? 1 : 0));
+  writer.u32(nonce);
+}
+
+function writeSiblings(siblings: readonly Sibling[], actors: ActorIndex): void {
+  writer.varint(siblings.length);
+  for (const sibling of siblings) {
+    writer.byte(flagsOf(sibling));
+    writeSibling(sibling, actors);
+    writeBlock(sibling.value);
+  }
+}
+
+function flagsOf(sibling: Sibling): number {
+  const { operation, expiresAt, expirySetAt, counterBase, field, role, since } = sibling;
+  return (
+    (operation ? siblingHasOperation : 0) |
+    (expiresAt > 0 ? siblingExpires : 0) |
+    (expirySetAt === undefined ? 0 : siblingHasExpirySetAt) |
+    (counterBase ? siblingHasCounterBase : 0) |
+    (field === undefined ? 0 : siblingHasField) |
+    (role === undefined ? 0 : siblingHasRole) |
+    (since === undefined ? 0 : siblingHasSince)
+  );
+}
+
+function writeSibling(sibling: Sibling, actors: ActorIndex): void {
+  const { dot, time, operation, expiresAt, expirySetAt, counterBase, field, role, since } = sibling;
+  writeDot(dot, actors);
+  writer.varint(time);
+  if (operation !== undefined) writeOperation(operation);
+  if (expiresAt > 0) writer.varint(expiresAt);
+  if (expirySetAt !== undefined) writer.varint(expirySetAt);
+  if (counterBase !== undefined) {
+    writer.varint(counterBase.setAt);
+    writeBlock(counterBase.replaced);
+  }
+  if (field !== undefined) writeBlock(encoder.encode(field));
+  if (role !== undefined) writer.byte(siblingRoles.indexOf(role));
+  if (since !== undefined) writer.varint(time - since);
+}
+
+function writeBlock(bytes: Uint8Array): void {
+  writer.varint(bytes.length);
+  writer.bytes(bytes);
+}
+
+function readVector(actors: ActorIndex): Vector {
+  const packed = reader.varint();
+  const hasTimes = (packed & 1) === 1;
+  const count = Math.floor(packed / 2);
+  let vector: VectorEntry[] = [];
+  for (let i = 0; i < count; i++) {
+    const actor = readActor(actors);
+    const counter = reader.varint();
+    vector = append(vector, { actor, counter, time: hasTimes ? reader.varint() : 0 });
+  }
+  return vector;
+}
+
+function readDots(actors: ActorIndex): readonly Dot[] {
+  const dots: Dot[] = [];
+  const count = reader.varint();
+  for (let i = 0; i < count; i++) dots.push(readDot(actors));
+  return dots;
+}
+
+function readOperations(): OperationList {
+  const operations: Operation[] = [];
+  const count = reader.varint();
+  let at = 0;
+  for (let i = 0; i < count; i++) {
+    const packed = reader.varint();
+    const retried = (packed & 1) === 1;
+    const timeOrDelta = Math.floor(packed / 2);
+    at = at === 0 ? timeOrDelta : at - timeOrDelta;
+    if (at < 0) reader.fail("unsorted operations");
+    operations.push({ at, nonce: reader.u32(), retried });
+  }
+  return operations;
+}
+
+function readSiblings(actors: ActorIndex): readonly Sibling[] {
+  const siblings: Sibling[] = [];
+  const count = reader.varint();
+  for (let i = 0; i < count; i++) {
+    const flags = reader.u8();
+    if (flags >= 2 * siblingHasSince) reader.fail(`unknown sibling flags ${flags}`);
+    siblings.push(readSibling(actors, flags, false));
+  }
+  return siblings;
+}
+
+function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibling {
+  const dot = readDot(actors);
+  const time = reader.varint();
+  const operation = (flags & siblingHasOperation) !== 0 ? readOperation() : undefined;
+  const expiresAt = (flags & siblingExpires) !== 0 ? reader.varint() : 0;
+  const expirySetAt = (flags & siblingHasExpirySetAt) !== 0 ? reader.varint() : undefined;
+  const counterBase =
+    (flags & siblingHasCounterBase) !== 0
+      ? { setAt: reader.varint(), replaced: reader.view(reader.varint()) }
+      : undefined;
+  const field =
+    (flags & siblingHasField) !== 0 ? decoder.decode(reader.view(reader.varint())) : undefined;
+  const role = (flags & siblingHasRole) !== 0 ? readRole() : undefined;
+  const since = (flags & siblingHasSince) !== 0 ? time - reader.varint() : undefined;
+  if (since !== undefined && since < 0) reader.fail("key was created before time 0");
+  const value = reader.view(isSingle ? reader.end - reader.at : reader.varint());
+  const sibling = { dot, operation, time, expiresAt, value };
+  if (flags < siblingHasExpirySetAt) return sibling;
+  return withOptionalFields(sibling, { expirySetAt, counterBase, field, role, since });
+}
+
+function readRole(): SiblingRole {
+  const code = reader.u8();
+  return siblingRoles[code] ?? reader.fail(`unknown sibling role ${code}`);
+}
+
+function readDot(actors: ActorIndex): Dot {
+  return { actor: readActor(actors), counter: reader.varint() };
+}
+
+function readOperation(): Operation {
+  const packed = reader.varint();
+  const retried = (packed & 1) === 1;
+  return { at: Math.floor(packed / 2), nonce: reader.u32(), retried };
+}
+
+function readActor(actors: ActorIndex): string {
+  const index = reader.varint();
+  return actors.actorAt(index) ?? reader.fail(`unknown actor index ${index}`);
+}

@@ -1,0 +1,179 @@
+/**
+ * Reads the pages of listings. Both kinds scan engine keys, and then read only the records that the
+ * page returns. A listing of keys reads a large record's header from the key index instead.
+ */
+
+import { prefixEnd } from "../../../native-free-engine/base/bytes.ts";
+import type { Scan, Snapshot } from "../../../native-free-engine/index.ts";
+import { getDirect } from "../../../native-free-engine/online-repair.ts";
+import { hasOwnToken, type Key, keyOf, partitionOf } from "../../core/base/key.ts";
+import { pageKeysMax } from "../../core/base/limits.ts";
+import { matchesFilter, type ScanFilter } from "../../core/base/scan-filter.ts";
+import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
+import { applyWatermark, type GcWatermark } from "../../core/versions/gc-watermark.ts";
+import { type Entry, isEmpty, isExpired } from "../../core/versions/versions.ts";
+import { ClusterError } from "../../errors.ts";
+import {
+  encodeIndexKey,
+  encodeRecordKey,
+  indexPrefixOf,
+  rangeOfPartition,
+  selfTarget,
+} from "../encoding/keyspace.ts";
+import { withoutValues } from "../encoding/record.ts";
+import type { StoreContext } from "../store-context.ts";
+import { decodeKeyOrThrow } from "./pages.ts";
+
+/** An engine snapshot, and each partition's GC watermark at that time. */
+export interface PastState {
+  readonly snapshot: Snapshot;
+  readonly watermarks: readonly GcWatermark[];
+}
+
+interface Listing {
+  /** Default: the current data. */
+  readonly past?: PastState | undefined;
+  /** Yields engine keys. */
+  readonly scan: Scan;
+  /** Returns the header of the key's record, or no bytes if the record must be read. */
+  headerOf(key: Key, scannedValue: Uint8Array): Uint8Array | Promise<Uint8Array>;
+  keyOf(engineKey: Uint8Array): Key;
+  isWanted(key: Key): boolean;
+  readonly keysOnly: boolean;
+  /** The page ends after this many keys with a value. Deleted and expired keys do not count. */
+  readonly limit: number;
+  readonly bytes: number;
+}
+
+/** Limits on the work for one page, of which the replica may send little. */
+const examinedKeysMax = 16_384;
+const readBytesMax = 16 << 20;
+const keysPerReadMax = 64;
+const noBytes = new Uint8Array(0);
+
+export function checkIndexComplete(context: StoreContext): void {
+  const { state, lostKeysError } = context.index;
+  if (lostKeysError !== undefined) throw lostKeysError;
+  if (state !== "complete") {
+    const code = state === "building" ? "INDEX_BUILDING" : "NOT_READY";
+    throw new ClusterError(code, `the node is ${state} its key index`);
+  }
+}
+
+/** Reads one page of a key range from the key index. */
+export async function readRangePage(
+  context: StoreContext,
+  { query, partitions, bytes }: StoreWorkOf<"range">,
+  past?: PastState,
+): Promise<Extract<StoreOutcome, { kind: "entries" }>> {
+  if (past === undefined) checkIndexComplete(context);
+  const { bucket, range, reverse, keysOnly, limit } = query;
+  const prefix = indexPrefixOf(bucket);
+  const gte = Buffer.concat([prefix, range.gte]);
+  const lt = range.lt === undefined ? prefixEnd(prefix) : Buffer.concat([prefix, range.lt]);
+  const wanted = new Uint8Array(context.partitions);
+  for (const partition of partitions) {
+    context.unrefilledKeys?.checkListing(partition, "index");
+    wanted[partition] = 1;
+  }
+  const page = await readPage(context, {
+    past,
+    scan: context.engine.scan({ gte, lt, reverse, values: keysOnly, snapshot: past?.snapshot }),
+    // A quarantine of a blob file can remove a record and leave its index entry.
+    headerOf: (key, header) =>
+      header.length === 0
+        ? noBytes
+        : context.engine
+            .has(encodeRecordKey(key, selfTarget))
+            .then((has) => (has ? header : noBytes)),
+    keyOf: (engineKey) => keyOf(bucket, engineKey.subarray(prefix.length)),
+    isWanted: (key) => wanted[partitionOf(key, context.partitions)] === 1,
+    keysOnly,
+    limit,
+    bytes,
+  });
+  return { kind: "entries", round: 0, ...page };
+}
+
+/** Reads one page of the keys of a partition that match the filter, in token order. */
+export async function readFilteredPage(
+  context: StoreContext,
+  { partition, after, limit, bytes }: StoreWorkOf<"list">,
+  filter: ScanFilter,
+): Promise<StoreOutcome> {
+  const { gte, lt } = rangeOfPartition(partition, context.partitions);
+  const start = after === undefined ? { gte } : { gt: encodeRecordKey(after, selfTarget).slice() };
+  const { round } = context.watermarks.get(partition);
+  const page = await readPage(context, {
+    scan: context.engine.scan({ ...start, lt, values: false }),
+    headerOf: (key) => {
+      const { engine, index } = context;
+      if (index.state !== "complete" || !hasOwnToken(key)) return noBytes;
+      const header = getDirect(engine, encodeIndexKey(key));
+      return header instanceof Promise
+        ? header.then((bytes) => bytes ?? noBytes)
+        : (header ?? noBytes);
+    },
+    keyOf: decodeKeyOrThrow,
+    isWanted: (key) => matchesFilter(key, filter),
+    keysOnly: filter.keysOnly,
+    limit,
+    bytes,
+  });
+  return { kind: "entries", round, ...page };
+}
+
+async function readPage(
+  { engine, decode, watermarks, partitions, clock, unrefilledKeys }: StoreContext,
+  { past, scan, headerOf, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
+): Promise<{ entries: Entry[]; isEnd: boolean; scannedTo: Key | undefined }> {
+  const entries: Entry[] = [];
+  const now = clock.now();
+  const read = (engineKey: Uint8Array): ReturnType<typeof getDirect> =>
+    past ? engine.get(engineKey, { snapshot: past.snapshot }) : getDirect(engine, engineKey);
+  let [liveKeys, examinedKeys, sentBytes, readBytes] = [0, 0, 0, 0];
+  let scannedTo: Key | undefined;
+  try {
+    // One key past the limit shows whether the listing has ended.
+    for (
+      let size = Math.min(limit + 1, keysPerReadMax);
+      ;
+      size = Math.min(2 * size, keysPerReadMax)
+    ) {
+      const pairs = await scan.nextMany(size);
+      const keys = pairs.map(([engineKey]) => keyOf(engineKey));
+      for (const [at, key] of keys.entries()) {
+        if (!isWanted(key)) continue;
+        const isFull = liveKeys >= limit || entries.length >= pageKeysMax;
+        if (isFull || sentBytes >= bytes || readBytes >= readBytesMax)
+          return { entries, isEnd: false, scannedTo };
+        scannedTo = key;
+        // Records are read one at a time, because any of them may fill the page. An `await` for each
+        // would add a quarter to the CPU time of small ones.
+        let header = keysOnly ? headerOf(key, pairs[at]![1]) : noBytes;
+        if (header instanceof Promise) header = await header;
+        let record = header.length > 0 ? header : read(encodeRecordKey(key, selfTarget));
+        if (record instanceof Promise) record = await record;
+        const partition = partitionOf(key, partitions);
+        if (record === undefined) {
+          if (unrefilledKeys?.lacksSource(partition)) await unrefilledKeys.checkMiss(key);
+          continue;
+        }
+        const watermark = past?.watermarks[partition] ?? watermarks.effectiveAt(partition, now);
+        const versions = applyWatermark(decode(record), watermark);
+        // Tombstones are sent too, because another replica may still have the deleted value.
+        if (isEmpty(versions)) continue;
+        entries.push({ key, versions: keysOnly ? withoutValues(versions) : versions });
+        if (versions.siblings.some((sibling) => !isExpired(sibling, now))) liveKeys += 1;
+        sentBytes += key.bytes.length + (keysOnly ? 0 : record.length);
+        readBytes += record.length;
+      }
+      if (keys.length < size) return { entries, isEnd: true, scannedTo: undefined };
+      scannedTo = keys.at(-1);
+      examinedKeys += keys.length;
+      if (examinedKeys >= examinedKeysMax) return { entries, isEnd: false, scannedTo };
+    }
+  } finally {
+    await scan.close();
+  }
+}

@@ -1,0 +1,199 @@
+/** The store's range reads. They select records by partition, hint target, Merkle leaf or token. */
+
+import { compare, successorKey } from "../../../native-free-engine/base/bytes.ts";
+import type { Pair, ScanOptions } from "../../../native-free-engine/index.ts";
+import type { MerkleTree } from "../../core/anti-entropy/merkle.ts";
+import type { Hash } from "../../core/base/ids.ts";
+import { type Key, partitionOf } from "../../core/base/key.ts";
+import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
+import type { KeyDigest } from "../../core/messages.ts";
+import { digestOf } from "../../core/versions/digest.ts";
+import { applyWatermark } from "../../core/versions/gc-watermark.ts";
+import { type Entry, isEmpty } from "../../core/versions/versions.ts";
+import { ClusterError } from "../../errors.ts";
+import {
+  decodeRecordKey,
+  type EngineKeyRange,
+  encodeRecordKey,
+  kindData,
+  rangeOfHints,
+  rangeOfPartition,
+  rangeOfTokens,
+  selfTarget,
+} from "../encoding/keyspace.ts";
+import { scanBatches } from "../engine/scan-batches.ts";
+import type { StoreContext } from "../store-context.ts";
+
+type ScanRange = Pick<ScanOptions, "gt" | "gte" | "lt" | "snapshot" | "lowPriority">;
+
+const scanBatchMax = 64;
+
+/** Collects entries until it has `limit` of them, or at least one and `bytesMax` bytes. */
+class Page {
+  readonly entries: Entry[] = [];
+  firstEngineKey: Uint8Array | undefined;
+  bytesLeft: number;
+  entriesLeft: number;
+
+  constructor(bytesMax: number, limit = Number.POSITIVE_INFINITY) {
+    this.bytesLeft = Math.max(1, bytesMax);
+    this.entriesLeft = limit;
+  }
+
+  get isFull(): boolean {
+    return this.bytesLeft <= 0 || this.entriesLeft <= 0;
+  }
+
+  add(entry: Entry, [engineKey, record]: Pair): void {
+    this.firstEngineKey ??= engineKey;
+    this.entries.push(entry);
+    this.bytesLeft -= engineKey.length + record.length;
+    this.entriesLeft -= 1;
+  }
+}
+
+export class PageReader {
+  readonly #context: StoreContext;
+
+  constructor(context: StoreContext) {
+    this.#context = context;
+  }
+
+  async readPartitionPage(work: StoreWorkOf<"list">): Promise<StoreOutcome> {
+    const { partition, after, limit, bytes, isAwaited } = work;
+    const { gte, lt } = rangeOfPartition(partition, this.#context.partitions);
+    const range =
+      after === undefined ? { gte, lt } : { gt: encodeRecordKey(after, selfTarget).slice(), lt };
+    const page = new Page(bytes, limit);
+    const { round } = this.#context.watermarks.get(partition);
+    const isEnd = await this.#fill(page, { ...range, lowPriority: !isAwaited });
+    return { kind: "entries", entries: page.entries, isEnd, round };
+  }
+
+  async readByToken({ partition, tokens, bytes }: StoreWorkOf<"by-token">): Promise<StoreOutcome> {
+    const { round } = this.#context.watermarks.get(partition);
+    const page = new Page(bytes);
+    const ranges = tokens
+      .filter((token) => partitionOf(token, this.#context.partitions) === partition)
+      .map((token) => rangeOfTokens(token, token));
+    const isEnd = await this.#readRanges(ranges, (range) => this.#fill(page, range));
+    return { kind: "entries", entries: page.entries, isEnd, round };
+  }
+
+  async readLeafDigests({ partition, leaves }: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
+    const { engine, trees } = this.#context;
+    const tree = trees.treeOf(partition);
+    const digests: KeyDigest[] = [];
+    if (tree === undefined) return { kind: "leaf", digests };
+    await this.#readRanges(rangesOfLeaves(tree, leaves), async (range) => {
+      for await (const pairs of scanBatches(engine.scan(range), scanBatchMax)) {
+        for (const pair of pairs) {
+          const { key, versions } = this.#decodeEntry(pair);
+          if (isEmpty(versions)) continue;
+          digests.push({ token: { high: key.high, low: key.low }, digest: digestOf(versions) });
+        }
+      }
+      return true;
+    });
+    return { kind: "leaf", digests };
+  }
+
+  async readHintPage(work: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
+    const { target, after, bytes, limit, skipped = [] } = work;
+    const { hints } = this.#context;
+    const range = rangeOfHints(target);
+    const updateScanStartKey = hints.scanStartKeyUpdater(target);
+    const page = new Page(bytes, limit);
+    let gte =
+      after === undefined
+        ? (hints.scanStartKey(target) ?? range.gte)
+        : successorKey(encodeRecordKey(after, target));
+    // A skipped hint can have 16 MiB, so scan only the ranges around it.
+    const skippedKeys = skipped.map((key) => encodeRecordKey(key, target).slice()).sort(compare);
+    let isLast = true;
+    for (const lt of [...skippedKeys, range.lt]) {
+      if (compare(lt, gte) < 0) continue;
+      isLast = await this.#fill(page, { gte, lt, lowPriority: true });
+      if (!isLast) break;
+      gte = successorKey(lt);
+    }
+    const { firstEngineKey: first } = page;
+    if (after === undefined && first !== undefined)
+      updateScanStartKey(skippedKeys.find((key) => compare(key, first) < 0) ?? first);
+    return { kind: "hints", entries: page.entries, isLast };
+  }
+
+  /**
+   * Calls `read` for each range until it returns false. Each range gets its own scan, so that no
+   * record past its end is read. With one snapshot, the memtable is sorted only once.
+   */
+  async #readRanges(
+    ranges: readonly EngineKeyRange[],
+    read: (range: ScanRange) => Promise<boolean>,
+  ): Promise<boolean> {
+    const snapshot = this.#context.engine.snapshot();
+    try {
+      for (const range of ranges)
+        if (!(await read({ ...range, snapshot, lowPriority: true }))) return false;
+      return true;
+    } finally {
+      await snapshot.close();
+    }
+  }
+
+  /** Adds the entries of the range to the page. Returns true if none is left over. */
+  async #fill(page: Page, range: ScanRange): Promise<boolean> {
+    const { engine } = this.#context;
+    const scan = engine.scan(range);
+    let last: Uint8Array | undefined;
+    try {
+      while (!page.isFull) {
+        const pairs = await scan.nextMany(Math.min(scanBatchMax, page.entriesLeft), page.bytesLeft);
+        if (pairs.length === 0) return true;
+        for (const pair of pairs) {
+          const entry = this.#decodeEntry(pair);
+          // An entry is empty if it is a tombstone that GC is about to remove. Skip such entries.
+          if (isEmpty(entry.versions)) continue;
+          if (page.isFull) return false;
+          page.add(entry, pair);
+        }
+        last = pairs.at(-1)![0];
+      }
+    } finally {
+      await scan.close();
+    }
+    // Look for another key without reading its record, which may be large.
+    const start = last === undefined ? {} : { gte: successorKey(last) };
+    const rest = engine.scan({ ...range, ...start, values: false });
+    return (await rest.nextMany(1).finally(() => rest.close())).length === 0;
+  }
+
+  #decodeEntry([engineKey, record]: Pair): Entry {
+    const { decode, watermarks, partitions, clock } = this.#context;
+    const key = decodeKeyOrThrow(engineKey);
+    const versions = decode(record);
+    if (engineKey[0] !== kindData) return { key, versions };
+    const watermark = watermarks.effectiveAt(partitionOf(key, partitions), clock.now());
+    return { key, versions: applyWatermark(versions, watermark) };
+  }
+}
+
+export function decodeKeyOrThrow(engineKey: Uint8Array): Key {
+  const key = decodeRecordKey(engineKey);
+  if (key !== undefined) return key;
+  throw new ClusterError("CORRUPTION", "the store contains a malformed key");
+}
+
+/** Returns the engine key ranges of the Merkle leaves, merging adjacent leaves into one range. */
+export function rangesOfLeaves(tree: MerkleTree, leaves: readonly number[]): EngineKeyRange[] {
+  const ranges: { first: Hash; last: Hash }[] = [];
+  let previous = Number.NaN;
+  for (const leaf of [...new Set(leaves)].sort((a, b) => a - b)) {
+    const { first, last } = tree.rangeOf(leaf);
+    const open = ranges.at(-1);
+    if (open !== undefined && leaf === previous + 1) open.last = last;
+    else ranges.push({ first, last });
+    previous = leaf;
+  }
+  return ranges.map(({ first, last }) => rangeOfTokens(first, last));
+}

@@ -1,0 +1,147 @@
+/**
+ * Reads user data from a stopped node's directory, in token order. It omits node-local state
+ * (metadata, hints, actor indexes and operation IDs), so replicas in sync give identical output.
+ */
+
+import type { Engine } from "../../../native-free-engine/index.ts";
+import { type Key, keyOf, partitionOf } from "../../core/base/key.ts";
+import { decodeRing } from "../../core/protocol/ring.ts";
+import { viewOf, withOneValue } from "../../core/requests/visible.ts";
+import { bucketRecordsOf, findBucket } from "../../core/ring/buckets.ts";
+import type { BucketRecord } from "../../core/ring/ring-state.ts";
+import type { NumberVerdict } from "../../core/updates/counter.ts";
+import { type GcWatermark, withoutMetadata } from "../../core/versions/gc-watermark.ts";
+import { oldestFirst } from "../../core/versions/last-write-wins.ts";
+import { withoutLock } from "../../core/versions/locks.ts";
+import type { Versions } from "../../core/versions/versions.ts";
+import { ClusterError } from "../../errors.ts";
+import { ActorTable } from "../encoding/actor-table.ts";
+import {
+  decodeRecordKey,
+  encodeRecordKey,
+  kindData,
+  metaKey,
+  rangeOfKind,
+  selfTarget,
+} from "../encoding/keyspace.ts";
+import { decodeRecord } from "../encoding/record.ts";
+import { detectStoreFormat, unsupportedVersionError } from "../encoding/store-format.ts";
+import { scanBatches } from "../engine/scan-batches.ts";
+import { GcWatermarks } from "../state/gc-watermarks.ts";
+import { isBucketUnused } from "../state/key-index.ts";
+
+/** A user key and its values. `values` is empty if the key was deleted or has expired. */
+export interface UserEntry {
+  readonly bucket: string;
+  readonly key: Uint8Array;
+  /** The sibling values, sorted by writer ID and counter, or oldest first in an `lww` bucket. */
+  readonly values: readonly Uint8Array[];
+  /** As in the result of a get. */
+  readonly number: NumberVerdict | undefined;
+  /** Expiry time of each value in Unix milliseconds; undefined for never. */
+  readonly expiries: readonly (number | undefined)[];
+  /**
+   * Three lists of `actor:counter`, separated by `;`: the version vector, other known writes that
+   * the vector does not cover, and the write that created each sibling.
+   */
+  readonly versions: string;
+}
+
+const scanBatchSize = 500;
+
+export class NodeDirectory {
+  /** Bucket settings from the last ring that the node saved. */
+  readonly buckets: readonly BucketRecord[];
+  readonly memberCount: number;
+  readonly #engine: Engine;
+  readonly #actors: ActorTable;
+  /** By partition. Replicas differ in how much metadata below the watermark they still store. */
+  readonly #watermarks: readonly GcWatermark[];
+  readonly #now: number;
+
+  /** Opens a reader that omits expired values. Rejects if the store version is unsupported. */
+  static async open(engine: Engine, now: number): Promise<NodeDirectory> {
+    const format = await detectStoreFormat(engine);
+    if (format.kind === "other-version") throw unsupportedVersionError(format.version);
+    const saved = await engine.get(metaKey("ring"));
+    const ring = saved === undefined ? { buckets: [], owners: [], members: [] } : decodeRing(saved);
+    if (ring === undefined) throw corruptionError("a malformed ring record");
+    const actors = await ActorTable.load(engine);
+    const watermarks = await GcWatermarks.load(engine, actors, ring.owners.length);
+    return new NodeDirectory(
+      engine,
+      actors,
+      ring.owners.map((_, partition) => watermarks.get(partition)),
+      now,
+      bucketRecordsOf(ring),
+      ring.members.filter(({ state }) => state !== "left").length,
+    );
+  }
+
+  private constructor(
+    engine: Engine,
+    actors: ActorTable,
+    watermarks: readonly GcWatermark[],
+    now: number,
+    buckets: readonly BucketRecord[],
+    memberCount: number,
+  ) {
+    this.memberCount = memberCount;
+    this.buckets = buckets;
+    this.#engine = engine;
+    this.#actors = actors;
+    this.#watermarks = watermarks;
+    this.#now = now;
+  }
+
+  async get(bucket: string, bytes: Uint8Array): Promise<UserEntry | undefined> {
+    const key = keyOf(bucket, bytes);
+    const record = await this.#engine.get(encodeRecordKey(key, selfTarget));
+    return record === undefined ? undefined : this.#decodeEntry(key, record);
+  }
+
+  /** True if the bucket certainly has no value and no tombstone. */
+  isUnused(bucket: string): Promise<boolean> {
+    return isBucketUnused(this.#engine, bucket);
+  }
+
+  /** Yields every key that has a value. */
+  async *entries(): AsyncGenerator<UserEntry, void, undefined> {
+    const scan = this.#engine.scan(rangeOfKind(kindData));
+    for await (const pairs of scanBatches(scan, scanBatchSize)) {
+      for (const [engineKey, record] of pairs) {
+        const key = decodeRecordKey(engineKey);
+        if (key === undefined) throw corruptionError("a malformed key");
+        const entry = this.#decodeEntry(key, record);
+        if (entry.values.length > 0) yield entry;
+      }
+    }
+  }
+
+  #decodeEntry(key: Key, record: Uint8Array): UserEntry {
+    const { bucket, bytes } = key;
+    const decoded = decodeRecord(record, this.#actors);
+    if (decoded.kind === "invalid") throw corruptionError(decoded.why);
+    const resolver = findBucket(this, bucket)?.resolver ?? "siblings";
+    let versions = withoutLock(decoded.versions);
+    const watermark = this.#watermarks[partitionOf(key, this.#watermarks.length)];
+    if (watermark !== undefined) versions = withoutMetadata(versions, watermark);
+    if (findBucket(this, bucket)?.consistent) versions = withOneValue(versions);
+    if (resolver === "lww") versions = { ...versions, siblings: oldestFirst(versions.siblings) };
+    const { values: visible, number } = viewOf(versions.siblings, { now: this.#now, resolver });
+    const expiries = visible.map(({ expiresAt }) => (expiresAt === 0 ? undefined : expiresAt));
+    const values = visible.map(({ value }) => value);
+    return { bucket, key: bytes, values, number, expiries, versions: formatVersions(versions) };
+  }
+}
+
+function formatVersions({ vector, dots, siblings }: Versions): string {
+  const parts = [vector, dots, siblings.map(({ dot }) => dot)];
+  return parts
+    .map((events) => events.map(({ actor, counter }) => `${actor}:${counter}`).join())
+    .join(";");
+}
+
+function corruptionError(description: string): ClusterError {
+  return new ClusterError("CORRUPTION", `the data directory contains ${description}`);
+}

@@ -1,0 +1,395 @@
+/**
+ * Reads and writes records, and keeps everything that is derived from them up to date.
+ *
+ * - A record holds the versions of one key. Its target says whose copy it is: `selfTarget` for a data
+ *   record, which is this node's replica, and another node's ID for a hint that waits for that node.
+ * - A commit is one group commit of the engine. A write is pending until its commit completes.
+ * - To strip a data record is to omit the causal metadata that tombstone GC has made unnecessary, but has
+ *   left on disk (swept-watermarks.ts). Digests and statistics always use the stripped record.
+ *
+ * A write does not wait for its commit. It updates the cached record at once, and with it the Merkle tree
+ * and the GC statistics of a data record, or the hint counts of a hint. The next write of the key builds
+ * on the cached record, so several writes can share one fsync. Each pending write keeps the state before
+ * it, so that it can be undone.
+ *
+ * For example, write A changes a record from v0 to v1, and write B from v1 to v2 while A is pending. The
+ * commit of A then fails on a full disk. A cannot be undone yet, because v2 includes its change:
+ *
+ * - If B commits, the record stays at v2. This is why A is reported as possibly applied.
+ * - If B fails too, `finishWrite` undoes B and then A. The record, its tree and its statistics return to v0.
+ */
+
+import {
+  type BatchOperation,
+  valueBytesMax,
+  type WriteOptions,
+} from "../../../native-free-engine/index.ts";
+import { checkSpaceForPut, stallQueueOf } from "../../../native-free-engine/online-repair.ts";
+import type { NodeId, Partition } from "../../core/base/ids.ts";
+import { hasOwnToken, type Key, partitionOf } from "../../core/base/key.ts";
+import { stampOf } from "../../core/versions/ballots.ts";
+import { digestOf } from "../../core/versions/digest.ts";
+import { withoutLock } from "../../core/versions/locks.ts";
+import {
+  compareDots,
+  type Entry,
+  isDeleted,
+  isEmpty,
+  noVersions,
+  type Versions,
+} from "../../core/versions/versions.ts";
+import { ClusterError } from "../../errors.ts";
+import type { ActorTable } from "../encoding/actor-table.ts";
+import { encodeIndexKey, encodeRecordKey, selfTarget } from "../encoding/keyspace.ts";
+import { decodeRecord, encodeHeader, encodeRecord, valueBytesOf } from "../encoding/record.ts";
+import { readRecord } from "../engine/read-record.ts";
+import { isFatal } from "../outcomes.ts";
+import { headerRecordBytesMin } from "../state/key-index.ts";
+import type { StoreContext } from "../store-context.ts";
+import { PendingCommit } from "./pending-writes.ts";
+import {
+  type CachedRecord,
+  RecordCache,
+  type RecordState,
+  type RecordWrite,
+} from "./record-cache.ts";
+import { UnmergedRecords } from "./unmerged-records.ts";
+
+export interface RecordStoreDeps extends StoreContext {
+  readonly actors: ActorTable;
+  /** Called once per failed group commit. */
+  onFailure(error: unknown): void;
+  /** Whether to store a time with each version vector entry, so truncation can drop the oldest. */
+  readonly keepTimes: boolean;
+}
+
+/** Why a record is written. This decides whether the write may use the reserved disk space. */
+export type WriteCause = "update" | "restamp" | "delete" | "gc";
+
+/** Allows a write on a full disk. Used for tombstones and for writes that shrink a record. */
+const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
+/**
+ * The store refuses writes once a write stall of the engine exceeds both of these limits. After 2 s,
+ * coordinators stop waiting for this replica, store hints and send further writes. Without the limits,
+ * the engine's queue would grow for as long as the stall lasts.
+ */
+const stallMsMax = 2_000;
+const stalledBytesMax = 32 << 20;
+/** An allowance for the promises, callbacks and decoded versions of a stalled write. */
+const stalledWriteOverheadBytes = 2 << 10;
+
+export class RecordStore {
+  readonly cache: RecordCache;
+  readonly unmerged = new UnmergedRecords();
+  /** True while this node is the cluster's only member. Otherwise `write` ignores `skipsSync`. */
+  maySkipSyncs = false;
+  readonly #deps: RecordStoreDeps;
+  #lastCommit: PendingCommit | undefined;
+  #hasFailedCommit = false;
+
+  constructor(deps: RecordStoreDeps) {
+    this.#deps = deps;
+    this.cache = new RecordCache({
+      fetch: (key, target) => readRecord(deps.engine, key, target),
+      decode: (key, target, bytes) => {
+        const versions = this.#strip(key, target, this.decode(bytes));
+        return { versions, digest: digestOf(versions), bytes: bytes.length };
+      },
+    });
+  }
+
+  /**
+   * Reads a record from the engine, bypassing the cache: the engine has every acknowledged
+   * write. Returns a promise only if the read waits for a slow disk, and may throw.
+   */
+  read(key: Key, target: NodeId): Versions | Promise<Versions> {
+    const record = readRecord(this.#deps.engine, key, target);
+    if (!(record instanceof Promise)) return this.#toVersions(key, target, record);
+    return record.then((bytes) => this.#toVersions(key, target, bytes));
+  }
+
+  #toVersions(
+    key: Key,
+    target: NodeId,
+    record: Uint8Array | undefined,
+  ): Versions | Promise<Versions> {
+    if (record !== undefined) return this.decode(record);
+    const check = target === selfTarget ? this.#deps.unrefilledKeys?.checkMiss(key) : undefined;
+    return check === undefined ? noVersions : check.then(() => noVersions);
+  }
+
+  /**
+   * Whether a read of the engine could return a write of the key that is not durable. The engine shows a
+   * write before its sync, and keeps showing it if that sync fails.
+   */
+  mayBeUnsynced(key: Key): boolean {
+    return this.#hasFailedCommit || this.cache.mayHave(key);
+  }
+
+  /** Waits for the pending writes of the consistent keys among `entries`. Rejects if a sync fails. */
+  async waitForSyncs(entries: readonly Entry[]): Promise<void> {
+    const commits = new Set<PendingCommit>();
+    for (const { key, versions } of entries) {
+      const write = stampOf(versions) && this.cache.find(key, selfTarget)?.lastWrite;
+      if (write) commits.add(write.commit);
+    }
+    for (const { promise } of commits)
+      await promise.catch((error: unknown) => {
+        if (isFatal(error)) throw error;
+      });
+  }
+
+  /** Decodes a stored record. Throws CORRUPTION if the record is malformed. */
+  decode(bytes: Uint8Array): Versions {
+    const decoded = decodeRecord(bytes, this.#deps.actors);
+    if (decoded.kind === "versions") return decoded.versions;
+    throw new ClusterError("CORRUPTION", `the store contains ${decoded.why}`);
+  }
+
+  /** Stores `next`, or deletes the record if it is empty. Call only from `WriteBatch.apply`. */
+  write(
+    cached: CachedRecord,
+    next: Versions,
+    cause: WriteCause = "update",
+    skipsSync = false,
+  ): void {
+    const { key, state: before, lastWrite: previous } = cached;
+    const versions = this.#strip(key, cached.target, next);
+    const isRemoval = isEmpty(versions);
+    const record = isRemoval ? noBytes : this.#encode(versions);
+    const usesReserve = this.#mayUseReserve(cause, before, versions, record.length);
+    // On a full disk, refuse the write before the cache has its value. A later delete would build on
+    // the cached record, and could store that value in the space that is reserved for deletes.
+    if (!usesReserve && !isRemoval) checkSpaceForPut(this.#deps.engine);
+    const engineKey = encodeRecordKey(key, cached.target);
+    const header = this.#headerOf(key, cached, versions, record);
+    const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
+    const indexKey = changesIndex ? encodeIndexKey(key) : undefined;
+    const options =
+      skipsSync && this.maySkipSyncs
+        ? { sync: false, useReservedSpace: usesReserve }
+        : writeOptionsFor(versions, usesReserve);
+    const commit = isRemoval
+      ? this.#delete(engineKey, indexKey)
+      : this.#put(engineKey, record, indexKey, header, options);
+    if (indexKey !== undefined) cached.indexWrite = commit;
+    const digest = isRemoval ? undefined : digestOf(versions);
+    this.#applyChange(cached, { versions, digest, bytes: record.length });
+    if (previous !== undefined) previous.hasSuccessor = true;
+    // Watchers are told only about writes that change what a read returns.
+    const keepsValues =
+      cause === "gc"
+        ? versions.siblings.length === before.versions.siblings.length
+        : keepsConsistentValue(before.versions, versions);
+    const isUnreported = cached.target === selfTarget && !keepsValues;
+    cached.lastWrite = {
+      record: cached,
+      commit,
+      before,
+      previous,
+      hasSuccessor: false,
+      isUnreported,
+    };
+    if (cached.target === selfTarget) return;
+    const { hints } = this.#deps;
+    hints.adjustPendingWrites(cached.target, 1);
+    commit.onComplete(() => hints.adjustPendingWrites(cached.target, -1));
+  }
+
+  /** Call when a write's commit completes. A failed write is undone once all later writes have failed. */
+  finishWrite(write: RecordWrite): void {
+    const { record } = write;
+    if (!write.commit.hasFailed) {
+      if (write.isUnreported) this.#deps.changes.record(record.key);
+      write.isUnreported = false;
+      write.previous = undefined;
+      if (record.lastWrite === write) record.lastWrite = undefined;
+    } else {
+      for (let last = record.lastWrite; last?.commit.hasFailed; last = last.previous) {
+        this.#applyChange(record, this.#stripState(record, last.before));
+        record.lastWrite = last.previous;
+      }
+    }
+    if (record.target === selfTarget)
+      this.#deps.changes.onWrite(record.key, record.state.versions, record.lastWrite !== undefined);
+  }
+
+  /** Throws DISK_FULL if the disk is known to be too full for `write` to store `next`. */
+  checkSpace({ key, target, state }: CachedRecord, next: Versions): void {
+    const versions = this.#strip(key, target, next);
+    if (!this.#mayUseReserve("update", state, versions, this.#encode(versions).length))
+      checkSpaceForPut(this.#deps.engine);
+  }
+
+  /** Returns the partition's cached data records. They may be newer than the engine's. */
+  cachedRecords(partition: Partition): CachedRecord[] {
+    const { partitions } = this.#deps;
+    return [...this.cache.records()].filter(
+      ({ key, target, load }) =>
+        target === selfTarget && load === undefined && partitionOf(key, partitions) === partition,
+    );
+  }
+
+  /** Call in the same turn in which the partition's swept watermark advances. */
+  stripCachedRecords(partition: Partition): void {
+    for (const cached of this.cachedRecords(partition))
+      cached.state = this.#stripState(cached, cached.state);
+  }
+
+  /** Whether a write stall has exceeded `stallMsMax` and `stalledBytesMax`. */
+  get isEngineOverrun(): boolean {
+    const queue = stallQueueOf(this.#deps.engine);
+    if (queue === undefined || queue.waitedMs < stallMsMax) return false;
+    return queue.bytes + queue.writeCount * stalledWriteOverheadBytes > stalledBytesMax;
+  }
+
+  /** Whether the write may use the reserved disk space. It must free space, or be needed by a read. */
+  #mayUseReserve(
+    cause: WriteCause,
+    before: RecordState,
+    after: Versions,
+    afterBytes: number,
+  ): boolean {
+    // A new leader rewrites a consistent key under its own ballot (a restamp) before it serves a read.
+    if (cause === "restamp" || isDeleted(after)) return true;
+    // A delete adds no value, although its record may keep that of a concurrent write.
+    if (cause === "delete") return true;
+    if (cause === "gc") return after.siblings.length < before.versions.siblings.length;
+    // Compare the sizes without the write's own receipt, so that a full disk accepts any smaller value.
+    const addedReceiptBytes =
+      (after.receipts?.length ?? 0) - (before.versions.receipts?.length ?? 0);
+    if (afterBytes - addedReceiptBytes >= before.bytes) return false;
+    // Rewriting a large record takes far more space than removing only its metadata frees.
+    const valueBytes = valueBytesOf(after);
+    return (
+      valueBytes <= this.#deps.rewrittenValueBytesMax || valueBytes < valueBytesOf(before.versions)
+    );
+  }
+
+  #strip(key: Key, target: NodeId, versions: Versions): Versions {
+    return target === selfTarget ? this.#deps.swept.strip(key, versions) : versions;
+  }
+
+  #stripState({ key, target }: CachedRecord, state: RecordState): RecordState {
+    const versions = this.#strip(key, target, state.versions);
+    return versions === state.versions ? state : { ...state, versions, digest: digestOf(versions) };
+  }
+
+  #encode(versions: Versions): Uint8Array {
+    const { actors } = this.#deps;
+    // Two kinds of record need the times of their version vector. Under last-write-wins, a tombstone's
+    // time decides whether it supersedes a value that the delete did not see. On a one-node cluster,
+    // GC uses the time of a consistent key's last write to decide when its receipts can go.
+    const keepTimes =
+      this.#deps.keepTimes || versions.siblings.length === 0 || versions.receipts !== undefined;
+    const record = encodeRecord(versions, actors, { keepTimes });
+    if (record.length <= valueBytesMax) return record;
+    throw new ClusterError(
+      "VALUE_TOO_LARGE",
+      `the key's siblings total ${record.length} bytes, over the limit of ${valueBytesMax}`,
+    );
+  }
+
+  /** Returns the value of the key index entry: a large record without its values, or else no bytes. */
+  #headerOf(key: Key, cached: CachedRecord, versions: Versions, record: Uint8Array): Uint8Array {
+    const { actors, keepTimes } = this.#deps;
+    if (record.length < headerRecordBytesMin || cached.target !== selfTarget) return noBytes;
+    if (versions.siblings.length === 0) return noBytes;
+    if (!hasOwnToken(key)) return noBytes;
+    return encodeHeader(versions, actors, { keepTimes });
+  }
+
+  /** Whether a write whose record has no header must still write or delete the key index entry. */
+  #changesIndex(key: Key, cached: CachedRecord, isRemoval: boolean): boolean {
+    if (cached.target !== selfTarget) return false;
+    // An old release's copy under a wrong token (`hasOwnToken`) shares the real record's index entry.
+    if (isRemoval) return hasOwnToken(key);
+    // The entry may hold the header of the previous record.
+    if (cached.state.bytes >= headerRecordBytesMin) return true;
+    // The write that created the record may fail while this one succeeds, as on a full disk.
+    return cached.state.digest === undefined || cached.indexWrite?.hasSucceeded === false;
+  }
+
+  #delete(key: Uint8Array, indexKey: Uint8Array | undefined): PendingCommit {
+    const { engine } = this.#deps;
+    if (indexKey === undefined) return this.#trackCommit(engine.delete(key));
+    const deletes = [key, indexKey].map((one): BatchOperation => ({ type: "del", key: one }));
+    return this.#trackCommit(engine.batch(deletes));
+  }
+
+  #put(
+    key: Uint8Array,
+    value: Uint8Array,
+    indexKey: Uint8Array | undefined,
+    header: Uint8Array,
+    options: WriteOptions | undefined,
+  ): PendingCommit {
+    const { engine, actors } = this.#deps;
+    const unsavedActors = actors.takeUnsavedIndices();
+    if (unsavedActors.length === 0 && indexKey === undefined)
+      return this.#trackCommit(engine.put(key, value, options));
+    const puts: BatchOperation[] = [{ type: "put", key, value }];
+    if (indexKey !== undefined) puts.push({ type: "put", key: indexKey, value: header });
+    for (const index of unsavedActors) puts.push(actors.putOperationFor(index));
+    const commit = this.#trackCommit(engine.batch(puts, options));
+    if (unsavedActors.length === 0) return commit;
+    commit.onComplete((failure) => {
+      if (failure === undefined) actors.markSaved(unsavedActors);
+    });
+    return commit;
+  }
+
+  /** Returns the `PendingCommit` of the group commit that contains an engine write. */
+  #trackCommit(promise: Promise<void>): PendingCommit {
+    if (this.#lastCommit?.promise !== promise) {
+      this.#lastCommit = new PendingCommit(promise);
+      this.#lastCommit.onComplete((failure) => {
+        if (failure === undefined) return;
+        this.#hasFailedCommit ||= isFatal(failure);
+        this.#deps.onFailure(failure);
+      });
+    }
+    return this.#lastCommit;
+  }
+
+  /** Updates the cached record, plus the Merkle tree and GC statistics (data) or counts (hints). */
+  #applyChange(cached: CachedRecord, next: RecordState): void {
+    const { key, target, state: before } = cached;
+    cached.state = next;
+    if (target !== selfTarget) {
+      this.#deps.hints.recordChange(target, encodeRecordKey(key, target), before.bytes, next.bytes);
+      return;
+    }
+    this.#deps.trees.replaceDigest(key, before.digest, next.digest);
+    this.#deps.gcStats.recordChange(
+      key,
+      before.digest === undefined ? undefined : before.versions,
+      next.digest === undefined ? undefined : next.versions,
+    );
+    this.#deps.swept.recordChange(key, before.versions, next.versions);
+    this.unmerged.recordChange(key, before.versions, next.versions);
+  }
+}
+
+const noBytes = new Uint8Array(0);
+
+/** A consistent key is synced whatever the node's durability, because a majority must keep it. */
+function writeOptionsFor(versions: Versions, usesReserve: boolean): WriteOptions | undefined {
+  if (stampOf(versions) !== undefined) return { sync: true, useReservedSpace: usesReserve };
+  return usesReserve ? reservedSpaceOptions : undefined;
+}
+
+/** True for a restamp of a consistent key, and for a step of a transaction that does not write it. */
+function keepsConsistentValue(before: Versions, after: Versions): boolean {
+  if (stampOf(after) === undefined) return false;
+  const [old, stored] = [withoutLock(before).siblings, withoutLock(after).siblings];
+  return (
+    old.length === stored.length &&
+    // Compare the expiry times too. After a consistent bucket is dropped, its keys keep their stamps,
+    // and an ordinary `expire` of such a key changes the time but not the dot.
+    old.every(
+      ({ dot, expiresAt }, i) =>
+        compareDots(dot, stored[i]!.dot) === 0 && expiresAt === stored[i]!.expiresAt,
+    )
+  );
+}

@@ -1,0 +1,163 @@
+/**
+ * The key index has one entry per data record, sorted by bucket and key. `RecordStore` writes
+ * an entry in the same batch as its record. This module adds the entries of older records.
+ *
+ * A complete index may have entries without a record, which readers skip, but it lacks none.
+ *
+ * An entry is empty, or holds the header of a large record: the record without its values. A listing
+ * of keys reads the header instead of the record. The build adds only empty entries.
+ */
+
+import { parseFileName } from "../../../native-free-engine/base/file-names.ts";
+import { sleep } from "../../../native-free-engine/base/real-timers.ts";
+import { isFileDamage } from "../../../native-free-engine/errors.ts";
+import {
+  type BatchOperation,
+  type Engine,
+  isEngineError,
+} from "../../../native-free-engine/index.ts";
+import {
+  LostKeysError,
+  type TableLoss,
+  type TableRepair,
+} from "../../../native-free-engine/online-repair.ts";
+import type { IndexState } from "../../core/events.ts";
+import {
+  decodeRecordKey,
+  encodeIndexKey,
+  indexPrefixOf,
+  kindData,
+  kindIndex,
+  metaKey,
+  rangeOfKind,
+} from "../encoding/keyspace.ts";
+
+/** A record of this size gets a header. By default, the engine moves it to a blob file. */
+export const headerRecordBytesMin = 1024;
+
+const progressKey = metaKey("key-index");
+/** The progress record is a position in this list, then the last data key that was indexed. */
+const states: readonly IndexState[] = ["building", "rebuilding", "complete"];
+const progressOptions = { useReservedSpace: true };
+const keysPerBatch = 512;
+const retryMs = 1_000;
+const noBytes = new Uint8Array(0);
+
+/** True if the index is complete, and has no entry in the bucket, not even for a deleted key. */
+export async function isBucketUnused(engine: Engine, bucket: string): Promise<boolean> {
+  const progress = await engine.get(progressKey);
+  if (states[progress?.[0] ?? 0] !== "complete") return false;
+  const scan = engine.scan({ prefix: indexPrefixOf(bucket), values: false });
+  return (await scan.nextMany(1).finally(() => scan.close())).length === 0;
+}
+
+/** Also works while a damaged file that holds the progress record awaits quarantine. */
+export function isIndexComplete(repair: TableRepair): boolean {
+  return states[repair.readMetadata(progressKey)?.[0] ?? 0] === "complete";
+}
+
+export class KeyIndex {
+  /** Set if the build has stopped at lost records. It resumes when their loss is accepted. */
+  lostKeysError: LostKeysError | undefined;
+  readonly #engine: Engine;
+  readonly #onError: (error: unknown) => void;
+  #state: IndexState = "building";
+  #isStopped = false;
+  #built: Promise<void> = Promise.resolve();
+
+  constructor(engine: Engine, onError: (error: unknown) => void) {
+    this.#engine = engine;
+    this.#onError = onError;
+  }
+
+  get state(): IndexState {
+    return this.#state;
+  }
+
+  /** False during a build, and after damage has stopped one. */
+  get isIdle(): boolean {
+    return this.#state === "complete";
+  }
+
+  /** Loads the index's state, and resumes its build if it is not complete. */
+  async start(): Promise<void> {
+    const progress = await this.#engine.get(progressKey);
+    this.#state = states[progress?.[0] ?? 0] ?? "rebuilding";
+    if (this.#state !== "complete") this.#built = this.#build(progress?.slice(1) ?? noBytes);
+  }
+
+  /** Resolves when the build has finished or stopped. Never rejects. */
+  built(): Promise<void> {
+    return this.#built;
+  }
+
+  stop(): Promise<void> {
+    this.#isStopped = true;
+    return this.#built;
+  }
+
+  async #build(after: Uint8Array): Promise<void> {
+    let last: Uint8Array | undefined;
+    while (!this.#isStopped && this.#state !== "complete") {
+      try {
+        // The first write also waits for earlier writes without index entries, so scans see them.
+        if (last === undefined) await this.#save([], this.#state, after);
+        last = last === undefined ? after : await this.#indexBatch(last);
+      } catch (error) {
+        if (isEngineError(error, "CLOSED")) return;
+        this.#onError(error);
+        if (error instanceof LostKeysError) this.lostKeysError = error;
+        // The repair of a table opens a new store, which starts another build.
+        if (isFileDamage(error)) return;
+        await sleep(retryMs);
+      }
+    }
+  }
+
+  /** Indexes the next data records, and returns the engine key of the last. */
+  async #indexBatch(after: Uint8Array): Promise<Uint8Array> {
+    const { gte, lt } = rangeOfKind(kindData);
+    const start = after.length === 0 ? { gte } : { gt: after };
+    const scan = this.#engine.scan({ ...start, lt, values: false, lowPriority: true });
+    const pairs = await scan.nextMany(keysPerBatch).finally(() => scan.close());
+    const puts = pairs.flatMap(([engineKey]): BatchOperation[] => {
+      const key = decodeRecordKey(engineKey);
+      return key ? [{ type: "put", key: encodeIndexKey(key).slice(), value: noBytes }] : [];
+    });
+    const last = pairs.length < keysPerBatch ? noBytes : pairs.at(-1)![0];
+    await this.#save(puts, last.length === 0 ? "complete" : this.#state, last);
+    return last;
+  }
+
+  async #save(puts: BatchOperation[], state: IndexState, last: Uint8Array): Promise<void> {
+    const options = puts.length === 0 ? progressOptions : undefined;
+    await this.#engine.batch([...puts, progressWrite(state, last)], options);
+    this.#state = state;
+  }
+}
+
+/**
+ * Whether the loss can leave a record without its index entry, or with the header of another version.
+ * A lost value of a blob file only becomes a tombstone, which brings no older record back.
+ */
+export function affectsKeyIndex(loss: TableLoss): boolean {
+  return parseFileName(loss.file).kind === "blob"
+    ? losesIndexEntries(loss)
+    : loss.ranges.length > 0;
+}
+
+export function losesIndexEntries({ ranges }: TableLoss): boolean {
+  return ranges.some(({ lt }) => lt[0]! >= kindIndex);
+}
+
+/**
+ * Makes the next store index all records again. Call before data is removed from the engine's
+ * files: that can remove an index entry, or bring back a record whose entry was deleted.
+ */
+export async function invalidateKeyIndex(engine: Engine): Promise<void> {
+  await engine.batch([progressWrite("rebuilding", noBytes)], { ...progressOptions, sync: true });
+}
+
+function progressWrite(state: IndexState, last: Uint8Array): BatchOperation {
+  return { type: "put", key: progressKey, value: Uint8Array.of(states.indexOf(state), ...last) };
+}
