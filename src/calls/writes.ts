@@ -1,3 +1,4 @@
+/** Chooses the request that replaces or deletes a key's value, and builds its update. */
 import type { Condition, Update } from "../core/updates/update.ts";
 import { toWireExpiry, toWireTtl } from "./arguments.ts";
 

@@ -1,3 +1,4 @@
+/** The limits of `PUBLISH`, and the form in which a leader returns the publications of scripts. */
 import type { Publication } from "../base/pubsub-messages.ts";
 import { limitError } from "./errors.ts";
 
