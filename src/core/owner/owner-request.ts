@@ -9,7 +9,7 @@
 import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import { retryMs, unresponsiveMs } from "../base/timeouts.ts";
+import { retryMs } from "../base/timeouts.ts";
 import {
   hasSmallResult,
   isReadOnly,
@@ -30,6 +30,7 @@ import {
 import { Trace } from "../requests/trace.ts";
 import { homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { isTransactionStep } from "../updates/transaction-step.ts";
+import { passesOver } from "./slow-owner.ts";
 
 export interface OwnerRoute {
   /** The home data centre of a consistent bucket, or undefined for an ordinary bucket. */
@@ -131,8 +132,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     if (this.deps.loop.hasExpired(now, this.deadlineAt))
       this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
     else if (this.#state === "waiting") this.#tryNextOwner(now);
-    else if (this.#state !== "local") this.#moveToHealthierOwner(now, this.#state);
-    else if (this.#isPassedOverLocally(now)) this.#failWithTimeout(`from node ${this.deps.self}`);
+    else this.#passOverSlowOwner(now, this.#state);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
   }
 
@@ -159,17 +159,27 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     return this.#isResolvable || isStep;
   }
 
-  /** The forwarder's rule for a slow owner, if that owner is this node. */
-  #isPassedOverLocally(now: Millis): boolean {
-    if (now - this.#attemptedAt < unresponsiveMs || !this.#route.isOrigin) return false;
-    if (!this.mayBeApplied || !this.#mayAbandonSlowOwner) return false;
-    const next = this.#replacementOf(this.deps.self);
-    return next !== undefined && this.deps.peers.isHealthier(next, this.deps.self);
-  }
-
-  /** Returns undefined if every majority needs the slow owner, because its successor would wait for it too. */
-  #replacementOf(slowOwner: NodeId): NodeId | undefined {
-    return this.#hasMajority(slowOwner) ? this.#chooseOwner(this.#triedNodes) : undefined;
+  #passOverSlowOwner(now: Millis, state: "local" | Forward): void {
+    const { self, peers, forwarder } = this.deps;
+    const isLocal = state === "local";
+    const owner = isLocal ? self : state.spec.to;
+    // The node that forwarded a request to this one applies the rule itself.
+    if (peers.rankOf(owner) === 0 || (isLocal && !this.#route.isOrigin)) return;
+    const next = this.#chooseOwner(this.#triedNodes);
+    if (next === undefined || !peers.isHealthier(next, owner)) return;
+    const mayMove = !this.mayBeApplied || this.#isRepeatable;
+    const attempt = {
+      isLocal,
+      mayMove,
+      canBeResolved: this.mayBeApplied && this.#mayAbandonSlowOwner,
+      ageMs: now - this.#attemptedAt,
+      hasMajorityWithoutOwner: this.#hasMajority(owner),
+    };
+    if (!passesOver(attempt)) return;
+    if (mayMove && !isLocal) {
+      forwarder.cancel(state);
+      this.#retry(now, this.mayBeApplied);
+    } else this.#failWithTimeout(`from node ${owner}`);
   }
 
   /** Whether a majority of a consistent key's owners are up, without `excluded`. */
@@ -184,17 +194,6 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   #mayTryAgain(failure: Failed): boolean {
     return allowsTakeover(failure) && (failure.applied === "no" || this.#isRepeatable);
-  }
-
-  /** A node that is passed over returns its queued requests, but not those that have yet to reach it. */
-  #moveToHealthierOwner(now: Millis, forward: Forward): void {
-    const { peers, forwarder } = this.deps;
-    const { to } = forward.spec;
-    if (peers.rankOf(to) === 0 || (this.mayBeApplied && !this.#isRepeatable)) return;
-    const next = this.#chooseOwner(this.#triedNodes);
-    if (next === undefined || !peers.isHealthier(next, to)) return;
-    forwarder.cancel(forward);
-    this.#retry(now, this.mayBeApplied);
   }
 
   #onOutcome(now: Millis, from: NodeId, outcome: ForwardOutcome): void {
@@ -292,7 +291,6 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       toOwner: {
         isRepeatable: this.#isRepeatable || this.#isResolvable,
         sendBy: deadlineAt,
-        nextOwner: this.#mayAbandonSlowOwner ? () => this.#replacementOf(to) : undefined,
       },
       onSent: (later) => {
         this.#recordAttempt(later, "forwarded to the leader");

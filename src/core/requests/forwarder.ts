@@ -5,13 +5,7 @@
 
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import {
-  lockReplyMarginMs,
-  replyMarginMs,
-  retryMs,
-  silentMsMax,
-  unresponsiveMs,
-} from "../base/timeouts.ts";
+import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
 import { type Command, isKeyCommand, isReadOnly, isWrite, type Result } from "../commands.ts";
 import type { ForwardPath } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -40,8 +34,6 @@ export interface ForwardSpec {
   readonly toOwner?: {
     readonly isRepeatable: boolean;
     readonly sendBy: Millis;
-    /** The node that would replace `to`. If given, the command is also lost once that one is healthier. */
-    readonly nextOwner?: (() => NodeId | undefined) | undefined;
   };
   onSent?(now: Millis): void;
   /** Is never called during `start`. */
@@ -55,7 +47,6 @@ export interface Forward {
   readonly via: NodeId;
   /** The start time of the process that was sent the command. Undefined until then. */
   receiver: Millis | undefined;
-  sentAt: Millis;
   /** When a write with an ID counts as lost, because its node has been unresponsive since it was sent. */
   lostAt: Millis;
 }
@@ -87,7 +78,6 @@ export class Forwarder {
       spec,
       via,
       receiver: undefined,
-      sentAt: Infinity,
       lostAt: Infinity,
     };
     this.#pending.set(id, forward);
@@ -139,14 +129,8 @@ export class Forwarder {
     // The node may answer again on a new connection, after the old one has lost the reply.
     if (!isResponsive && hasWriteId(spec.command))
       forward.lostAt = Math.min(forward.lostAt, now + silentMsMax);
-    if (now >= forward.lostAt || this.#isPassedOver(now, forward)) return true;
+    if (now >= forward.lostAt) return true;
     return !isResponsive && (spec.toOwner.isRepeatable || silentMs >= silentMsMax);
-  }
-
-  /** A slow owner answers pings, but can keep a write until its timeout. The next owner can resolve it. */
-  #isPassedOver(now: Millis, { spec: { to, toOwner }, sentAt }: Forward): boolean {
-    const next = now - sentAt < unresponsiveMs ? undefined : toOwner?.nextOwner?.();
-    return next !== undefined && this.#deps.peers.isHealthier(next, to);
   }
 
   #onProbeReply(now: Millis, forward: Forward): void {
@@ -166,7 +150,6 @@ export class Forwarder {
     const timed = { ...spec.command, deadlineMs };
     const command = isKeyCommand(timed) ? new LateCheck(this.#deps, now).withoutWait(timed) : timed;
     forward.receiver = receiver;
-    forward.sentAt = now;
     spec.onSent?.(now);
     effects.send(via, {
       kind: "forward",
