@@ -63,7 +63,11 @@ export class Term {
   readonly protectedUntil: Millis;
   readonly absentRevisions: AbsentRevisions;
   isEnded = false;
-  /** The `contactVersion` in which a majority last confirmed the ballot. */
+  /**
+   * The `contactVersion` in which a majority last confirmed the ballot. After a change of contact, the
+   * leader reads a majority before it writes. This keeps the promise that a node's recovery fails no call:
+   * a fenced write loses a result of over 4 KiB, and has an unknown outcome if it has no ID.
+   */
   confirmedIn = 0;
   #sequence = 0;
 

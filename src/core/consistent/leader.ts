@@ -14,7 +14,9 @@
  * with a pipelined Redis write waits between steps 2 and 3 for the rest of its group (write-groups.ts).
  *
  * A fence can interrupt step 3, as during a move. The leader then resumes the write in its next term,
- * unless another leader has changed the key meanwhile. A write without an ID would otherwise fail.
+ * unless another leader has changed the key meanwhile. This keeps the promise that a join or a leave
+ * fails no call (docs/guarantees.md, "Availability"). Receipts alone cannot keep it: they omit a result
+ * of over 4 KiB, and a write that has no ID leaves none.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
