@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { StoreWork } from "../../../src/core/events.ts";
 import type { MarkerMessage } from "../../../src/core/messages.ts";
 import { Markers } from "../../../src/core/peers/markers.ts";
@@ -10,8 +9,8 @@ import { stubEffects } from "../harness/node-context.ts";
 const write: StoreWork = { kind: "replicate", writes: [] };
 const durable = { kind: "durable" } as const;
 
-function startPair({ protocol = protocolVersionMax, started = 1 } = {}) {
-  const ring = new Ring(ringOf(["a:1", "b:1"], { protocol }), 1);
+function startPair({ started = 1 } = {}) {
+  const ring = new Ring(ringOf(["a:1", "b:1"]), 1);
   const markers: MarkerMessage[] = [];
   const replies: MarkerMessage[] = [];
   const sender = new Markers({ started, effects: stubEffects(markers), ring: () => ring });
@@ -66,9 +65,4 @@ test("an answer to a previous process is ignored", () => {
   sender.poll(500, 2, "data", 500);
   sender.receive(500, 2, { kind: "data-marker-reply", started: 1, sentAt: 900, isStalled: false });
   expect(sender.poll(500, 2, "data", 500)).toBe("pending");
-});
-
-test("before protocol 5, the timeout alone decides", () => {
-  const { sender, markers } = startPair({ protocol: 4 });
-  expect([sender.poll(500, 2, "data", 500), markers]).toEqual(["cleared", []]);
 });

@@ -1,16 +1,13 @@
 /** Tests how events change the records of node 1. */
 import { expect, test } from "vitest";
-import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { ringOf } from "../../server/network-fixture.ts";
 import { startPeers } from "./peers-fixture.ts";
 
 const gossip = { kind: "gossip-reply", heartbeats: [] } as const;
-const pong = { kind: "pong", sequence: 0 } as const;
 
-function startGrowing(protocol = protocolVersionMax) {
-  const ringOfSize = (size: number) =>
-    new Ring({ ...ringOf(["a:1", "b:1", "c:1"].slice(0, size)), protocol }, 1);
+function startGrowing() {
+  const ringOfSize = (size: number) => new Ring(ringOf(["a:1", "b:1", "c:1"].slice(0, size)), 1);
   let ring = ringOfSize(2);
   const node = startPeers({ ring: () => ring });
   const join = (): void => {
@@ -38,17 +35,6 @@ test("one silence makes a peer unresponsive at 800 ms, and down at 3 s, also in 
   expect(states).toEqual(["true,true", "false,true", "false,true", "false,false"]);
   join();
   expect(peers.liveness.suspects()).toEqual([2]);
-});
-
-test("below protocol 5, only a pong ends a silence", () => {
-  const { peers, tick } = startGrowing(4);
-  for (let now = 0; now <= 3_100; now += 10) {
-    tick(now);
-    peers.onMessage(now, 2, gossip);
-  }
-  expect(peers.isUp(2)).toBe(false);
-  peers.onMessage(3_100, 2, pong);
-  expect(peers.isUp(2)).toBe(true);
 });
 
 test.each(["a message", "a new connection"])("reads avoid a silent peer until %s", (event) => {
