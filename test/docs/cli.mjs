@@ -18,6 +18,8 @@ const exitCodes = {
   130: "Interrupted",
 };
 
+const seeMessage = "see the error's message";
+
 export function kvctl(...args) {
   const script = join(import.meta.dirname, "../../dist/bin/kvctl.js");
   return execFileSync(process.execPath, [script, ...args], { encoding: "utf8", env: {} });
@@ -44,7 +46,13 @@ export function errorsPage({ clusterCodes, engineCodes }) {
   const errorTable = (rows) =>
     table(
       ["Error code", "Exit code of kvctl", "Write applied", "Meaning", "Remedy"],
-      rows.map((row) => [code(row.code), row.exit, row.applied, row.meaning, row.advice ?? ""]),
+      rows.map((row) => [
+        code(row.code),
+        row.exit,
+        row.applied,
+        row.meaning,
+        row.advice ?? seeMessage,
+      ]),
     );
   const errorsIn = (registry, remedyOf) =>
     errors
