@@ -1,3 +1,4 @@
+/** A client aborts a transaction, and at once writes one of its keys. The later write must win. */
 import type { Conditions } from "../model/conditions.ts";
 import { numberIn } from "../model/history.ts";
 import type { Operation } from "./key-operations.ts";

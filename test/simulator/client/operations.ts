@@ -1,3 +1,4 @@
+/** Everything that the callers of a random run can do, by name. */
 import { abortedTransaction } from "./aborted-transactions.ts";
 import { adminOperations } from "./admin-operations.ts";
 import { keyOperations, type Operation } from "./key-operations.ts";
