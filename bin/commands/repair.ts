@@ -44,7 +44,7 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
       for (const owner of partitions.flatMap((partition) => ring.owners[partition] ?? [])) {
         if (!reply.nodes.some(({ node }) => node === owner)) unfinished.add(owner);
       }
-      done += (reply.partitions ?? all).length;
+      done += partitions.length;
       const bar = progressBar(done / all.length, 20);
       progress.update(() => `${bar} ${done} of ${all.length} partitions compared`);
     }

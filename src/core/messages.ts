@@ -422,7 +422,7 @@ export type ClientMessage =
       readonly kind: "ring-news";
       readonly state: RingState;
       readonly down: readonly NodeId[];
-      /** The node's clock. Releases before 0.5.0 omit it. */
+      /** The node's clock. */
       readonly wallTime?: Millis;
     }
   /** The node is shutting down, so the client must stop sending it requests. */

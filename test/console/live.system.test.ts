@@ -172,12 +172,12 @@ describe.skipIf(shouldSkipBrowserTests())("the console's live pages", () => {
     await page.getByText("Refreshing every").waitFor({ state: "detached" });
   });
 
-  test("poll a cluster that does not support watches", async () => {
-    const json = { code: "PROTOCOL_UNSUPPORTED", detail: "upgrade every node", applied: "no" };
-    const refusal = { status: 400, contentType: "application/problem+json", json };
+  test("poll a node that is too busy for a watch", async () => {
+    const json = { code: "OVERLOADED", detail: "too many watches", applied: "no" };
+    const refusal = { status: 503, contentType: "application/problem+json", json };
     await context.route("**/v1/watch?*", (route) => route.fulfill(refusal));
     await open({ bucket: "old", key: "a" });
-    await see("live updates need every node to be upgraded");
+    await see("the node is overloaded");
     await client.bucket("old").set("a", "polled");
     await seeKeys("a");
     await seeValues("polled");

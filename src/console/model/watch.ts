@@ -42,8 +42,6 @@ const eventsPerStreamMax = 10_000;
 const pollsPerAttempt = 5;
 
 const pollingReasons: Readonly<Record<string, string>> = {
-  PROTOCOL_UNSUPPORTED: "live updates need every node to be upgraded",
-  ROUTE_UNKNOWN: "live updates need every node to be upgraded",
   OVERLOADED: "the node is overloaded",
 };
 /** Errors that last until the user signs in again or selects other keys. */

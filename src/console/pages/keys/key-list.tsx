@@ -26,11 +26,9 @@ interface KeyListProps {
 
 /** setTimeout fires at once for a delay above 2^31 ms. */
 const timerMsMax = 86_400_000;
-const needsIndex = "Folders need the key index. Choose Flat to list keys without it.";
 const hints = {
   FORBIDDEN: "Enter a bucket and a prefix that your token allows.",
-  INDEX_BUILDING: needsIndex,
-  PROTOCOL_UNSUPPORTED: needsIndex,
+  INDEX_BUILDING: "Folders need the key index. Choose Flat to list keys without it.",
 };
 
 export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyListProps) {
