@@ -15,7 +15,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { join, posix, resolve } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { execFileSync, spawnSync } from "./support/blocking-spawn.mjs";
 import { chunkPath } from "./support/chunks.ts";
@@ -69,6 +69,21 @@ describe("the tarball", () => {
       return !existsSync(join(root, path.replace(/^dist\//, "").replace(/\.d\.ts$/, ".ts")));
     });
     expect(unexpected).toEqual([]);
+  });
+
+  test("contains every file that its pages link to", () => {
+    const missing = packed
+      .filter((path) => path.endsWith(".md"))
+      .flatMap((page) => {
+        const prose = readFileSync(join(root, page), "utf8").replace(/^```.*?^```/gms, "");
+        const links = prose.match(/(?<=\]\()(?!https?:)[^\s)#]+/g) ?? [];
+        const isPacked = (link: string): boolean => {
+          const target = posix.join(posix.dirname(page), link, ".");
+          return packed.some((path) => path === target || path.startsWith(`${target}/`));
+        };
+        return links.filter((link) => !isPacked(link)).map((link) => `${page}: ${link}`);
+      });
+    expect(missing, "name a file that the package omits in backquotes, without a link").toEqual([]);
   });
 
   test("contains the web console", () => {
