@@ -20,7 +20,8 @@ export function explainFailures(failures, stops) {
     if (cause === undefined) {
       const tookMs = Math.round(failedAt - sentAt);
       const step = stop?.step ?? "the start";
-      unexplained.push(`after ${step}: ${worker}, ${tookMs} ms: ${error.message}`);
+      const afterMs = Math.round(sentAt - (stop?.stoppedAt ?? 0));
+      unexplained.push(`${afterMs} ms after ${step}: ${worker}, ${tookMs} ms: ${error.message}`);
     } else counts[`${stop.step}: ${cause}`] = (counts[`${stop.step}: ${cause}`] ?? 0) + 1;
   }
   return { counts, unexplained };

@@ -110,14 +110,14 @@ async function run(secretFile) {
   await withStopped("try to roll back node 3 after the upgrade", 3, "SIGTERM", checkLateRollback);
   await cluster.waitUntilHealthy();
   await load.stop();
+  const { counts, unexplained } = explainFailures(load.failures, stops);
+  log(`${load.failures.length} failed operations:`, counts, unexplained);
   await waitForConvergence(clients.new);
   log(`verified ${await load.verify()} keys with both clients`);
   log(`verified ${await consistentLoad.verify()} consistent and Redis writes`);
   log(`verified ${await transactionLoad.verify()} transfers and both watches`);
   log(`verified ${await counterLoad.verify()}`);
   log("completed operations:", load.completed);
-  const { counts, unexplained } = explainFailures(load.failures, stops);
-  log(`${load.failures.length} failed operations:`, counts);
   assert.deepEqual(unexplained, [], "these calls failed, and were not in flight during a kill");
   await checkOldKvctl();
   for (const client of [...Object.values(clients), redis]) await client.close();

@@ -8,10 +8,8 @@ import fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
-import { ClusterBucket } from "../../src/client/bucket.ts";
 import { Admin } from "../../src/core/admin/admin.ts";
 import { failed } from "../../src/core/base/failure.ts";
-import { ClusterError } from "../../src/errors.ts";
 import { AuthFixture } from "../server/auth-fixture.ts";
 import { sized } from "../support/test-size.ts";
 import { type KvctlResult, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
@@ -392,39 +390,6 @@ test("export and import respect token roles and prefixes", async () => {
   await client.createBucket("existing", { resolver: "lww" });
   await copy(reader, writer, ["--all-buckets"], []);
   expect((await load(writer, [{ bucket: "new", settings: {} }])).code).toBe(8);
-});
-
-test("without putSiblings, import uses puts and refuses an oversized set whole", async () => {
-  const target = await newCluster();
-  const unsupported = new ClusterError("PROTOCOL_UNSUPPORTED", "a member runs 0.1.0");
-  const spy = vi.spyOn(ClusterBucket.prototype, "putSiblings").mockRejectedValue(unsupported);
-  onTestFinished(() => spy.mockRestore());
-  await load(target, [
-    { bucket: "b", settings: { resolver: "lww", ttlMs: hourMs } },
-    { bucket: "b", key: "k", values: ["z", "a"], expiresAt: null },
-    { key: "k", values: ["1", "2"], expiresAt: [future, null] },
-  ]);
-  const refused = await load(target, [{ key: "k", values: Array(65).fill("v") }]);
-  expect(refused.stderr).toMatch(/key "k": 65 siblings.*upgrade every node/);
-  expect(await contents(target.client)).toEqual({
-    "b/k": [["a", undefined]],
-    "/k": [
-      ["1", expect.closeTo(future, -6)],
-      ["2", undefined],
-    ],
-  });
-});
-
-test("on a node without scan-buckets, --all-buckets fails and a plain export works", async () => {
-  const { run } = await newCluster();
-  const { request } = Admin.prototype;
-  const spy = vi.spyOn(Admin.prototype, "request");
-  spy.mockImplementation(function (this: Admin, command, ...rest) {
-    request.call(this, { ...command, name: command.name.replace("scan-", "no-") }, ...rest);
-  });
-  onTestFinished(() => spy.mockRestore());
-  expect((await run("export", "--all-buckets")).stderr).toContain("(PROTOCOL_UNSUPPORTED)");
-  expect((await run("export")).code).toBe(0);
 });
 
 test("export retries a page until --timeout, then fails", async () => {

@@ -36,6 +36,12 @@ const healthy: Status = {
   rebuilding: 0,
   rootsAgree: true,
   differing: [],
+  hintsUnmerged: 0,
+  singleRackPartitions: 0,
+  addressChangePending: false,
+  missingLinks: [],
+  healthIssues: [],
+  damagedTables: [],
 };
 
 test("status lists nodes with a full disk and is unhealthy", () => {

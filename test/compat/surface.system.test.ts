@@ -1,6 +1,6 @@
 /**
- * Tests that every released API, CLI, HTTP and metric name still exists. surface.txt is generated
- * from the releases. If this test fails, restore the missing name instead of editing the file.
+ * Tests that every API, CLI, HTTP and metric name of the previous release still exists. surface.txt
+ * is generated from it. If this test fails, restore the missing name instead of editing the file.
  */
 import { readFileSync } from "node:fs";
 import { expect, test, vi } from "vitest";
@@ -10,9 +10,6 @@ import { Build } from "./build.mjs";
 import { collectSurface, sections } from "./surface.mjs";
 
 const snapshot = readFileSync(new URL("surface.txt", import.meta.url), "utf8").split("\n");
-
-/** The releases refused this method with 405. It is now the route of `patch`. */
-const liftedRefusals = ["http PATCH /v1/kv/k: allow", "http PATCH /v1/kv/k: status=405"];
 
 /** These benchmarks and their options run only in a checkout, or no longer exist. */
 const removedBenchmarks = [
@@ -48,8 +45,9 @@ test.each(sections)("every released name is still present: %s", async (section) 
   const released = snapshot.filter((line) => line.startsWith(`${section} `)).flatMap(splitNames);
   const current = new Set((await collectSurface(build, section)).flatMap(splitNames));
   expect(released).not.toEqual([]);
-  const removed = [...liftedRefusals, ...removedBenchmarks];
-  expect(released.filter((name) => !current.has(name) && !removed.includes(name))).toEqual([]);
+  expect(
+    released.filter((name) => !current.has(name) && !removedBenchmarks.includes(name)),
+  ).toEqual([]);
 });
 
 /** Turns `path: a b` into `path: a` and `path: b`. */

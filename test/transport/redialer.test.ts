@@ -16,8 +16,7 @@ class FakeSocket {
     this.#events = events;
   }
 
-  open(version = 5): void {
-    this.version = version;
+  open(): void {
     this.isConnecting = false;
     this.#events.onOpen({});
   }
@@ -103,11 +102,4 @@ test("a refused candidate leaves the connection open, and is followed by another
   sockets[1]!.terminate();
   run(750);
   expect([events, unclosed()]).toEqual([["open"], [0, 2]]);
-});
-
-test("a node of an older release gets no second connection, which would close its first", () => {
-  const { sockets, run } = start();
-  sockets[0]!.open(4);
-  run(10_000);
-  expect(sockets).toHaveLength(1);
 });

@@ -44,8 +44,6 @@ export interface ReplicaClusterOptions extends NetworkOptions {
   readonly nodes: number;
   readonly n?: number;
   readonly partitions?: number;
-  /** The cluster's protocol version. Default: the current one. */
-  readonly protocol?: number;
   readonly transfers?: Partial<TransferTuning>;
 }
 
@@ -83,13 +81,13 @@ export class ReplicaCluster extends Network<ClusterNode> {
 
   constructor(options: ReplicaClusterOptions) {
     super(options);
-    const { nodes, n = 3, partitions = 4, protocol = protocolVersionMax } = options;
+    const { nodes, n = 3, partitions = 4 } = options;
     this.#transfers = { ...transferDefaults, ...options.transfers };
     const members = membersOf(nodes);
     const owners = Array.from({ length: partitions }, (_, partition) =>
       members.slice(0, n).map((_member, i) => 1 + ((partition + i) % nodes)),
     );
-    const state = ringWith(members, owners, { n, protocol });
+    const state = ringWith(members, owners, { n });
     for (const { id } of members) this.#addNode(id, state);
   }
 
