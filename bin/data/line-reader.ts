@@ -2,6 +2,9 @@
  * Splits a stream of valid UTF-8 into batches of lines. Each chunk (about 1 MiB) is decoded at once,
  * which is several times faster than line by line. A line is reported as soon as it exceeds
  * `lineBytesMax`, and its rest is discarded.
+ *
+ * split2 cannot replace this module. It either ends the stream at a line over its limit or drops the
+ * line without a report, and its time is quadratic in the length of a line that spans chunks.
  */
 
 import type { InvalidLine } from "./entry-lines.ts";

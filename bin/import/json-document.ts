@@ -1,6 +1,9 @@
 /**
  * Streams the records of a JSON array or of a sequence of objects, or the members of a map. Only one
  * record is buffered at a time. The scanner finds record boundaries, and the parser validates each.
+ *
+ * stream-json cannot replace the scanner. Its tokens have no line numbers, it cannot continue after
+ * an invalid record, and it decodes escapes, which would change the stored text of a JSON value.
  */
 
 import { quote } from "../cli/bytes.ts";

@@ -1,6 +1,10 @@
 /**
  * Splits CSV and spreadsheet TSV into rows of cells. Each row is parsed separately, so that an
  * invalid row has an exact line number and can be skipped.
+ *
+ * csv-parse reads only the rows with complex quoting. One stream of csv-parse for the whole file would
+ * need `relax_quotes` to accept `5" disk`, and a stray opening quote would then merge rows without an
+ * error. That stream also builds an Error for every row that is wider than a title above the table.
  */
 
 import { CsvError, parse } from "csv-parse/sync";

@@ -123,6 +123,12 @@ test.each<[string, Options, string[], string[]]>([
     ['9007199254740993={"id":9007199254740993}'],
     [],
   ],
+  [
+    '[{"key": "a", "value": {"__proto__": 1.0, "s": "\\u0027\\ud800", "s": 2}}]',
+    {},
+    ['a={"__proto__":1.0,"s":"\\u0027\\ud800","s":2}'],
+    [],
+  ],
   ['{"key":"a","value":"1","ttl":60}', { ignoreFields: "ttl" }, ["a=1"], []],
   [
     'key\tvalue\nl\t"x"\nm\t\\,\t\nn\ta\rb\0\n',
@@ -145,6 +151,7 @@ test.each<[string, Data, Options?]>([
   ["line 2: quote is never closed", 'a,1\nb,"2\nc,3\n'],
   ["line 2: quote has no valid end", 'a,1\nb,"2\nc,"3"\n'],
   ["line 3: expected 2 columns", 'a,"1\n2"\nb,1,5\n'],
+  ["line 3: expected 2 columns", 'a,"1\r\n2"\r\nb,1,5\r\n'],
   ["line 1: cannot choose the value", "a,1,2\n"],
   ["may be data or a header", "fruit,kg\napple,1\n"],
   ["line 1: every row is quoted", '"a"\t"b"\n', tsv],
