@@ -25,7 +25,10 @@ export function limitError(problem: string): LimitError {
   return new LimitError(`ERR ${problem}`);
 }
 
-/** Whether the error refuses something that Redis supports. A script's own error is not one. */
+/**
+ * Whether the error refuses something that Redis supports. A script's own error is not one. An error
+ * passes through a script, and between nodes, only as text, so these phrases must not be reworded.
+ */
 export function isUnsupported(message: string): boolean {
   return /^ERR unsupported ((command |key |library )?'|MULTI over |filter: )/.test(message);
 }
