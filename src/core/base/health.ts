@@ -47,6 +47,6 @@ export interface HealthReport {
   readonly isCongested: boolean;
   /** The `clock` of the receiver's latest probe, or 0. */
   readonly probeClock: Millis;
-  /** For how long the sender's disk counts as full. Releases before 0.6.0 omit it. */
+  /** For how long the sender's disk counts as full. */
   readonly fullForMs?: Millis | undefined;
 }

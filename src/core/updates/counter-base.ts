@@ -45,7 +45,7 @@ const replacedWritersMax = 256;
 /** The size limits of a key count only values. Above this size, a base keeps fewer writers. */
 const replacedBytesMax = 32 << 10;
 const noBytes = new Uint8Array(0);
-export const noCounts: CountsRead = { counts: noBytes, base: undefined };
+const noCounts: CountsRead = { counts: noBytes, base: undefined };
 
 /** Returns the counts for a read's context, or undefined if the key holds neither counts nor integers. */
 export function countsReadFrom(siblings: readonly CounterSibling[]): CountsRead | undefined {
