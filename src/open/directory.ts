@@ -20,6 +20,7 @@ import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { DirectReader, LocalDatabase, Transport } from "../client/connection/transport.ts";
 import { replacedDatabaseMessage } from "../client/routing/local-errors.ts";
 import { deadlineMsDefault } from "../core/base/limits.ts";
+import { releaseVersion } from "../core/base/protocol-version.ts";
 import { currentMemberIds, type RingState } from "../core/ring/ring-state.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import {
@@ -118,9 +119,11 @@ export class SharedDirectory implements Transport, LocalDatabase {
   readonly dial = (options: DialOptions): Socket => {
     const named: DialOptions = {
       ...options,
-      // The holder may be changing, so every failure is worth another attempt, unless it cannot share.
-      onClose: (reason, code, details) =>
-        options.onClose(reason, code === "DATA_DIR_LOCKED" ? code : "NOT_READY", details),
+      onClose: (reason, code, details) => {
+        if (code === "PROTOCOL_UNSUPPORTED") options.onClose(this.#describeOtherRelease(), code);
+        // The holder may be changing, so any other failure is worth another attempt, unless it cannot share.
+        else options.onClose(reason, code === "DATA_DIR_LOCKED" ? code : "NOT_READY", details);
+      },
     };
     if (this.#node !== undefined) return dialInProcess(named, this.#node.admitLocalClient());
     const [holder, stream] = [this.#holder, this.#stream];
@@ -153,6 +156,11 @@ export class SharedDirectory implements Transport, LocalDatabase {
       if (!isEngineError(cause, "LOG_FAILED")) throw cause;
       throw new ClusterError("LOG_FAILED", cause.message, { cause });
     });
+  }
+
+  #describeOtherRelease(): string {
+    const problem = `process ${this.holderPid} holds ${this.#path}, and its release of Everwrite cannot share it with ${releaseVersion}`;
+    return `${problem}; stop every process that has the directory open, upgrade them, and then start them`;
   }
 
   async #findNode(ring: RingState | undefined): Promise<void> {

@@ -133,6 +133,21 @@ test("a read-only open of a directory of 0.5.0 reads it, and changes no file", a
   expect(readFiles(directory)).toEqual(before);
 });
 
+test("open of a directory that a process of 0.5.0 holds names the upgrade, and succeeds after its stop", async () => {
+  const library = await new Build(releasedCheckout("0.5.0")).import();
+  const directory = temporaryDirectory();
+  const holder = await owned(library.open(directory, { timeoutMs: 60_000 }));
+  await holder.set("key", 1);
+  for (const readOnly of [false, true])
+    await expect(everwrite.open(directory, { readOnly })).rejects.toMatchObject(
+      refusal(/process \d+ holds .*; stop every process that has the directory open, upgrade them/),
+    );
+  expect(await holder.increment("key")).toBe(2);
+  await holder.close();
+  await using db = await everwrite.open(directory);
+  expect((await db.get("key")).value).toBe(2);
+});
+
 describe.each(oldVersions)("beside a running process of %s", async (version) => {
   const library = await new Build(releasedCheckout(version)).import();
 
