@@ -39,7 +39,10 @@ export type Compression = "auto" | Codec | readonly Codec[];
 export interface EngineOptions<V = Uint8Array, E extends KeyEncoding = "view"> {
   /** How values are encoded and decoded. Each call can override it. Default `view` (Uint8Array). */
   readonly valueEncoding?: ValueEncoding<V>;
-  /** `utf8` makes scans yield keys as strings. Each scan can override it. Default `view`. */
+  /**
+   * Whether scans yield keys as strings (`utf8`) or as Uint8Array (`view`).
+   * Each scan can override it. Default `view`.
+   */
   readonly keyEncoding?: E;
   /** Creates a missing database. If false, opening fails with DATABASE_MISSING. Default true. */
   readonly createIfMissing?: boolean;
