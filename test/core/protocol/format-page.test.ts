@@ -8,6 +8,7 @@ import {
   frameBytesTarget,
   keyBytesMax,
   membersMax,
+  siblingSetBytesMax,
 } from "../../../src/core/base/limits.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
@@ -250,7 +251,7 @@ test("the documented limits match the constants", () => {
   for (const claim of [
     `begins a new frame once there are ${frameBytesTarget >> 10} KiB`,
     `at most 16384 messages and ${frameBytesMax >> 20} MiB`,
-    `one from a client at most ${requestFrameBytesMax.toLocaleString("en")} bytes`,
+    `one from a client at most ${(requestFrameBytesMax + siblingSetBytesMax).toLocaleString("en")} bytes`,
     `at most ${listLengthMax}, then the elements`,
     `at most ${bucketBytesMax} bytes, no zero byte`,
     `(1 to ${keyBytesMax} bytes)`,
