@@ -21,9 +21,6 @@ export const terminalStopSignals: readonly NodeJS.Signals[] = isWindows
 /** The signals besides SIGINT that stop any other program. Only on Unix can it survive SIGHUP. */
 export const stopSignals: readonly NodeJS.Signals[] = isWindows ? terminalStopSignals : ["SIGTERM"];
 
-/** What a parent sees after its child has sent SIGKILL to itself. */
-export const selfKillStatus: "code 1" | "SIGKILL" = isWindows ? "code 1" : "SIGKILL";
-
 /**
  * Keeps the terminal's Ctrl-C from reaching a child. On Windows the child gets a hidden console,
  * provided that it inherits no stream. Unlike a detached child, it still ends with its parent.
