@@ -37,7 +37,10 @@ export type Compression = "auto" | Codec | readonly Codec[];
 
 /** Options of `openEngine`. An unknown or invalid option causes OPTION_INVALID. */
 export interface EngineOptions<V = Uint8Array, E extends KeyEncoding = "view"> {
-  /** How values are encoded and decoded. Each call can override it. Default `view` (Uint8Array). */
+  /**
+   * How values are converted to and from stored bytes, such as `json` or `utf8` (string). Each call
+   * can override it. Default `view`, which returns the bytes as a Uint8Array.
+   */
   readonly valueEncoding?: ValueEncoding<V>;
   /**
    * Whether scans yield keys as strings (`utf8`) or as Uint8Array (`view`).
@@ -48,52 +51,65 @@ export interface EngineOptions<V = Uint8Array, E extends KeyEncoding = "view"> {
   readonly createIfMissing?: boolean;
   /** Fails with DATABASE_EXISTS if the database exists. Default false. */
   readonly errorIfExists?: boolean;
-  /** Opens a read-only snapshot, even while another process is writing. Default false. */
+  /**
+   * Opens the database read-only, as it is at this moment, even while another process is writing to
+   * it. Default false.
+   */
   readonly readOnly?: boolean;
   /**
-   * Whether a write is acknowledged after an fsync (`sync`), or before it (`interval`, `os`).
-   * Default `os`.
+   * When a write is acknowledged. `sync` waits for an fsync, so the write survives a power failure.
+   * `os` waits only until the operating system has the write, which then survives a process crash.
+   * `interval` is like `os`, with an fsync every 100 ms. Default `os`.
    */
   readonly durability?: Durability;
   /**
-   * Which writes share one WAL record and one fdatasync. `tick` groups the writes of one callback,
-   * which gives the lowest latency. `turn` groups those of a whole event-loop turn, which gives a
-   * server with many connections more throughput. Default `tick`.
+   * Which writes are appended to the write-ahead log together, and share one fdatasync. `tick`
+   * groups the writes of one callback, which gives the lowest latency. `turn` groups those of a
+   * whole event-loop turn, which gives a server with many connections more throughput. Default
+   * `tick`.
    */
   readonly groupCommit?: "tick" | "turn";
   /**
-   * Size of one memtable and its WAL file, from 1 KiB to 128 MiB. Default 16 MiB, or as little as
-   * 2 MiB with less than 1 GiB of memory.
+   * Size at which the in-memory buffer of recent writes (memtable) is flushed to disk, and so the
+   * size of its write-ahead log file, from 1 KiB to 128 MiB. Default 16 MiB, or as little as 2 MiB
+   * with less than 1 GiB of memory.
    */
   readonly memtableBytes?: number;
   /**
-   * Block cache capacity, up to 256 GiB. Memory is allocated as the cache fills. Default: one
-   * eighth of memory, at most 104 MiB.
+   * Capacity in bytes of the in-memory cache of data read from disk (block cache), up to 256 GiB.
+   * Memory is allocated as the cache fills. Default: one eighth of memory, at most 104 MiB.
    */
   readonly cacheBytes?: number;
   /**
-   * Maximum number of open files, at least 14. Default 1000; with `readOnly`, three quarters of the
-   * process's unused descriptors if that is more. Ten are reserved for WALs, the manifest and the
-   * lock; the rest are for reading tables and blob files. Files opened by worker threads or by a
-   * running compaction are not counted.
+   * Maximum number of files that the engine keeps open, at least 14. Default 1000; with `readOnly`,
+   * three quarters of the process's unused file descriptors if that is more. Ten are reserved for
+   * write-ahead logs, the list of data files (manifest) and the lock file; the others are for
+   * reading data files. Files opened by worker threads or by a running compaction are not counted.
    */
   readonly maxOpenFiles?: number;
-  /** Codec for new tables. Existing tables change codec only when compacted. Default `auto`. */
+  /**
+   * How new table files (SSTables) are compressed: `none`, `values` (each value separately) or
+   * `deflate` (whole blocks). Existing files change only when compacted. Default `auto`: `none`
+   * until the database outgrows the block cache, then `values`.
+   */
   readonly compression?: Compression;
   /**
-   * Values of at least this many bytes are stored in blob files, so that compactions move only
-   * references to them. Scans then need one read per such value. Default 1024.
+   * Values of at least this many bytes are stored apart from their keys, in blob files, so that
+   * compactions move only references to them. Scans then need one read per such value. Default
+   * 1024.
    */
   readonly blobValueBytesMin?: number;
   /**
-   * The newest file format to write. Format 2 adds blob files for large values, and format 3 keeps
-   * the manifest small above about 4 GB of them. With a lower value, `compact()` converts a
-   * database back. The engine reads all formats, whatever this setting. Default 3.
+   * The newest on-disk format that the engine may write. Format 2 adds separate files for large
+   * values (blob files). Format 3 keeps the list of data files (manifest) small when those values
+   * exceed about 4 GB. After you lower the setting, `compact()` converts the database to the older
+   * format. The engine reads all formats, whatever this setting. Default 3.
    */
   readonly formatVersion?: 1 | 2 | 3;
   /**
    * Runs flushes and compactions in worker threads. If false, they run in short time slices on the
-   * calling thread. They also do, with a process warning, if the package is bundled. Default true.
+   * calling thread. If a bundler has inlined the package, they run on the calling thread too, with
+   * a process warning. Default true.
    */
   readonly workers?: boolean;
 }
@@ -115,8 +131,8 @@ export interface WatchOptions {
   /** Watches the keys that start with these bytes, or all keys for `""`. */
   readonly prefix?: BytesInput | undefined;
   /**
-   * Delivers only changes, without the keys' current state at the start or after a `reset`.
-   * Default: false.
+   * Delivers only changes. Otherwise a watch also delivers the keys' current values when it starts,
+   * and when it starts over after missing changes (a `reset` event). Default: false.
    */
   readonly changesOnly?: boolean | undefined;
   /** Aborting the signal ends the watch with ABORTED. */
@@ -141,16 +157,23 @@ export interface Watch<V = Uint8Array, K = Uint8Array> extends AsyncDisposable {
 }
 
 export interface ReadOptions {
-  /** Reads from this snapshot. Default: the current state. */
+  /**
+   * Reads the data as it was when `engine.snapshot()` returned this snapshot. Default: the current
+   * data.
+   */
   readonly snapshot?: Snapshot | undefined;
 }
 
 export interface WriteOptions {
-  /** Waits for fdatasync before resolving. Default: true only if `durability` is `sync`. */
+  /**
+   * Resolves only after an fdatasync, so that the write survives a power failure. Default: true
+   * only if the engine was opened with `durability: "sync"`.
+   */
   readonly sync?: boolean | undefined;
   /**
-   * Lets the write use reserved disk space when the disk is nearly full. Use this for small,
-   * essential writes and for writes that free space. Default: true only for deletes.
+   * Lets the write proceed on a nearly full disk, by using the free space that the engine keeps in
+   * reserve. Use this for small, essential writes and for writes that free space. Default: true
+   * only for deletes.
    */
   readonly useReservedSpace?: boolean | undefined;
   /** @deprecated Use `useReservedSpace`. */
@@ -158,7 +181,10 @@ export interface WriteOptions {
 }
 
 export interface DeleteOptions extends WriteOptions {
-  /** Reads the key first, atomically, and resolves to `{ existed }`. Default false. */
+  /**
+   * Makes the delete resolve to `{ existed }`, which says whether the key had a value. The check
+   * and the delete are atomic. Default false.
+   */
   readonly reportExisted?: boolean | undefined;
 }
 
@@ -196,8 +222,8 @@ export interface EntryOptions {
   /** Time to live in milliseconds: above 0, at most ten years, or Infinity. Default: no expiry. */
   readonly ttlMs?: number | undefined;
   /**
-   * Expiry time in Unix milliseconds, or Infinity for never. May be in the past. A time from 2 to
-   * 10^11 is TTL_INVALID, because it is probably in seconds or a duration.
+   * Expiry time in Unix milliseconds, or Infinity for never. May be in the past. A number from 2 to
+   * 10^11 fails with TTL_INVALID, because it is probably a time in seconds or a duration.
    */
   readonly expiresAt?: number | undefined;
   /** Expiry time in Unix milliseconds. Unlike `expiresAt`, it must be a whole number. */
@@ -224,31 +250,37 @@ export type BatchOperation<V = Uint8Array> =
 
 /** A key range in bytewise order. An omitted bound leaves that side unbounded. */
 export interface Range {
-  /** Selects the keys that start with these bytes. The other bounds narrow the range further. */
+  /**
+   * Selects the keys that start with these bytes. `gt`, `gte`, `lt` and `lte` narrow the range
+   * further.
+   */
   readonly prefix?: BytesInput | undefined;
-  /** Exclusive lower bound. */
+  /** Selects only keys that sort after this one. */
   readonly gt?: BytesInput | undefined;
-  /** Inclusive lower bound. Takes precedence over `gt`. */
+  /** Selects only this key and the keys that sort after it. Takes precedence over `gt`. */
   readonly gte?: BytesInput | undefined;
-  /** Exclusive upper bound. */
+  /** Selects only keys that sort before this one. */
   readonly lt?: BytesInput | undefined;
-  /** Inclusive upper bound. Takes precedence over `lt`. */
+  /** Selects only this key and the keys that sort before it. Takes precedence over `lt`. */
   readonly lte?: BytesInput | undefined;
 }
 
 export interface ScanOptions extends Range, ReadOptions {
   /** Scans in descending key order. Default false. */
   readonly reverse?: boolean | undefined;
-  /** Maximum number of entries. Default -1, which means no limit. */
+  /** Maximum number of entries that the scan returns. Default -1, which means no limit. */
   readonly limit?: number | undefined;
-  /** `false` returns keys with empty values, which is cheaper. Default true. */
+  /**
+   * Whether the scan reads values. With `false`, it returns each key with an empty value, which is
+   * cheaper. Default true.
+   */
   readonly values?: boolean | undefined;
   /** `true` sets `expiresAtMs` on each returned entry that has an expiry time. Default false. */
   readonly expiries?: boolean | undefined;
   /**
-   * Marks a background scan. The first scan after many writes spends up to 40 ms sorting the
-   * memtable. A low-priority scan pauses between sorting steps, so it may start a second later.
-   * Default false.
+   * Lets other work run ahead of this scan. The first scan after many writes spends up to 40 ms
+   * sorting the writes that are still in memory. A low-priority scan pauses between sorting steps,
+   * so it may start a second later. Default false.
    */
   readonly lowPriority?: boolean | undefined;
   /** @deprecated Use `lowPriority`. */
@@ -322,59 +354,77 @@ export interface LevelStats {
 export interface EngineStats {
   /** The size of each level of the LSM tree. */
   readonly levels: readonly LevelStats[];
-  /** Number of blob files, which hold large values. They belong to no level. */
+  /** Number of blob files, which hold large values outside the levels of the LSM tree. */
   readonly blobFiles: number;
-  /** Total size of the blob files. */
+  /** Total size in bytes of the blob files, which hold large values. */
   readonly blobBytes: number;
-  /** Bytes in blob files that no table refers to any more, and that compactions can free. */
+  /**
+   * Bytes of deleted or overwritten values that are still in blob files (the files of large
+   * values), and that compactions can free.
+   */
   readonly blobGarbageBytes: number;
   /**
-   * Read amplification: the number of level 0 sublevels and other non-empty levels. A get searches
-   * at most this many tables, and a scan merges at most this many.
+   * Read amplification: the most table files (SSTables) that one get searches, or that a scan
+   * merges at a time. Each non-empty level of the LSM tree counts 1, except that level 0 counts 1
+   * for each layer of overlapping files.
    */
   readonly sortedRuns: number;
-  /** Bytes in the active memtable. */
+  /** Bytes in the in-memory buffer (memtable) that receives new writes. */
   readonly memtableBytes: number;
-  /** Bytes in the memtables waiting to be flushed. */
+  /** Bytes in full write buffers (memtables) that wait to be flushed to disk. */
   readonly flushQueueBytes: number;
-  /** Bytes in the live WAL files. */
+  /** Bytes in the write-ahead log files that are still in use. */
   readonly logBytes: number;
   /** Bytes written by the application since opening, including per-operation headers. */
   readonly userBytes: number;
-  /** Bytes written to the WAL since opening. */
+  /** Bytes written to the write-ahead log since the engine was opened. */
   readonly logBytesWritten: number;
-  /** Table and blob bytes written by flushes since opening. */
+  /**
+   * Bytes that flushes of the in-memory write buffer have written to data files since the engine
+   * was opened.
+   */
   readonly flushBytesWritten: number;
-  /** Table bytes read by compactions since opening. */
+  /** Bytes that compactions have read from table files (SSTables) since the engine was opened. */
   readonly compactionBytesRead: number;
-  /** Table and blob bytes written by compactions since opening. */
+  /** Bytes that compactions have written to data files since the engine was opened. */
   readonly compactionBytesWritten: number;
-  /** (WAL + flush + compaction bytes written) / `userBytes`. The value is 0 before any write. */
+  /**
+   * Bytes written to disk (by the write-ahead log, flushes and compactions) for each byte that the
+   * application wrote (`userBytes`). The value is 0 before any write.
+   */
   readonly writeAmplification: number;
-  /** Number of memtables that were flushed to tables since opening. */
+  /** Number of in-memory write buffers (memtables) written to disk since the engine was opened. */
   readonly flushes: number;
   /** Number of compactions that have finished since opening. */
   readonly compactions: number;
-  /** Compactions that moved tables to the next level without rewriting them. */
+  /**
+   * Number of compactions that moved table files to the next level of the LSM tree without
+   * rewriting them.
+   */
   readonly trivialMoves: number;
   /** Number of running or pending flushes and compactions. */
   readonly backgroundJobs: number;
-  /** Bytes in the block cache. */
+  /** Bytes now in the block cache, which keeps data read from disk in memory. */
   readonly cacheBytes: number;
   /** Capacity of the block cache in bytes. */
   readonly cacheBytesMax: number;
   /**
-   * Memory that the block cache has allocated, with 2.3 % for its index. A compaction evicts blocks,
-   * but frees none.
+   * Bytes of memory that the block cache has allocated, including 2.3% for its index. This does not
+   * fall when a compaction removes blocks from the cache.
    */
   readonly cacheAllocatedBytes: number;
   /** Number of block cache lookups since opening that found their data. */
   readonly cacheHits: number;
   /** Number of block cache lookups since opening that did not find their data. */
   readonly cacheMisses: number;
-  /** Table lookups avoided by Bloom filters. */
+  /**
+   * Number of times that a read skipped a table file, because its Bloom filter ruled out the key.
+   */
   readonly filterSkips: number;
-  /** Total duration of write stalls in milliseconds, including the current one. */
+  /**
+   * Total milliseconds for which writes have waited for flushes or compactions to catch up,
+   * including a wait in progress.
+   */
   readonly stallMs: number;
   /** Number of scans that are neither finished nor closed. */
   readonly openScans: number;
@@ -388,7 +438,11 @@ export interface EngineStats {
   readonly backgroundError: Error | undefined;
   /** The error of a flush or compaction that the engine will retry, such as a full disk or a busy file. */
   readonly retriedError?: Error | undefined;
-  /** WAL recovery totals. `droppedBytes` counts incomplete data discarded from the WAL's end. */
+  /**
+   * What the engine replayed from the write-ahead log when it opened: the number of log `records`,
+   * and of the writes in them (`entries`). `droppedBytes` counts incomplete data discarded from the
+   * log's end.
+   */
   readonly recovery: {
     readonly records: number;
     readonly entries: number;

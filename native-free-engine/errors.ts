@@ -15,7 +15,11 @@ export const engineCodes = {
     meaning: "the database exists and errorIfExists is set",
   },
   DATABASE_MISSING: { exit: 2, applied: "no", meaning: "no database exists at this path" },
-  DEADLOCK: { exit: 1, applied: "no", meaning: "nested updates would wait for each other" },
+  DEADLOCK: {
+    exit: 1,
+    applied: "no",
+    meaning: "a modify or update call made inside another one's function would wait for it forever",
+  },
   DIRECTORY_INVALID: {
     exit: 2,
     applied: "no",
@@ -34,10 +38,18 @@ export const engineCodes = {
     meaning: "a string has a lone surrogate and cannot be encoded as UTF-8",
   },
   INVALID_ARGUMENT: { exit: 2, applied: "no", meaning: "an argument has an invalid type or value" },
-  VALUE_ENCODING: { exit: 2, applied: "no", meaning: "the value cannot be encoded or decoded" },
-  KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "the key exceeds the size limit" },
-  VALUE_TOO_LARGE: { exit: 2, applied: "no", meaning: "the value exceeds the size limit" },
-  BATCH_TOO_LARGE: { exit: 2, applied: "no", meaning: "the batch exceeds the size limit" },
+  VALUE_ENCODING: {
+    exit: 2,
+    applied: "no",
+    meaning: "the value cannot be converted to or from bytes with the chosen valueEncoding",
+  },
+  KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "the key exceeds 64 KiB" },
+  VALUE_TOO_LARGE: { exit: 2, applied: "no", meaning: "the value exceeds 16 MiB" },
+  BATCH_TOO_LARGE: {
+    exit: 2,
+    applied: "no",
+    meaning: "the batch exceeds 128 MiB, or needs too much memory",
+  },
   TTL_INVALID: { exit: 2, applied: "no", meaning: "the TTL or expiry time is invalid" },
   LOCKED: { exit: 2, applied: "no", meaning: "the database is already open for writing" },
   OPTION_INVALID: {
@@ -49,9 +61,13 @@ export const engineCodes = {
     exit: 1,
     applied: "maybe",
     meaning:
-      "a WAL write or sync failed, or its file is gone; reopen the database to resume writes",
+      "the write-ahead log could not be written or synced, or is gone; reopen the database to resume writes",
   },
-  PRECONDITION_FAILED: { exit: 4, applied: "no", meaning: "the condition of a write is false" },
+  PRECONDITION_FAILED: {
+    exit: 4,
+    applied: "no",
+    meaning: "the condition of a write, such as ifAbsent, is false",
+  },
   WRONG_TYPE: {
     exit: 4,
     applied: "no",
@@ -94,7 +110,7 @@ export class EngineError extends Error {
   override readonly name = "EngineError";
   /** Stable identifier of the failure; see `engineCodes`. */
   readonly code: EngineCode;
-  /** Whether the failed operation took effect. */
+  /** Whether the failed operation took effect: `no`, `maybe` or `yes`. */
   readonly applied: Applied;
   /** The affected file and byte offset, if known. */
   readonly place: FileLocation | undefined;

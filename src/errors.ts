@@ -25,7 +25,10 @@ export class ClusterError extends Error {
   readonly code: ClusterCode;
   /** Whether the failed write took effect: `no`, `maybe` or `yes`. */
   readonly applied: Applied;
-  /** The position of the operation that made `atomic` fail. Absent from other errors. */
+  /**
+   * If a transaction (`atomic`) failed, the array index of the operation that caused the failure.
+   * Absent from other errors.
+   */
   declare readonly index?: number;
   /** Each key's outcome, if `setMany` or `deleteMany` of a `Database` failed. Absent from other errors. */
   declare readonly results?: readonly {

@@ -34,7 +34,7 @@ export const commandCodes = {
   FILE: { exit: 2, applied: "no", meaning: "a file is invalid or cannot be read or written" },
   FILE_EXISTS: { exit: 2, applied: "no", meaning: "the output file already exists" },
   NOT_FOUND: { exit: 3, applied: "no", meaning: "the key or token does not exist" },
-  BAD_LINE: { exit: 2, applied: "no", meaning: "an import line is invalid" },
+  BAD_LINE: { exit: 2, applied: "no", meaning: "a line of the file to import is invalid" },
   NOT_TEXT: {
     exit: 2,
     applied: "no",
@@ -57,10 +57,15 @@ export const commandCodes = {
   CLUSTER_DEGRADED: {
     exit: 6,
     applied: "no",
-    meaning: "a backup or restore found a node down, or hints, transfers or rebuilds pending",
+    meaning:
+      "a backup or restore found a node down, or data still being copied between nodes, such as hints",
   },
   INTERRUPTED: { exit: 130, applied: "maybe", meaning: "a signal stopped a backup command" },
-  DEMO_NODE: { exit: 1, applied: "no", meaning: "a demo node failed to start" },
+  DEMO_NODE: {
+    exit: 1,
+    applied: "no",
+    meaning: "a node of the demo cluster failed to start, or did not finish a step in time",
+  },
 } as const;
 
 export class CommandError extends Error {

@@ -18,7 +18,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: GET /readyz gives the reason.
+          description: Request /readyz from the node over HTTP. The response says why it is not ready to serve.
 
       - alert: EverwriteMemberUnreachable
         expr: max by (job) (everwrite_members{live="false"}) > 0
@@ -73,7 +73,7 @@ groups:
           severity: warning
         annotations:
           summary: "Writes in {{ $labels.job }} wait for node {{ $labels.peer }}"
-          description: Check that node's disk and CPU. Lower the write rate or add nodes.
+          description: That node lags behind the other replicas. Check its disk and CPU. Lower the write rate or add nodes.
 
       - alert: EverwriteUnderReplicated
         expr: max by (job) (everwrite_partitions_under_replicated) > 0
@@ -125,7 +125,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has held hints for 30 minutes"
-          description: Run kvctl hints, then restart or replace the target node.
+          description: Run kvctl hints to see which node the hints are for, then restart or replace that node.
 
       - alert: EverwriteTransfersStuck
         expr: max by (job) (everwrite_transfers > 0 and changes(everwrite_transfers[10m]) == 0)
@@ -134,7 +134,7 @@ groups:
           severity: warning
         annotations:
           summary: "Partition transfers in {{ $labels.job }} are not finishing"
-          description: Run kvctl transfers.
+          description: Run kvctl transfers to see which partitions are still being copied to their new owners.
 
       - alert: EverwriteWriteStalls
         expr: rate(everwrite_engine_stall_seconds_total[5m]) > 0.1
@@ -151,7 +151,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has a damaged table that is not repaired"
+          summary: "{{ $labels.instance }} has a damaged data file that is not repaired"
           description: Run kvctl status, check the disk and start any replica that is down.
 
       - alert: EverwriteCertificateExpiring

@@ -31,17 +31,32 @@ import {
 } from "../base/limits.ts";
 
 export interface OpenOptions extends AbstractOpenOptions {
-  /** `true` selects deflate on all levels and `false` disables compression. Default `auto`. */
+  /**
+   * How data files are compressed. `true` compresses all of them with deflate, and `false` disables
+   * compression. Default `auto`: no compression until the database outgrows the block cache, then
+   * each value is compressed separately.
+   */
   compression?: boolean | Compression | undefined;
-  /** Block cache capacity in bytes. Default: one eighth of memory, at most 104 MiB. */
+  /**
+   * Capacity in bytes of the in-memory cache of data read from disk (block cache). Default: one
+   * eighth of memory, at most 104 MiB.
+   */
   cacheSize?: number | undefined;
-  /** Memtable size in bytes. Default 16 MiB, or less with under 1 GiB of memory. */
+  /**
+   * Size in bytes at which the in-memory buffer of recent writes (memtable) is flushed to disk.
+   * Default 16 MiB, or less with under 1 GiB of memory.
+   */
   writeBufferSize?: number | undefined;
-  /** Opens a read-only snapshot, even while another process is writing. Default `false`. */
+  /**
+   * Opens the database read-only, as it is at this moment, even while another process is writing to
+   * it. Default `false`.
+   */
   readOnly?: boolean | undefined;
   /**
-   * Whether a write that does not set `sync` is acknowledged after an fsync (`sync`), or before it
-   * (`interval`, `os`). Default `os`.
+   * When a write without its own `sync` option is acknowledged. `sync` waits for an fsync, so the
+   * write survives a power failure. `os` waits only until the operating system has the write, which
+   * then survives a process crash. `interval` is like `os`, with an fsync every 100 ms. Default
+   * `os`.
    */
   durability?: Durability | undefined;
   /**
@@ -49,9 +64,16 @@ export interface OpenOptions extends AbstractOpenOptions {
    * not copy them. Default 1024.
    */
   blobValueBytesMin?: number | undefined;
-  /** The newest file format to write. Default 3. */
+  /**
+   * The newest on-disk format that the database may write. Format 2 adds separate files for large
+   * values, and format 3 keeps the list of those files small. Lower it to let an older release open
+   * the database. Default 3.
+   */
   formatVersion?: 1 | 2 | 3 | undefined;
-  /** Not supported. If a second thread opens the database for writing, it gets LEVEL_LOCKED. */
+  /**
+   * classic-level's option for sharing a database between threads. It is not supported: if a second
+   * thread opens the database for writing, it gets LEVEL_LOCKED.
+   */
   multithreading?: boolean | undefined;
   /** Maximum number of files that the database keeps open; see `EngineOptions.maxOpenFiles`. Default 1000. */
   maxOpenFiles?: number | undefined;
@@ -64,7 +86,10 @@ export interface OpenOptions extends AbstractOpenOptions {
 }
 
 export interface ReadOptions {
-  /** Ignored. The block cache is scan-resistant, so bulk reads do not need to bypass it. */
+  /**
+   * Ignored. In classic-level, `false` keeps a read's data out of the cache. Everwrite does not
+   * need that, because bulk reads do not evict frequently used data from its cache.
+   */
   fillCache?: boolean | undefined;
 }
 
@@ -79,12 +104,15 @@ export interface ExpiryOptions {
 }
 
 export interface AdditionalIteratorOptions extends ReadOptions {
-  /** `nextv()` stops once its entries exceed this many bytes. Default 16 KiB. */
+  /**
+   * Limits the size of a batch from an iterator's `nextv()`: it stops adding entries once they
+   * exceed this many bytes. Default 16 KiB.
+   */
   highWaterMarkBytes?: number | undefined;
 }
 
 export interface StartEndOptions<K> {
-  /** Encoding of the keys `start` and `end` that bound the call's range. */
+  /** Encoding of the `start` and `end` keys passed to `approximateSize` or `compactRange`. */
   keyEncoding?: string | Transcoder.PartialEncoder<K> | undefined;
 }
 

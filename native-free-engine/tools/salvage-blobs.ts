@@ -15,9 +15,9 @@ import { formatPreview } from "./inspect-entry.ts";
 export interface LostValue {
   /** The key whose value is unreadable: as text if it is valid UTF-8, otherwise as hex. */
   readonly key: { readonly text: string } | { readonly hex: string };
-  /** The blob file that held the unreadable value. */
+  /** The blob file (a file of large values) that held the unreadable value. */
   readonly file: string;
-  /** The byte offset of the unreadable value in its blob file. */
+  /** The byte offset of the unreadable value in the file that held it. */
   readonly offset: number;
 }
 

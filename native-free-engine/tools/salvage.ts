@@ -56,35 +56,49 @@ import { copyIntactBlocks, type LostRegion } from "./salvage-table.ts";
 
 /** The result of `salvageEngine`. */
 export interface SalvageReport {
-  /** Number of tables that salvage left unchanged. */
+  /** Number of intact table files (SSTables) that the repair left unchanged. */
   readonly tablesKept: number;
-  /** Number of tables that salvage rewrote from their readable data. */
+  /** Number of damaged table files (SSTables) that the repair rewrote from their readable data. */
   readonly tablesRewritten: number;
-  /** Number of tables that were missing, or from which nothing could be recovered. */
+  /**
+   * Number of table files (SSTables) that were missing, or from which nothing could be recovered.
+   */
   readonly tablesLost: number;
-  /** Number of entries recovered from WAL files. */
+  /** Number of writes that the repair recovered from write-ahead log files. */
   readonly logEntries: number;
-  /** Number of unreadable regions of WAL files that salvage skipped. */
+  /** Number of unreadable regions of write-ahead log files that the repair skipped. */
   readonly recordsSkipped: number;
   /**
-   * Number of unreadable values in blob files. A tombstone replaces each, so its key reads as absent
-   * unless it has a newer value. `lostValues` lists the first 10,000.
+   * Number of unreadable values in blob files, which hold large values. The repair replaces each
+   * with a tombstone, so its key reads as absent unless it has a newer value. `lostValues` lists
+   * the first 10,000.
    */
   readonly valuesLost: number;
-  /** The keys and locations of the first 10,000 unreadable values in blob files. */
+  /**
+   * The keys and locations of the first 10,000 unreadable values in blob files, which hold large
+   * values.
+   */
   readonly lostValues: readonly LostValue[];
-  /** Total size in bytes of the unreadable regions that the `lost` array lists. */
+  /**
+   * Total size in bytes of the file regions that the repair could not read. The field `lost` lists
+   * them.
+   */
   readonly bytesLost: number;
   /**
-   * The unreadable regions of the database's files. A damaged file that the engine had already set
-   * aside has a region of 0 bytes; its lost keys now read as absent.
+   * The unreadable regions of the database's files. A damaged file that the engine had moved to the
+   * `lost/` directory before this repair is listed with 0 bytes. The keys lost with that file now
+   * read as absent.
    */
   readonly lost: readonly LostRegion[];
-  /** True if there was no usable manifest and the relative age of some tables was guessed. */
+  /**
+   * True if the database's list of its table files (the manifest) was unusable, so that the repair
+   * had to guess which of some files is newer. A key may then read as an older value.
+   */
   readonly orderInferred: boolean;
   /**
-   * Names of the files preserved unchanged in `lost/`: damaged files, tables that lost values, and
-   * blob files that lost their tables.
+   * Names of the files that the repair kept, unchanged, in the database's `lost/` directory:
+   * damaged files, table files that refer to unreadable values, and files of large values (blob
+   * files) whose keys were lost.
    */
   readonly filesMoved: readonly string[];
 }

@@ -35,7 +35,7 @@ export interface VerifyProblem {
   readonly file: string;
   /** The byte offset of the problem in that file, if known. */
   readonly offset: number | undefined;
-  /** A description of the problem. */
+  /** A description of the damage that `verifyEngine` found in the file. */
   readonly what: string;
 }
 
@@ -45,19 +45,25 @@ export interface VerifyReport {
   readonly ok: boolean;
   /** Number of table files that were checked. */
   readonly tables: number;
-  /** Number of entries in the checked tables. */
+  /** Number of entries in the table files (SSTables) that were checked. */
   readonly tableEntries: number;
   /** Number of blob files, which hold large values, that were checked. */
   readonly blobFiles: number;
-  /** Number of intact records in the blob files, including garbage. */
+  /**
+   * Number of intact values in the blob files, which hold large values. Deleted and overwritten
+   * values that are still on disk count too.
+   */
   readonly blobRecords: number;
-  /** Number of WAL files with records that were checked. */
+  /** Number of non-empty write-ahead log files that were checked. */
   readonly logs: number;
-  /** Number of writes in the checked WAL files. */
+  /** Number of writes in the write-ahead log files that were checked. */
   readonly logEntries: number;
-  /** Bytes of incomplete, unsynced data at the end of the WAL. Normal after a crash. */
+  /** Bytes of incomplete, unsynced data at the end of the write-ahead log. Normal after a crash. */
   readonly droppedBytes: number;
-  /** The WAL file and byte offset at which incomplete, unsynced data starts, if there is any. */
+  /**
+   * The write-ahead log file and byte offset at which a write that a crash left incomplete starts.
+   * Undefined if there is none.
+   */
   readonly droppedAt: { readonly file: string; readonly offset: number } | undefined;
   /** The damage that `verifyEngine` found. Empty for an intact database. */
   readonly problems: readonly VerifyProblem[];

@@ -5,11 +5,14 @@
 import { ClusterError, invalidType } from "../errors.ts";
 
 export class Context {
-  /** The causal context in binary form, signed by a node. Empty if the key was never written. */
+  /**
+   * The context in binary form: which writes of the key a read saw, signed by a node. Empty if the
+   * key was never written.
+   */
   readonly bytes: Uint8Array;
   /**
-   * ID of the node that replied fastest to the read, which should coordinate the next write; 0 if
-   * unknown.
+   * ID of the node that replied fastest to the read that returned this context, or 0 if unknown.
+   * That node is preferred as the coordinator of the next write.
    */
   readonly fastest: number;
 

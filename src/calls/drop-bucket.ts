@@ -10,11 +10,14 @@ import { type AdminCaller, type AdminOptions, runAuditedJob } from "./audited-jo
 
 /** The result of `dropBucket`. */
 export interface DroppedBucket {
-  /** Number of keys that this call deleted. */
+  /** Number of keys that `dropBucket` deleted. */
   readonly deleted: number;
-  /** False if the bucket had neither settings nor keys. */
+  /** Whether there was a bucket to drop. False if it had neither settings nor keys. */
   readonly existed: boolean;
-  /** False if a node was down or starting. Writes that only that node holds were not deleted. */
+  /**
+   * Whether `dropBucket` reached every node. False if a node was down or starting: writes that only
+   * that node holds were then not deleted.
+   */
   readonly complete: boolean;
 }
 

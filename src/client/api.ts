@@ -41,8 +41,10 @@ export type Endpoint = string | URL | { readonly host: string; readonly port?: n
 /** An option of `connect`, `bucket` and every call that reads or writes values. */
 export interface EncodingOption<E = ValueEncoding> {
   /**
-   * `view` (Uint8Array), `buffer`, `utf8`, `json`, `structured` or `{ encode, decode }`. Default: the
-   * encoding of the bucket handle or client, or else `view`. A failed conversion causes VALUE_ENCODING.
+   * How values are converted to and from stored bytes: `view` (Uint8Array), `buffer` (Buffer),
+   * `utf8` (string), `json`, `structured` (JSON that also keeps a Date, Map, Set, BigInt or bytes)
+   * or your own `{ encode, decode }`. Default: the encoding passed to `client.bucket()` or
+   * `connect()`, or else `view`. A failed conversion causes VALUE_ENCODING.
    */
   readonly valueEncoding: E;
 }
@@ -50,8 +52,9 @@ export interface EncodingOption<E = ValueEncoding> {
 /** An option of `connect`, `bucket`, `scan` and `keys`. */
 export interface KeyEncodingOption<F = KeyEncoding> {
   /**
-   * `utf8` makes scans yield keys as strings, and fail with KEY_ENCODING on invalid UTF-8. Default:
-   * the encoding of the bucket handle or client, or else `view` (Uint8Array).
+   * Whether scans yield keys as strings (`utf8`) or as Uint8Array (`view`). With `utf8`, a key that
+   * is not valid UTF-8 fails the scan with KEY_ENCODING. Default: the encoding passed to
+   * `client.bucket()` or `connect()`, or else `view`.
    */
   readonly keyEncoding: F;
 }
@@ -59,8 +62,9 @@ export interface KeyEncodingOption<F = KeyEncoding> {
 /** An option of `get`, `getMany`, `scan` and `watch`. */
 export interface NumberOption {
   /**
-   * Reads each key as `getNumber` does: `value` is the total of a counter, and the only element of
-   * `values`. Any other value causes WRONG_TYPE. Not allowed with `valueEncoding` or `resolve`.
+   * Reads each key as a counter, as `getNumber` does. The result's `value` is the counter's total,
+   * and is the only element of `values`. A key that holds no counter or integer causes WRONG_TYPE.
+   * Not allowed with `valueEncoding` or `resolve`.
    */
   readonly as: "number";
 }
@@ -68,8 +72,9 @@ export interface NumberOption {
 /** Options of `bucket`, besides `valueEncoding` and `keyEncoding`. */
 export interface BucketOptions {
   /**
-   * Makes every call fail with BUCKET_UNKNOWN, before it reads or writes, unless the bucket exists
-   * and is consistent. It creates nothing, and needs no admin role. Default: false.
+   * Requires that the bucket exists and is consistent. If it is not, every call on it fails with
+   * BUCKET_UNKNOWN before reading or writing. The option creates no bucket, and needs no admin
+   * role. Default: false.
    */
   readonly consistent?: boolean | undefined;
 }
@@ -103,23 +108,27 @@ export type UpdateFunction<V = Uint8Array> = (
 
 export interface ConnectOptions {
   /**
-   * `aware` (default) sends each request directly to an owner of the key. `any` sends it to one of the
-   * given endpoints, which forwards it, and uses other nodes only while no endpoint is usable.
+   * Which node gets each request. `aware` (default) sends it directly to an owner of the key. `any`
+   * sends it to one of the addresses passed to `connect`, which forwards it, and uses other nodes
+   * only while none of those addresses is usable.
    */
   readonly routing?: "aware" | "any" | undefined;
   /**
-   * The data centre to use while one of its nodes is reachable. Default: the one with the lowest
-   * latency. Writes replicate to other data centres asynchronously.
+   * The data centre to which the client sends its requests, while one of its nodes is reachable.
+   * Default: the one with the lowest latency. Writes replicate to other data centres
+   * asynchronously.
    */
   readonly dc?: string | undefined;
   /**
-   * Timeout of `connect`, and deadline of each call: 10 to 60,000 ms. Default: 5,000, not counting
-   * the time that a call waits in a queue that makes progress, or in a blocked process.
+   * Timeout of `connect`, and deadline of each call: 10 to 60,000 ms. Default: 5,000 ms. The
+   * default does not count the time for which a call waits behind other calls that are completing,
+   * or for which the process is blocked.
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Maximum number of pending calls, besides sets and other updates that wait for their key. Further
-   * calls fail with OVERLOADED. Default: as many as fit in a third of V8's old generation.
+   * Maximum number of unfinished calls on this client. Further calls fail with OVERLOADED. A `set`
+   * or other update that waits for an earlier call on the same key does not count. Default: as many
+   * as fit in a third of the JavaScript heap (V8's old generation).
    */
   readonly requestsMax?: number | undefined;
   /**
@@ -143,7 +152,7 @@ export interface TlsOptions {
   readonly ca?: BytesInput | undefined;
   /** Client certificate for mutual TLS. Requires its private key in `key`. */
   readonly cert?: BytesInput | undefined;
-  /** The private key of `cert`. */
+  /** The private key of the client certificate in `cert`, for mutual TLS. */
   readonly key?: BytesInput | undefined;
   /** Host name to verify node certificates against. Default: the host in the node's address. */
   readonly servername?: string | undefined;
@@ -169,15 +178,15 @@ export interface CallOptions {
 
 export interface ReadOptions extends CallOptions {
   /**
-   * Read quorum: 1 to n, capped at the number of nodes. Default: the bucket's setting, or else the
-   * cluster's.
+   * How many nodes must answer the read: 1 to n, capped at the number of nodes. Default: the
+   * bucket's setting, or else the cluster's.
    */
   readonly r?: number | undefined;
   /**
-   * Called with the key if its read may have missed values, because too few of its owners answered
-   * (see `Found.degraded`). It runs once for each such key, after any write and before the call
-   * settles. If it throws, the call rejects with that error, and the write stays. To write nothing
-   * instead, pass `strict`.
+   * Called once for each key whose read may have missed values, because too few of its owners
+   * answered (see `Found.degraded`). In a call that reads and then writes, such as `modify`, it
+   * runs after the write and before the call settles. If it throws, the call rejects with that
+   * error, but the write stays. To fail before writing instead, pass `strict`.
    */
   readonly onDegraded?: ((key: BytesInput) => void) | undefined;
 }
@@ -193,14 +202,15 @@ export interface GetOptions<V = Uint8Array> extends ReadOptions {
 
 export interface PutOptions extends CallOptions {
   /**
-   * The causal context of an earlier read or write. The new value replaces the values that the
-   * context covers. Without a context, existing values remain as siblings. In a consistent bucket,
-   * a context acts as `ifVersion`.
+   * The context that an earlier read or write of the key returned. The new value replaces the
+   * values which that call saw or wrote. Without a context, existing values remain as siblings. In
+   * a consistent bucket, a write with a context succeeds only if the key has not changed since, as
+   * with `ifVersion`.
    */
   readonly context?: Context | undefined;
   /**
-   * Write quorum: 1 to n, capped at the number of nodes. Default: the bucket's setting, or else the
-   * cluster's.
+   * How many nodes must acknowledge the write: 1 to n, capped at the number of nodes. Default: the
+   * bucket's setting, or else the cluster's.
    */
   readonly w?: number | undefined;
   /**
@@ -217,8 +227,9 @@ export interface PutOptions extends CallOptions {
 /** A false condition causes PRECONDITION_FAILED. An ordinary bucket refuses any condition. */
 export interface Conditions {
   /**
-   * Writes only if the key is at this version. An explicit `undefined`, which is the version of an
-   * absent key, requires that the key is absent.
+   * Writes only if the key still has this `version`, which an earlier read or write of a consistent
+   * bucket returned. An explicit `undefined`, which is the version of an absent key, requires that
+   * the key is absent.
    */
   readonly ifVersion?: string | undefined;
   /** Writes only if the key is absent. */
@@ -265,7 +276,10 @@ export type WriteResult =
     };
 
 export interface SiblingInput<V = Uint8Array> {
-  /** One of the concurrent values that `putSiblings` stores. */
+  /**
+   * The value of one sibling. `putSiblings` stores several of them under one key, as concurrent
+   * values.
+   */
   readonly value: ValueInput<V>;
   /** The expiry time in milliseconds since 1970. Default: never. */
   readonly expiresAt?: number | undefined;
@@ -277,14 +291,20 @@ export interface DeleteOptions
   extends CallOptions,
     Pick<ReadOptions, "onDegraded">,
     Pick<Conditions, "ifVersion"> {
-  /** The causal context of the values to delete. Default: read the key and delete all values. */
+  /**
+   * The context that an earlier read of the key returned. Only the values which that read saw are
+   * deleted. Default: read the key and delete all values.
+   */
   readonly context?: Context | undefined;
   /**
-   * Quorum of the read that precedes a delete without a context: 1 to n. Default: the bucket's
-   * setting, or else the cluster's.
+   * A delete without a context first reads the key. This is how many nodes must answer that read: 1
+   * to n. Default: the bucket's setting, or else the cluster's.
    */
   readonly r?: number | undefined;
-  /** Write quorum: 1 to n. Default: the bucket's setting, or else the cluster's. */
+  /**
+   * How many nodes must acknowledge the delete: 1 to n. Default: the bucket's setting, or else the
+   * cluster's.
+   */
   readonly w?: number | undefined;
 }
 
@@ -292,22 +312,31 @@ export interface DeleteOptions
 export interface Found<V = Uint8Array> {
   /** The key's values: none if it is absent or deleted, several after concurrent writes. */
   readonly values: readonly V[];
-  /** The causal context to pass to the next write of this key. Set even if the key is absent. */
+  /**
+   * The context of this read. Pass it to the next write of the key, so that the write replaces the
+   * values that this read saw. Set even if the key is absent.
+   */
   readonly context: Context;
   /**
-   * The single or resolved value, or undefined if the key is absent. Siblings with equal bytes count
-   * as one value. Accessing it throws CONFLICT if siblings differ and no resolver merged them.
-   * `JSON.stringify`, a spread and `console.log` then omit it.
+   * The key's only value, or the resolver's merge of its siblings. Undefined if the key is absent.
+   * Siblings with equal bytes count as one value. Accessing it throws CONFLICT if siblings differ
+   * and no resolver merged them. `JSON.stringify`, a spread and `console.log` then omit it.
    */
   readonly value: V | undefined;
-  /** In a consistent bucket, the version of the value. Undefined if the key is absent. */
+  /**
+   * In a consistent bucket, an opaque string that identifies the value. Pass it as `ifVersion` to
+   * write only if the key has not changed. Undefined if the key is absent.
+   */
   readonly version?: string | undefined;
   /**
-   * True if the read may have missed values: it found none and fewer than r owners with complete
-   * data replied, or no such owner replied at all.
+   * True if the read may have missed values, in one of two cases: no owner with a complete copy of
+   * the key's partition replied, or fewer than r such owners replied and the read found no value.
    */
   readonly degraded?: boolean | undefined;
-  /** The write time and the writer ID of each value. Times come from the coordinator's clock. */
+  /**
+   * For each element of `values`: when it was written (`time`, by the clock of the node that
+   * coordinated the write), and its writer's ID in the key's vector clock (`actor`).
+   */
   readonly written: readonly { readonly time: number; readonly actor: string }[];
   /** The expiry time of each value in milliseconds since 1970, or Infinity for no expiry. */
   readonly expiries?: readonly number[] | undefined;
@@ -318,15 +347,16 @@ export interface Found<V = Uint8Array> {
 /** The result of a successful write or delete. */
 export interface Stored {
   /**
-   * The causal context for the next write. It covers this write and the values that it replaced.
+   * The context to pass to the next write of this key, so that it replaces this write and the
+   * values that this write replaced.
    */
   readonly context: Context;
   /** The number of replicas that had acknowledged the write when the coordinator replied. */
   readonly acks: number;
   /**
    * In a consistent bucket, the version of this write: an opaque string that sorts after the key's
-   * earlier versions. Undefined after a delete of an absent key, and for a patch that the client wrote
-   * together with a later one.
+   * earlier versions. Undefined after a delete of an absent key, and for a `patch` call that the
+   * client combined with a later `patch` of the key into one write.
    */
   readonly version?: string | undefined;
   /**
@@ -342,16 +372,19 @@ export interface Stored {
 /** The result of `delete`. */
 export interface Deleted extends Stored {
   /**
-   * Whether the key had a value. In a consistent bucket this is exact: of concurrent deletes, one
-   * gets true. In an ordinary bucket it can be wrong after a retry or while owners are unreachable,
-   * and it is undefined for a delete with a context.
+   * Whether the key had a value before the delete. In a consistent bucket this is exact: of several
+   * concurrent deletes, only one gets true. In an ordinary bucket it can be wrong after a retry or
+   * while owners are unreachable, and it is undefined for a delete with a context.
    */
   readonly existed: boolean | undefined;
 }
 
 /** The result of `update`. */
 export interface Updated<V = Uint8Array> extends Stored {
-  /** The last result of the update function, or undefined if it deleted the key. */
+  /**
+   * The value that `update` stored, which is the last result of your function. Undefined if the
+   * function deleted the key.
+   */
   readonly value: V | undefined;
 }
 
@@ -375,18 +408,18 @@ export interface ScanOptions {
 export interface KeyBounds {
   /** Selects only keys that sort after this one. Ignored if `gte` is set. */
   readonly gt?: BytesInput | undefined;
-  /** Selects only this key and those that sort after it. */
+  /** Selects only this key and the keys that sort after it. */
   readonly gte?: BytesInput | undefined;
   /** Selects only keys that sort before this one. Ignored if `lte` is set. */
   readonly lt?: BytesInput | undefined;
-  /** Selects only this key and those that sort before it. */
+  /** Selects only this key and the keys that sort before it. */
   readonly lte?: BytesInput | undefined;
 }
 
 export interface CountOptions extends ScanOptions, KeyBounds {
   /** Counts only keys that start with these bytes. Default: all keys of the bucket. */
   readonly prefix?: BytesInput | undefined;
-  /** Stops counting at this number. Default: Infinity. */
+  /** Stops counting keys when the count reaches this number. Default: Infinity. */
   readonly limit?: number | undefined;
 }
 
@@ -396,14 +429,23 @@ export interface OrderedScanOptions extends ScanOptions, KeyBounds {
 }
 
 export interface KeyScanOptions<K extends KeyEncoding = "view"> extends OrderedScanOptions {
-  /** Resumes from the `cursor` of an earlier scan of the same bucket, range and direction. */
+  /**
+   * Continues where an earlier scan stopped. Pass that scan's `cursor` property, and use the same
+   * bucket, key range and direction.
+   */
   readonly cursor?: string | undefined;
-  /** `utf8` yields keys as strings. Default: the encoding of the bucket handle or client. */
+  /**
+   * Whether the scan yields keys as strings (`utf8`) or as Uint8Array (`view`). Default: the
+   * encoding passed to `client.bucket()` or `connect()`.
+   */
   readonly keyEncoding?: K | undefined;
 }
 
 export interface EntryScanOptions<K extends KeyEncoding = "view"> extends KeyScanOptions<K> {
-  /** Default: true. With `false`, a scan yields undefined in place of each key's values. */
+  /**
+   * Whether the scan returns values as well as keys. With `false`, which a separate overload of
+   * `scan` accepts, it yields undefined in place of each key's values. Default: true.
+   */
   readonly values?: true | undefined;
 }
 
@@ -424,11 +466,14 @@ export interface WatchOptions {
   /** Watches the keys that start with these bytes, or all keys for `""`. */
   readonly prefix?: BytesInput | undefined;
   /**
-   * Delivers only changes, without the keys' current state at the start or after a `reset`.
-   * Default: false.
+   * Delivers only changes. Otherwise a watch also delivers the keys' current values when it starts,
+   * and when it starts over after missing changes (a `reset` event). Default: false.
    */
   readonly changesOnly?: boolean | undefined;
-  /** Resumes from the `cursor` of an earlier watch of the same bucket and keys or prefix. */
+  /**
+   * Continues where an earlier watch stopped. Pass that watch's `cursor` property, and use the same
+   * bucket and keys or prefix.
+   */
   readonly cursor?: string | undefined;
   /** Aborting the signal ends the watch with ABORTED. */
   readonly signal?: AbortSignal | undefined;
@@ -452,8 +497,9 @@ export type WatchEvent<V = Uint8Array, K = Uint8Array> =
 /** A watch starts when it is first iterated. `break` or `return()` ends it. */
 export interface Watch<V = Uint8Array, K = Uint8Array> extends AsyncDisposable {
   /**
-   * Pass this to a later watch to resume after the events that were yielded so far. Undefined from
-   * a `reset` event until the next `ready` event.
+   * The watch's current position. Pass it to a later watch to resume after the events yielded so
+   * far. Undefined while the watch starts over after missing changes, which lasts from a `reset`
+   * event until the next `ready` event.
    */
   readonly cursor: string | undefined;
   next(): Promise<IteratorResult<WatchEvent<V, K>, undefined>>;
@@ -499,7 +545,10 @@ export type EncodedAtomicOperation =
 export interface AtomicResultByType<V = Uint8Array> {
   /** A transaction's `get` returns the key's value and version, both undefined for an absent key. */
   readonly get: { readonly value: V | undefined; readonly version: string | undefined };
-  /** A transaction's `check` returns an empty object. */
+  /**
+   * A transaction's `check` operation, which tests a condition on a key without writing it, returns
+   * an empty object.
+   */
   readonly check: Record<never, never>;
   /** A transaction's `set` returns the key's new version. */
   readonly set: { readonly version: string };
@@ -517,33 +566,42 @@ export type AtomicResults<O extends readonly Pick<AtomicOperation, "type">[], V 
 };
 
 export interface ExportOptions extends OrderedScanOptions {
-  /** The named bucket to read. Default: the default bucket. */
+  /**
+   * The name of the bucket to export. Default: the unnamed bucket, which a client uses unless it
+   * selects another.
+   */
   readonly bucket?: string | undefined;
   /**
-   * Reads all buckets, including those used without `createBucket`, in token order. Not allowed with
-   * `bucket`, bounds or `reverse`.
+   * Exports all buckets, including those that were written to without `createBucket`. Keys come in
+   * the order of their hashes, not sorted. Not allowed with `bucket`, `reverse` or a key bound such
+   * as `gte`.
    */
   readonly allBuckets?: boolean | undefined;
   /**
    * With `allBuckets`: reads every owner in every data centre instead of a read quorum. Fails with
-   * QUORUM_UNAVAILABLE if an owner is down or rebuilding. Default: false.
+   * QUORUM_UNAVAILABLE if an owner is down, or is still copying lost data back from other nodes.
+   * Default: false.
    */
   readonly allOwners?: boolean | undefined;
   /**
-   * Reads the consistent buckets as they were at one instant, with whole transactions. They come
-   * first, each in key order. Needs a token that is not limited to prefixes.
-   * Finish or leave the loop to release the snapshot. A refused attempt is repeated for `timeoutMs`, at
-   * most 30 s. Default: false.
+   * Exports the consistent buckets as they were at one instant, so that no transaction appears in
+   * part. Those buckets come first, each in key order. The client's access token must not be
+   * limited to key prefixes. The nodes keep the snapshot until your loop over the entries ends. If
+   * they cannot take it, the client retries for `timeoutMs`, at most 30 s. Default: false.
    */
   readonly snapshot?: boolean | SnapshotOptions | undefined;
 }
 
 export interface SnapshotOptions {
-  /** Called before the first entry, unless no consistent bucket is exported. `time` is in Unix ms. */
+  /**
+   * Called when the export's snapshot has been taken, before the first entry, with its time in Unix
+   * milliseconds and the buckets that it covers. Not called if no consistent bucket is exported.
+   */
   readonly onTaken?: ((snapshot: { time: number; buckets: string[] }) => void) | undefined;
   /**
-   * Called if no snapshot is possible, or if it is lost. Unless it throws, the export continues with
-   * current values. Default: the export fails, usually with SNAPSHOT_UNAVAILABLE.
+   * Called if the nodes cannot take the export's snapshot, or lose it during the export. Unless the
+   * function throws, the export continues with current values. Without this function, the export
+   * fails, usually with SNAPSHOT_UNAVAILABLE.
    */
   readonly onUnavailable?: ((error: ClusterError) => void) | undefined;
 }
@@ -891,11 +949,20 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
 
 /** Defaults for calls on a named bucket. The options of a call override them. */
 export interface BucketProperties {
-  /** Read quorum: 1 to n, or 0 (default) for the cluster's setting. */
+  /**
+   * How many nodes must answer a read in this bucket: 1 to n, or 0 (default) for the cluster's
+   * setting.
+   */
   readonly r?: number | undefined;
-  /** Write quorum: 1 to n, or 0 (default) for the cluster's setting. */
+  /**
+   * How many nodes must acknowledge a write in this bucket: 1 to n, or 0 (default) for the
+   * cluster's setting.
+   */
   readonly w?: number | undefined;
-  /** How reads merge siblings. `siblings` (default) leaves merging to the caller. */
+  /**
+   * How reads merge siblings. `siblings` (default) returns them all, for the caller to merge. `lww`
+   * keeps the last write, `union` merges JSON arrays, and `counter` merges counters.
+   */
   readonly resolver?: BuiltInResolver | undefined;
   /**
    * Time to live of new values in milliseconds; 0 (default) or Infinity for no expiry. A change
@@ -910,7 +977,10 @@ export interface NewBucketProperties extends BucketProperties {
    * without a majority of the key's owners. The bucket must have no data. Default: false.
    */
   readonly consistent?: boolean | undefined;
-  /** The data centre that serves a consistent bucket. Default: that of the node that creates it. */
+  /**
+   * The data centre whose nodes serve all reads and writes of this consistent bucket. Default: the
+   * data centre of the node that creates the bucket.
+   */
   readonly home?: string | undefined;
 }
 
@@ -996,6 +1066,9 @@ export interface NamedBucket<V = Uint8Array, K = Uint8Array> extends Bucket<V, K
 }
 
 export interface Session<V = Uint8Array, K = Uint8Array> extends Bucket<V, K> {
-  /** The session's state as base64url. Pass it to `session` to resume the session. */
+  /**
+   * A base64url string that records what this read-your-writes session has read and written. Pass
+   * it to `client.session()` to continue the session, for example in another process.
+   */
   readonly token: string;
 }

@@ -32,13 +32,18 @@ export interface OpenOptions extends ConnectOptions {
    * read access, and stays unchanged. Default: false.
    */
   readonly readOnly?: boolean | undefined;
-  /** How values are encoded and decoded. Default: `json`. */
+  /**
+   * How values are converted to and from stored bytes: `json`, `structured` (JSON that also keeps a
+   * Date, Map, Set, BigInt or bytes), `utf8` (string), `view` (Uint8Array), `buffer` (Buffer) or
+   * your own `{ encode, decode }`. Default: `json`.
+   */
   readonly valueEncoding?: ValueEncoding | undefined;
   /** Whether scans yield keys as strings (`utf8`) or as bytes (`view`). Default: `utf8`. */
   readonly keyEncoding?: KeyEncoding | undefined;
   /**
-   * Settings of the node that serves a directory, for as long as this process runs that node.
-   * Unused for a cluster. Without `listen` or `redis`, the node opens no TCP port.
+   * `open` serves a directory by running a one-node cluster in the process. These are that node's
+   * settings, which apply for as long as this process runs the node. They are unused when `open`
+   * connects to a cluster. Without the setting `listen` or `redis`, the node opens no TCP port.
    */
   readonly node?: WithFileUrls<Omit<NodeConfig, "data">, PathSetting> | undefined;
 }
@@ -82,7 +87,10 @@ export interface Database<V = unknown, K = string>
   ): ResumableScan<[key: K, found: Scanned<NoInfer<T>>]>;
   /** As `Bucket.scan`, but the type of each result's `value` excludes undefined. */
   scan(options?: EntryScanOptions<KeyEncodingFor<K>>): ResumableScan<[key: K, found: Scanned<V>]>;
-  /** The underlying client, for other buckets and administration. It closes with the database. */
+  /**
+   * The client that this database uses, as `connect` would return it. Use it to reach other buckets
+   * and to run admin commands. It closes with the database.
+   */
   readonly client: Client<V, K>;
   /**
    * Waits for pending calls, then ends the watches. Later calls, also by a running `modify` function, reject with CLOSED. Idempotent.

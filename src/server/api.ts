@@ -25,16 +25,23 @@ export interface RunningNode extends AsyncDisposable {
   readonly id: NodeId;
   /** The cluster's ID: 32 hex digits. */
   readonly clusterId: string;
-  /** Membership state. A `joining` node serves no requests until its staged join is committed. */
+  /**
+   * The node's membership state in the cluster. A node started with `stage` is `joining`, and
+   * serves no requests, until an operator approves its join with `kvctl commit`.
+   */
   readonly state: Member["state"];
-  /** Resolves when the node is a member. Already resolved unless the node started with `stage`. */
+  /**
+   * Resolves when the node is a member of the cluster. Already resolved, unless the node was
+   * started with `stage`, which makes it wait for an operator's `kvctl commit`.
+   */
   readonly joined: Promise<void>;
   /** Resolves when the node has left the cluster or was removed. The node can then be closed. */
   readonly left: Promise<void>;
   /**
    * Resolves with the error after the node has shut itself down: its disk failed (LOG_FAILED), it
-   * hit a bug (INTERNAL), its staged join was aborted (JOIN_ABORTED), or it duplicates a running node
-   * or created a new cluster at the address of another cluster's member (IDENTITY_MISMATCH).
+   * hit a bug (INTERNAL), or an operator cancelled its pending join (JOIN_ABORTED). The code is
+   * IDENTITY_MISMATCH if the node is a copy of a running node, or created a new cluster at the
+   * address of another cluster's member.
    */
   readonly died: Promise<ClusterError>;
   /** Reloads changed certificate, secret and token files now. The node also checks every 2 s. */

@@ -14,8 +14,8 @@ const exitCodes = {
   6: "Too few replicas, overload or full disk",
   7: "Timeout or lost connection",
   8: "Authentication or authorization failed",
-  9: "Degraded cluster, or partial success",
-  130: "Interrupted",
+  9: "The cluster is degraded (for example, a node is down), or the command succeeded only in part",
+  130: "A signal, such as Ctrl-C, interrupted the command",
 };
 
 const seeMessage = "see the error's message";

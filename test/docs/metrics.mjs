@@ -68,25 +68,31 @@ export async function metricsPage(everwrite) {
       [
         [
           "`node`, `peer`",
-          "A node ID. The `everwrite_peer_` and back-pressure metrics have one series for each `peer`.",
+          "A node ID. The `everwrite_peer_*` metrics and `everwrite_back_pressure_waits_total` have one series for each other node (`peer`).",
         ],
-        ["`cause`", "A [health condition](monitoring.md#node-health)"],
-        ["`protocol`", "`native` (the Node client and kvctl), `http`, or `redis` with `--redis`"],
+        [
+          "`cause`",
+          "The [reason why a node is unhealthy](monitoring.md#node-health), such as `slow-disk`",
+        ],
+        [
+          "`protocol`",
+          "How the client connected: `native` (the Node client and kvctl), `http`, or `redis` if the node runs with `--redis`",
+        ],
         [
           "`op`",
-          "`get`, `put`, `delete`, `increment`, `patch`, `expire`, `atomic`, " +
+          "The kind of request: `get`, `put`, `delete`, `increment`, `patch`, `expire`, `atomic` (a transaction), " +
             "`resolve` (a query for the outcome of a consistent write), `scan` (one page) or `admin`",
         ],
         [
           "`code`",
-          "`OK` or an [error code](errors.md). The series of server, authentication and sibling-limit errors exist from startup; " +
+          "`OK` or an [error code](errors.md). The series for server errors, authentication errors and `TOO_MANY_SIBLINGS` exist from startup; " +
             "the series of any other error appears when it first occurs. A missing key is `NOT_FOUND` over " +
             "HTTP and `OK` in the other protocols.",
         ],
         ["`certificate`", "`node` for the node's own TLS certificate, or `ca` for its CA's"],
         [
           "`bucket`",
-          "A bucket's name, or empty for the default bucket. Only the 99 largest named buckets are reported.",
+          "A bucket's name, or empty for the default (unnamed) bucket. Only the 99 largest named buckets are reported.",
         ],
       ],
     ),

@@ -14,7 +14,10 @@
 import { parseBoundedJson, valueJsonLimits } from "../base/json-limits.ts";
 
 export interface Crdt<State> {
-  /** The state before any update, such as a counter at 0. */
+  /**
+   * The initial state of this CRDT (a data type that merges concurrent updates), such as a counter
+   * at 0.
+   */
   readonly empty: State;
   /** Merges two states. The operation is commutative, associative and idempotent. */
   merge(a: State, b: State): State;

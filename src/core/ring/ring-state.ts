@@ -55,7 +55,10 @@ export interface BucketRecord {
   readonly ttlMs: number;
   /** Present if every operation on a key of the bucket is linearizable. */
   readonly consistent?: true;
-  /** The data centre whose nodes lead the keys of a consistent bucket. */
+  /**
+   * The data centre whose nodes are the leaders of a consistent bucket's keys, and so serve its
+   * reads and writes.
+   */
   readonly home?: string;
 }
 

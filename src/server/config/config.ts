@@ -29,19 +29,20 @@ export interface NodeConfig {
    */
   readonly advertise?: string | undefined;
   /**
-   * Seed nodes of the cluster to join, each as `HOST:PORT`. Without seeds, a node with an empty
-   * data directory creates a new cluster. Default: none.
+   * Addresses of existing members (seed nodes) of the cluster to join, each as `HOST:PORT`. Without
+   * them, a node with an empty data directory creates a new cluster. Default: none.
    */
   readonly join?: readonly string[] | undefined;
   /**
-   * Minimum number of nodes that create the cluster together, from 1 to 64. An empty node joins the
-   * cluster of any node in `join`. It creates one only if all of them answer and are empty too.
-   * Safe to keep for restarts and for nodes added later. Default: none.
+   * Minimum number of nodes that create the cluster together, from 1 to 64. A node without data
+   * joins the cluster of any node listed in `join`. It creates a new cluster only if all listed
+   * nodes answer and have no data either. Safe to keep for restarts and for nodes added later.
+   * Default: none.
    */
   readonly bootstrapExpect?: number | undefined;
   /**
-   * If true, the node waits to join until an operator commits the membership plan. Requires `join`.
-   * Default: false.
+   * If true, the node waits to join the cluster until an operator approves the pending membership
+   * changes with `kvctl commit`. Requires `join`. Default: false.
    */
   readonly stage?: boolean | undefined;
   /**
@@ -121,14 +122,14 @@ export interface NodeConfig {
    */
   readonly redisSplitMulti?: boolean | undefined;
   /**
-   * The first word of a Redis error for a cluster failure or a refusal. `standard` uses `CLUSTERDOWN`,
-   * `IOERR`, `CROSSSLOT` or `REFUSED`. `err` uses `ERR`, which phpredis reports like a missing key.
-   * Default: `standard`.
+   * The first word of the error that a Redis client gets when the cluster fails or refuses a
+   * command. `standard` uses `CLUSTERDOWN`, `IOERR`, `CROSSSLOT` or `REFUSED`. `err` uses `ERR`,
+   * which phpredis reports like a missing key. Default: `standard`.
    */
   readonly redisErrors?: "err" | "standard" | undefined;
   /**
-   * Memtable size in bytes that triggers a flush, from 64 KiB to 128 MiB. Default: 16 MiB, or less
-   * with under 1 GiB of memory.
+   * Size in bytes at which the in-memory buffer of recent writes (memtable) is flushed to disk,
+   * from 64 KiB to 128 MiB. Default: 16 MiB, or less with under 1 GiB of memory.
    */
   readonly memtableBytes?: number | undefined;
   /**
@@ -138,31 +139,38 @@ export interface NodeConfig {
    */
   readonly cacheBytes?: number | undefined;
   /**
-   * Maximum entries in a version vector, from 1 to 1000. Each write drops the oldest entries over
-   * the limit (Dynamo paper, section 4.4). Truncation loses no value, but superseded values can
-   * reappear as siblings. Default: no truncation.
+   * Maximum number of entries in a key's vector clock, which has one entry for each writer, from 1
+   * to 1000. Each write drops the oldest entries over the limit (Dynamo paper, section 4.4).
+   * Truncation loses no value, but superseded values can reappear as siblings. Default: no
+   * truncation.
    */
   readonly vectorEntriesMax?: number | undefined;
   /**
-   * Read rate of the background scrub, which verifies the checksums of all tables and blob files.
-   * 0 disables the scrub. Default: the rate that reads the store in 24 hours, at least 128 KiB/s.
+   * Bytes per second that the scrub reads. The scrub is a background task that verifies the
+   * checksums of all data files. 0 disables the scrub. Default: the rate that reads the store in 24
+   * hours, at least 128 KiB/s.
    */
   readonly scrubBytesPerSecond?: number | undefined;
-  /** Pause before each pass of the background scrub, in ms. Default: 30,000. */
+  /**
+   * Pause in ms before each pass of the scrub, the background task that verifies the checksums of
+   * all data files. Default: 30,000.
+   */
   readonly scrubIntervalMs?: number | undefined;
   /**
-   * Limit on the bytes per second that partition transfers send, and on those that they receive.
-   * `kvctl transfers --rate` overrides it until the node restarts. Default: 0, for no limit.
+   * Limit on the bytes per second that this node sends, and on those that it receives, when
+   * partitions are copied to new owners. `kvctl transfers --rate` overrides it until the node
+   * restarts. Default: 0, for no limit.
    */
   readonly transferBytesPerSecond?: number | undefined;
   /**
-   * How long a new node retries joining, in ms, from 0 to 3,600,000. Default: 60,000, or unlimited
-   * with `bootstrapExpect`.
+   * How long a new node keeps trying to join the cluster before its start fails, in ms, from 0 to
+   * 3,600,000. Default: 60,000, or unlimited with `bootstrapExpect`.
    */
   readonly joinMsMax?: number | undefined;
   /**
-   * Directory for checkpoints. Tables are hard-linked, or copied if it is on another file system.
-   * Default: `DATA-checkpoints`, or `DATA/checkpoints` if `data` is a mount point.
+   * Directory in which `kvctl checkpoint` puts point-in-time copies of the node's data. Data files
+   * are hard-linked, or copied if the directory is on another file system. DATA stands for the data
+   * directory. Default: `DATA-checkpoints`, or `DATA/checkpoints` if `data` is a mount point.
    */
   readonly checkpoints?: string | undefined;
   /** @deprecated Use `checkpoints`. */

@@ -29,7 +29,7 @@ export function healthMetrics(read: () => HealthSnapshot | undefined): Metric[] 
   return [
     gauge(
       "everwrite_node_unhealthy",
-      "1 for each node and health condition that this node knows to be present. An absent condition is 0 for this node, and has no series for a peer.",
+      "1 if this node knows that the labelled node has the health problem in cause, such as slow-disk. Without the problem, this node's own series is 0, and a peer has no series.",
       () => {
         const snapshot = read();
         return snapshot === undefined ? [] : issueSamples(snapshot);
@@ -42,7 +42,7 @@ export function healthMetrics(read: () => HealthSnapshot | undefined): Metric[] 
     ),
     gauge(
       "everwrite_peer_send_delay_seconds",
-      "Time that requests queue on the way to a peer in this data centre, including in the kernel and the network.",
+      "Time that this node's requests wait in queues on the way to a peer in its data centre, including in the kernel and the network.",
       byPeer("sendDelayMs", 1000),
     ),
     gauge(
@@ -57,7 +57,7 @@ export function healthMetrics(read: () => HealthSnapshot | undefined): Metric[] 
     ),
     counter(
       "everwrite_back_pressure_waits_total",
-      "Batches of writes whose reply was delayed after their quorum, so that a lagging replica could catch up, by peer.",
+      "Batches of writes that had enough acknowledgements, but whose reply this node delayed so that a lagging replica could catch up, by lagging peer.",
       byPeer("backPressureWaits"),
     ),
   ];

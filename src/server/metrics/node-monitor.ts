@@ -133,14 +133,19 @@ export class NodeMonitor {
       gauge("everwrite_build_info", "Everwrite release. The value is always 1.", () => [
         { labels: { version: releaseVersion }, value: 1 },
       ]),
-      gauge("everwrite_ready", "1 if /readyz succeeds, otherwise 0.", () =>
-        Number(this.readiness.isOk),
+      gauge(
+        "everwrite_ready",
+        "1 if the node is ready to serve requests, as its HTTP probe /readyz reports, otherwise 0.",
+        () => Number(this.readiness.isOk),
       ),
-      gauge("everwrite_connections", "Open client connections, including probes and scrapes.", () =>
-        this.#protocols.map((one) => ({
-          labels: { protocol: one.name },
-          value: one.connectionCount(),
-        })),
+      gauge(
+        "everwrite_connections",
+        "Open client connections, including those of health probes and Prometheus scrapes.",
+        () =>
+          this.#protocols.map((one) => ({
+            labels: { protocol: one.name },
+            value: one.connectionCount(),
+          })),
       ),
       gauge(
         "everwrite_members",
@@ -163,22 +168,24 @@ export class NodeMonitor {
       gauge("everwrite_hints_pending", "Hints that this node stores for other nodes.", () =>
         read("hintsPending"),
       ),
-      counter("everwrite_hints_delivered_total", "Hints that this node delivered.", () =>
-        read("hintsDelivered"),
+      counter(
+        "everwrite_hints_delivered_total",
+        "Hints (writes stored for an unreachable owner) that this node delivered to their owner.",
+        () => read("hintsDelivered"),
       ),
       counter(
         "everwrite_read_repairs_total",
-        "Read repairs that this node sent, one per stale replica.",
+        "Updates that this node sent to replicas which a read found out of date (read repair), one per replica.",
         () => read("readRepairs"),
       ),
       gauge(
         "everwrite_snapshots_open",
-        "Snapshots that this node keeps for backups and exports. Each keeps overwritten values on disk.",
+        "Point-in-time views of its data (snapshots) that this node keeps for running backups and exports. Each keeps overwritten values on disk.",
         () => read("snapshotsOpen"),
       ),
       counter(
         "everwrite_snapshot_hold_seconds_total",
-        "Time for which this node delayed consistent writes to take snapshots.",
+        "Time for which this node delayed writes to consistent buckets, while a backup or export took its snapshot.",
         () => read("snapshotHoldSeconds"),
       ),
       gauge(
@@ -193,12 +200,12 @@ export class NodeMonitor {
       ),
       counter(
         "everwrite_conditions_refused_total",
-        "Writes that this node refused as leader, because their condition was false.",
+        "Conditional writes (such as ifVersion) that this node refused as the key's leader, because the condition was false.",
         () => read("conditionsRefused"),
       ),
       counter(
         "everwrite_writes_resolved_total",
-        "Consistent writes whose reply was lost, so that the sender asked this node, as their leader, whether they were applied.",
+        "Times that a client lost the reply to a write in a consistent bucket, and asked this node, as the key's leader, for the outcome: applied, cancelled or unknown.",
         () =>
           ["applied", "cancelled", "unknown"].map((outcome) => ({
             labels: { outcome },
@@ -207,7 +214,7 @@ export class NodeMonitor {
       ),
       counter(
         "everwrite_transactions_recovered_total",
-        "Locks left by an interrupted transaction, which this node then completed or aborted. One transaction can leave several locks.",
+        "Key locks left by interrupted transactions, which this node released by completing or aborting the transaction. One transaction can leave several locks.",
         () => read("transactionsRecovered"),
       ),
       gauge("everwrite_watches", "Watches that receive changes from this node.", () =>
@@ -220,12 +227,12 @@ export class NodeMonitor {
       ),
       gauge(
         "everwrite_damaged_tables",
-        "Damaged tables and blob files whose data is not restored yet.",
+        "Damaged data files on this node whose data is not restored yet.",
         () => read("damagedTables"),
       ),
       counter(
         "everwrite_table_damage_total",
-        "Damaged tables and blob files that this node found.",
+        "Damaged data files (SSTables, and blob files of large values) that this node found on its disk.",
         () => read("damageFound"),
       ),
       counter(
@@ -238,8 +245,10 @@ export class NodeMonitor {
         "Completed passes of the background checksum verification (scrub) over all data files.",
         () => read("scrubPasses"),
       ),
-      gauge("everwrite_transfers", "Unfinished partition transfers in the cluster.", () =>
-        read("transfers"),
+      gauge(
+        "everwrite_transfers",
+        "Unfinished transfers of a partition's data to a new owner, in the whole cluster.",
+        () => read("transfers"),
       ),
       gauge(
         "everwrite_partitions_under_replicated",
@@ -253,7 +262,7 @@ export class NodeMonitor {
 function certificateMetric(deps: NodeMonitorDeps): Metric {
   return gauge(
     "everwrite_certificate_expiry_timestamp_seconds",
-    "When the node's certificate, or the first CA of its chain, expires. 0 if there is none.",
+    "Unix time at which the node's TLS certificate expires, or the first CA of its chain does. 0 if there is none.",
     () => {
       const { certificateExpiresAt = 0, caExpiresAt = 0 } = deps.certificateExpiry?.() ?? {};
       return [
@@ -271,22 +280,22 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
     ),
     gauge(
       "everwrite_engine_table_bytes",
-      "Total size of the live SSTables, without blob files and the WAL.",
+      "Total size of the node's SSTables, without the files of large values (blob files) and the write-ahead log.",
       () => engine.stats().levels.reduce((sum, level) => sum + level.bytes, 0),
     ),
     gauge(
       "everwrite_engine_blob_files",
-      "Live blob files, which hold large values.",
+      "Number of blob files in use. They hold large values.",
       () => engine.stats().blobFiles,
     ),
     gauge(
       "everwrite_engine_blob_bytes",
-      "Total size of the live blob files.",
+      "Total size of the blob files in use. They hold large values.",
       () => engine.stats().blobBytes,
     ),
     gauge(
       "everwrite_engine_blob_garbage_bytes",
-      "Bytes in blob files that no SSTable refers to. Compactions free them.",
+      "Bytes of deleted or overwritten values that are still in blob files (the files of large values). Compactions free them.",
       () => engine.stats().blobGarbageBytes,
     ),
     gauge(
@@ -296,7 +305,7 @@ function engineMetrics(engine: NodeMonitorDeps["engine"]): Metric[] {
     ),
     counter(
       "everwrite_engine_compactions_total",
-      "Completed compactions.",
+      "Compactions that the node's storage engine has completed.",
       () => engine.stats().compactions,
     ),
     counter(

@@ -17,9 +17,21 @@ export function processMetrics(): Metric[] {
   const systemSeconds = (): number => process.cpuUsage().system / 1e6;
   const memory = (field: keyof NodeJS.MemoryUsage) => () => process.memoryUsage()[field];
   return [
-    counter("process_cpu_user_seconds_total", "User CPU time.", userSeconds),
-    counter("process_cpu_system_seconds_total", "System CPU time.", systemSeconds),
-    counter("process_cpu_seconds_total", "Total CPU time.", () => userSeconds() + systemSeconds()),
+    counter(
+      "process_cpu_user_seconds_total",
+      "CPU time that the process has spent in user mode.",
+      userSeconds,
+    ),
+    counter(
+      "process_cpu_system_seconds_total",
+      "CPU time that the process has spent in the kernel.",
+      systemSeconds,
+    ),
+    counter(
+      "process_cpu_seconds_total",
+      "CPU time of the process, in user mode and in the kernel.",
+      () => userSeconds() + systemSeconds(),
+    ),
     gauge("process_start_time_seconds", "Unix time of the process start.", () => startSeconds),
     optionalGauge("process_resident_memory_bytes", "Resident set size.", memory("rss")),
     optionalGauge(
@@ -38,9 +50,21 @@ export function processMetrics(): Metric[] {
       "Limit on open file descriptors, on Linux.",
       readOpenFileLimit,
     ),
-    optionalGauge("nodejs_heap_size_total_bytes", "Allocated heap.", memory("heapTotal")),
-    optionalGauge("nodejs_heap_size_used_bytes", "Used heap.", memory("heapUsed")),
-    optionalGauge("nodejs_external_memory_bytes", "Memory outside the heap.", memory("external")),
+    optionalGauge(
+      "nodejs_heap_size_total_bytes",
+      "Size of the allocated JavaScript heap.",
+      memory("heapTotal"),
+    ),
+    optionalGauge(
+      "nodejs_heap_size_used_bytes",
+      "Bytes in use in the JavaScript heap.",
+      memory("heapUsed"),
+    ),
+    optionalGauge(
+      "nodejs_external_memory_bytes",
+      "Memory that JavaScript objects, such as buffers, hold outside the heap.",
+      memory("external"),
+    ),
     gauge("nodejs_eventloop_lag_seconds", "Event-loop delay at this scrape.", measureLoopLag),
     gauge("nodejs_version_info", "Node.js version. The value is always 1.", () => [
       { labels: { version: process.version }, value: 1 },

@@ -37,12 +37,13 @@ export class SyncMonitor {
   }
 
   metrics(): Metric[] {
-    const help = "Time of the WAL's finished fsyncs, including the wait for the event loop.";
+    const help =
+      "Duration of each finished fsync of the write-ahead log, including the wait for the event loop.";
     return [
       { name: histogramName, help, type: "histogram", collect: () => this.#samples() },
       gauge(
         "everwrite_fsync_running_seconds",
-        "Time that the WAL's current fsync has taken so far, or 0.",
+        "Time that the running fsync of the write-ahead log has taken so far, or 0 if none is running.",
         () => this.#times.runningMs / 1000,
       ),
     ];

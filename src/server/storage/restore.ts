@@ -45,16 +45,23 @@ import { readIdentity } from "./data-directory.ts";
 import { installDatabase, requireEmptyTarget } from "./restore-staging.ts";
 
 export interface RestoreOptions {
-  /** Path of the checkpoint's `node-ID` directory. */
+  /**
+   * Path of the copy of one node's data to restore: a directory such as `node-2`, which `kvctl
+   * checkpoint` created.
+   */
   readonly checkpoint: string;
   /** The data directory to create. It must be missing or empty, and may be a mount point. */
   readonly data: string;
   /**
-   * A label for restoring the whole cluster under a new cluster ID. Use the same label on every
-   * node. Default: restore one node into its existing cluster.
+   * Set this to restore every node, as a new cluster. It is a label of your choice, from which the
+   * new cluster ID is derived, so use the same label on every node. Default: restore one node into
+   * its existing cluster.
    */
   readonly whole?: string | undefined;
-  /** With `whole`: new `HOST:PORT` addresses by node ID. Default: addresses do not change. */
+  /**
+   * New `HOST:PORT` addresses by node ID, for a restore of the whole cluster (the option `whole`).
+   * Default: addresses do not change.
+   */
   readonly addresses?: ReadonlyMap<NodeId, string> | undefined;
 }
 
@@ -66,7 +73,10 @@ export interface Restored {
   readonly clusterId: string;
   /** The `HOST:PORT` address of the restored node. */
   readonly address: string;
-  /** The version of the ring in the restored directory. */
+  /**
+   * The version number of the ring in the restored directory. It rises with each change of the
+   * cluster's members or buckets.
+   */
   readonly epoch: number;
   /** The absolute path of the restored data directory. */
   readonly data: string;
