@@ -29,7 +29,8 @@ export async function redisPage() {
   const supported = Object.entries(commandGroups).map(([group, commands]) => {
     const names = Object.keys(commands);
     const writes = (name) => commands[name].access === "write";
-    return [group, list(names.filter((name) => !writes(name))), list(names.filter(writes))];
+    const reads = names.filter((name) => !writes(name));
+    return [group, list(reads), list(names.filter(writes)) || "None"];
   });
   const refused = [...new Set(unsupportedCommands.values())].map((reason) => [
     reason[0].toUpperCase() + reason.slice(1),
@@ -41,14 +42,14 @@ export async function redisPage() {
   const blocks = [
     table(
       [
-        "Group",
+        "Group of supported commands",
         "Redis commands that any role may run",
         "Redis commands that need the `write` role",
       ],
       supported,
     ),
     "These commands are refused as `unsupported`:",
-    table(["Why Everwrite refuses them", "Redis commands"], refused),
+    table(["Why Everwrite refuses the command", "Redis commands that Everwrite refuses"], refused),
   ];
   return `${prose}${marker}\n${blocks.join("\n\n")}\n`;
 }
