@@ -365,8 +365,8 @@ export interface EngineStats {
   readonly blobGarbageBytes: number;
   /**
    * Read amplification: the most table files (SSTables) that one get searches, or that a scan
-   * merges at a time. Each non-empty level of the LSM tree counts 1, except that level 0 counts 1
-   * for each layer of overlapping files.
+   * merges at a time. Each non-empty level of the LSM tree counts 1. Level 0 counts 1 for each
+   * group of files with disjoint key ranges, so three files that all overlap count 3.
    */
   readonly sortedRuns: number;
   /** Bytes in the in-memory buffer (memtable) that receives new writes. */
