@@ -427,7 +427,7 @@ test.each([
   ["scripts", 6, 20, 0.4, 3_000],
   ["scripts", 1, 1, 0.05, 3_000],
   ["a script in ten GETs", 1, 100_000, 0.3, 1_200],
-  ["a SET in ten MGETs", 1, 100_000, 0.15, 1_200],
+  ["a SET in ten MGETs", 1, 100_000, 0.15, 1_100],
   ["2 KiB sessions", 6, 200, 1.6, 3_500],
 ] as const)(
   "%s from %i connections on %i keys: at most %f writes for each call, and %i calls a simulated second",

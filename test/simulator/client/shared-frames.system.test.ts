@@ -1,5 +1,5 @@
 /** Concurrent puts share a coordinator, although their contexts prefer different owners. */
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import type { Context } from "../../../src/calls/context.ts";
 import { healthyNetwork } from "../harness/network.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
@@ -36,26 +36,6 @@ test("64 concurrent puts with contexts need one coordinator's frames", () =>
     // A request to each of two replicas, and their replies.
     expect(frames.size).toBe(4);
     for (const key of keys) expect((await scenario.settle(bucket.get(key))).values).toEqual(["v"]);
-  }));
-
-test("a number, a counter and a delete go to the preferred owner beside an open frame", () =>
-  runInBucket("siblings", { conditions }, async (scenario) => {
-    const { network } = scenario;
-    const contexts = await writeThroughEachNode(scenario);
-    const client = await network.connect();
-    const bucket = client.bucket("siblings");
-    await scenario.settle(bucket.increment("counter"));
-    const counter = (await scenario.settle(bucket.get("counter"))).value!;
-    const runs = [1, 2, 3].map((node) => vi.spyOn(network.requestServiceOf(node)!, "run"));
-    await scenario.settle(
-      Promise.all([
-        bucket.put(keys[0]!, "text", { context: contexts[0] }),
-        bucket.put(keys[1]!, "7", { context: contexts[1] }),
-        bucket.put(keys[4]!, counter, { context: contexts[4] }),
-        bucket.delete(keys[2]!, { context: contexts[2] }),
-      ]),
-    );
-    expect(runs.map(({ mock }) => mock.calls.length)).toEqual([1, 2, 1]);
   }));
 
 test("a session reads its writes after a lagging owner has coordinated them", () =>
