@@ -6,14 +6,17 @@ function step(name, command, { minutes = 5, ...more } = {}) {
   return { name, command: command.split(" "), deadlineMs: scaled(minutes * 60_000), ...more };
 }
 
-export const declarations = step("declarations", "tsc -p tsconfig.json");
+/** The tests that parse sources need TypeScript 6's API, and npm links that package's `tsc`. */
+const tsc = "node node_modules/typescript/bin/tsc";
+
+export const declarations = step("declarations", `${tsc} -p tsconfig.json`);
 export const build = step("build", "node bin/build.mjs");
 export const releases = step("released versions", "node test/compat/build-releases.mjs", {
   minutes: 10,
 });
 
 export const lint = step("lint and format", "biome check --error-on-warnings .");
-export const consoleTypes = step("console types", "tsc -p src/console");
+export const consoleTypes = step("console types", `${tsc} -p src/console`);
 export const unusedCode = step("unused code", "knip");
 export const packageLint = step("package", "publint --strict --pack npm");
 export const levelSuite = step(
