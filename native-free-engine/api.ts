@@ -245,8 +245,7 @@ export type PutEntry<V = Uint8Array> =
 
 /** One put or delete of an atomic batch. */
 export type BatchOperation<V = Uint8Array> =
-  | ({ readonly type: "put" } & KeyValue<V>)
-  | { readonly type: "del"; readonly key: BytesInput };
+  ({ readonly type: "put" } & KeyValue<V>) | { readonly type: "del"; readonly key: BytesInput };
 
 /** A key range in bytewise order. An omitted bound leaves that side unbounded. */
 export interface Range {

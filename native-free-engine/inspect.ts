@@ -29,11 +29,7 @@ export interface DescribedOther {
 }
 
 export type FileDescription =
-  | DescribedRecords
-  | DescribedTable
-  | DescribedBlobFile
-  | DescribedCurrent
-  | DescribedOther;
+  DescribedRecords | DescribedTable | DescribedBlobFile | DescribedCurrent | DescribedOther;
 
 /** Maximum entries, blocks or records to list. Totals cover the whole file. */
 const defaultLimit = 1000;

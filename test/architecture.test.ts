@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
-import type { Node } from "typescript";
+import type { Node } from "@typescript/typescript6";
 import { describe, expect, test } from "vitest";
 import { repositoryFiles } from "./support/repository-files.ts";
 import { identifiersIn, readSources, root, type Source, ts, visit } from "./support/sources.ts";

@@ -173,7 +173,7 @@ export class BackupReader {
   /** Yields the gzip stream. If `reused` is given, each chunk overwrites the previous one. */
   async *#compressedChunks(reused?: Buffer): AsyncGenerator<Buffer> {
     const end = this.bytes - checksumBytes;
-    for (let position = signature.length; position < end; ) {
+    for (let position = signature.length; position < end;) {
       this.#job.signal.throwIfAborted();
       const buffer = reused ?? Buffer.allocUnsafe(chunkBytes);
       const chunk = await this.#read(position, buffer.subarray(0, end - position));

@@ -37,7 +37,7 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
   const unfinished = new Set<number>();
   const progress = createProgress(output);
   try {
-    for (let done = 0; done < all.length; ) {
+    for (let done = 0; done < all.length;) {
       const partitions = all.slice(done, done + partitionsPerBatch);
       const reply = await sendAdminRequest(invocation, client, "repair", { partitions });
       for (const report of reply.nodes) addReport(totals, report);

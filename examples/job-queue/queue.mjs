@@ -13,7 +13,7 @@ export async function enqueue(db, job) {
  */
 export async function drain(db, handle) {
   // A scan reads a snapshot. Scan again to find the jobs that were added in the meantime.
-  for (let foundJobs = true; foundJobs; ) {
+  for (let foundJobs = true; foundJobs;) {
     foundJobs = false;
     for await (const [key, job] of db.scan({ prefix: "job:" })) {
       await handle(job);

@@ -96,7 +96,7 @@ export class ChangeLog {
     const found = new Set<string>();
     const end = Math.min(this.#head, from + examinedEntriesMax);
     let position = from;
-    for (let bytes = 0; position < end && found.size < pageKeysMax && bytes < pageBytesMax; ) {
+    for (let bytes = 0; position < end && found.size < pageKeysMax && bytes < pageBytesMax;) {
       const key = this.keyAt(position++);
       if (keys === undefined ? !key.startsWith(prefix) : !keys.has(key)) continue;
       found.add(key);

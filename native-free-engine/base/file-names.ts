@@ -5,14 +5,7 @@
  */
 
 export type FileKind =
-  | "table"
-  | "blob"
-  | "log"
-  | "manifest"
-  | "current"
-  | "lock"
-  | "temporary"
-  | "other";
+  "table" | "blob" | "log" | "manifest" | "current" | "lock" | "temporary" | "other";
 
 export interface ParsedFileName {
   readonly kind: FileKind;

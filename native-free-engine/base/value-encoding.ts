@@ -28,12 +28,7 @@ export interface CustomEncoding<V> {
  * `structured` is JSON that also keeps a Date, Map, Set, BigInt or bytes.
  */
 export type ValueEncoding<V = unknown> =
-  | "view"
-  | "buffer"
-  | "utf8"
-  | "json"
-  | "structured"
-  | CustomEncoding<V>;
+  "view" | "buffer" | "utf8" | "json" | "structured" | CustomEncoding<V>;
 
 /** How scans return keys: as a Uint8Array (`view`) or as a string. */
 export type KeyEncoding = "view" | "utf8";

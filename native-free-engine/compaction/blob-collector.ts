@@ -28,7 +28,7 @@ export async function collectBlobFiles(
   compact: (next: PlanSource) => Promise<void>,
 ): Promise<void> {
   const { jobs, diskSpace, tree } = deps;
-  for (let rest = files; rest.length > 0 && isActive(); ) {
+  for (let rest = files; rest.length > 0 && isActive();) {
     await jobs.withBorrowedReserve(async () => {
       const freeBytes = await diskSpace.compactionBytesAvailable(true);
       const targets = nextFilesToFree(rest, freeBytes);

@@ -67,7 +67,7 @@ async function runInSlices(
   steps: Generator<void, JobResult>,
   { clock, sliceMs, onStep }: Pacing,
 ): Promise<JobResult> {
-  for (let sliceStartMs = clock.elapsed(); ; ) {
+  for (let sliceStartMs = clock.elapsed(); ;) {
     const step = steps.next();
     if (step.done === true) return step.value;
     onStep?.();

@@ -110,7 +110,7 @@ export function writeFullySync(
   length: number,
   position: number,
 ): void {
-  for (let done = 0; done < length; ) {
+  for (let done = 0; done < length;) {
     done += file.writeSync(source, at + done, length - done, position + done);
   }
 }

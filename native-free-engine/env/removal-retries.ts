@@ -58,7 +58,7 @@ export class RemovalRetries {
   async stop(waitMsMax?: number): Promise<void> {
     this.#isStopped = true;
     this.#cancelTimer?.();
-    for (const retries = new TransientRetries(this.#clock); ; ) {
+    for (const retries = new TransientRetries(this.#clock); ;) {
       await this.retry();
       const error = [...this.#errorsByPath.values()].find(isBusyError);
       if (error === undefined || !(await retries.wait(error, waitMsMax))) return;

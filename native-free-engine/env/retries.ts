@@ -56,7 +56,7 @@ export async function retryWhileBusy<T>(
   operation: () => T | Promise<T>,
   waitMsMax?: number,
 ): Promise<T> {
-  for (const retries = new TransientRetries(clock); ; ) {
+  for (const retries = new TransientRetries(clock); ;) {
     try {
       return await operation();
     } catch (error) {

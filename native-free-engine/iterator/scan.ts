@@ -128,7 +128,7 @@ export class EngineScan implements Scan {
       }
       const pairs: Pair[] = [];
       const countMax = Math.min(count, this.#remainingEntryCount);
-      for (let bytes = 0; ; ) {
+      for (let bytes = 0; ;) {
         bytes += this.#fillBatch(iterator, pairs, countMax, bytesMax - bytes);
         const pendingReads = this.#blobReads?.read();
         this.#blobReads = undefined;

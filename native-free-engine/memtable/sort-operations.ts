@@ -161,7 +161,7 @@ function sortTies(
 ): void {
   const count = sorted.length;
   const order = (a: number, b: number) => compareKeys(arena, words, a, b) || b - a;
-  for (let start = 0; start < count; ) {
+  for (let start = 0; start < count;) {
     let end = start + 1;
     while (end < count && hasSameSortKey(packed, start, end)) end++;
     if (end - start > insertionSortMax) sorted.subarray(start, end).sort(order);

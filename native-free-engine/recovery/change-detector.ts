@@ -57,7 +57,7 @@ function firstSample(disk: Disk, directory: string, name: string): Sample {
     return { name, fileBytes, offset, bytes };
   };
   if (header.kind !== "header") return sample(0, fileHeaderBytes);
-  for (let at = fileHeaderBytes; ; ) {
+  for (let at = fileHeaderBytes; ;) {
     const record = readRecord(arena, at, fileBytes, number);
     if (record.kind === "end") return sample(at, at + recordHeaderBytes);
     // A writer may be in the middle of this record, so any of its bytes may change next.

@@ -27,7 +27,7 @@ export async function scrubBlobFile(
     const file = reader.open(number);
     checkFileSize(disk, directory, { name, bytes });
     // Each read starts at a record, and is long enough for that record if its length is known.
-    for (let nextRecordBytes = 0; offset < bytes; ) {
+    for (let nextRecordBytes = 0; offset < bytes;) {
       const start = offset;
       const length = Math.min(Math.max(chunkBytes, nextRecordBytes), bytes - start);
       if (length > buffer.length) buffer = new Uint8Array(length);

@@ -249,7 +249,7 @@ export class BlockCache {
   }
 
   #evictRange(chunk: Chunk, from: number, to: number): void {
-    for (let unit = from; unit < to; ) {
+    for (let unit = from; unit < to;) {
       const next = unit + bytesToUnits(chunk.extentStates[unit]! >>> 1);
       if (chunk.ownerIds[unit] !== noOwner) this.#evict(chunk, unit);
       unit = next;
@@ -308,7 +308,7 @@ class SlotArrayRegistry {
 
 function computeChunkSizes(units: number): number[] {
   const planned: number[] = [];
-  for (let left = units; left > 0; ) {
+  for (let left = units; left > 0;) {
     const size = Math.min(left, firstChunkUnits[planned.length] ?? unitsPerChunk);
     planned.push(size);
     left -= size;

@@ -147,7 +147,7 @@ export function readMetadata(
   readLatency?: ReadLatencyMonitor,
 ): TableMetadata {
   const steps = readMetadataSteps(file.bytesSync(), number);
-  for (let bytesRead = 0; ; ) {
+  for (let bytesRead = 0; ;) {
     const step = steps.next(bytesRead);
     if (step.done === true) return step.value;
     const { target, at } = step.value;
@@ -166,7 +166,7 @@ export async function readMetadataAsync(
   readLatency?: ReadLatencyMonitor,
 ): Promise<TableMetadata> {
   const steps = readMetadataSteps(file.bytesSync(), number);
-  for (let bytesRead = 0; ; ) {
+  for (let bytesRead = 0; ;) {
     const step = steps.next(bytesRead);
     if (step.done === true) return step.value;
     const { target, at } = step.value;

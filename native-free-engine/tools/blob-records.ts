@@ -32,7 +32,7 @@ export function* scanBlobFile(
   const window = new FileWindow(file);
   let damage: { offset: number; problem: string } | undefined;
   let searchedBytes = 0;
-  for (let offset = 0; offset < window.fileBytes && searchedBytes < searchBytesMax; ) {
+  for (let offset = 0; offset < window.fileBytes && searchedBytes < searchBytesMax;) {
     const headerAt = window.load(offset, recordHeaderBytes);
     let problem = validateHeader(window.bytes, headerAt, window.fileBytes - offset);
     if (problem === undefined) {

@@ -130,7 +130,7 @@ function describeOperations(
   options: { readonly firstSequence: number; readonly limit: number },
 ): readonly DescribedEntry[] {
   const entries: DescribedEntry[] = [];
-  for (let at = record.payloadAt; at + operationHeaderBytes <= record.next; ) {
+  for (let at = record.payloadAt; at + operationHeaderBytes <= record.next;) {
     const kindAndKey = readU32(bytes, at + 4);
     const kind = kindAndKey >>> 24;
     const keyLength = kindAndKey & keyLengthMask;

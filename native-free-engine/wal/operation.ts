@@ -69,12 +69,12 @@ export function forEachOperation(
   visit: (at: number, bytes: number) => void,
   from = fileHeaderBytes,
 ): void {
-  for (let record = from; record < end; ) {
+  for (let record = from; record < end;) {
     const payloadAt = record + recordHeaderBytes;
     const next = nextRecordOffset(arena, record);
     if (arena[record + 8] === recordTypeGroup) {
       // Record padding is at most 4 bytes, so it cannot be mistaken for an operation header.
-      for (let at = payloadAt; at + operationHeaderBytes <= next; ) {
+      for (let at = payloadAt; at + operationHeaderBytes <= next;) {
         const kindAndKey = readU32(arena, at + 4);
         const kind = kindAndKey >>> 24;
         const bytes = operationBytes(kind, kindAndKey & keyLengthMask, readU32(arena, at + 8));

@@ -181,7 +181,7 @@ export function* scanRecords(
 ): Generator<{ at: number; record: ValidRecord | undefined; what: string }> {
   const end = trimTrailingZeros(bytes, 0, bytes.length);
   let inGap = false;
-  for (let at = from; at < end; ) {
+  for (let at = from; at < end;) {
     // In a corrupt region, check the record type first. Computing a checksum at every offset could
     // take quadratic time.
     const type = bytes[at + 8];

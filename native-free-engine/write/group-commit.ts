@@ -362,7 +362,7 @@ export class GroupCommit {
     const memtable = group.segment.memtable;
     const first = memtable.end;
     for (const { kind, key, value, expiry } of writes) memtable.encode(kind, key, value, expiry);
-    for (let at = first; at < memtable.end; ) at = memtable.index(at);
+    for (let at = first; at < memtable.end;) at = memtable.index(at);
     group.operationCount += writes.length;
     return ackPromise(group, sync);
   }

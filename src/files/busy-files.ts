@@ -9,7 +9,7 @@ import { isError } from "../errors.ts";
  * Create a file and rename it in separate calls, because a virus scanner holds each new file.
  */
 export async function retryFileCall<T>(call: () => T | Promise<T>): Promise<T> {
-  for (const retries = new TransientRetries(systemClock); ; ) {
+  for (const retries = new TransientRetries(systemClock); ;) {
     try {
       return await call();
     } catch (error) {

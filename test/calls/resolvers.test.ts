@@ -2,7 +2,7 @@
  * Tests that the built-in resolvers are independent of sibling order and skip values in other
  * formats.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { WrittenValue } from "../../src/calls/resolvers.ts";
 import { resolvers } from "../../src/calls/resolvers.ts";

@@ -1,5 +1,5 @@
 import { parse } from "csv-parse/sync";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { csvHeader, csvRow, exportDelimiters } from "../../bin/data/csv-export.ts";
 import { mayBeConverted } from "../../bin/data/spreadsheet-cells.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findSyntaxError, unescapedLength } from "../../bin/data/json-text.ts";
 import { scanForSyntaxError } from "../../src/core/base/json-syntax.ts";

@@ -1,5 +1,5 @@
 /** Tests merge laws, semantics and strict decoding of the built-in CRDTs. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type GSet, gSet } from "../../src/client/crdt/g-set.ts";
 import { type OrSet, orSet } from "../../src/client/crdt/or-set.ts";

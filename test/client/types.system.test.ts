@@ -1,6 +1,6 @@
 /** Compiles the type assertions in api-types.ts with the project's compiler options. */
 import { join } from "node:path";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 import { expect, test } from "vitest";
 import { root } from "../support/root.ts";
 

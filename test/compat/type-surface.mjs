@@ -1,6 +1,6 @@
 /** Lists the names that a TypeScript program can reach through the package's entry points. */
 import { join } from "node:path";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 
 /**
  * Calls `record(path, name)` for every export, member and string literal. A path starts at an

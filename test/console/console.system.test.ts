@@ -133,7 +133,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await click("Count");
     await see("First 100 of 201 keys");
     const idleFooter = page.locator(".key-list ~ footer:not(:has(:disabled))");
-    for (let text = await idleFooter.textContent(); text !== "201 keys"; ) {
+    for (let text = await idleFooter.textContent(); text !== "201 keys";) {
       await click("Load more");
       // The footer is still idle for a moment after the click.
       await expect.poll(() => idleFooter.textContent()).not.toBe(text);

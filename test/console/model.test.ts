@@ -1,6 +1,6 @@
 /** Tests the console's conversions and calculations without a browser. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatKey, indentJson, parseHex, parseKey } from "../../src/console/model/bytes.ts";
 import { formatCollection } from "../../src/console/model/collection.ts";

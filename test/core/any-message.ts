@@ -1,6 +1,6 @@
 /** fast-check generators for every kind of message that a node or a client can send. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { keyOf } from "../../src/core/base/key.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Command, Result } from "../../src/core/commands.ts";

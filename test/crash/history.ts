@@ -123,7 +123,7 @@ function encodePair(key: string, value: string): string {
 }
 
 function* decodePairs(contents: string): Generator<readonly [string, string]> {
-  for (let at = 0; at < contents.length; ) {
+  for (let at = 0; at < contents.length;) {
     const keyEnds = contents.indexOf(":", at);
     const headEnds = contents.indexOf(":", keyEnds + 1);
     const keyAt = headEnds + 1;

@@ -1,6 +1,6 @@
 /** Builds the API references from the declarations and doc comments of the entry points. */
 import { join } from "node:path";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 import { clientTopics, firstMethods, otherClientExports } from "./client-topics.mjs";
 import { code, codeBlock, linksTo, page, table } from "./markdown.mjs";
 

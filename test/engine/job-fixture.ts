@@ -47,7 +47,7 @@ export function buildArena(
     allocatesFullSize: true,
   });
   const offsets: number[] = [];
-  for (let next = 0; next < operations.length; ) {
+  for (let next = 0; next < operations.length;) {
     const count = 1 + (next % 7);
     const record = memtable.beginRecord();
     const group = operations.slice(next, next + count);

@@ -1,5 +1,5 @@
 /** Fuzz targets for causal contexts and session tokens from clients, and for stored records. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { Context } from "../../src/calls/context.ts";
 import { ClusterSession } from "../../src/client/keys/session.ts";

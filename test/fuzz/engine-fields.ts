@@ -23,7 +23,7 @@ import type { NumericField } from "./bytes-mutator.ts";
 export function fieldsOfRecords(bytes: Uint8Array): readonly NumericField[] {
   if (bytes.length < fileHeaderBytes) return [];
   const fields = [8, 12].map(u32).concat([16, 24, 32, 40].map(u64));
-  for (let at = fileHeaderBytes; at + recordHeaderBytes <= bytes.length; ) {
+  for (let at = fileHeaderBytes; at + recordHeaderBytes <= bytes.length;) {
     const next = at + recordHeaderBytes + readU32(bytes, at + 4);
     fields.push(u32(at + 4), u32(at + 8), u32(at + 12), u64(at + 16));
     if (bytes[at + 8] === recordTypeGroup) fields.push(...fieldsOfOperations(bytes, at, next));
@@ -35,7 +35,7 @@ export function fieldsOfRecords(bytes: Uint8Array): readonly NumericField[] {
 
 function fieldsOfOperations(bytes: Uint8Array, record: number, end: number): NumericField[] {
   const fields: NumericField[] = [];
-  for (let at = record + recordHeaderBytes; at + operationHeaderBytes <= end; ) {
+  for (let at = record + recordHeaderBytes; at + operationHeaderBytes <= end;) {
     const kindAndKey = readU32(bytes, at + 4);
     fields.push(u32(at), u32(at + 4), u32(at + 8));
     at += operationBytes(kindAndKey >>> 24, kindAndKey & keyLengthMask, readU32(bytes, at + 8));

@@ -2,7 +2,7 @@
  * Fuzzes a whole node with arbitrary admin commands and with messages from members and non-members.
  * The node may reject or ignore them. It must not throw, and its own messages must be encodable.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Message } from "../../src/core/messages.ts";
 import { anyMessageOf, everyKind } from "../core/any-message.ts";
 import { pick } from "../support/random.ts";

@@ -2,7 +2,7 @@
  * Fuzz targets for the wire encoding of frames, rings, votes and incarnations. Accepted input must
  * re-encode to the same bytes, except where the decoder skips unknown content or migrates a ring.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
 import { protocolVersionMin, savedRingVersion } from "../../src/core/base/protocol-version.ts";
 import { voteRecord } from "../../src/core/consensus/vote.ts";
@@ -115,7 +115,7 @@ function frameSample(messages: readonly Message[]): FuzzSample {
  * message.
  */
 function fixLengthPrefix(bytes: Uint8Array): void {
-  for (let at = headerBytes; at + lengthBytes <= bytes.length; ) {
+  for (let at = headerBytes; at + lengthBytes <= bytes.length;) {
     const rest = bytes.length - at - lengthBytes;
     const length = readU32(bytes, at);
     if (length > rest || (length < rest && rest - length <= lengthBytes)) {

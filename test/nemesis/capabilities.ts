@@ -10,12 +10,7 @@ import { Teardown } from "./teardown.ts";
 import { mountImage, mountMemory } from "./volumes.ts";
 
 export type Capability =
-  | "signals"
-  | "links"
-  | "descriptors"
-  | "memory-disk"
-  | "image"
-  | "namespaces";
+  "signals" | "links" | "descriptors" | "memory-disk" | "image" | "namespaces";
 
 export interface ProbeResult {
   readonly ability: Capability;

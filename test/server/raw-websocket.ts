@@ -151,7 +151,7 @@ function parseErrorCode(body: Buffer): string | undefined {
 /** Returns the code of the last close frame. Server frames are never masked. */
 function parseCloseCode(bytes: Buffer): number | undefined {
   let code: number | undefined;
-  for (let at = 0; at + 2 <= bytes.length; ) {
+  for (let at = 0; at + 2 <= bytes.length;) {
     const first = bytes[at] ?? 0;
     let length = (bytes[at + 1] ?? 0) & 0x7f;
     let from = at + 2;

@@ -58,7 +58,7 @@ class Shrinker {
       await this.#try({ without: [...(this.#best.without ?? []), name] });
     for (const nodes of [1, 2, 3, 4]) if (await this.#try({ nodes })) break;
     for (const clients of [1, 2]) if (await this.#try({ clients })) break;
-    for (let { seconds } = this.#trial.situation; seconds > 2; ) {
+    for (let { seconds } = this.#trial.situation; seconds > 2;) {
       seconds = Math.ceil(seconds / 2);
       if (!(await this.#try({ seconds }))) break;
     }
@@ -70,7 +70,7 @@ class Shrinker {
    */
   async shrinkScript(): Promise<void> {
     if (!(await this.#try({ script: this.#trial.injected }))) return;
-    for (let chunks = 2; ; ) {
+    for (let chunks = 2; ;) {
       const script = this.#best.script ?? [];
       if (script.length === 0) return;
       const size = Math.ceil(script.length / chunks);

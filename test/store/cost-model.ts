@@ -150,7 +150,7 @@ export class CostModel {
 
   async #listRange(keysOnly: boolean): Promise<Entry[]> {
     const entries: Entry[] = [];
-    for (let range = keyRangeOf({}); ; ) {
+    for (let range = keyRangeOf({}); ;) {
       const query = { bucket, range, reverse: false, keysOnly, limit: 1000 };
       const work = { kind: "range", query, partitions: allPartitions, bytes: pageBytes } as const;
       const page = await this.#run(work, "entries");

@@ -165,7 +165,7 @@ export function readWalRecords(disk: MemoryDisk): readonly LogRecord[] {
     const found = readFileHeader(bytes, bytes.length, { magic: logMagic, number });
     if (found.kind !== "header") throw new Error(`${file}: ${found.kind}`);
     const { firstSequence } = found.header;
-    for (let start = fileHeaderBytes; ; ) {
+    for (let start = fileHeaderBytes; ;) {
       const record = readRecord(bytes, start, bytes.length, number);
       if (record.kind !== "record") break;
       const { durableSequence, next, type } = record;

@@ -3,12 +3,7 @@ import { onTestFinished, vi } from "vitest";
 import { bindToGlobals } from "../../native-free-engine/base/real-timers.ts";
 
 type TimerName =
-  | "setTimeout"
-  | "clearTimeout"
-  | "setInterval"
-  | "clearInterval"
-  | "setImmediate"
-  | "performance";
+  "setTimeout" | "clearTimeout" | "setInterval" | "clearInterval" | "setImmediate" | "performance";
 
 /**
  * Fakes the named globals, or all timers and clocks, until the current test finishes. Throws in a

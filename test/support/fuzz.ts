@@ -56,7 +56,7 @@ export function mutate(random: () => number, original: Uint8Array): Uint8Array {
 export function fixRecordChecksums(bytes: Uint8Array, number: number): void {
   if (bytes.length < fileHeaderBytes) return;
   writeU32(bytes, 60, hash32(bytes, 0, 60, number));
-  for (let at = fileHeaderBytes; at + recordHeaderBytes <= bytes.length; ) {
+  for (let at = fileHeaderBytes; at + recordHeaderBytes <= bytes.length;) {
     const payloadBytes = readU32(bytes, at + 4);
     const next = at + recordHeaderBytes + payloadBytes;
     if (next > bytes.length) return;

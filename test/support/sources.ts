@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, normalize } from "node:path/posix";
-import type { Identifier, Node, SourceFile, Statement } from "typescript";
+import type { Identifier, Node, SourceFile, Statement } from "@typescript/typescript6";
 import { allFolders, repositoryFiles } from "./repository-files.ts";
 import { root } from "./root.ts";
 
@@ -26,7 +26,7 @@ export interface Source {
 }
 
 // Vitest wraps an imported CommonJS package in a proxy, which slows the visit of every syntax node.
-export const ts = createRequire(import.meta.url)("typescript");
+export const ts = createRequire(import.meta.url)("@typescript/typescript6");
 
 export function readSources(folders: readonly string[] = allFolders): Source[] {
   const paths = repositoryFiles().filter(

@@ -38,7 +38,7 @@ export async function transferDuring(
     transfers += 1;
   };
   const repeat = async (step: () => Promise<unknown>): Promise<void> => {
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       isLast = isDone;
       await step().catch((error: unknown) => {
         if (!isClusterError(error)) throw error;

@@ -172,7 +172,7 @@ export async function listKeys(
 /** Pages through the keys with a prefix, and yields the count so far. */
 export async function* countKeys(bucket: string, prefix: string) {
   let keys = 0;
-  for (let cursor: string | null = ""; cursor !== null; ) {
+  for (let cursor: string | null = ""; cursor !== null;) {
     const path = prefixPath(bucket, prefix, { cursor: encodeURIComponent(cursor), limit: "1000" });
     const page: { keys: unknown[]; next: string | null } = await (await request(path)).json();
     keys += page.keys.length;

@@ -55,7 +55,7 @@ export class KeyPages {
 
   /** Returns the key that follows `key` in its folder, or undefined if there is none. */
   async nextInFolder(key: string, folder: SortKey): Promise<ListedKey | undefined> {
-    for (let cursor: string | null = ""; cursor !== null; ) {
+    for (let cursor: string | null = ""; cursor !== null;) {
       const request: PageRequest = { gt: key, cursor, limit: 1 };
       const page = await listKeys(this.#scope.bucket, formatPath(folder), request);
       if (page.keys.length > 0) return page.keys[0];

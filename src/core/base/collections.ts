@@ -77,7 +77,7 @@ function encodeLength(length: number): string {
 
 function decodeItems(stored: string): string[] | undefined {
   const items: string[] = [];
-  for (let at = headerBytes; at < stored.length; ) {
+  for (let at = headerBytes; at < stored.length;) {
     let length = 0;
     for (let shift = 0, byte = 0x80; byte >= 0x80; shift += 7) {
       byte = stored.charCodeAt(at++);

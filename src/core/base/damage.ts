@@ -46,11 +46,7 @@ export interface DamagedTable {
  * - `no-other-replica`: this node is the only owner.
  */
 export type RefillState =
-  | "awaiting-source"
-  | "synced-with-source"
-  | "done"
-  | "no-source"
-  | "no-other-replica";
+  "awaiting-source" | "synced-with-source" | "done" | "no-source" | "no-other-replica";
 
 /** `accept-loss` scrubs as `start` does, then gives up the damaged keys that have no other replica. */
 export type ScrubAction = "start" | "poll" | "accept-loss";

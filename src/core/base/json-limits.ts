@@ -71,7 +71,7 @@ export function closingQuoteAt(json: string | Uint8Array, openingAt: number): nu
       : json.indexOf(quote, openingAt + 1);
   if (at === -1) return json.length;
   if (codeAt(json, at - 1) !== backslash) return at;
-  for (at = openingAt + 1; at < json.length && codeAt(json, at) !== quote; )
+  for (at = openingAt + 1; at < json.length && codeAt(json, at) !== quote;)
     at += codeAt(json, at) === backslash ? 2 : 1;
   return at;
 }

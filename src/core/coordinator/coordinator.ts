@@ -232,7 +232,7 @@ export class Coordinator {
     this.#advanceTimers(now);
     const isNewer = epoch > this.#deps.ring().state.epoch;
     const deferredCount = this.#deferredReplies.length;
-    for (let at = 0; at < replies.length; ) {
+    for (let at = 0; at < replies.length;) {
       const message = replies[at]!;
       const pending = this.#pendingRequests.get(message.request);
       const isWhole =

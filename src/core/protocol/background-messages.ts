@@ -24,15 +24,7 @@ import { readEntries, watermarkCounters, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
 
 type Group =
-  | "hint"
-  | "tree"
-  | "epoch"
-  | "gossip"
-  | "admin"
-  | "transfer"
-  | "gc"
-  | "pubsub"
-  | "marker";
+  "hint" | "tree" | "epoch" | "gossip" | "admin" | "transfer" | "gc" | "pubsub" | "marker";
 type Kind = MessagesByGroup[Group]["kind"];
 
 const macKeyBytes = 16;

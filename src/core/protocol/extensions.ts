@@ -40,7 +40,7 @@ export function readExtensions(
   message: Message,
   until: "end" | "zero-tag" = "end",
 ): void {
-  for (let previous = 0; until === "zero-tag" || reader.at < reader.end; ) {
+  for (let previous = 0; until === "zero-tag" || reader.at < reader.end;) {
     const tag = reader.varint();
     if (tag === 0 && until === "zero-tag") return;
     if (tag <= previous) reader.fail(`extension field ${tag} is out of order`);

@@ -54,9 +54,7 @@ export interface StoredOutcome extends Pick<ResultOf<"stored">, "count" | "repli
 
 /** `unknown`: some parts of a batch were applied, and the results that tell which were too large. */
 export type Outcome =
-  | { readonly kind: "cancelled" | "unknown" | "too-large" }
-  | StoredOutcome
-  | ResultOf<"atomic">;
+  { readonly kind: "cancelled" | "unknown" | "too-large" } | StoredOutcome | ResultOf<"atomic">;
 
 const outcomeKinds = ["cancelled", "unknown", "too-large", "stored", "atomic"] as const;
 const kindMask = 7;

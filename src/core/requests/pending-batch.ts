@@ -75,7 +75,7 @@ export abstract class PendingBatch extends PendingRequest {
     }
     const shares = inputs.map(isShared);
     const parts: this[] = [];
-    for (let part: this | undefined = this; part && part.id < this.id + inputs.length; ) {
+    for (let part: this | undefined = this; part && part.id < this.id + inputs.length;) {
       const start = part.id - this.id;
       const next: this | undefined = part.next;
       parts.push(...part.split((index) => !shares[start + index] || !shares[start + index - 1]));

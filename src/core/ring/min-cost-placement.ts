@@ -373,7 +373,7 @@ class PlacementSolver {
     }
     if (end === undefined || this.#distanceTo(end) > costMax) return false;
     const steps: Step[] = [];
-    for (let to: Step["from"] = end; to !== undefined; ) {
+    for (let to: Step["from"] = end; to !== undefined;) {
       let vertex: number = this.#predecessor[this.#firstNodeVertex + to]!;
       const p = Math.floor((vertex - this.#problem.partitions) / this.#rackCount);
       while (vertex !== -1 && vertex < this.#firstNodeVertex) vertex = this.#predecessor[vertex]!;

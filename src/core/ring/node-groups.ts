@@ -75,7 +75,7 @@ function findGroups({ replicas, racks }: PlacementProblem, targets: Rows): Group
     groups.push(row);
     for (const node of row) free.delete(node);
   }
-  for (const nodes = [...free]; nodes.length > 0; ) groups.push(nodes.splice(0, replicas));
+  for (const nodes = [...free]; nodes.length > 0;) groups.push(nodes.splice(0, replicas));
   return groups;
 }
 

@@ -20,8 +20,7 @@ const parsed = new WeakMap<Uint8Array, Fields | undefined>();
 export const noFields: Fields = new Map();
 
 export type PatchOutcome =
-  | { readonly kind: "patched"; readonly value: Uint8Array | undefined }
-  | Failed;
+  { readonly kind: "patched"; readonly value: Uint8Array | undefined } | Failed;
 
 /** Applies a patch to the value of a consistent key. Removals leave an absent key absent. */
 export function patchValue(value: Uint8Array | undefined, text: Uint8Array): PatchOutcome {

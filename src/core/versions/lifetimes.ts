@@ -59,7 +59,7 @@ export function lifetimesOf(stored: readonly Sibling[]): Lifetimes {
   const ended = applyChanges(spans);
   const all: Lifetime[] = [];
   const sorted = spans.sort((a, b) => a.since - b.since);
-  for (let at = 0; at < sorted.length; ) {
+  for (let at = 0; at < sorted.length;) {
     const { since } = sorted[at]!;
     const members: Sibling[] = [];
     let end = 0;

@@ -124,7 +124,7 @@ export function merge(a: Versions, b: Versions): Versions {
   const dropped: Sibling[] = [];
   let dots = concat(a.dots, b.dots);
   const [onlyInA, onlyInB]: [Sibling[], Sibling[]] = [[], []];
-  for (let i = 0, j = 0; i < a.siblings.length || j < b.siblings.length; ) {
+  for (let i = 0, j = 0; i < a.siblings.length || j < b.siblings.length;) {
     const side = compareAt(a.siblings, i, b.siblings, j);
     if (side === 0) {
       kept.push(mergeSameDot(a.siblings[i++]!, b.siblings[j++]!));

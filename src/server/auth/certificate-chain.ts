@@ -46,7 +46,7 @@ export function buildChain(
     ...intermediates.filter(({ ca }) => ca).sort(byPreference),
   ];
   const issuers: X509Certificate[] = [];
-  for (let last = leaf; !isIssuedBy(last, last); ) {
+  for (let last = leaf; !isIssuedBy(last, last);) {
     const issuer = candidates.find((one) => !issuers.includes(one) && isIssuedBy(last, one));
     if (issuer === undefined) break;
     issuers.push(issuer);

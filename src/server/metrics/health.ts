@@ -7,12 +7,7 @@ import type { Member } from "../../core/ring/ring-state.ts";
 
 /** A node's lifecycle phase. While the node runs, this is its membership state. */
 export type NodePhase =
-  | "starting"
-  | "connecting"
-  | Member["state"]
-  | "stopping"
-  | "log-failed"
-  | "core-failed";
+  "starting" | "connecting" | Member["state"] | "stopping" | "log-failed" | "core-failed";
 
 /** The probes are public, so the reasons contain no paths or addresses. */
 const unreadyReasons: Readonly<Record<NodePhase, string | undefined>> = {

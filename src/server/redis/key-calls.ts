@@ -155,7 +155,7 @@ async function runInSlices(
   const isArray = command.combine === "array";
   let [total, items, size] = [0, "", isArray ? concurrentKeysMin : concurrentKeysMax];
   let reply = "";
-  for (let from = 0; from < keys.length; ) {
+  for (let from = 0; from < keys.length;) {
     const to = Math.min(keys.length, from + size);
     const sliceArgv = [argv[0]!, ...argv.slice(1 + from * step, 1 + to * step)];
     const slice = { ...call, argv: sliceArgv, keys: keys.slice(from, to), locked: undefined };

@@ -54,7 +54,7 @@ function runFirstAttempts(runs: readonly RedisRun[]): void {
   const scriptOf = (run: RedisRun) => run.next?.commands.find(isScript)?.[1];
   const timeoutsOf = (run: RedisRun): number => timeouts.get(scriptOf(run)) ?? 0;
   let workBytes = 0;
-  for (let at = 0; at < runs.length; ) {
+  for (let at = 0; at < runs.length;) {
     const isInTime = runWithin(firstAttemptMs, () => {
       const endAt = performance.now() + sliceMs;
       while (at < runs.length && performance.now() < endAt) {

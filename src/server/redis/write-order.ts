@@ -98,7 +98,7 @@ function withoutEarlyDeletes<T extends QueuedWrite, Q extends KeyQueue<T>>(
   const mustWait = (write: T): boolean =>
     write.isDelete &&
     earliest.some((other) => other.position < write.position && queueOf(other) !== queueOf(write));
-  for (let selected = writes; ; ) {
+  for (let selected = writes; ;) {
     const lastWrites = new Map(selected.map((write) => [queueOf(write), write]));
     const at = selected.findIndex((one) => lastWrites.get(queueOf(one)) === one && mustWait(one));
     if (at === -1) return selected;

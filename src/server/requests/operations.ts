@@ -515,7 +515,7 @@ export class Operations {
     context?: Uint8Array,
   ): Promise<SignedResult<SuccessKinds[C["kind"]]>> {
     const deadlineAt = performance.now() + first.deadlineMs;
-    for (let command = first; ; ) {
+    for (let command = first; ;) {
       const [result, signed] = await new Promise<Parameters<ClientRequest["answer"]>>((resolve) =>
         this.#run(command, context, (...answer) => resolve(answer)),
       );

@@ -44,7 +44,7 @@ export async function readTokenPage(
   const entries: Entry[] = [];
   let partition = partitionOf({ high: Math.floor(position / lowPositions) }, partitions);
   let after = keyBefore(position);
-  for (let bytes = 0; ; ) {
+  for (let bytes = 0; ;) {
     // The page ends before the last key that was examined, so read one more.
     const limit = Math.max(1, listing.limit + 1 - entries.length);
     const bounds = { limit, deadlineMs: deadlineMsDefault };

@@ -43,7 +43,7 @@ export function rangesOfPartitions(isSole: readonly boolean[]): HalfOpenRange[] 
       : dataKeyAt((partition * 2 ** 32) / isSole.length);
   };
   const ranges: HalfOpenRange[] = [];
-  for (let first = isSole.indexOf(true); first >= 0; ) {
+  for (let first = isSole.indexOf(true); first >= 0;) {
     const next = isSole.indexOf(false, first);
     const end = next < 0 ? isSole.length : next;
     ranges.push({ gte: startOf(first), lt: startOf(end) });

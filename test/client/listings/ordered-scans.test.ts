@@ -1,7 +1,7 @@
 /** Scans in key order, on four nodes, so that no node has every key. */
 
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { openEngine } from "../../../native-free-engine/index.ts";
 import { connect } from "../../../src/client/client.ts";

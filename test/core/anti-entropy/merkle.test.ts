@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { fanOut, leavesPerTree, MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
 import type { Hash } from "../../../src/core/base/ids.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { tryParseJson } from "../../../src/core/admin/handler.ts";
 import { exceededJsonLimit } from "../../../src/core/base/json-limits.ts";

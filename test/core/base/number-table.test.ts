@@ -1,5 +1,5 @@
 /** Checks NumberTable against a Map. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { NumberTable } from "../../../src/core/base/number-table.ts";
 

@@ -49,7 +49,7 @@ export abstract class Network<Node> {
 
   /** Advances the clock in whole ticks, for `ms` or until `isDone` returns true. */
   run(ms: number, isDone: () => boolean = () => false): void {
-    for (const end = this.now + ms; this.now < end && !isDone(); ) {
+    for (const end = this.now + ms; this.now < end && !isDone();) {
       this.now += this.tickMs;
       this.tick();
       this.drain();

@@ -3,7 +3,7 @@
  * the same bytes or is rejected with an offset and a reason. The decoder must not throw, hang or
  * allocate more than the input could encode.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Message } from "../../../src/core/messages.ts";

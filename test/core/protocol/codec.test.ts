@@ -2,7 +2,7 @@
  * Tests message encoding, decoding and framing, and which peer connection (lane) carries each kind
  * of message.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { frameBytesTarget } from "../../../src/core/base/limits.ts";

@@ -1,6 +1,6 @@
 /** Tests the rules that let a protocol be extended, and the choice of the cluster protocol. */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { withCommonProtocol } from "../../../src/core/admin/protocol-upgrade.ts";
 import { keyOf } from "../../../src/core/base/key.ts";

@@ -2,7 +2,7 @@
  * Tests that a signed causal context is accepted only if it is unmodified, and only for the data
  * key and the cluster for which it was issued.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { contextBytesMax } from "../../../src/core/base/limits.ts";

@@ -81,7 +81,7 @@ class MoveHarness {
   }
 
   run(ms: number): void {
-    for (const end = this.now + ms; this.now < end; ) {
+    for (const end = this.now + ms; this.now < end;) {
       this.now += 100;
       this.moves.tick(this.now);
       this.cleanup.tick(this.now);

@@ -1,7 +1,7 @@
 /**
  * Tests that a bucket change either produces a valid ring in the next epoch or fails with an error.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ttlMsMax } from "../../../src/core/base/limits.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";

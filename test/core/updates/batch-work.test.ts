@@ -1,5 +1,5 @@
 /** A batch of updates has the results of its updates one at a time, and does a bounded amount of work. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { KeyEditor } from "../../../src/core/owner/key-editor.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { joinObject, patchValue, splitObject } from "../../../src/core/updates/patch.ts";
 import { seed } from "../../support/random.ts";

@@ -1,5 +1,5 @@
 /** The merge of records that leaders wrote, mixed with ordinary writes. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { epochsPerGeneration } from "../../../src/core/base/limits.ts";
 import {

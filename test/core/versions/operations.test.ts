@@ -1,5 +1,5 @@
 /** Tests that a key's operation IDs form a bounded set that is independent of merge order. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { recentOperationsMax, retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import {

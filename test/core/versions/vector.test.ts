@@ -3,7 +3,7 @@
  * set union, and comparing them must match set inclusion.
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   counterOf,

@@ -1,5 +1,5 @@
 /** Checks versions against a reference model of causality, on random histories of one key. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import { WireReader } from "../../../src/core/protocol/reader.ts";
@@ -186,7 +186,7 @@ describe("writers that do not read", () => {
 
 test("retries on other coordinators leave one value when 30 % of replies are lost", () => {
   fc.assert(
-    fc.property(fc.infiniteStream(fc.nat({ max: 9 })), (chance) => {
+    fc.property(fc.iterator(fc.nat({ max: 9 })), (chance) => {
       const next = (): number => chance.next().value ?? 0;
       const model = new CausalModel({ replicas, clients: 1 });
       for (let write = 0; write < 40; write++) {

@@ -1,6 +1,6 @@
 /** What `valueEncoding: "json"` stores and refuses, through the engine and the Level adapter. */
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { type Engine, openEngine } from "../../../native-free-engine/index.ts";
 import { EverwriteLevel } from "../../../native-free-engine/level.ts";

@@ -1,7 +1,7 @@
 /** The format of `valueEncoding: "structured"`, through the engine. */
 import { readFileSync } from "node:fs";
 import { runInNewContext, runInThisContext } from "node:vm";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { type Engine, openEngine } from "../../../native-free-engine/index.ts";
 import { formatStructured } from "../../../src/core/base/structured-text.ts";

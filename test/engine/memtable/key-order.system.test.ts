@@ -119,7 +119,7 @@ describe("memtable key order", () => {
       const tracked = new TrackedMemtable();
       const cursors: CheckedCursor[] = [];
       const keys: Uint8Array[] = [];
-      for (let i = 0; keys.length < 5000; ) {
+      for (let i = 0; keys.length < 5000;) {
         for (let burst = pick(random, 2) === 0 ? 1 : pick(random, 300); burst > 0; burst--) {
           const existingKey = pick(random, 8) === 0 ? keys[pick(random, keys.length)] : undefined;
           const key = existingKey ?? keyOf(random, i++);

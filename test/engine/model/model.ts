@@ -71,7 +71,7 @@ async function shrink(preset: Preset, failing: readonly Step[]): Promise<readonl
   const until = performance.now() + shrinkTimeoutMs;
   let steps = failing;
   for (let size = Math.ceil(steps.length / 2); size >= 1; size = Math.floor(size / 2)) {
-    for (let at = 0; at < steps.length; ) {
+    for (let at = 0; at < steps.length;) {
       if (performance.now() > until) return steps;
       const fewer = [...steps.slice(0, at), ...steps.slice(at + size)];
       const failure = await findFailure(preset, fewer);

@@ -3,7 +3,7 @@
  * secrets and rotation.
  */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   nonceHeader,

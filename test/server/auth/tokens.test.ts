@@ -1,6 +1,6 @@
 /** Tests parsing and validation of the token file. */
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { parseScope, parseTokens } from "../../../src/server/auth/tokens.ts";
 import { parseStrictJson } from "../../../src/server/config/strict-json.ts";

@@ -151,7 +151,7 @@ test("scan positions reveal no key outside a token's prefix", async () => {
   await client.putMany(Array.from({ length: 100 }, (_, i) => [`secret/${i}`, ""]));
   for (let i = 0; i < 20; i++) await client.put(`cart/${i}`, "");
   const listed: string[] = [];
-  for (let cursor = ""; ; ) {
+  for (let cursor = ""; ;) {
     const { keys, next } = (
       await send(node, `GET /v1/kv?prefix=cart/&limit=1${cursor}`, withToken(carts))
     ).json;
@@ -165,7 +165,7 @@ test("scan positions reveal no key outside a token's prefix", async () => {
   const respond = vi.spyOn(ClientConnection.prototype, "respond");
   const scoped = await fixture.connect(node, { token: carts, tls: { ca } });
   const scanned: string[] = [];
-  for (let cursor: string | undefined; scanned.length < listed.length; ) {
+  for (let cursor: string | undefined; scanned.length < listed.length;) {
     const page = scoped.keys({ prefix: "cart/", keyEncoding: "utf8", limit: 3, cursor });
     for await (const key of page) scanned.push(key);
     cursor = page.cursor;

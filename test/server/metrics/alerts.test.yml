@@ -55,10 +55,22 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'everwrite_requests_total{job="everwrite-bad", code="NOT_FOUND"}', values: "0+90x40" }
-      - { series: 'everwrite_requests_total{job="everwrite-bad", code="READ_TIMEOUT"}', values: "0+2x40" }
-      - { series: 'everwrite_requests_total{job="everwrite-good", code="NOT_FOUND"}', values: "0+90x40" }
-      - { series: 'everwrite_requests_total{job="everwrite-good", code="READ_TIMEOUT"}', values: "5+0x40" }
+      - {
+          series: 'everwrite_requests_total{job="everwrite-bad", code="NOT_FOUND"}',
+          values: "0+90x40",
+        }
+      - {
+          series: 'everwrite_requests_total{job="everwrite-bad", code="READ_TIMEOUT"}',
+          values: "0+2x40",
+        }
+      - {
+          series: 'everwrite_requests_total{job="everwrite-good", code="NOT_FOUND"}',
+          values: "0+90x40",
+        }
+      - {
+          series: 'everwrite_requests_total{job="everwrite-good", code="READ_TIMEOUT"}',
+          values: "5+0x40",
+        }
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 35m
@@ -67,12 +79,30 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="0.25"}', values: "0+90x40" }
-      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="1"}', values: "0+100x40" }
-      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="+Inf"}', values: "0+100x40" }
-      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="0.25"}', values: "0+100x40" }
-      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="1"}', values: "0+100x40" }
-      - { series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="+Inf"}', values: "0+100x40" }
+      - {
+          series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="0.25"}',
+          values: "0+90x40",
+        }
+      - {
+          series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="1"}',
+          values: "0+100x40",
+        }
+      - {
+          series: 'everwrite_request_duration_seconds_bucket{job="everwrite-bad", op="get", le="+Inf"}',
+          values: "0+100x40",
+        }
+      - {
+          series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="0.25"}',
+          values: "0+100x40",
+        }
+      - {
+          series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="1"}',
+          values: "0+100x40",
+        }
+      - {
+          series: 'everwrite_request_duration_seconds_bucket{job="everwrite-good", op="get", le="+Inf"}',
+          values: "0+100x40",
+        }
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 35m
@@ -122,9 +152,18 @@ tests:
   # The test's clock starts at 0. The certificates expire after 13 and 15 days; the third node has no TLS.
   - interval: 1m
     input_series:
-      - { series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-bad"}', values: "1123200+0x40" }
-      - { series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-good"}', values: "1296000+0x40" }
-      - { series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-plain"}', values: "0+0x40" }
+      - {
+          series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-bad"}',
+          values: "1123200+0x40",
+        }
+      - {
+          series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-good"}',
+          values: "1296000+0x40",
+        }
+      - {
+          series: 'everwrite_certificate_expiry_timestamp_seconds{job="everwrite-plain"}',
+          values: "0+0x40",
+        }
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 35m
@@ -143,47 +182,95 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="stalled-disk"}', values: "1" }
-      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="stalled-disk"}', values: "0" }
-      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}', values: "1" }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="stalled-disk"}',
+          values: "1",
+        }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="stalled-disk"}',
+          values: "0",
+        }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}',
+          values: "1",
+        }
     promql_expr_test:
       - expr: count by (alertname, job, node, cause) (ALERTS{alertstate="firing"})
         eval_time: 0m
         exp_samples:
-          - { labels: '{alertname="EverwriteDiskStalled", job="everwrite-bad", node="2", cause="stalled-disk"}', value: 1 }
+          - {
+              labels: '{alertname="EverwriteDiskStalled", job="everwrite-bad", node="2", cause="stalled-disk"}',
+              value: 1,
+            }
 
   - interval: 1m
     input_series:
-      - { series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-disk"}', values: "1" }
-      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-disk"}', values: "0" }
-      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}', values: "1" }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-disk"}',
+          values: "1",
+        }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-disk"}',
+          values: "0",
+        }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}',
+          values: "1",
+        }
     promql_expr_test:
       - expr: count by (alertname, job, node, cause) (ALERTS{alertstate="firing"})
         eval_time: 0m
         exp_samples:
-          - { labels: '{alertname="EverwriteDiskSlow", job="everwrite-bad", node="2", cause="slow-disk"}', value: 1 }
+          - {
+              labels: '{alertname="EverwriteDiskSlow", job="everwrite-bad", node="2", cause="slow-disk"}',
+              value: 1,
+            }
 
   - interval: 1m
     input_series:
-      - { series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-node"}', values: "1" }
-      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-node"}', values: "0" }
-      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}', values: "1" }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-node"}',
+          values: "1",
+        }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-node"}',
+          values: "0",
+        }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}',
+          values: "1",
+        }
     promql_expr_test:
       - expr: count by (alertname, job, node, cause) (ALERTS{alertstate="firing"})
         eval_time: 0m
         exp_samples:
-          - { labels: '{alertname="EverwriteNodeUnhealthy", job="everwrite-bad", node="2", cause="slow-node"}', value: 1 }
+          - {
+              labels: '{alertname="EverwriteNodeUnhealthy", job="everwrite-bad", node="2", cause="slow-node"}',
+              value: 1,
+            }
 
   - interval: 1m
     input_series:
-      - { series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-link"}', values: "1" }
-      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-link"}', values: "0" }
-      - { series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}', values: "1" }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-bad", node="2", cause="slow-link"}',
+          values: "1",
+        }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="slow-link"}',
+          values: "0",
+        }
+      - {
+          series: 'everwrite_node_unhealthy{job="everwrite-good", node="2", cause="recovering"}',
+          values: "1",
+        }
     promql_expr_test:
       - expr: count by (alertname, job, node, cause) (ALERTS{alertstate="firing"})
         eval_time: 0m
         exp_samples:
-          - { labels: '{alertname="EverwriteLinkUnhealthy", job="everwrite-bad", node="2", cause="slow-link"}', value: 1 }
+          - {
+              labels: '{alertname="EverwriteLinkUnhealthy", job="everwrite-bad", node="2", cause="slow-link"}',
+              value: 1,
+            }
 
   - interval: 1m
     input_series:

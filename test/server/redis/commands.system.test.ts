@@ -85,7 +85,7 @@ describe("order and atomicity", () => {
   test("WATCH makes competing read-modify-writes exact", async () => {
     const addTen = async (index: number) => {
       const client = await fixture.redis(index);
-      for (let added = 0; added < 10; ) {
+      for (let added = 0; added < 10;) {
         const [, value] = await calls(client, "WATCH total; GET total");
         const replies = await calls(client, `MULTI; SET total ${Number(value) + 1}; EXEC`);
         if (Array.isArray(replies[2])) added += 1;

@@ -242,7 +242,7 @@ describe.skipIf(skipRedis)("compared with Redis", () => {
       await start(resp);
       const generator = new RandomCommands(randomFrom(seed + resp));
       const used = new Set<string>();
-      for (let sent = 0; sent < commandCount; ) {
+      for (let sent = 0; sent < commandCount;) {
         const commands = Array.from({ length: 100 }, () => generator.next()).flat();
         await compare(commands, `SEED=${seed}, after ${sent} commands:`);
         for (const [name] of commands) used.add(name!.toLowerCase());

@@ -30,7 +30,7 @@ export async function converge(
   keys: readonly string[],
 ): Promise<ConvergenceResult> {
   const startedAt = cluster.timeline.now;
-  for (let isRepeat = false; ; ) {
+  for (let isRepeat = false; ;) {
     const replicas = await readReplicas(cluster, keys);
     const found = await findDivergence(cluster, replicas);
     // Former owners keep their data for a grace period, in case the partition move is reverted.

@@ -88,7 +88,7 @@ export class RealClients {
       .filter((name) => name in operations)
       .flatMap((name) => Array.from({ length: weightOf(name) }, () => name));
     const callerLoop = async (first: Caller): Promise<void> => {
-      for (let caller = first; cluster.timeline.now < until; ) {
+      for (let caller = first; cluster.timeline.now < until;) {
         caller = await this.#reconnectIfStranded(caller);
         const call = this.#track(this.#startOperation(caller, this.#pickOperation(caller, names)));
         await Promise.race([call, cluster.pause(patienceMs)]);
@@ -245,7 +245,7 @@ export class RealClients {
     const { cluster } = this.#network;
     const caller = this.#moveReader!;
     const ownersOf = (): string => JSON.stringify(cluster.ring.owners);
-    for (let owners = ownersOf(); cluster.timeline.now < until + movesMsMax; ) {
+    for (let owners = ownersOf(); cluster.timeline.now < until + movesMsMax;) {
       await cluster.pause(pauseMsMax);
       if (cluster.ring.moves.length > 0) continue;
       if (owners === ownersOf() && cluster.timeline.now >= until) return;

@@ -92,7 +92,7 @@ describe("with every disk below the reserve", () => {
     };
     await cluster.run(3_000);
     const elections = electionCount(scenario);
-    for (const until = cluster.timeline.now + 5_000; cluster.timeline.now < until; ) {
+    for (const until = cluster.timeline.now + 5_000; cluster.timeline.now < until;) {
       const result = await scenario.settle(send(scenario, owners[0], set(123_456)));
       expect(result).toMatchObject({ code: "DISK_FULL", applied: "no" });
       await cluster.run(30);

@@ -190,7 +190,7 @@ describe("a client", () => {
       else if (kind === 1) calls.push(db.set(key, `${i}`).then(() => () => "set"));
       else calls.push(transact(times(1 + below(3), anyOperation)));
       const awaited = below(30) === 0 ? calls[below(calls.length)] : undefined;
-      if (isSequential || awaited) await (isSequential ? calls[i] : awaited);
+      if (isSequential || awaited !== undefined) await (isSequential ? calls[i] : awaited);
     }
     calls.push(transact(keys.map(get)));
     return (await Promise.all(calls)).map((outcome) => outcome());

@@ -12,7 +12,7 @@ export type Loss = Pick<Span, "node" | "from" | "to">;
 export function diskLosses(conditions: Conditions): Loss[] {
   return conditions.during(["data-loss"], 0, Infinity).map(({ node, from, to }) => {
     const isAtNode = (span: Span): boolean => span.node === node;
-    for (let end = to; ; ) {
+    for (let end = to; ;) {
       const until = end + settleMs;
       const recovery = [
         ...conditions.during(["rebuilding", "moving"], end, until),

@@ -122,7 +122,7 @@ test("on a full disk, a sole member's rounds do not wait for their interval", as
   expect(await readGcStates(cluster, 1)).toMatchObject([{ tombstones: 1 }]);
   const disk = cluster.diskOf(1);
   const usedBytes = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
-  for (let freeBytes = 1 << 26; !(await readGcStates(cluster, 1))[0]!.isDiskFull; ) {
+  for (let freeBytes = 1 << 26; !(await readGcStates(cluster, 1))[0]!.isDiskFull;) {
     freeBytes = Math.floor(freeBytes * 0.75);
     cluster.setCapacity(1, usedBytes + freeBytes);
     await cluster.run(500);

@@ -173,7 +173,7 @@ class Image {
 function applySectors(image: Image, write: Write, passes: (sector: number) => boolean): void {
   const { position, bytes } = write;
   const end = position + bytes.length;
-  for (let from = position; from < end; ) {
+  for (let from = position; from < end;) {
     const passed = passes(Math.floor(from / sectorBytes));
     let to = from;
     do to = (Math.floor(to / sectorBytes) + 1) * sectorBytes;
