@@ -19,8 +19,8 @@ type LuaFunctionName =
   | `lua_${"call" | "error" | "getfield" | "insert" | "replace" | "setfield" | "tocfunction"}`
   | `luaL_${"loadbuffer" | "newstate" | "openlibs" | "where"}`;
 type RuntimeFunctionName =
-  | ("malloc" | "free" | "setThrew" | "stackSave" | "stackRestore" | "__wasm_call_ctors")
-  | `emscripten_stack_${"init" | "get_base" | "get_end"}`;
+  | ("malloc" | "free" | "setThrew" | "_emscripten_stack_restore" | "__wasm_call_ctors")
+  | `emscripten_stack_${"init" | "get_base" | "get_end" | "get_current"}`;
 
 interface Exports extends Readonly<Record<LuaFunctionName | RuntimeFunctionName, CFunction>> {
   readonly memory: { readonly buffer: ArrayBuffer; grow(pages: number): number };
@@ -145,7 +145,7 @@ export class LuaInstance {
     this.#memory.fill(0, heapAt + heap.length, this.#heapEnd);
     this.#memory.set(data, 0);
     this.#memory.set(heap, heapAt);
-    this.api.stackRestore(heapAt);
+    this.api._emscripten_stack_restore(heapAt);
   }
 
   get #heapEnd(): number {
@@ -171,21 +171,19 @@ export class LuaInstance {
   #providedImports(): Readonly<Record<string, CFunction>> {
     return {
       invoke_vii: (pointer = 0, a = 0, b = 0) => {
-        const stack = this.api.stackSave();
+        const stack = this.api.emscripten_stack_get_current();
         try {
           return this.functionAt(pointer)(a, b);
         } catch (error) {
           // Any other exception passes through Lua, so `pcall` cannot catch it.
           if (error !== longjmp) throw error;
-          this.api.stackRestore(stack);
+          this.api._emscripten_stack_restore(stack);
           return this.api.setThrew(1, 0);
         }
       },
       _emscripten_throw_longjmp: () => {
         throw longjmp;
       },
-      emscripten_memcpy_js: (to = 0, from = 0, bytes = 0) =>
-        this.#memory.copyWithin(to, from, from + bytes).length,
       emscripten_resize_heap: (bytes = 0) => this.#grow(bytes >>> 0),
       environ_sizes_get: () => 0,
       environ_get: () => 0,
