@@ -39,7 +39,12 @@ export const lookupConverters: Record<StorageFormat, LookupConverter> = {
  */
 export const scanConverters: Record<StorageFormat, ScanConverter> = {
   utf8: (bytes) => decoder.decode(bytes),
-  buffer: (bytes) => Buffer.from(bytes),
+  // `Buffer.from(bytes)` would allocate from Node's Buffer pool, which also uses 64 KiB buffers.
+  buffer: (bytes) => {
+    const copy = Buffer.allocUnsafeSlow(bytes.length);
+    copy.set(bytes);
+    return copy;
+  },
   view: (bytes) => bytes.slice(),
 };
 

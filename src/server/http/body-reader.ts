@@ -74,7 +74,9 @@ export class BodyReader {
       return;
     }
     if (length > body.buffer.length) {
-      const slice = Buffer.allocUnsafe(Math.min(lengthMax, 2 * length));
+      // An unfinished upload can stall. In Node's Buffer pool, it would retain 64 KiB uncounted.
+      const allocate = length < lengthMax ? Buffer.allocUnsafeSlow : Buffer.allocUnsafe;
+      const slice = allocate(Math.min(lengthMax, 2 * length));
       slice.set(body.buffer);
       this.#bufferedBytes += slice.length - body.buffer.length;
       body.buffer = new Uint8Array(slice.buffer, slice.byteOffset, slice.length);

@@ -35,7 +35,10 @@ export class LogSink {
     );
     if (this.#bufferBytes + bytes.length > bufferBytesMax) this.droppedLineCount += 1;
     else {
-      this.#buffer.push(bytes);
+      // Copy the line out of Node's Buffer pool, where a queued line would retain 64 KiB.
+      const copy = Buffer.allocUnsafeSlow(bytes.length);
+      copy.set(bytes);
+      this.#buffer.push(copy);
       this.#bufferBytes += bytes.length;
     }
     this.flush();

@@ -16,7 +16,7 @@ export class InputQueue {
 
   push(chunk: Buffer): void {
     const isLastSmall = (this.#chunks.at(-1)?.length ?? chunkBytesMin) < chunkBytesMin;
-    this.#chunks.push(isLastSmall ? Buffer.concat([this.#chunks.pop()!, chunk]) : chunk);
+    this.#chunks.push(isLastSmall ? concatUnpooled(this.#chunks.pop()!, chunk) : chunk);
     this.#bytes += chunk.length;
   }
 
@@ -26,4 +26,12 @@ export class InputQueue {
     this.#bytes -= chunk?.length ?? 0;
     return chunk?.toString("latin1");
   }
+}
+
+/** `Buffer.concat` uses Node's Buffer pool, so a result under 32 KiB would retain 64 KiB. */
+function concatUnpooled(first: Buffer, second: Buffer): Buffer {
+  const joined = Buffer.allocUnsafeSlow(first.length + second.length);
+  joined.set(first);
+  joined.set(second, first.length);
+  return joined;
 }

@@ -292,8 +292,6 @@ describe("reads", () => {
         const encodings = { keyEncoding: format, valueEncoding: format };
         const entries = await db.iterator<Uint8Array, Uint8Array>(encodings).all();
         expect(entries.length).toBe(8);
-        // Allow backing buffers of up to 8 KiB, because Node allocates small Buffers from a shared
-        // pool of that size.
         for (const [key, value] of entries) {
           expect(key.buffer.byteLength).toBeLessThanOrEqual(8192);
           expect(value.buffer.byteLength).toBeLessThanOrEqual(8192);
