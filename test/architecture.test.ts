@@ -534,3 +534,13 @@ function hasTopLevelAwait(statement: Node): boolean {
 function firstLine(node: Node): string {
   return node.getText().split("\n", 1).join();
 }
+
+test("every property test awaits fast-check, so that a failed property fails its test", () => {
+  const unawaitedCall = /(?<!await )\bfc\s*\.(assert|sample)\(.*/g;
+  const violations = texts
+    .filter(({ path }) => path.endsWith(".test.ts"))
+    .flatMap(({ path, text }) =>
+      (text.match(unawaitedCall) ?? []).map((call) => `${path}: ${call}`),
+    );
+  expect(violations).toEqual([]);
+});

@@ -122,7 +122,7 @@ export default defineConfig({
     maxWorkers: Math.min(4, availableParallelism() * 2),
     dangerouslyIgnoreUnhandledErrors: false,
     // Compiles each source file once for all projects and for later runs.
-    experimental: { fsModuleCache: true },
+    fsModuleCache: true,
     sequence: { sequencer: SlowFirst },
     projects: [
       project("system", "system", { include: system }),

@@ -31,7 +31,7 @@ describe("last write wins", () => {
     expect(lww([{ value, time: 9, actor: "a" }, written("{}")])).toBe(value);
   });
 
-  test("picks the same winner in any order", () => {
+  test("picks the same winner in any order", async () => {
     const any = fc.record({
       value: fc.uint8Array({ maxLength: 2 }),
       time: fc.nat({ max: 3 }),
@@ -42,7 +42,7 @@ describe("last write wins", () => {
       expect(lww(siblings.toReversed())).toEqual(winner);
       expect(siblings.some(({ value }) => value === winner)).toBe(true);
     });
-    fc.assert(property, { seed, numRuns: 500 });
+    await fc.assert(property, { seed, numRuns: 500 });
   });
 });
 
@@ -59,7 +59,7 @@ describe("union", () => {
     expect(unionOf('[{"a":1,"b":[2]}, 1.0]', '[{"b":[2],"a":1}, 1]')).toBe('[1,{"a":1,"b":[2]}]');
   });
 
-  test("order, grouping and repetition do not matter", () => {
+  test("order, grouping and repetition do not matter", async () => {
     const array = fc
       .array(fc.jsonValue({ maxDepth: 2 }), { maxLength: 4 })
       .map((v) => JSON.stringify(v));
@@ -70,7 +70,7 @@ describe("union", () => {
       expect(unionOf(ab, c)).toBe(unionOf(a, bc));
       expect(unionOf(ab, ab)).toBe(ab);
     });
-    fc.assert(property, { seed, numRuns: 500 });
+    await fc.assert(property, { seed, numRuns: 500 });
   });
 
   test.each([

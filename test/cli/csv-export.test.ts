@@ -35,7 +35,7 @@ test("import reads back every row that the CSV export accepts, and no cell is a 
     { weight: 9, arbitrary: fc.tuple(text, text) },
     fc.tuple(fc.constantFrom("key", "KEY", "'key"), fc.constantFrom("value", "Value")),
   );
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(row),
     fc.constantFrom(...exportDelimiters),
     async (rows, delimiter) => {

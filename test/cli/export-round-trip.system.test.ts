@@ -33,7 +33,9 @@ const anyEncoding = fc.constantFrom<string[]>([], ["--hex"], ["--base64"]);
  * Ends shrinking before the test times out. Otherwise it would go on starting nodes while other test
  * files run in the same worker.
  */
-const propertyLimits = { interruptAfterTimeLimit: 200_000, markInterruptAsFailure: true };
+const propertyLimits = {
+  plugins: [fc.interruptAfterTimeLimit(200_000, { failOnInterrupt: true })],
+};
 
 function newWorld(): AuthFixture {
   const world = new AuthFixture();
@@ -111,7 +113,7 @@ test("--all-buckets round-trips settings, keys, siblings and expiry times", asyn
     ),
   });
   const anyBuckets = fc.uniqueArray(bucket, { selector: ({ name }) => name, minLength: 2 });
-  const property = fc.asyncProperty(anyBuckets, anyEncoding, async (buckets, encoding) => {
+  const property = fc.property(anyBuckets, anyEncoding, async (buckets, encoding) => {
     const [source, target] = [await newCluster(), await newCluster()];
     const expected: Record<string, unknown> = {};
     for (const { name, settings, entries } of buckets) {
@@ -146,7 +148,7 @@ test("expiry times survive a copy from an embedded database to a cluster and bac
     { selector: ({ key }) => hex(key) },
   );
   let runs = 0;
-  const property = fc.asyncProperty(
+  const property = fc.property(
     anyEntries,
     fc.boolean(),
     fc.boolean(),

@@ -3,9 +3,9 @@ import { expect, test } from "vitest";
 import { findSyntaxError, unescapedLength } from "../../bin/data/json-text.ts";
 import { scanForSyntaxError } from "../../src/core/base/json-syntax.ts";
 
-test("the scanner accepts the same texts as JSON.parse", () => {
+test("the scanner accepts the same texts as JSON.parse", async () => {
   const insertion = fc.constantFrom("", ...'[]{}",:\\ \n\t\0-+.0eEu\ufeff');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.json(), fc.nat(), fc.nat(2), insertion, (json, position, removed, inserted) => {
       const at = position % (json.length + 1);
       const text = json.slice(0, at) + inserted + json.slice(at + removed);

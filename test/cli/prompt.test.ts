@@ -1,5 +1,6 @@
 /** Tests key presses at the confirmation prompt. */
 import { PassThrough } from "node:stream";
+import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import { promptYesNo } from "../../bin/cluster/membership.ts";
 
@@ -17,7 +18,7 @@ test.each([
   const pendingAnswer = promptYesNo("do this?", { input, output });
   input.write(keys);
   expect(await pendingAnswer).toBe(answer);
-  const shown = String(output.read());
+  const shown = await text(output.end());
   expect(shown).toContain("do this? [y/N] ");
   expect(shown).toMatch(/\n$/);
 });

@@ -2,6 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
+import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { runProgram } from "../../bin/program.ts";
 import { LogSink } from "../../src/server/logging/log-sink.ts";
@@ -13,8 +14,10 @@ const controls = /(?![\t\n])[\p{Cc}\p{Cf}\p{Zl}]/u;
 /** Returns what kvctl writes to a terminal that shows both stdout and stderr. */
 async function onTerminal(...args: string[]): Promise<string> {
   const terminal = Object.assign(new PassThrough(), { isTTY: true });
+  const shown = text(terminal);
   await runProgram(args, { stdout: terminal, stderr: terminal });
-  return String(terminal.read());
+  terminal.end();
+  return shown;
 }
 
 test("keys and values are escaped on a terminal, and JSON keeps its value", async () => {

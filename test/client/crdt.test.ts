@@ -27,10 +27,10 @@ function bytesOf(text: string): Uint8Array {
 }
 
 /** Checks the merge laws on states produced by random concurrent edits. */
-function checkLaws<State>(
+async function checkLaws<State>(
   crdt: Crdt<State>,
   edit: (state: State, step: Step, number: number) => State,
-): void {
+): Promise<void> {
   const property = fc.property(steps, (history) => {
     const states: State[] = Array.from({ length: replicas }, () => crdt.empty);
     for (const [number, step] of history.entries()) {
@@ -53,22 +53,22 @@ function checkLaws<State>(
     if (merged === undefined) throw new Error("an encoded state failed to decode");
     expectSameState(merged, crdt.merge(c, crdt.merge(a, b)));
   });
-  fc.assert(property, { seed, numRuns: 500 });
+  await fc.assert(property, { seed, numRuns: 500 });
 }
 
 describe("merge is commutative, associative and idempotent", () => {
-  test("G-Set", () => {
-    checkLaws<GSet>(gSet, (set, [, , item]) => gSet.add(set, items[item] ?? ""));
+  test("G-Set", async () => {
+    await checkLaws<GSet>(gSet, (set, [, , item]) => gSet.add(set, items[item] ?? ""));
   });
 
-  test("PN-Counter", () => {
-    checkLaws<PnCounter>(pnCounter, (counter, [action, replica, item]) =>
+  test("PN-Counter", async () => {
+    await checkLaws<PnCounter>(pnCounter, (counter, [action, replica, item]) =>
       pnCounter.add(counter, { by: action === 0 ? -item : item, writer: items[replica] ?? "" }),
     );
   });
 
-  test("OR-Set", () => {
-    checkLaws<OrSet>(orSet, (set, [action, , item], number) =>
+  test("OR-Set", async () => {
+    await checkLaws<OrSet>(orSet, (set, [action, , item], number) =>
       action === 0
         ? orSet.remove(set, items[item] ?? "")
         : orSet.add(set, items[item] ?? "", `t${number}`),
@@ -99,7 +99,7 @@ describe("CRDT semantics", () => {
     }
   });
 
-  test("an OR-Set contains an item if and only if one of its adds was not observed by a remove", () => {
+  test("an OR-Set contains an item if and only if one of its adds was not observed by a remove", async () => {
     const property = fc.property(steps, (history) => {
       const states: OrSet[] = Array.from({ length: replicas }, () => orSet.empty);
       // The reference model has one map per replica. Each entry describes an add operation, keyed
@@ -129,7 +129,7 @@ describe("CRDT semantics", () => {
         );
       }
     });
-    fc.assert(property, { seed, numRuns: 500 });
+    await fc.assert(property, { seed, numRuns: 500 });
   });
 
   test("generated OR-Set tags are unique", () => {

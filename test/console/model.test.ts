@@ -20,18 +20,18 @@ const bytes = fc.oneof(
   fc.string({ unit }).map((text) => new TextEncoder().encode(text)),
 );
 
-test("a displayed key parses to the same bytes", () => {
-  fc.assert(fc.property(bytes, (key) => Buffer.from(key).equals(parseKey(formatKey(key)))));
+test("a displayed key parses to the same bytes", async () => {
+  await fc.assert(fc.property(bytes, (key) => Buffer.from(key).equals(parseKey(formatKey(key)))));
 });
 
-test("an unedited draft has the same bytes", () => {
-  fc.assert(
+test("an unedited draft has the same bytes", async () => {
+  await fc.assert(
     fc.property(bytes, (value) => Buffer.from(value).equals(draftBytes(createDraft(value)))),
   );
 });
 
-test("escaped text has no directional character, and unescapes to the same text", () => {
-  fc.assert(
+test("escaped text has no directional character, and unescapes to the same text", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit }), (text) => {
       expect(escapeText(text)).not.toMatch(/\p{Bidi_Control}/u);
       expect(unescapeText(escapeText(text))).toBe(text);
@@ -51,9 +51,9 @@ test.each(["👩‍👩‍👧 ❤️ 1️⃣", "می‌خواهم", "a\tb\nC:\\
   expect(escapeText(text)).toBe(text);
 });
 
-test("the text items of a collection are JSON strings", () => {
+test("the text items of a collection are JSON strings", async () => {
   const texts = fc.array(fc.string({ unit }), { minLength: 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (items) => {
       expect(JSON.parse(formatCollection({ type: "list", items: items.map(utf8) }))).toEqual(items);
     }),
@@ -80,8 +80,8 @@ test("indenting JSON keeps large numbers, duplicate fields and strings", () => {
   );
 });
 
-test("the segments of a folder path parse to the bytes of its prefix", () => {
-  fc.assert(
+test("the segments of a folder path parse to the bytes of its prefix", async () => {
+  await fc.assert(
     fc.property(bytes, (prefix) => {
       const path = pathOf(formatKey(prefix));
       expect(parseKey(path.map(({ name }) => name).join(""))).toEqual(prefix);

@@ -33,6 +33,8 @@ export const contextDecoders: readonly FuzzTarget[] = [
 ];
 
 const sampleSeed = 1;
+const sampleContexts = await fc.sample(anyContext, { seed: sampleSeed, numRuns: 40 });
+const sampleWrites = await fc.sample(anyMessageOf("write"), { seed: sampleSeed, numRuns: 60 });
 const macBytes = 8;
 const clusterId = "0123456789abcdef0123456789abcdef";
 const key = keyOf("carts", new TextEncoder().encode("ann"));
@@ -40,9 +42,7 @@ const scope = { clusterId, key };
 const macKey = { number: 7, bytes: new Uint8Array(16).fill(7) };
 
 function contextTokens(): readonly Uint8Array[] {
-  return fc
-    .sample(anyContext, { seed: sampleSeed, numRuns: 40 })
-    .map((context, i) => signContext({ context, fastest: i }, scope, [macKey]));
+  return sampleContexts.map((context, i) => signContext({ context, fastest: i }, scope, [macKey]));
 }
 
 function contextCases(): CaseGenerator {
@@ -132,8 +132,7 @@ export function sessionOf(token: string): ClusterSession {
 
 function recordCases(): CaseGenerator {
   const actors = new ActorTable();
-  const writes = fc.sample(anyMessageOf("write"), { seed: sampleSeed, numRuns: 60 });
-  const versions = writes.flatMap((one) => (one.kind === "write" ? [one.versions] : []));
+  const versions = sampleWrites.flatMap((one) => (one.kind === "write" ? [one.versions] : []));
   const samples = versions.flatMap((one) => {
     return [true, false].map((keepTimes): FuzzSample => {
       const bytes = encodeRecord(one, actors, { keepTimes }).slice();

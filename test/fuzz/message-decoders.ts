@@ -65,8 +65,12 @@ const commandArguments = [
   '{"lost":[3],"plan":"0123","name":"monday","node":2}',
 ];
 
+const messagesByKind = await Array.fromAsync(everyKind, (kind) =>
+  fc.sample(anyMessageOf(kind), { seed: 1, numRuns: 12 }),
+);
+
 function eventSequenceCases(): CaseGenerator {
-  const pool = everyKind.flatMap((kind) => fc.sample(anyMessageOf(kind), { seed: 1, numRuns: 12 }));
+  const pool = messagesByKind.flat();
   return (random) => {
     const events = Array.from({ length: 1 + pick(random, 4) }, () => {
       const now = 1000 + pick(random, 100_000);

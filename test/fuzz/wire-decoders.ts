@@ -37,9 +37,12 @@ export const wireDecoders: readonly FuzzTarget[] = [
   { name: "lives", weight: 30_000, prepare: incarnationCases },
 ];
 
+const messagesByKind = await Array.fromAsync(everyKind, (kind) =>
+  fc.sample(anyMessageOf(kind), { seed: sampleSeed, numRuns: 40 }),
+);
+
 function frameCases(): CaseGenerator {
-  const messages = everyKind.flatMap((kind) => {
-    const generated = fc.sample(anyMessageOf(kind), { seed: sampleSeed, numRuns: 40 });
+  const messages = messagesByKind.flatMap((generated) => {
     const short = generated.filter((message) => frameOf([message]).length < sampleBytesMax);
     const extended = short.flatMap(withExtensions).slice(0, 5);
     return [...short.slice(0, 5), ...extended];
@@ -126,13 +129,14 @@ function fixLengthPrefix(bytes: Uint8Array): void {
   }
 }
 
+const sampleRings = await fc.sample(anyRing, { seed: sampleSeed, numRuns: 40 });
+
 function ringCases(): CaseGenerator {
-  const generated = fc.sample(anyRing, { seed: sampleSeed, numRuns: 40 });
-  const samples = generated.map((ring) => {
+  const samples = sampleRings.map((ring) => {
     const bytes = encodeRing(ring);
     return annotateSample(bytes, () => decodeRing(bytes));
   });
-  const [first] = generated;
+  const [first] = sampleRings;
   return (random) => {
     const bytes = mutateSample(random, samples);
     return bytesCase(bytes, () => {
@@ -147,7 +151,7 @@ function ringCases(): CaseGenerator {
 }
 
 function voteCases(): CaseGenerator {
-  const rings = fc.sample(anyRing, { seed: sampleSeed, numRuns: 20 });
+  const rings = sampleRings.slice(0, 20);
   const samples = rings.map((state, i) => {
     const accepted = i % 3 === 0 ? undefined : { ballot: { round: 300 * i, node: i + 1 }, state };
     const promised = { round: 2 ** 40 + i, node: 3 };

@@ -37,7 +37,7 @@ test("any bounds select the same keys as in the engine", async () => {
     fc
       .array(fc.constantFrom(0, 1, 97, 255), { minLength, maxLength: 3 })
       .map((one) => Uint8Array.from(one));
-  const keys = fc.sample(bytes(1), 100);
+  const keys = await fc.sample(bytes(1), 100);
   const engine = await openEngine(fixture.path("engine"));
   const bucket = client.bucket("bounds");
   for (const db of [engine, bucket]) {
@@ -58,7 +58,7 @@ test("any bounds select the same keys as in the engine", async () => {
     { requiredKeys: [] },
   );
   const hex = async (scan) => (await collect(scan)).map((key) => Buffer.from(key).toString("hex"));
-  const property = fc.asyncProperty(options, async ({ ...range }) => {
+  const property = fc.property(options, async ({ ...range }) => {
     expect(await hex(bucket.keys(range))).toEqual(await hex(engine.keys(range)));
     const { reverse: _, ...counted } = range;
     expect(await bucket.count(counted)).toBe((await hex(engine.keys(range))).length);

@@ -32,7 +32,7 @@ function xorOf(hashes: readonly Hash[]): Hash {
 }
 
 describe("a Merkle tree", () => {
-  test("equals a tree rebuilt from the current keys after any sequence of updates", () => {
+  test("equals a tree rebuilt from the current keys after any sequence of updates", async () => {
     const run = fc.constantFrom(2, 16, 256, 4096).chain((partitions) =>
       fc.integer({ min: 0, max: partitions - 1 }).chain((partition) =>
         fc.record({
@@ -44,7 +44,7 @@ describe("a Merkle tree", () => {
         }),
       ),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(run, ({ place, steps }) => {
         const tree = new MerkleTree(place);
         const keys = new Map<string, { token: Hash; digest: Hash }>();

@@ -14,9 +14,9 @@ function measure(value: unknown): { depth: number; elements: number } {
   };
 }
 
-test("JSON passes at its exact depth and element count, and fails one below", () => {
+test("JSON passes at its exact depth and element count, and fails one below", async () => {
   const stringUnit = fc.constantFrom(...'[]{},"\\é€ a');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue({ stringUnit }), fc.nat(2), (value, indent) => {
       const text = JSON.stringify([value], undefined, indent);
       const { depth, elements } = measure(JSON.parse(text));

@@ -13,7 +13,7 @@ const anyNumber = fc.oneof(
 );
 const anyStep = fc.record({ isAdded: fc.boolean(), number: anyNumber });
 
-test("behaves like a Map for any sequence of add and take", () => {
+test("behaves like a Map for any sequence of add and take", async () => {
   const property = fc.property(fc.array(anyStep, { maxLength: 400 }), (steps) => {
     const table = new NumberTable<string>();
     const model = new Map<number, string>();
@@ -33,7 +33,7 @@ test("behaves like a Map for any sequence of add and take", () => {
     table.clear();
     expect([table.size, table.keys()]).toEqual([0, []]);
   });
-  fc.assert(property, { seed, numRuns: 500 });
+  await fc.assert(property, { seed, numRuns: 500 });
 });
 
 test("keeps long-lived entries while 50,000 sequential keys are added and removed", () => {

@@ -11,7 +11,7 @@ const counts = fc
   .array(fc.tuple(writer, fc.oneof(fc.nat(9), fc.maxSafeNat()).filter(Boolean)), { maxLength: 3 })
   .map((entries) => new Map(entries));
 
-test("a counter's bytes are the JSON of its sorted counts", () => {
+test("a counter's bytes are the JSON of its sorted counts", async () => {
   const toObject = (map: Map<string, number>) =>
     Object.fromEntries([...map.keys()].sort().map((name) => [name, map.get(name)]));
   const property = fc.property(counts, counts, (up, down) => {
@@ -20,7 +20,7 @@ test("a counter's bytes are the JSON of its sorted counts", () => {
     for (const text of [json, ` ${json}`])
       expect(pnCounter.decode(Buffer.from(text))).toEqual({ up, down });
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
 test.each(["0", "01", "-1", "1.5", "1,", "9007199254740992"])(

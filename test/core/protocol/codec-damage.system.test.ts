@@ -18,12 +18,16 @@ import { checkCanonical } from "./canonical-frame.ts";
 const headerBytes = 10;
 
 /** A long and a short message of each kind. */
-const samples = everyKind.flatMap((kind) => {
-  const drawn = fc.sample(anyMessageOf(kind), { seed, numRuns: sized({ short: 10, long: 40 }) });
+const samplesByKind = await Array.fromAsync(everyKind, async (kind) => {
+  const drawn = await fc.sample(anyMessageOf(kind), {
+    seed,
+    numRuns: sized({ short: 10, long: 40 }),
+  });
   const frames = drawn.map((message) => frameOf(message)).filter(({ length }) => length < 1500);
   frames.sort((a, b) => a.length - b.length);
   return [frames.at(0), frames.at(-1)].flatMap((frame) => (frame ? [{ kind, frame }] : []));
 });
+const samples = samplesByKind.flat();
 
 function frameOf(...messages: readonly Message[]): Uint8Array {
   const writer = new FrameWriter();

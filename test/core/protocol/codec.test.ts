@@ -39,8 +39,8 @@ function messagesIn(frame: Uint8Array): readonly Message[] {
 }
 
 describe("round trips", () => {
-  test.each(everyKind)("%s", (kind) => {
-    fc.assert(
+  test.each(everyKind)("%s", async (kind) => {
+    await fc.assert(
       fc.property(anyMessageOf(kind), (message) => {
         const frame = frameOf(message);
         expect(messagesIn(frame)).toEqual([message]);
@@ -50,15 +50,15 @@ describe("round trips", () => {
     );
   });
 
-  test("a ring with consistent buckets, saved and in a message", () => {
+  test("a ring with consistent buckets, saved and in a message", async () => {
     const property = fc.property(anyConsistentRing, (state) => {
       expect(decodeRing(encodeRing(state))).toEqual(state);
       expect(messagesIn(frameOf({ kind: "ring", state }))).toEqual([{ kind: "ring", state }]);
     });
-    fc.assert(property, { seed, numRuns: 20 });
+    await fc.assert(property, { seed, numRuns: 20 });
   });
 
-  test("an update, and a result with a version and a count", () => {
+  test("an update, and a result with a version and a count", async () => {
     const context = { vector: [], dots: [], operations: [] };
     const common = { request: 1, signedContext: undefined };
     const property = fc.property(anyUpdateCommand, fc.maxSafeInteger(), (command, count) => {
@@ -70,11 +70,11 @@ describe("round trips", () => {
       ];
       expect(messagesIn(frameOf(...messages))).toEqual(messages);
     });
-    fc.assert(property, { seed, numRuns: 50 });
+    await fc.assert(property, { seed, numRuns: 50 });
   });
 
-  test("a ring state by itself", () => {
-    fc.assert(
+  test("a ring state by itself", async () => {
+    await fc.assert(
       fc.property(anyRing, (state) => {
         const bytes = encodeRing(state);
         expect(decodeRing(bytes)).toEqual(state);
@@ -86,7 +86,7 @@ describe("round trips", () => {
   });
 });
 
-test("a message sent to several peers decodes identically at any frame offset", () => {
+test("a message sent to several peers decodes identically at any frame offset", async () => {
   const several = fc.array(fc.tuple(fc.constantFrom(0, 1, 2), fc.nat({ max: 3 })), {
     minLength: 1,
     maxLength: 30,
@@ -94,7 +94,7 @@ test("a message sent to several peers decodes identically at any frame offset", 
   const messages = fc.tuple(
     ...(["write", "read", "write-reply", "forward"] as const).map((kind) => anyMessageOf(kind)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(several, messages, (sends, any) => {
       const writers = [0, 1, 2].map(() => new FrameWriter(protocolVersionMax));
       const sent: Message[][] = [[], [], []];

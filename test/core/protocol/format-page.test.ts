@@ -231,7 +231,7 @@ describe("documented examples match the codec", () => {
 });
 
 test("the documented message codes and lanes match the codec", () => {
-  const rows = [...page.matchAll(/^\| 0x(..) \| `(\S+)` +\| (\w+) +\|/gm)];
+  const rows = [...page.matchAll(/^\| 0x(..) +\| `(\S+)` +\| (\w+) +\|/gm)];
   expect(rows.map(([, code, name]) => [name, Number.parseInt(code ?? "", 16)])).toEqual(
     Object.entries(kinds),
   );

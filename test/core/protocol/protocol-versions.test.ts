@@ -61,11 +61,13 @@ test("the example Dockerfile installs this release", () => {
   expect(dockerfile).toContain(`ARG TARBALL=everwrite-${releaseVersion}.tgz`);
 });
 
-test("every message round-trips with extension fields", () => {
+test("every message round-trips with extension fields", async () => {
   const roundTrips = (message) => {
     expect(decodeFrame(encode(message)).messages).toEqual([message]);
   };
-  fc.assert(fc.property(fc.oneof(...everyKind.map(anyMessageOf)), roundTrips), { numRuns: 300 });
+  await fc.assert(fc.property(fc.oneof(...everyKind.map(anyMessageOf)), roundTrips), {
+    numRuns: 300,
+  });
   for (const message of withExtensions) roundTrips(message);
   expect(decodeRing(encodeRing(ring))).toEqual(ring);
 });

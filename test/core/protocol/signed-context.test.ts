@@ -43,7 +43,7 @@ function codeOf(signed: Uint8Array, other: Partial<typeof scope> = {}, accepted 
   return verified.kind === "failed" ? verified.code : verified.kind;
 }
 
-test("a signed context round-trips for any key", () => {
+test("a signed context round-trips for any key", async () => {
   const property = fc.property(anyContext, anyKey, fc.nat({ max: 900 }), (drawn, key, fastest) => {
     const any = { ...drawn, operations: drawn.operations.slice(0, operationsKept) };
     const signed = signContext({ context: any, fastest }, { clusterId, key }, keys);
@@ -51,7 +51,7 @@ test("a signed context round-trips for any key", () => {
     expect(verified).toEqual({ kind: "context", context: any, fastest });
     expect(decodeUnverifiedContext(signed)).toEqual(any);
   });
-  fc.assert(property, { seed, numRuns: 200 });
+  await fc.assert(property, { seed, numRuns: 200 });
 });
 
 test("a signed context keeps the 8 newest operation IDs and all retried ones", () => {

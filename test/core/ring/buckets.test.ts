@@ -92,7 +92,7 @@ describe("a bucket", () => {
   });
 });
 
-test("random bucket changes keep the ring valid, encodable and searchable by name", () => {
+test("random bucket changes keep the ring valid, encodable and searchable by name", async () => {
   const name = fc.constantFrom("a", "b", "Z", "é", "𝔘", "\uffff", "a b", "aa");
   const update = fc.record(
     {
@@ -122,5 +122,5 @@ test("random bucket changes keep the ring valid, encodable and searchable by nam
       expect(findBucket(state, one)?.name).toBe(names.has(one) ? one : undefined);
     }
   });
-  fc.assert(property, { seed, numRuns: 300 });
+  await fc.assert(property, { seed, numRuns: 300 });
 });

@@ -60,7 +60,7 @@ describe("in a consistent bucket", () => {
     valueEvaluator().evaluate({ key, state, now: epoch, bucketTtlMs: 0, updates, refusalOf() {} });
   const stateOf = (value?: Uint8Array) => (value ? { values: [value], expiresAt: 0 } : absentKey);
 
-  test("each read and the final state are those of one update at a time", () => {
+  test("each read and the final state are those of one update at a time", async () => {
     const others = fc.constantFrom(
       undefined,
       { kind: "delete" },
@@ -83,7 +83,7 @@ describe("in a consistent bucket", () => {
       }
       expect(together).toEqual(alone);
     };
-    fc.assert(fc.property(starts, updates, check), { seed });
+    await fc.assert(fc.property(starts, updates, check), { seed });
   });
 
   test("a batch of patches parses and serializes a large object once", () => {
@@ -144,7 +144,7 @@ describe("in an ordinary bucket", () => {
     return replica;
   }
 
-  test("the value and its expiry are those of one update at a time", () => {
+  test("the value and its expiry are those of one update at a time", async () => {
     const updates = fc.array(fc.oneof({ arbitrary: patches, weight: 6 }, expire), {
       maxLength: 20,
     });
@@ -154,7 +154,7 @@ describe("in an ordinary bucket", () => {
       expect(applyBatch(together, batch)).toEqual(batch.flatMap((one) => applyBatch(alone, [one])));
       expect(contentOf(together)).toEqual(contentOf(alone));
     };
-    fc.assert(fc.property(starts, updates, check), { seed, numRuns: 500 });
+    await fc.assert(fc.property(starts, updates, check), { seed, numRuns: 500 });
   });
 
   test.each([{}, { ttlMs: 60_000 }])("patches with %j serialize a large object once", (expiry) => {

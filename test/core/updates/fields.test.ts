@@ -17,7 +17,7 @@ function collected({ versions }, expiredBefore = 0) {
   return applyWatermark(versions, { round: 1, events, expiredBefore });
 }
 
-test("replicas match an observed-remove map, whatever the order of their merges", () => {
+test("replicas match an observed-remove map, whatever the order of their merges", async () => {
   const steps = fc.array(fc.tuple(fc.nat(9), fc.nat(2), fc.nat(2), fc.nat(4095)), {
     maxLength: 60,
     size: "max",
@@ -53,7 +53,7 @@ test("replicas match an observed-remove map, whatever the order of their merges"
     const [a, b, c] = replicas.map(({ versions }) => versions);
     expect(isEqual(merge(merge(a, b), c), merge(b, merge(c, a)))).toBe(true);
   };
-  fc.assert(fc.property(steps, check), { seed, numRuns: sized({ short: 15, long: 2_000 }) });
+  await fc.assert(fc.property(steps, check), { seed, numRuns: sized({ short: 15, long: 2_000 }) });
 });
 
 describe("a patch that two owners have applied", () => {
@@ -123,7 +123,7 @@ describe("beside a plain value", () => {
     expect(pens).toContain(replicas[0].object.pen ?? null);
   });
 
-  test("patches of a field leave no old value, wherever and whenever their attempts arrive", () => {
+  test("patches of a field leave no old value, wherever and whenever their attempts arrive", async () => {
     const attempt = fc.record({ at: fc.nat(99), owner: fc.nat(2), from: fc.nat(2) });
     const patch = fc.record({ removes: fc.boolean(), attempts: fc.tuple(attempt, attempt) });
     const check = (patches) => {
@@ -142,7 +142,10 @@ describe("beside a plain value", () => {
       expect(pens).toContain(replicas[0].object.pen ?? null);
     };
     const patches = fc.array(patch, { minLength: 2, maxLength: 4 });
-    fc.assert(fc.property(patches, check), { seed, numRuns: sized({ short: 300, long: 20_000 }) });
+    await fc.assert(fc.property(patches, check), {
+      seed,
+      numRuns: sized({ short: 300, long: 20_000 }),
+    });
   });
 
   test("a removal hides the field only in the value that it saw, and loses to a write", () => {

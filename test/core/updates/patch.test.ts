@@ -13,12 +13,12 @@ function patched(value: string | undefined, patch: string) {
     : outcome.value && Buffer.from(outcome.value).toString();
 }
 
-test("splitting and joining keeps any JSON object, with any indentation", () => {
+test("splitting and joining keeps any JSON object, with any indentation", async () => {
   const name = fc.oneof(
     fc.string({ unit: "binary" }),
     fc.constantFrom("", '"', "\\", "\ud800", "a:b,}"),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.dictionary(name, fc.jsonValue()), fc.nat(3), (object, indent) => {
       const text = JSON.stringify(object, undefined, indent);
       const joined = joinObject(splitObject(Buffer.from(text))!);
@@ -58,7 +58,7 @@ test("an object may have exactly 1 MiB", () => {
   expect(patched('{"a":1}', patchOf(fitting + 1))).toBe("VALUE_TOO_LARGE");
 });
 
-test("text is split exactly if JSON.parse reads it as an object", () => {
+test("text is split exactly if JSON.parse reads it as an object", async () => {
   const tokens = fc.constantFrom(...'{}[]:,, "\\1', '"a"', '"a":1', '"\\u0061"', "null");
   const check = (inner: string[], end: string) => {
     const text = `{${inner.join("")}${end}`;
@@ -67,5 +67,8 @@ test("text is split exactly if JSON.parse reads it as an object", () => {
     else expect(JSON.parse(Buffer.from(joinObject(fields)).toString())).toEqual(JSON.parse(text));
   };
   const ends = fc.constantFrom("}", "}", "]", "} ", "");
-  fc.assert(fc.property(fc.array(tokens, { maxLength: 5 }), ends, check), { seed, numRuns: 3_000 });
+  await fc.assert(fc.property(fc.array(tokens, { maxLength: 5 }), ends, check), {
+    seed,
+    numRuns: 3_000,
+  });
 });

@@ -52,7 +52,7 @@ const record = fc
   .map((parts) => parts.reduce(merge, noVersions));
 const options = { seed: 20251121, numRuns: 500 };
 
-test("the merge is commutative, associative and idempotent with stamps", () => {
+test("the merge is commutative, associative and idempotent with stamps", async () => {
   const property = fc.property(record, record, record, (a, b, c) => {
     const merged = merge(a, b);
     expect(merge(b, a)).toEqual(merged);
@@ -61,14 +61,14 @@ test("the merge is commutative, associative and idempotent with stamps", () => {
     expect(merge(a, { ...a })).toEqual(a);
     if (isNoOpMerge(a, b)) expect(isEqual(merged, a)).toBe(true);
   });
-  fc.assert(property, options);
+  await fc.assert(property, options);
 });
 
-test("the record with the higher stamp replaces the other", () => {
+test("the record with the higher stamp replaces the other", async () => {
   const property = fc.property(stamped, stamped, (a, b) => {
     expect(merge(a, b)).toEqual(compareDots(stampOf(a)!, stampOf(b)!) > 0 ? a : b);
   });
-  fc.assert(property, options);
+  await fc.assert(property, options);
 });
 
 const writer = "0000000000000003";
@@ -87,7 +87,7 @@ const overwritten = fc
   .tuple(record, record, counter, fc.boolean())
   .map(([local, read, at, isDelete]) => writeAfterRead(local, read, 2 * at + +isDelete, isDelete));
 
-test("the merge keeps its laws after ordinary writes to stamped records", () => {
+test("the merge keeps its laws after ordinary writes to stamped records", async () => {
   const mixed = fc.oneof(record, overwritten);
   const property = fc.property(mixed, mixed, mixed, (a, b, c) => {
     const merged = merge(a, b);
@@ -95,24 +95,24 @@ test("the merge keeps its laws after ordinary writes to stamped records", () => 
     expect(isEqual(merge(merged, c), merge(a, merge(b, c)))).toBe(true);
     expect(isEqual(merge(merged, b), merged)).toBe(true);
   });
-  fc.assert(property, options);
+  await fc.assert(property, options);
 });
 
-test("an ordinary write at a stale replica revives no value that its read had replaced", () => {
+test("an ordinary write at a stale replica revives no value that its read had replaced", async () => {
   const property = fc.property(record, record, fc.boolean(), (local, read, isDelete) => {
     const live = merge(local, read).siblings.map(({ dot }) => dot);
     const written = writeAfterRead(local, read, 1, isDelete);
     for (const { dot } of merge(written, read).siblings)
       if (isBallot(dot.actor)) expect(live).toContainEqual(dot);
   });
-  fc.assert(property, options);
+  await fc.assert(property, options);
 });
 
-test("a context includes those of the records that it replaced", () => {
+test("a context includes those of the records that it replaced", async () => {
   const property = fc.property(record, record, (a, b) => {
     expect(includesContext(contextOf(merge(a, b)), contextOf(a))).toBe(true);
   });
-  fc.assert(property, options);
+  await fc.assert(property, options);
   const [value, tombstone] = [stampedRecord(1, 3), stampedRecord(2, 1)];
   expect(includesContext(contextOf(value), contextOf(tombstone))).toBe(false);
   // Tombstone GC has removed the stamp.

@@ -23,7 +23,7 @@ const anyOperations = fc
 const at = (from: number, count: number, retried: boolean): Operation[] =>
   Array.from({ length: count }, (_, i) => ({ at: from + i, nonce: 1, retried }));
 
-test("joinOperations is commutative, associative and idempotent", () => {
+test("joinOperations is commutative, associative and idempotent", async () => {
   const property = fc.property(anyOperations, anyOperations, anyOperations, (a, b, c) => {
     expect(joinOperations(a, b)).toEqual(joinOperations(b, a));
     expect(joinOperations(joinOperations(a, b), c)).toEqual(
@@ -31,7 +31,7 @@ test("joinOperations is commutative, associative and idempotent", () => {
     );
     expect(joinOperations(a, a)).toEqual(a);
   });
-  fc.assert(property, { seed, numRuns: 5000 });
+  await fc.assert(property, { seed, numRuns: 5000 });
 });
 
 test("the newest operation IDs are kept, without duplicates and newest first", () => {

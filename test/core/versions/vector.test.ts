@@ -51,16 +51,16 @@ function orderOf(a: Set<string>, b: Set<string>): CausalOrder {
 }
 
 describe("version vectors as sets of events", () => {
-  test("order is inclusion", () => {
+  test("order is inclusion", async () => {
     const property = fc.property(anyVector, anyVector, (a, b) => {
       const [one, other] = [eventsOf(a), eventsOf(b)];
       expect(compareVectors(a, b)).toBe(orderOf(one, other));
       expect(includesVector(a, b)).toBe([...other].every((event) => one.has(event)));
     });
-    fc.assert(property, { seed, numRuns: 2000 });
+    await fc.assert(property, { seed, numRuns: 2000 });
   });
 
-  test("join is a sorted union that is commutative, associative and idempotent", () => {
+  test("join is a sorted union that is commutative, associative and idempotent", async () => {
     const property = fc.property(anyVector, anyVector, anyVector, (a, b, c) => {
       const both = joinVectors(a, b);
       expect(eventsOf(both)).toEqual(new Set([...eventsOf(a), ...eventsOf(b)]));
@@ -69,10 +69,10 @@ describe("version vectors as sets of events", () => {
       expect(joinVectors(joinVectors(a, b), c)).toEqual(joinVectors(a, joinVectors(b, c)));
       expect(joinVectors(both, a)).toEqual(both);
     });
-    fc.assert(property, { seed, numRuns: 2000 });
+    await fc.assert(property, { seed, numRuns: 2000 });
   });
 
-  test("adding an event also covers the actor's earlier events", () => {
+  test("adding an event also covers the actor's earlier events", async () => {
     const event = fc.record({
       actor: fc.constantFrom(...actors, "0", "bb", "z"),
       counter: fc.integer({ min: 1, max: 5 }),
@@ -85,7 +85,7 @@ describe("version vectors as sets of events", () => {
         Math.max(added.counter, counterOf(vector, added.actor)),
       );
     });
-    fc.assert(property, { seed, numRuns: 2000 });
+    await fc.assert(property, { seed, numRuns: 2000 });
   });
 });
 

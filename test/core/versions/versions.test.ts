@@ -80,8 +80,8 @@ function bytesOf(versions: Versions): string {
 }
 
 describe("siblings match the model", () => {
-  const exact = (retries: boolean, maxLength: number): void => {
-    fc.assert(
+  const exact = async (retries: boolean, maxLength: number): Promise<void> => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength }), (steps) => {
         const model = runSteps(steps, { retries, afterStep: expectMatchesModel });
         const all = model.syncAll();
@@ -112,7 +112,7 @@ describe("merge", () => {
     return [a, b, c] as [Versions, Versions, Versions];
   };
 
-  test("is commutative, associative and idempotent", () => {
+  test("is commutative, associative and idempotent", async () => {
     const property = fc.property(three, fc.boolean(), (drawn, retries) => {
       const [a, b, c] = pickThree(drawn, retries && drawn[0].length < 8);
       expect(bytesOf(merge(a, b))).toBe(bytesOf(merge(b, a)));
@@ -120,16 +120,16 @@ describe("merge", () => {
       expect(bytesOf(merge(merge(a, b), b))).toBe(bytesOf(merge(a, b)));
       expect(bytesOf(merge(a, a))).toBe(bytesOf(a));
     });
-    fc.assert(property, { seed, numRuns: sized({ short: 200, long: 3000 }) });
+    await fc.assert(property, { seed, numRuns: sized({ short: 200, long: 3000 }) });
   });
 
-  test("merging an input again changes nothing", () => {
+  test("merging an input again changes nothing", async () => {
     const property = fc.property(three, (drawn) => {
       const [a, b] = pickThree(drawn, false);
       expect(isEqual(merge(merge(a, b), a), merge(a, b))).toBe(true);
       expect(includesContext(contextOf(merge(a, b)), contextOf(a))).toBe(true);
     });
-    fc.assert(property, { seed, numRuns: sized({ short: 100, long: 500 }) });
+    await fc.assert(property, { seed, numRuns: sized({ short: 100, long: 500 }) });
   });
 });
 
@@ -184,9 +184,9 @@ describe("writers that do not read", () => {
   });
 });
 
-test("retries on other coordinators leave one value when 30 % of replies are lost", () => {
-  fc.assert(
-    fc.property(fc.iterator(fc.nat({ max: 9 })), (chance) => {
+test("retries on other coordinators leave one value when 30 % of replies are lost", async () => {
+  await fc.assert(
+    fc.property(fc.iterator(fc.nat({ max: 9 }), { minLength: Infinity }), (chance) => {
       const next = (): number => chance.next().value ?? 0;
       const model = new CausalModel({ replicas, clients: 1 });
       for (let write = 0; write < 40; write++) {

@@ -8,7 +8,7 @@ const anyKey = fc.string({
   size: "max",
 });
 
-test("a read returns every later key, or a gap once the log has wrapped", () => {
+test("a read returns every later key, or a gap once the log has wrapped", async () => {
   const property = fc.property(fc.array(anyKey, { maxLength: 30 }), (keys) => {
     const log = new ChangeLog(256, 7);
     for (const key of keys) log.append(key);
@@ -20,7 +20,7 @@ test("a read returns every later key, or a gap once the log has wrapped", () => 
     }
     expect(log.read(8 + keys.length, { prefix: "" })).toBeUndefined();
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("the default size keeps 100,000 keys of 64 bytes in a bucket with the longest name", () => {

@@ -124,7 +124,7 @@ test("a value whose content JSON keeps is stored as JSON.stringify returns it", 
       },
     },
     JSON.parse('{"__proto__":{"a":1}}'),
-    ...fc.sample(fc.jsonValue(), 100),
+    ...(await fc.sample(fc.jsonValue(), 100)),
   ];
   for (const value of values) {
     await db.set("k", value);

@@ -33,7 +33,7 @@ function nested(depth: number, wrap: (inner: unknown) => unknown): unknown {
 
 test("the examples of the format page are what is stored and read", async () => {
   const page = readFileSync(new URL("../../../docs/formats/values.md", import.meta.url), "utf8");
-  const rows = [...page.matchAll(/^\| `([^`]+)` \| `([^`]+)` \|$/gm)];
+  const rows = [...page.matchAll(/^\| `([^`]+)` +\| `([^`]+)` +\|$/gm)];
   expect(rows).toHaveLength(10);
   for (const [, source, stored] of rows) {
     const value: unknown = runInThisContext(`(${source})`);
@@ -53,7 +53,7 @@ test("generated values return unchanged", async () => {
     withTypedArray: true,
   });
   await fc.assert(
-    fc.asyncProperty(anything, async (value) => {
+    fc.property(anything, async (value) => {
       expect(await roundTrip([value])).toEqual([value]);
     }),
   );
@@ -61,7 +61,7 @@ test("generated values return unchanged", async () => {
 
 test("a JSON value is stored as JSON", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.json(), async (json) => {
+    fc.property(fc.json(), async (json) => {
       const text = JSON.stringify(JSON.parse(json));
       expect(await storedText(JSON.parse(text))).toBe(text);
     }),
@@ -200,7 +200,7 @@ test("generated graphs keep the identity of every object", async () => {
   const leaves = () => [Buffer.of(1), /a/, undefined, Number.NaN, 1n, "$devalue", 0, null];
   const edge = fc.tuple(fc.nat(), fc.nat(), fc.nat(40));
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.constantFrom(...create), { minLength: 1, maxLength: 8 }),
       fc.array(edge, { maxLength: 24, size: "max" }),
       fc.boolean(),

@@ -97,9 +97,9 @@ test("changing any character invalidates the proof", () => {
   }
 });
 
-test("arbitrary headers are refused without throwing", () => {
+test("arbitrary headers are refused without throwing", async () => {
   const anything = fc.oneof(fc.string(), fc.constant(undefined), fc.array(fc.string()));
-  fc.assert(
+  await fc.assert(
     fc.property(anything, anything, anything, (nonce, proof, time) => {
       const headers = { [nonceHeader]: nonce, [proofHeader]: proof, [timeHeader]: time };
       return verify(headers).kind === "refused";

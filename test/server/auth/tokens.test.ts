@@ -112,8 +112,8 @@ test("a scope parses into a bucket and a key prefix with %hh escapes", () => {
     expect(scope(text)?.bucket).toBe("\ufefforders");
 });
 
-test("strict JSON matches JSON.parse but rejects duplicate fields", () => {
-  fc.assert(
+test("strict JSON matches JSON.parse but rejects duplicate fields", async () => {
+  await fc.assert(
     fc.property(fc.json(), (text) => {
       expect(parseStrictJson(text)).toEqual(JSON.parse(text));
     }),
