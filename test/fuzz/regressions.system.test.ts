@@ -24,13 +24,13 @@ test.each(["key", "keyBase64", "valueBase64"])("import rejects a deeply nested %
 });
 
 test.each([
-  ["deep", JSON.parse(deeplyNested)],
-  ["a BigInt", 1n],
-  ["a cycle", cycle],
-])("config validation reports every error when a setting is %s", async (_what, weight) => {
+  ["deep", JSON.parse(deeplyNested), `${"[".repeat(64)}…`],
+  ["a BigInt", 1n, "a value of type bigint"],
+  ["a cycle", cycle, "a value of type object"],
+])("config validation reports every error when a setting is %s", async (_what, weight, shown) => {
   const checked = checkConfig({ data: "n1", weight, n: 9 });
   await expect(checked).rejects.toMatchObject({ code: "CONFIG_INVALID" });
-  await expect(checked).rejects.toThrow(/weight must be .* got a value of type .*\n.*n must be/);
+  await expect(checked).rejects.toThrow(`at most 100, got ${shown}\n  n must be`);
 });
 
 test("deeply nested config file is rejected without a stack overflow", () => {

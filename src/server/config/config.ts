@@ -355,7 +355,7 @@ function previewValue(value: unknown): string {
     const text = JSON.stringify(value) ?? String(value);
     return text.length > 64 ? `${text.slice(0, 64)}…` : text;
   } catch {
-    // JSON.stringify throws on cycles, BigInts and very deep nesting.
+    // JSON.stringify throws on cycles and BigInts.
     return `a value of type ${typeof value}`;
   }
 }
