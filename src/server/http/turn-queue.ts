@@ -8,9 +8,10 @@
 import { performance, setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import type { CallerId, Millis } from "../../core/base/ids.ts";
 
-/** Node.js 20 accepts one connection a turn, so longer turns would also keep new callers out. */
-const turnMsTarget = 10;
-const perTurn = { initial: 64, max: 256 } as const;
+/** A write waits for a turn at each of about six hops, so it is delayed by a multiple of this time. */
+const turnMsTarget = 4;
+/** The first turn is short, because code that V8 has not optimized yet is several times slower. */
+const perTurn = { initial: 16, max: 256 } as const;
 
 export class TurnQueue {
   readonly #countMin: number;

@@ -17,12 +17,12 @@ async function turnsOf(callers: readonly number[], msPerRequest: number): Promis
 }
 
 test.each([
-  [0.01, [64, 128, 256, 256]],
-  [1, [64, 10, 10, 10]],
-  [100, [64, 4, 4, 4]],
+  [0.01, [16, 32, 64, 128, 256, 256]],
+  [0.5, [16, 8, 8, 8]],
+  [100, [16, 4, 4, 4]],
 ])("requests of %f ms start in turns of %j", async (ms, counts) => {
   const turns = await turnsOf(Array(800).fill(1), ms);
-  expect(turns.slice(0, 4).map(({ length }) => length)).toEqual(counts);
+  expect(turns.slice(0, counts.length).map(({ length }) => length)).toEqual(counts);
 });
 
 test("a light caller starts in the next turn", async () => {
@@ -34,5 +34,5 @@ test("a caller's responses wait for a turn, but not for its waiting requests", a
   const order: string[] = [];
   const steps = [...Array(100).fill("request"), "response"] as const;
   await Promise.all(steps.map((step) => queue.wait(1, step)?.then(() => order.push(step))));
-  expect(order).toEqual(["response", ...Array(36).fill("request")]);
+  expect(order).toEqual(["response", ...Array(84).fill("request")]);
 });
