@@ -40,9 +40,9 @@ const entries = [
  * unless an earlier chunk already holds them. The bundler assigns all other modules automatically.
  */
 const chunkPatterns = {
-  // The only library code that kvctl loads at startup, with the bundler's helper for `using`.
+  // The only library code that kvctl loads at startup.
   shared:
-    /^src\/(errors|(process|settings)\/.+|files\/volumes|core\/(base\/(binary|collections|json-syntax|limits|quantities|structured-text)|updates\/counter))\.ts$|^native-free-engine\/base\/location\.ts$|\/usingCtx\.js$/,
+    /^src\/(errors|(process|settings)\/.+|files\/volumes|core\/(base\/(binary|collections|json-syntax|limits|quantities|structured-text)|updates\/counter))\.ts$|^native-free-engine\/base\/location\.ts$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|client\/queue\/queue-memory|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
@@ -151,15 +151,12 @@ function licenseComment(name, path = `${name}/LICENSE`) {
  * - Of @exodus/bytes, only getBOMEncoding is bundled, because the package has no CommonJS build.
  * - jsonc-parser is published as UMD, whose `require` calls an application's bundler cannot follow,
  *   and as ES modules without file extensions, which Node cannot load. The ES modules are bundled.
- * - The bundler adds Oxc's helpers for syntax that Node 20 lacks. It does not install their package,
- *   which has the licence of Oxc's other packages.
  */
 const licenses = {
   devalue: licenseComment("devalue"),
   "bloom-filters": licenseComment("bloom-filters"),
   "@exodus": licenseComment("@exodus/bytes"),
   "jsonc-parser": licenseComment("jsonc-parser", "jsonc-parser/LICENSE.md"),
-  "@oxc-project": licenseComment("@oxc-project/runtime", "@oxc-project/types/LICENSE"),
 };
 
 function licensesOfChunk({ moduleIds }) {
@@ -177,11 +174,11 @@ const sharedOptions = {
   // bundler also asks about resolved paths, which can start with a lower-case drive letter.
   external: (id) =>
     !isAbsolute(id) &&
-    /^(?!@oxc-project\/|devalue$|jsonc-parser$|bloom-filters\/dist\/formulas|@exodus\/bytes\/(?!encoding\.js))[@a-z]/.test(
+    /^(?!devalue$|jsonc-parser$|bloom-filters\/dist\/formulas|@exodus\/bytes\/(?!encoding\.js))[@a-z]/.test(
       id,
     ),
   resolve: { alias: { "jsonc-parser": "jsonc-parser/lib/esm/main.js" } },
-  transform: { target: "es2023" },
+  transform: { target: "esnext" },
   // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },
 };
@@ -248,6 +245,7 @@ const consoleBuild = build({
   input: { "console/console": "src/console/main.tsx" },
   platform: "browser",
   tsconfig: false,
+  // Browsers can be older than the Node that serves the console, so newer syntax is compiled.
   transform: { target: "es2023", jsx: { runtime: "automatic", importSource: "preact" } },
   output: { dir: "dist", minify: true, postBanner: consoleLicenses.join("\n") },
 });

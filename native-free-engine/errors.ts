@@ -1,5 +1,4 @@
 /** The engine's error class and the registry of its error codes. */
-import { types } from "node:util";
 
 /** Whether a failed operation took effect. `maybe` means that later reads might see the write. */
 export type Applied = "no" | "maybe" | "yes";
@@ -239,5 +238,5 @@ export function transientWriteError(cause: unknown): EngineError {
 
 /** Also accepts errors from another realm. Under Jest, Node's own errors fail `instanceof Error`. */
 export function isError(value: unknown): value is Error {
-  return value instanceof Error || types.isNativeError(value);
+  return value instanceof Error || Error.isError(value);
 }

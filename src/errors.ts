@@ -2,7 +2,6 @@
  * A node sends an error code and a message, and the client throws them as a ClusterError. This
  * module does not load the engine.
  */
-import { types } from "node:util";
 import { type Applied, type ClusterCode, clusterCodes } from "./core/base/error-codes.ts";
 
 export { type Applied, type ClusterCode, clusterCodes };
@@ -78,7 +77,7 @@ export function invalidArgument(message: string): ClusterError {
 
 /** Also accepts errors from another realm. Under Jest, Node's own errors fail `instanceof Error`. */
 export function isError(value: unknown): value is Error {
-  return value instanceof Error || types.isNativeError(value);
+  return value instanceof Error || Error.isError(value);
 }
 
 /** Builds the `TypeError` for an argument of the wrong type. Its code is INVALID_ARGUMENT. */

@@ -211,7 +211,8 @@ describe("imports", () => {
   });
 
   test("kvctl starts without loading the engine, client or server", () => {
-    const loaded = transitiveImports("bin/kvctl.ts");
+    const loaded = transitiveImports("bin/program.ts");
+    expect(transitiveImports("bin/kvctl.ts")).toEqual(["bin/kvctl.ts"]);
     expect(loaded).toContain("bin/commands/serve.ts");
     expect(loaded.filter((path) => !path.startsWith("bin/")).sort()).toEqual([
       "native-free-engine/base/assert.ts",
@@ -316,7 +317,8 @@ describe("the engine", () => {
 
   test("kvctl prints through one file", () => {
     const printers = ["console", "process.stdout", "process.stderr"];
-    const writers = ["bin/cli/output.ts", "src/server/logging/log-sink.ts"];
+    // kvctl.ts prints the error for an older Node, which cannot load the other modules.
+    const writers = ["bin/kvctl.ts", "bin/cli/output.ts", "src/server/logging/log-sink.ts"];
     const others = shipped.filter(({ path }) => !writers.includes(path));
     expect(offendingNames(printers, others)).toEqual([]);
   });

@@ -276,7 +276,7 @@ describe("an installation without optional dependencies", () => {
        export const found: Promise<Uint8Array | undefined> = engine.then((open) => open.get("a"));`,
     );
     const modules = ["--module", module, "--moduleResolution", resolution];
-    const language = ["--target", "es2023", "--lib", "es2023,esnext.disposable"];
+    const language = ["--target", "es2025", "--lib", "es2025,esnext.disposable"];
     const strict = ["--strict", "--exactOptionalPropertyTypes", "--noEmit", "--types", "node"];
     const roots = ["--typeRoots", join(root, "node_modules", "@types")];
     // Both module resolution modes use the same .d.ts files, so short test runs type-check those

@@ -28,12 +28,6 @@ const sharedWorkers = {
 };
 
 /**
- * Makes V8 optimize a function 15 times later than by default. Most unit tests end before that work
- * pays off. Saved about a quarter of the CPU time of six sample files. Node 22 lacks the flag.
- */
-const lateOptimization = process.version.startsWith("v20.") ? ["--interrupt-budget=1000000"] : [];
-
-/**
  * Matches test files that wait for real clusters or child processes. They start early, so that
  * other tests run during the waits and no long file runs alone at the end.
  */
@@ -131,7 +125,6 @@ export default defineConfig({
         include: ["test/**/*.test.ts"],
         exclude: [...system, ...isolated, ...sharedSystem],
         ...sharedWorkers,
-        execArgv: [...sharedWorkers.execArgv, ...lateOptimization],
       }),
       project("shared-system", "default", {
         include: sharedSystem,

@@ -29,7 +29,7 @@ export async function verifySelection(
     if (selected.has(bucket)) keys += 1;
   });
   for (const { name } of manifest.buckets) addName(name);
-  const missing = [...selected].filter((name) => !found.has(name));
+  const missing = [...selected.difference(found)];
   if (missing.length > 0) {
     const list = `${formatNames([...found].sort())}${hasUnlisted ? " and others" : ""}`;
     const contents = found.size === 0 ? "it is empty" : `it has ${list}`;

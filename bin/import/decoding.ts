@@ -36,7 +36,8 @@ export async function peek(
 
 /**
  * Decodes the input with the encoding of its byte order mark, or else `charset`, or else UTF-8. Invalid
- * bytes end the import. Node 20's own TextDecoder can decode Windows-1252's "€" as U+0080.
+ * bytes end the import. Node's own TextDecoder is not used, because it differs from the WHATWG Encoding
+ * Standard for Shift_JIS, EUC-JP, EUC-KR and Big5.
  */
 export async function* decodeInput(source: Chunks, charset?: string): Chunks {
   let { head, chunks } = await peek(source);

@@ -1,6 +1,6 @@
 /**
  * An HTTP server for sign-up, login sessions and a login rate limit. It keeps no state, so any
- * number of servers can share a database. Usage: [DATABASE_URL=LOCATION] npx tsx app.ts [PORT]
+ * number of servers can share a database. Usage: [DATABASE_URL=LOCATION] node app.ts [PORT]
  */
 import { createServer, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";

@@ -200,7 +200,7 @@ class DirectoryLock implements DiskLock {
   /**
    * Takes the kernel lock on Linux by binding an abstract socket named after the directory. Node 20
    * pads socket names with zeros and Node 22 does not (nodejs/node#50889). Padding explicitly gives
-   * both versions the same name.
+   * this process the same name as an earlier release that runs on either version.
    */
   async #takeKernelLock(): Promise<void> {
     const name = `\0everwrite:${this.#directoryId}`;

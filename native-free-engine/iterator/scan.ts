@@ -15,7 +15,6 @@ import {
 import { atEnd, blocked, type CursorEntry, isBlobReference, isExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import { describeValue } from "../base/text.ts";
-import { toArray } from "../base/to-array.ts";
 import { BlobReadBatch } from "../blob/read-batch.ts";
 import type { BlobReader } from "../blob/reader.ts";
 import { readReference } from "../blob/reference.ts";
@@ -168,7 +167,7 @@ export class EngineScan implements Scan {
   }
 
   toArray(): Promise<Pair[]> {
-    return toArray(this);
+    return Array.fromAsync(this);
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Pair, void, undefined> {

@@ -1,6 +1,5 @@
 /** Applies `keyEncoding` and `valueEncoding` to a scan. Scans of bytes do not use this wrapper. */
 import type { BytesInput, Pair, Scan } from "../api.ts";
-import { toArray } from "../base/to-array.ts";
 import {
   decodeUtf8Key,
   type KeyEncoding,
@@ -63,7 +62,7 @@ class DecodedScan<T> implements Scan<T> {
   }
 
   toArray(): Promise<T[]> {
-    return toArray(this);
+    return Array.fromAsync(this);
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<T, void, undefined> {

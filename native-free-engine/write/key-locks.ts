@@ -25,7 +25,6 @@ export interface LockRequest {
 
 /** Identifies the update function that is making a call. Shared, as a cycle can span engines. */
 const callingRequest = new AsyncLocalStorage<LockRequest>();
-let runningFunctionCount = 0;
 
 /** Converts a key to a string for use in a Map. */
 export function toKeyId(key: Uint8Array): string {
@@ -82,14 +81,10 @@ export class KeyLocks {
 /** Runs an update function, and records the locks that it requests as dependencies of `holder`. */
 export async function runAsHolder(holder: LockRequest, run: () => unknown): Promise<unknown> {
   holder.children = new Map();
-  runningFunctionCount += 1;
   try {
     return await callingRequest.run(holder, run);
   } finally {
     holder.children = undefined;
-    runningFunctionCount -= 1;
-    // Before Node 24, an enabled AsyncLocalStorage slows every promise in the process.
-    if (runningFunctionCount === 0) callingRequest.disable();
   }
 }
 

@@ -126,7 +126,7 @@ export class NodeServer implements RunningNode {
   readonly #driver: Driver;
   readonly #contextKeys: ContextKeys;
   readonly #membershipStatus: MembershipStatus;
-  #resolveDied: (error: ClusterError) => void = () => undefined;
+  readonly #died = Promise.withResolvers<ClusterError>();
   #ring: RingState;
   #failure: "log-failed" | "core-failed" | undefined;
   #closePromise: Promise<void> | undefined;
@@ -175,9 +175,7 @@ export class NodeServer implements RunningNode {
     this.address = identity.address;
     this.id = identity.id;
     this.clusterId = identity.clusterId;
-    this.died = new Promise((resolve) => {
-      this.#resolveDied = resolve;
-    });
+    this.died = this.#died.promise;
     this.#ring = ring;
     this.#deps = deps;
     this.#diskMonitor = new DiskMonitor({
@@ -494,7 +492,7 @@ export class NodeServer implements RunningNode {
 
   /** Closes the node after a fatal error, then resolves `died`. */
   #abort(error: ClusterError): void {
-    const done = (): void => this.#resolveDied(error);
+    const done = (): void => this.#died.resolve(error);
     void this.close().then(done, done);
   }
 

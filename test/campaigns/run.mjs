@@ -47,4 +47,4 @@ if (!names.includes(name)) {
 }
 if (name in usingBuild) execSync("npm run --silent build", { stdio: "inherit" });
 if (name in scripts) await import(scripts[name]);
-else (await import("../support/run-compiled.mjs")).runCompiled(programs[name]);
+else (await import("../support/programs.mjs")).runMain(programs[name]);

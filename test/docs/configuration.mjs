@@ -1,15 +1,7 @@
 /** Builds the settings reference from the table of settings and the comments of `NodeConfig`. */
-import { fileURLToPath } from "node:url";
-import { build } from "rolldown";
+import { flagOf, nodeSettings, variableOf } from "../../src/settings/node-settings.ts";
 import { fieldsOf } from "./api.mjs";
 import { code, page, table } from "./markdown.mjs";
-
-/** Compiles the table, because dist/ does not export it and Node 20 cannot import TypeScript. */
-async function loadSettings() {
-  const input = fileURLToPath(new URL("../../src/settings/node-settings.ts", import.meta.url));
-  const { output } = await build({ input, write: false });
-  return import(`data:text/javascript,${encodeURIComponent(output[0].code)}`);
-}
 
 function defaultOf({ isRequired, defaultText, default: value }) {
   if (value === undefined) return defaultText ?? (isRequired ? "required" : "none");
@@ -25,7 +17,6 @@ function meaningOf(name, comment) {
 }
 
 export async function configurationPage() {
-  const { nodeSettings, flagOf, variableOf } = await loadSettings();
   const rows = fieldsOf("NodeConfig").map(({ name, type, comment }) => {
     if (!comment) throw new Error(`add a doc comment to NodeConfig.${name}`);
     const setting = nodeSettings[name];

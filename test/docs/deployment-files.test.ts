@@ -3,7 +3,6 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
-import { supportedNodeMajors } from "../support/nodes.mjs";
 import { root } from "../support/root.ts";
 
 const read = (path: string): string => readFileSync(join(root, path), "utf8");
@@ -26,9 +25,11 @@ test("every container has a memory limit, and a pod requests all of it", () => {
   for (const service of Object.values(services)) expect(service).toHaveProperty("mem_limit");
 });
 
-test("the workflow tests every supported Node version, including that of the image", () => {
-  const { matrix } = parse(read(".github/workflows/test.yml")).jobs.test.strategy;
-  expect(matrix.node.map(String)).toEqual(supportedNodeMajors);
+test("the workflow and the image use the Node version that the package requires", () => {
+  const { steps } = parse(read(".github/workflows/test.yml")).jobs.test;
+  const setup = steps.find(({ uses }: { uses?: string }) => uses?.startsWith("actions/setup-node"));
   const [, image] = /^FROM node:(\d+)/m.exec(read("examples/deploy/Dockerfile"))!;
-  expect(supportedNodeMajors).toContain(image);
+  const { engines } = JSON.parse(read("package.json"));
+  expect(`>=${setup.with["node-version"]}`).toBe(engines.node);
+  expect(`>=${image}`).toBe(engines.node);
 });

@@ -1,11 +1,10 @@
 /** Runs the programs in examples/ against the built package. */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
-import { build } from "rolldown";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Client, type RunningNode, startNode } from "../../src/index.ts";
 import { root } from "../support/root.ts";
@@ -66,12 +65,7 @@ describe("accounts", () => {
   }
 
   beforeAll(async () => {
-    // Node 20 cannot run TypeScript.
-    const file = join(directory, "accounts.mjs");
-    const input = join(root, "examples/accounts/app.ts");
-    await build({ input, platform: "node", external: ["everwrite"], output: { file } });
-    mkdirSync(join(directory, "node_modules"));
-    symlinkSync(root, join(directory, "node_modules/everwrite"), "junction");
+    const file = join(root, "examples/accounts/app.ts");
     const start = () => startServer([file, "0"], { DATABASE_URL: `everwrite://${node.address}` });
     urls = await Promise.all([start(), start()]);
   });

@@ -16,7 +16,6 @@ import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type NodeConfig, type RunningNode, startNode } from "../../src/index.ts";
-import { cachedNode, oldestSupportedVersion } from "../support/nodes.mjs";
 import { timeouts } from "../support/timeouts.mjs";
 import { kvctl } from "./cli.mjs";
 import { anchor } from "./markdown.mjs";
@@ -80,10 +79,6 @@ describe("programs", () => {
   const blocks = pages.filter((page) => !page.includes("api-")).flatMap(codeOf);
   const programs = blocks.filter(({ isModule }) => !isModule);
   const address = /127\.0\.0\.1:740([0-2])/g;
-  // Run the programs on the oldest supported Node if `npm run install-nodes` has installed it. In
-  // CI, that version must be installed.
-  const oldest = cachedNode(oldestSupportedVersion);
-  const binary = process.env["CI"] || existsSync(oldest) ? oldest : process.execPath;
   const plainNodes: RunningNode[] = [];
   const tlsNodes: RunningNode[] = [];
   let directory = "";
@@ -156,7 +151,7 @@ describe("programs", () => {
     const cwd = mkdtempSync(join(directory, "example-"));
     symlinkSync(certs, join(cwd, "certs"), "junction");
     const program = join(directory, "out", path.replace(/ts$/, "js"));
-    const { stdout } = await promisify(execFile)(binary, [program], {
+    const { stdout } = await promisify(execFile)(process.execPath, [program], {
       cwd,
       env: {},
       timeout: timeouts.waitMs,

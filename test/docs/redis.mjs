@@ -1,19 +1,10 @@
 /** Builds the table of Redis commands in docs/redis.md from the server's own table. */
 import { readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
-import { build } from "rolldown";
+import { commandGroups } from "../../src/server/redis/commands/table.ts";
+import { unsupportedCommands } from "../../src/server/redis/commands/unsupported.ts";
 import { code, table } from "./markdown.mjs";
 
 const marker = "<!-- npm run docs writes the rest of this page. -->\n";
-
-/** Compiles the tables, because dist/ does not export them and Node 20 cannot import TypeScript. */
-async function load(name) {
-  const input = fileURLToPath(
-    new URL(`../../src/server/redis/commands/${name}.ts`, import.meta.url),
-  );
-  const { output } = await build({ input, write: false, platform: "node" });
-  return import(`data:text/javascript,${encodeURIComponent(output[0].code)}`);
-}
 
 const list = (names) =>
   names
@@ -22,10 +13,6 @@ const list = (names) =>
     .join(", ");
 
 export async function redisPage() {
-  const [{ commandGroups }, { unsupportedCommands }] = [
-    await load("table"),
-    await load("unsupported"),
-  ];
   const supported = Object.entries(commandGroups).map(([group, commands]) => {
     const names = Object.keys(commands);
     const writes = (name) => commands[name].access === "write";

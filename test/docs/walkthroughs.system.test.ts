@@ -44,8 +44,8 @@ function runInShell(command: string): Promise<string[]> {
 }
 
 function toMatcher(line: string) {
-  const escaped = line.trim().replace(/[^\w\s…]/g, "\\$&");
-  return expect.stringMatching(new RegExp(`^${escaped.replaceAll("…", ".*")}$`));
+  const parts = line.trim().split("…").map(RegExp.escape);
+  return expect.stringMatching(new RegExp(`^${parts.join(".*")}$`));
 }
 
 const hasCurl = process.env["CI"] || spawnSync("curl", ["--version"]).status === 0;

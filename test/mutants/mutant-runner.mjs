@@ -124,6 +124,6 @@ export class MutantRunner {
  * test".
  */
 function patternOf(title) {
-  const words = title.replaceAll(" > ", " ").replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
+  const words = RegExp.escape(title.replaceAll(" > ", " "));
   return new RegExp(`^${words}$`);
 }

@@ -15,7 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { applyPatch, readPatches } from "../mutants/patches.mjs";
-import { compile, compiledPath } from "../support/run-compiled.mjs";
+import { mainPath } from "../support/programs.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const args = process.argv.slice(2);
@@ -30,13 +30,12 @@ for (const signal of signals) process.on(signal, () => process.exit(130));
 process.exitCode = await run();
 
 async function run() {
-  compile("nemesis");
   const packageFlags = [];
   if (mutantDirectory !== undefined) {
     if (!buildMutant(mutant, mutantDirectory)) return 1;
     packageFlags.push("--package", join(mutantDirectory, "dist"), "--broken");
   } else if (!args.includes("--package")) packageFlags.push("--package", join(root, "dist"));
-  const program = [compiledPath("nemesis"), ...packageFlags, ...args];
+  const program = [mainPath("nemesis"), ...packageFlags, ...args];
   const child = spawn(process.execPath, program, { stdio: "inherit" });
   // Forward signals, so that the child cleans up and sets the exit code.
   for (const signal of signals)

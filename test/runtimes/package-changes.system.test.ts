@@ -181,7 +181,6 @@ test("a chunk has the licence of each package that it includes", () => {
     readFileSync(join(dirname(chunkPath("base")), name), "utf8"),
   );
   for (const [code, name] of [
-    ["function _usingCtx(", "@oxc-project/runtime"],
     ["function optimalFilterSize(", "bloom-filters"],
     ["function unflatten(", "devalue"],
     ["function printParseErrorCode(", "jsonc-parser"],

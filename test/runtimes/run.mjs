@@ -1,18 +1,18 @@
 /**
- * `npm run campaign -- runtimes [22 bun deno]` installs the packed tarball in a temporary project
+ * `npm run campaign -- runtimes [node bun deno]` installs the packed tarball in a temporary project
  * and runs the programs in app/ on each runtime. On Node it also runs them under Jest, Vitest and
  * node:test, with fake timers. `esbuild`, `webpack`, `next`, `nitro` and `vite` select the checks in
  * bundlers.mjs, and `next:default` selects one. Exits 1 if a check fails or a runtime cannot be installed.
  */
 import { execFileSync } from "node:child_process";
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { cachedNode, NodeDownloader, runProgram, supportedNodeMajors } from "../support/nodes.mjs";
+import { runProgram } from "../support/nodes.mjs";
 import { bundlers } from "./bundlers.mjs";
 
 const root = join(import.meta.dirname, "../..");
-const known = [...supportedNodeMajors, "bun", "deno", ...Object.keys(bundlers)];
+const known = ["node", "bun", "deno", ...Object.keys(bundlers)];
 const singleChecks = Object.entries(bundlers).flatMap(([bundler, { checks }]) =>
   Object.keys(checks).map((name) => `${bundler}:${name}`),
 );
@@ -31,7 +31,6 @@ const testRunners = {
   "node:test": ["node-test.mjs"],
 };
 
-const nodes = new NodeDownloader();
 const project = mkdtempSync(join(tmpdir(), "everwrite-app-"));
 process.on("exit", () => rmSync(project, { recursive: true, force: true }));
 // Turn off Deno's update check, Bun's crash reports and Next.js's telemetry.
@@ -47,16 +46,16 @@ for (const runtime of runtimes) {
     await checkBundler(runtime);
     continue;
   }
-  const command = await commandOf(runtime);
+  const command = commandOf(runtime);
   const [program] = command;
   const [version] = /\d+\.\d+\.\d+/.exec((await runProgram(program, ["--version"])).output);
-  console.log(`${isNode(runtime) ? "node" : runtime} ${version}`);
+  console.log(`${runtime} ${version}`);
   await check("engine, Level, client and server", [...command, "library.mjs"]);
   await check("open at four locations", [...command, "open.mjs", ...command]);
   await check("engine smoke test", [...command, "smoke.mjs"]);
   await check("abstract-level suite", [...command, "level-suite.mjs"]);
   await check("kvctl, TLS and locking", [process.execPath, "kvctl.mjs", ...command]);
-  if (!isNode(runtime)) continue;
+  if (runtime !== "node") continue;
   for (const [runner, args] of Object.entries(testRunners)) {
     for (const when of runner === "Jest" ? ["off", "before", "after"] : ["before", "after"]) {
       process.env.FAKE_TIMERS = when;
@@ -84,26 +83,19 @@ function createProject() {
   const packed = npm(root, "pack", "--ignore-scripts", "--json", "--pack-destination", project);
   const tools = new Set(
     runtimes.flatMap((name) =>
-      isNode(name) ? ["jest@30", "vitest@4"] : (bundlers[name]?.packages ?? name),
+      name === "node" ? ["jest@30", "vitest@4"] : (bundlers[name]?.packages ?? name),
     ),
   );
   const packages = [`./${JSON.parse(packed)[0].filename}`, "tape@5", ...tools];
   npm(project, "install", "--no-audit", "--no-fund", "--prefer-offline", ...packages);
 }
 
-function isNode(runtime) {
-  return supportedNodeMajors.includes(runtime);
-}
-
 /** Returns the program and flags that run a script on `runtime`. */
-async function commandOf(runtime) {
+function commandOf(runtime) {
   if (runtime === "bun") return [join(project, "node_modules/.bin/bun")];
   // Deno's entry in .bin is a Node wrapper, which does not forward signals.
   if (runtime === "deno") return [join(project, "node_modules/deno/deno"), "run", "-A"];
-  const cached = cachedNode(runtime);
-  const { node, reason } = existsSync(cached) ? { node: cached } : await nodes.fetch(runtime);
-  if (node === undefined) throw new Error(reason);
-  return [node, "--no-addons"];
+  return [process.execPath, "--no-addons"];
 }
 
 async function checkBundler(bundler) {

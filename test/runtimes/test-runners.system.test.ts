@@ -68,7 +68,7 @@ test("the library pairs instanceof Error and Uint8Array with a check that works 
   const uses = library.flatMap(({ path, text }) =>
     // The cross-realm check may be on the same line or the next.
     (text.match(/.* instanceof (Error|Uint8Array)\b.*\n.*/g) ?? [])
-      .filter((line) => !/isNativeError|isUint8Array|viewToBytes/.test(line))
+      .filter((line) => !/Error\.isError|isNativeError|isUint8Array|viewToBytes/.test(line))
       .map((line) => `${path}: ${line.trim()}`),
   );
   expect(uses).toEqual([]);

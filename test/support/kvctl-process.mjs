@@ -58,25 +58,17 @@ export class TestProcess {
  * Spawns kvctl. Options, besides those of `spawn`:
  * - `kvctl`: the script to run, by default that of the current build
  * - `prefix`: a command that runs Node, such as `nsenter` with its flags
- * - `execPath`: the Node binary, by default this one
  * - `nodeFlags`: flags for Node
  * - `env`: variables to add to the inherited ones
  */
 export function spawnKvctl(args, options = {}) {
-  const {
-    kvctl = builtKvctl,
-    prefix = [],
-    execPath = process.execPath,
-    nodeFlags = [],
-    env,
-    ...spawnOptions
-  } = options;
+  const { kvctl = builtKvctl, prefix = [], nodeFlags = [], env, ...spawnOptions } = options;
   // Drop inherited KVCTL_* and EVERWRITE_* variables, which could point kvctl at the developer's
   // real cluster.
   const inherited = Object.entries(process.env).filter(
     ([name]) => !/^(KVCTL|EVERWRITE)_/.test(name),
   );
-  const command = [...prefix, execPath, ...nodeFlags, kvctl, ...args];
+  const command = [...prefix, process.execPath, ...nodeFlags, kvctl, ...args];
   return new TestProcess(command, {
     ...spawnOptions,
     env: { ...Object.fromEntries(inherited), ...env },

@@ -15,21 +15,16 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-export const supportedNodeMajors = ["20", "22", "24", "26"];
-
 /**
- * The lock tests run one process on each of these Node.js major versions. The processes compete for
- * one database lock.
+ * The Node major versions that the previous release supports and the current build does not. The lock
+ * tests run the previous release on each, because it competes with the current build during an upgrade.
  */
-export const lockTestVersions = ["20", "22", "24"];
-
-/** The oldest supported Node version. The manual's examples are tested with it. */
-export const oldestSupportedVersion = "20.19.0";
+export const olderNodeMajors = ["20", "22", "24"];
 
 const platform = `${process.platform === "win32" ? "win" : process.platform}-${process.arch}`;
 const programTimeoutMs = 240_000;
 
-export class NodeDownloader {
+class NodeDownloader {
   #scratch;
 
   constructor() {
@@ -81,7 +76,7 @@ export function cachedNode(version) {
 
 async function installNodes() {
   const nodes = new NodeDownloader();
-  for (const version of [...lockTestVersions, oldestSupportedVersion]) {
+  for (const version of olderNodeMajors) {
     const target = cachedNode(version);
     if (existsSync(target)) continue;
     const { node, reason } = await nodes.fetch(version);

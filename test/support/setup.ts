@@ -1,5 +1,5 @@
 /** Runs before each test file. */
-import { aroundAll, expect, vi } from "vitest";
+import { aroundAll, vi } from "vitest";
 // The equality tester is in a separate module, so that it is registered only once when test files
 // share a worker.
 import "./byte-equality.ts";
@@ -9,12 +9,6 @@ aroundAll(async (runFile) => {
   await runFile();
   await checkLeaks();
 });
-
-// Node 20 parses the certificates in NODE_EXTRA_CA_CERTS whenever a process starts, which is slow.
-// Clear the variable, except for tests that run npm.
-const testPath = expect.getState().testPath ?? "";
-const runsNpm = /\/package\.system\.test\.ts$/.test(testPath);
-if (!runsNpm) process.env["NODE_EXTRA_CA_CERTS"] = "";
 
 // Tests of file permissions need a known umask. An earlier file in a shared worker may change it.
 process.umask(0o022);

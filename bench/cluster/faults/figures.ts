@@ -97,8 +97,7 @@ function longestGapMs(calls: readonly CallSample[]): number {
 }
 
 function groupByKind(calls: readonly CallSample[]): CallSample[][] {
-  const names = new Set(calls.map(({ name }) => name));
-  return [...names].map((name) => calls.filter((call) => call.name === name));
+  return [...Map.groupBy(calls, ({ name }) => name).values()];
 }
 
 function endOf({ dueMs, latencyMs }: CallSample): number {

@@ -33,8 +33,7 @@ export async function runFunctionOf<T>(
     return await storage.run(call, run);
   } finally {
     call.runningFunction = undefined;
-    // Before Node 24, an enabled AsyncLocalStorage slows every promise in the process.
-    if (--runningCount === 0) storage.disable();
+    runningCount -= 1;
   }
 }
 

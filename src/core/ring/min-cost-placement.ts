@@ -9,7 +9,6 @@
  * A partition gets the same new owners as the one before it, until they are full.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { groupBy } from "../base/group-by.ts";
 import { roundShares, sumByRack } from "./shares.ts";
 
 /** A list of nodes for each partition. */
@@ -271,7 +270,7 @@ class PlacementSolver {
     const keepsRacks = (p: number): boolean =>
       this.#rackLoad(p, b) > 1 || this.#rackLoad(p, a) === 0;
     const partners = this.#byOwnerSet((p) => this.#canMove(p, b, a) && keepsRacks(p));
-    const bySaving = groupBy(partners.reverse(), (p) => [-this.#costOfMove(p, b, a)]);
+    const bySaving = Map.groupBy(partners.reverse(), (p) => -this.#costOfMove(p, b, a));
     let count = 0;
     for (const p of gaining) {
       const partner = bySaving.get(this.#costOfMove(p, a, b) - cost)?.pop();
@@ -296,7 +295,7 @@ class PlacementSolver {
 
   /** Returns the selected partitions, with those of the same owners together. Small sets come first. */
   #byOwnerSet(isSelected: (p: number) => boolean): number[] {
-    const sets = groupBy(this.#shuffled.filter(isSelected), (p) => [this.#ownersOf(p).join()]);
+    const sets = Map.groupBy(this.#shuffled.filter(isSelected), (p) => this.#ownersOf(p).join());
     return [...sets.values()].sort((a, b) => a.length - b.length).flat();
   }
 

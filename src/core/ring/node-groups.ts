@@ -15,7 +15,6 @@
  * With equal weights, such a join copies less than 1.5 times the new node's share, apart from rounding.
  * The excess comes from the partitions that return to a full group: 10 in step 2, and 6 in step 3.
  */
-import { groupBy } from "../base/group-by.ts";
 import { type PlacementProblem, type Rows, shuffledPartitions } from "./min-cost-placement.ts";
 
 type Group = readonly number[];
@@ -48,9 +47,10 @@ export function assignToGroups(problem: PlacementProblem, targets: Rows): Rows {
         0,
       );
     // The second term is below 1, so the unfinished moves only break ties.
-    const byAffinity = groupBy(open, (p) => [
-      affinityOf(present[p]!) + affinityOf(targets[p]!) / (replicas + 1) ** 2,
-    ]);
+    const byAffinity = Map.groupBy(
+      open,
+      (p) => affinityOf(present[p]!) + affinityOf(targets[p]!) / (replicas + 1) ** 2,
+    );
     open = [...byAffinity].sort(([a], [b]) => b - a).flatMap(([, list]) => list);
     const fraction = shareOf(group) / shareOf(groups.slice(index).flat());
     for (const p of open.splice(0, Math.round(fraction * (open.length - restCount))))
@@ -80,5 +80,5 @@ function findGroups({ replicas, racks }: PlacementProblem, targets: Rows): Group
 }
 
 export function groupByOwnerSet(rows: Rows): Rows[] {
-  return [...groupBy(rows, (row) => [row.toSorted().join()]).values()];
+  return [...Map.groupBy(rows, (row) => row.toSorted().join()).values()];
 }

@@ -7,7 +7,6 @@
  * node that appears in t lists of length k is first in t/k of them, rounded up or down, which may
  * divide a few owner sets. This is a bipartite matching with bounds, solved by augmenting paths.
  */
-import { groupBy } from "../base/group-by.ts";
 import type { NodeId } from "../base/ids.ts";
 
 /**
@@ -15,7 +14,7 @@ import type { NodeId } from "../base/ids.ts";
  * planning twice changes no leader.
  */
 export function choosePrimaries(rows: NodeId[][], hasNewOwners: boolean): void {
-  const ownerSets = [...groupBy(rows, (row) => [row.toSorted().join()]).values()];
+  const ownerSets = [...Map.groupBy(rows, (row) => row.toSorted().join()).values()];
   if (hasNewOwners || ownerSets.length === 1) ownerSets.forEach(useCommonOrder);
   if (ownerSets.length === 1) return;
   // The balancer changes lists in the order given, so it finishes one owner set before the next.

@@ -3,7 +3,6 @@
  * nodes. Quorums count the owners in the node's own data centre. The view is immutable, so
  * per-request lookups are cached.
  */
-import { groupBy } from "../base/group-by.ts";
 import type { NodeId, Partition } from "../base/ids.ts";
 import { type Key, partitionOf } from "../base/key.ts";
 import { selectActiveMoves } from "./active-moves.ts";
@@ -177,7 +176,7 @@ export class Ring {
     if (!this.#isMultiDc) return noRemoteReplicas;
     const local = unionOf(this.localOwners(partition), this.localPendingOwners(partition) ?? []);
     const remote = this.replicas(partition).filter((node) => !local.includes(node));
-    return [...groupBy(remote, (node) => [this.dcOf(node)]).values()];
+    return [...Map.groupBy(remote, (node) => this.dcOf(node)).values()];
   }
 
   /**

@@ -9,7 +9,6 @@
  * A write without a TTL inherits the expiry time that it read. If a concurrent change had ended the
  * key before that write, the write starts a new lifetime.
  */
-import { groupBy } from "../base/group-by.ts";
 import type { Millis } from "../base/ids.ts";
 import { continuesCounter } from "./counter-end.ts";
 import { type Sibling, withoutFields } from "./sibling.ts";
@@ -120,7 +119,7 @@ function isExpireInForce({ counterBase }: Sibling, siblings: readonly Sibling[])
  * `expire` calls the later one counts. Returns the siblings whose counts such a new lifetime holds.
  */
 function applyChanges(spans: readonly Span[]): Sibling[] {
-  const byVersion = groupBy(spans, ({ sibling }) => [expiryVersionOf(sibling)]);
+  const byVersion = Map.groupBy(spans, ({ sibling }) => expiryVersionOf(sibling));
   const ended: Sibling[] = [];
   const older = new Set(spans);
   let continuedFrom = never;

@@ -22,25 +22,19 @@ const fetchIntervalMsMin = 2_000;
 const fetchTimeoutMs = 5_000;
 
 export class MembershipStatus {
+  readonly #joined = Promise.withResolvers<void>();
+  readonly #left = Promise.withResolvers<void>();
   /** Resolves when the node is a member: at once, unless an operator must first commit the join. */
-  readonly joined: Promise<void>;
+  readonly joined = this.#joined.promise;
   /** Resolves when the node has left the cluster or was removed. */
-  readonly left: Promise<void>;
+  readonly left = this.#left.promise;
   readonly #deps: MembershipStatusDeps;
   #state: Member["state"] = "joining";
-  #resolveJoined: () => void = () => undefined;
-  #resolveLeft: () => void = () => undefined;
   #nextRingFetchAt = 0;
   #members: readonly Member[] = [];
 
   constructor(ring: RingState, deps: MembershipStatusDeps) {
     this.#deps = deps;
-    this.joined = new Promise((resolve) => {
-      this.#resolveJoined = resolve;
-    });
-    this.left = new Promise((resolve) => {
-      this.#resolveLeft = resolve;
-    });
     this.setRing(ring);
   }
 
@@ -53,12 +47,12 @@ export class MembershipStatus {
     const before = this.#state;
     const member = members.find(({ id }) => id === this.#deps.self);
     this.#state = member?.state ?? "left";
-    if (this.#state === "member" || this.#state === "leaving") this.#resolveJoined();
+    if (this.#state === "member" || this.#state === "leaving") this.#joined.resolve();
     if (this.#state !== "left" || before === "left") return;
     if (before === "joining") this.#deps.onJoinAborted();
     else {
       this.#deps.onLeft();
-      this.#resolveLeft();
+      this.#left.resolve();
     }
   }
 

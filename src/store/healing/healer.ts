@@ -30,7 +30,6 @@ import type {
   ScrubAction,
   ScrubReport,
 } from "../../core/base/damage.ts";
-import { groupBy } from "../../core/base/group-by.ts";
 import type { Partition } from "../../core/base/ids.ts";
 import type { Key } from "../../core/base/key.ts";
 import type { StoreWork } from "../../core/events.ts";
@@ -469,7 +468,7 @@ export class Healer {
       return stateByPartition[partition];
     };
     const repaired = new Set<string>();
-    for (const [file, entries] of groupBy(this.#entries, (entry) => [entry.file])) {
+    for (const [file, entries] of Map.groupBy(this.#entries, (entry) => entry.file)) {
       const affected = affectedPartitions(entries, partitions);
       if (affected.some((partition) => stateOf(partition) !== "done")) continue;
       repaired.add(file);

@@ -83,7 +83,7 @@ check("@keyv/test-suite", [
 ]);
 check("Keyv 5, Keyv 6 and unstorage", ["--test-reporter=spec", "libraries.mjs"]);
 const tscFlags =
-  "--strict --exactOptionalPropertyTypes --skipLibCheck --types node --target es2023";
+  "--strict --exactOptionalPropertyTypes --skipLibCheck --types node --target esnext";
 const sources = ["types.ts", ...examples.map((_, index) => `example-${index + 1}.ts`)];
 const tsc = join(root, "node_modules/typescript/bin/tsc");
 check("types", [tsc, ...tscFlags.split(" "), "--module", "nodenext", ...sources]);

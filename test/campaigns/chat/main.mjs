@@ -9,16 +9,15 @@ import { setMaxListeners } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
+import { SlowSyncs } from "../../../bench/cluster/injection/slow-syncs.ts";
 import { Build } from "../../compat/build.mjs";
 import { TestProcess } from "../../support/kvctl-process.mjs";
 import { ProcessCluster, reservePort } from "../../support/process-cluster.mjs";
-import { importCompiled } from "../../support/run-compiled.mjs";
 import { scaled } from "../../support/timeouts.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
 import { begin, conclude, log } from "../campaign.mjs";
 import { Viewer } from "./viewer.mjs";
 
-const { SlowSyncs } = await importCompiled("bench/cluster/injection/slow-syncs.ts");
 const { values: flags } = parseArgs({
   options: { viewers: { type: "string", default: "1000" }, rate: { type: "string", default: "5" } },
 });

@@ -1,14 +1,11 @@
 /** A cluster whose nodes run behind proxies and with a sync preload, for the lasting faults. */
 
+import { LoopbackNetwork } from "../../../bench/cluster/injection/network.ts";
+import { SlowSyncs } from "../../../bench/cluster/injection/slow-syncs.ts";
 import { countPartitionsLed, ProcessCluster } from "../../support/process-cluster.mjs";
-import { importCompiled } from "../../support/run-compiled.mjs";
 import { log } from "../campaign.mjs";
 
-const { LoopbackNetwork } = await importCompiled("bench/cluster/injection/network.ts");
-const { SlowSyncs } = await importCompiled("bench/cluster/injection/slow-syncs.ts");
-export const { selectLastingFaults } = await importCompiled(
-  "bench/cluster/injection/lasting-faults.ts",
-);
+export { selectLastingFaults } from "../../../bench/cluster/injection/lasting-faults.ts";
 
 export class ProxiedCluster extends ProcessCluster {
   #network = new LoopbackNetwork();

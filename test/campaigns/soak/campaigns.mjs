@@ -4,7 +4,7 @@
  */
 import { join } from "node:path";
 import { readPatches } from "../../mutants/patches.mjs";
-import { compiledPath } from "../../support/run-compiled.mjs";
+import { mainPath } from "../../support/programs.mjs";
 
 const minute = 60_000;
 const node = process.execPath;
@@ -14,25 +14,19 @@ const unit = [...vitest, "--config", "test/vitest.config.ts"];
 /**
  * The campaigns that a soak test runs, each as a series of short tasks. Main fields:
  * - `goal`: units of work, such as seeds or kills, to complete in eight hours
- * - `program`: a TypeScript program to compile first
  * - `task(seed)`: the command, its expected units, the next seed and a command to reproduce it
  * - `count(output, exitCode)`: the units that a task completed
  */
 export const campaigns = [
   {
     name: "sim",
-    program: "simulator",
     unit: "seeds",
     goal: 100_000,
     concurrencyMax: 64,
     limitMs: 30 * minute,
     first: 1_000_000,
     task: (seed) => ({
-      command: [
-        node,
-        compiledPath("simulator"),
-        ...splitArgs(`--seed ${seed} --seeds 100 --jobs 1`),
-      ],
+      command: [node, mainPath("simulator"), ...splitArgs(`--seed ${seed} --seeds 100 --jobs 1`)],
       units: 100,
       next: seed + 100,
       repeat: `npm run sim -- --seed ${seed} --seeds 100`,
@@ -41,14 +35,13 @@ export const campaigns = [
   },
   {
     name: "ring-kill",
-    program: "simulator/kills",
     unit: "node kills",
     goal: 20_000,
     concurrencyMax: 64,
     limitMs: 30 * minute,
     first: 1_000_000,
     task: (seed) => ({
-      command: [node, compiledPath("simulator/kills"), ...splitArgs(`--seed ${seed} --deaths 50`)],
+      command: [node, mainPath("simulator/kills"), ...splitArgs(`--seed ${seed} --deaths 50`)],
       units: 150,
       next: seed + 1,
       repeat: `npm run campaign -- kills --seed ${seed} --deaths 50`,
@@ -132,14 +125,13 @@ export const campaigns = [
   },
   {
     name: "fuzz",
-    program: "fuzz",
     unit: "decoder inputs",
     goal: 200_000_000,
     concurrencyMax: 64,
     limitMs: 20 * minute,
     first: 1000,
     task: (seed) => ({
-      command: [node, compiledPath("fuzz"), ...splitArgs(`--inputs 2000000 --seed ${seed}`)],
+      command: [node, mainPath("fuzz"), ...splitArgs(`--inputs 2000000 --seed ${seed}`)],
       units: 2_000_000,
       next: seed + 1,
       repeat: `npm run campaign -- fuzz --inputs 2000000 --seed ${seed}`,

@@ -8,7 +8,6 @@ import { spawn, spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { compile } from "../../support/run-compiled.mjs";
 import { campaigns } from "./campaigns.mjs";
 import { SoakState } from "./state.mjs";
 import { formatSoakTable } from "./table.mjs";
@@ -59,13 +58,12 @@ console.log(
 );
 process.exitCode = state.failures.length > 0 ? 1 : isStopping ? 130 : 0;
 
-/** Builds the package and the TypeScript programs that the selected campaigns need. */
+/** Builds the package if a selected campaign needs it. */
 function prepare() {
   const isReady =
     !chosen.some(({ needsBuild }) => needsBuild) ||
     spawnSync(process.execPath, ["bin/build.mjs"], { stdio: "inherit" }).status === 0;
   if (!isReady) process.exit(1);
-  for (const { program } of chosen) if (program !== undefined) compile(program);
 }
 
 /** Runs one task at a time, always from the campaign that is furthest behind its goal. */

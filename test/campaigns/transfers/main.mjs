@@ -14,17 +14,16 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { Build, waitForConvergence } from "../../compat/build.mjs";
 import { ProcessCluster } from "../../support/process-cluster.mjs";
-import { compile, compiledPath } from "../../support/run-compiled.mjs";
 import { scaled } from "../../support/timeouts.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
 import { begin, conclude, log } from "../campaign.mjs";
 import { buildChecker } from "../linearizability/porcupine.mjs";
 import { AccountLoad, accounts, expectedSum, openAccounts, sumOf } from "./accounts.mjs";
 import { GroupLoad, groupOf, withFracturedRead } from "./groups.mjs";
+import { findLocks } from "./stored-locks/main.ts";
 
 const { minutes, timeoutMs } = parseFlags();
 
@@ -38,8 +37,6 @@ const convergenceWait = { timeoutMs: scaled(600_000), intervalMs: 1_000 };
 const build = new Build();
 const directory = begin("transfers");
 const cluster = new ProcessCluster(build, directory);
-compile("campaigns/transfers/stored-locks");
-const { findLocks } = await import(pathToFileURL(compiledPath("campaigns/transfers/stored-locks")));
 /** Failed checks. The campaign continues after one, so that the others still run. */
 const problems = [];
 /** For each kill: the longest time for which an account could not be read. */

@@ -16,7 +16,7 @@ process.on("exit", () => rmSync(app, { recursive: true, force: true, maxRetries:
 run(`npm pack --silent --pack-destination "${app}"`, ".");
 const [archive] = readdirSync(app);
 run("npm init -y && npm pkg set type=module");
-run(`npm install --prefer-offline --no-audit --no-fund ./${archive} tsx`);
+run(`npm install --prefer-offline --no-audit --no-fund ./${archive}`);
 // With --no, npx never downloads a package of that name.
 assert.equal(archive, `everwrite-${run("npx --no -- kvctl --version").trim()}.tgz`);
 
@@ -55,6 +55,6 @@ function checkPrograms(endpoints) {
   for (const source of readFileSync("README.md", "utf8").match(/(?<=^```ts\n).*?(?=^```)/gms)) {
     const program = source.replace(/127\.0\.0\.1:740(\d)/g, (_, index) => endpoints[index]);
     writeFileSync(join(app, "app.ts"), program);
-    assert.deepEqual(run("npx --no -- tsx app.ts").match(/.+/g), source.match(/(?<=\/\/ => ).+/g));
+    assert.deepEqual(run("node app.ts").match(/.+/g), source.match(/(?<=\/\/ => ).+/g));
   }
 }

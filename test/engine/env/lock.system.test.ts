@@ -21,13 +21,13 @@ import { copyFiles, findNonRegularFile } from "../../../src/server/storage/check
 import { previousVersion, releasedCheckout } from "../../compat/released.mjs";
 import { spawnSync } from "../../support/blocking-spawn.mjs";
 // @ts-expect-error: a script without type declarations.
-import { cachedNode, lockTestVersions } from "../../support/nodes.mjs";
+import { cachedNode, olderNodeMajors } from "../../support/nodes.mjs";
 import { timeouts } from "../../support/timeouts.mjs";
 import { errorWithCode } from "../disk-fixture.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const childScript = join(root, "test/support/lock-child.mjs");
-const versions: string[] = lockTestVersions;
+const versions: string[] = olderNodeMajors;
 const { platform } = process;
 const isLinux = platform === "linux";
 const isRoot = process.getuid?.() === 0;
@@ -371,56 +371,61 @@ describe.runIf(hasContainers)("between containers", () => {
   );
 });
 
-describe.skipIf(skipVersions)("across Node 20, 22 and 24 and the previous release", () => {
-  /**
-   * For each Node version, starts one child process on the host and, if containers are available,
-   * one in a container. `release` selects a release instead of the current build.
-   */
-  function startAll(release?: string) {
-    return versions.flatMap((version) => [
-      start({ version, release }),
-      ...(hasContainers ? [start({ version, release, container: "app" })] : []),
-    ]);
-  }
+describe.skipIf(skipVersions)(
+  "against the previous release on Node 20, 22, 24 and this Node",
+  () => {
+    /** Starts one child process on the host and, if containers are available, one in a container. */
+    function startOnHostAndInContainer(options: { version?: string; release?: string }) {
+      return [start(options), ...(hasContainers ? [start({ ...options, container: "app" })] : [])];
+    }
 
-  test("every holder excludes every contender, and its crash frees the lock", async () => {
-    const all = [...startAll(), ...startAll(previousVersion)];
-    for (const holder of all) {
-      expect(await holder.open(), holder.name).toBe("OK");
-      for (const contender of all) {
-        expect(await contender.open(), `${contender.name} against ${holder.name}`).toBe("LOCKED");
+    /** Starts at least two processes of the current build, so that they also compete with each other. */
+    function startCurrent() {
+      return [start(), ...startOnHostAndInContainer({})];
+    }
+
+    function startPrevious() {
+      return [...versions, undefined].flatMap((version) =>
+        startOnHostAndInContainer({ version, release: previousVersion }),
+      );
+    }
+
+    test("every holder excludes every contender, and its crash frees the lock", async () => {
+      const all = [...startCurrent(), ...startPrevious()];
+      for (const holder of all) {
+        expect(await holder.open(), holder.name).toBe("OK");
+        for (const contender of all) {
+          expect(await contender.open(), `${contender.name} against ${holder.name}`).toBe("LOCKED");
+        }
+        await holder.send("close");
       }
-      await holder.send("close");
-    }
-    for (const holder of all) {
-      expect(await holder.open(), holder.name).toBe("OK");
-      await holder.crash();
-      await expectLockable();
-    }
-  });
+      for (const holder of all) {
+        expect(await holder.open(), holder.name).toBe("OK");
+        await holder.crash();
+        await expectLockable();
+      }
+    });
 
-  test("a race to replace a stale record has exactly one winner", async () => {
-    const current = startAll();
-    const groups = [
-      current,
-      ...startAll(previousVersion).map((released) => [released, ...current]),
-    ];
-    for (const group of [...groups, ...groups.map((members) => members.toReversed())]) {
-      fs.writeFileSync(lockPath(), "{");
-      const codes = await Promise.all(group.map((child) => child.open()));
-      expect(codes.filter((code) => code !== "LOCKED")).toEqual(["OK"]);
-      await group[codes.indexOf("OK")]?.send("close");
-      expect(lockFiles()).toEqual([]);
-    }
-  });
+    test("a race to replace a stale record has exactly one winner", async () => {
+      const current = startCurrent();
+      const groups = [current, ...startPrevious().map((released) => [released, ...current])];
+      for (const group of [...groups, ...groups.map((members) => members.toReversed())]) {
+        fs.writeFileSync(lockPath(), "{");
+        const codes = await Promise.all(group.map((child) => child.open()));
+        expect(codes.filter((code) => code !== "LOCKED")).toEqual(["OK"]);
+        await group[codes.indexOf("OK")]?.send("close");
+        expect(lockFiles()).toEqual([]);
+      }
+    });
 
-  test("the previous release opens a directory after the current release crashes", async () => {
-    const holder = start({ version: "20" });
-    expect(await holder.open()).toBe("OK");
-    await holder.kill();
-    expect(await start({ version: "22", release: previousVersion }).open()).toBe("OK");
-  });
-});
+    test("the previous release opens a directory after the current release crashes", async () => {
+      const holder = start();
+      expect(await holder.open()).toBe("OK");
+      await holder.kill();
+      expect(await start({ version: "22", release: previousVersion }).open()).toBe("OK");
+    });
+  },
+);
 
 /** Starts a child process. `container` is the hostname of a new container to run it in. */
 function start(options: { version?: string; release?: string; container?: string } = {}) {

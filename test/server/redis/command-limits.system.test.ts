@@ -1,12 +1,11 @@
 /** Sends every command that takes a list at ten times its limit, to a node with a heap of 128 MiB. */
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { argumentsMax } from "../../../src/core/redis/errors.ts";
 import { commandGroups } from "../../../src/server/redis/commands/table.ts";
 import { serve } from "../../support/kvctl-process.mjs";
-import { cachedNode } from "../../support/nodes.mjs";
 import { sized } from "../../support/test-size.ts";
 import { error, ok } from "./redis-fixture.ts";
 import { encodeCommand, RespClient } from "./resp-client.mjs";
@@ -87,187 +86,175 @@ const refusals: [title: string, limit: number, argv: () => string[]][] = [
   ],
 ];
 
-const runtimes = [
-  ["this Node", process.execPath],
-  ["Node 24", cachedNode("24")],
-] as const;
+describe("with an old generation of 128 MiB", () => {
+  const directory = mkdtempSync(join(tmpdir(), "redis-limits-"));
+  let node: Awaited<ReturnType<typeof serve>>;
+  let writer: RespClient;
 
-describe.each(runtimes.filter(([, path]) => existsSync(path) || process.env["CI"] === "true"))(
-  "on %s",
-  (_, execPath) => {
-    const directory = mkdtempSync(join(tmpdir(), "redis-limits-"));
-    let node: Awaited<ReturnType<typeof serve>>;
-    let writer: RespClient;
+  beforeAll(async () => {
+    const args = ["--data", directory, "--listen", "127.0.0.1:0", "--redis", "127.0.0.1:0"];
+    node = await serve(args, { nodeFlags: ["--max-old-space-size=128"] });
+    writer = await RespClient.connect(node.announcement.redisUrl);
+    for (const key of names(8, "large:")) await writer.call("SET", key, mebibyte);
+    await writer.call("HSET", "hash", "large", mebibyte.slice(100));
+    await writer.call("SADD", "set", "a");
+    await writer.call("ZADD", "zset", 1, "a");
+    await writer.call("RPUSH", "list", ...repeat(1_000, "1"));
+  });
 
-    beforeAll(async () => {
-      const args = ["--data", directory, "--listen", "127.0.0.1:0", "--redis", "127.0.0.1:0"];
-      node = await serve(args, { execPath, nodeFlags: ["--max-old-space-size=128"] });
-      writer = await RespClient.connect(node.announcement.redisUrl);
-      for (const key of names(8, "large:")) await writer.call("SET", key, mebibyte);
-      await writer.call("HSET", "hash", "large", mebibyte.slice(100));
-      await writer.call("SADD", "set", "a");
-      await writer.call("ZADD", "zset", 1, "a");
-      await writer.call("RPUSH", "list", ...repeat(1_000, "1"));
-    });
+  afterAll(async () => {
+    await writer.close();
+    await node.end("SIGKILL");
+    rmSync(directory, { recursive: true });
+  });
 
-    afterAll(async () => {
-      await writer.close();
-      await node.end("SIGKILL");
-      rmSync(directory, { recursive: true });
-    });
+  async function connect(): Promise<RespClient> {
+    const client = await RespClient.connect(node.announcement.redisUrl);
+    onTestFinished(() => client.close());
+    return client;
+  }
 
-    async function connect(): Promise<RespClient> {
-      const client = await RespClient.connect(node.announcement.redisUrl);
-      onTestFinished(() => client.close());
-      return client;
+  /** Sends the input and returns `count` replies. Every write of another client must succeed meanwhile. */
+  async function send(client: RespClient, input: string, count = 1): Promise<unknown[]> {
+    const replies: unknown[] = [];
+    client.write(input);
+    const reading = (async () => {
+      while (replies.length < count) replies.push(await client.read());
+    })();
+    do expect(await writer.call("SET", "other", "1"), node.stderr).toEqual(ok);
+    while (replies.length < count);
+    await reading;
+    return replies;
+  }
+
+  test.each(refusals)("%s is refused with its limit of %i", async (_title, limit, argv) => {
+    expect(await send(await connect(), encodeCommand(argv()))).toEqual([overLimit(limit)]);
+  });
+
+  test("each command with too many arguments is refused before they arrive", async () => {
+    const count = 10 * argumentsMax;
+    for (const name of listCommands) {
+      const [client, start] = [await connect(), name.split("|")];
+      const header = encodeCommand(start).replace(/\d+/, `${start.length + count}`);
+      expect(await send(client, header), name).toEqual([overLimit(argumentsMax)]);
+      if (fullySent.includes(name))
+        expect(await send(client, `${"$1\r\nk\r\n".repeat(count)}ECHO next\r\n`)).toEqual(["next"]);
     }
+  });
 
-    /** Sends the input and returns `count` replies. Every write of another client must succeed meanwhile. */
-    async function send(client: RespClient, input: string, count = 1): Promise<unknown[]> {
-      const replies: unknown[] = [];
-      client.write(input);
-      const reading = (async () => {
-        while (replies.length < count) replies.push(await client.read());
-      })();
-      do expect(await writer.call("SET", "other", "1"), node.stderr).toEqual(ok);
-      while (replies.length < count);
-      await reading;
-      return replies;
-    }
-
-    test.each(refusals)("%s is refused with its limit of %i", async (_title, limit, argv) => {
-      expect(await send(await connect(), encodeCommand(argv()))).toEqual([overLimit(limit)]);
-    });
-
-    test("each command with too many arguments is refused before they arrive", async () => {
-      const count = 10 * argumentsMax;
-      for (const name of listCommands) {
-        const [client, start] = [await connect(), name.split("|")];
-        const header = encodeCommand(start).replace(/\d+/, `${start.length + count}`);
-        expect(await send(client, header), name).toEqual([overLimit(argumentsMax)]);
-        if (fullySent.includes(name))
-          expect(await send(client, `${"$1\r\nk\r\n".repeat(count)}ECHO next\r\n`)).toEqual([
-            "next",
-          ]);
-      }
-    });
-
-    test.each([
-      ["WATCH", "WATCH", "MULTI"],
-      ["a queued command", "MULTI", "DEL"],
-    ])("%s with too many arguments aborts the transaction", async (_title, ...lines) => {
-      const keys = repeat(argumentsMax + 1, "k");
-      const input = lines.map((name) => encodeCommand(name === "MULTI" ? [name] : [name, ...keys]));
-      const replies = await send(
-        await connect(),
-        `${input.join("")}SET aborted 1\r\nEXEC\r\nEXISTS aborted\r\n`,
-        5,
-      );
-      expect(replies.slice(-2)).toEqual([error(/^EXECABORT/), 0]);
-    });
-
-    test("long lists of members and arguments work", async () => {
-      const count = sized({ short: 20_000, long: argumentsMax });
-      const [client, members] = [await connect(), names(count - 2)];
-      const call = async (...argv: (string | string[])[]) =>
-        (await send(client, encodeCommand(argv.flat())))[0];
-      expect(await call("HMGET", "hash", members)).toHaveLength(members.length);
-      expect(await call("SREM", "absent", members)).toBe(0);
-      expect(await call("EXISTS", repeat(count, "set"))).toBe(count);
-      expect(await call("ZRANDMEMBER", "zset", `${-count}`, "WITHSCORES")).toHaveLength(2 * count);
-      expect(await call("MGET", repeat(31, "large:0"))).toHaveLength(31);
-    });
-
-    test("MGET of many large values, after small ones, stops at the limit of its reply", async () => {
-      const large = names(100, "distinct:");
-      for (const key of large) await writer.call("SET", key, mebibyte);
-      for (const keys of [large, [...names(72), ...large]])
-        expect(await send(await connect(), encodeCommand(["MGET", ...keys]))).toEqual([
-          overLimit(replyLimit),
-        ]);
-    });
-
-    test("KEYS returns long lists, up to the limit of its reply", async () => {
-      const [count, reply] = sized({
-        short: [500, expect.any(Array)],
-        long: [34_000, overLimit(replyLimit)],
-      });
-      const input = names(count, "k".repeat(1_000)).map((key) => `SET ${key} 1\r\n`);
-      await send(await connect(), input.join(""), count);
-      expect(await send(await connect(), "KEYS k*\r\n")).toEqual([reply]);
-    });
-
-    test("MGET and DEL of many keys run in slices", async () => {
-      const [client, keys] = [
-        await connect(),
-        names(sized({ short: 5_000, long: argumentsMax - 1 }), "many:"),
-      ];
-      await client.call("MSET", keys[0], "first", keys.at(-1), "last");
-      const values = ["first", ...keys.slice(2).map(() => null), "last"];
-      expect(await send(client, encodeCommand(["MGET", ...keys]))).toEqual([values]);
-      expect(await send(client, encodeCommand(["DEL", ...keys, keys[0]]))).toEqual([2]);
-    });
-
-    test.each([
-      ["SUBSCRIBE", 100_000, 10_000, ""],
-      ["PSUBSCRIBE", 10_000, 1_000, ""],
-      ["SUBSCRIBE", 16 << 20, 50, "x".repeat(33_000)],
-    ])(
-      "the names of many %s commands stop at the limit of %i",
-      async (command, limit, count, padding) => {
-        const client = await connect();
-        const subscribe = (round: number) =>
-          encodeCommand([command, ...names(count, `${padding}${round}:`)]);
-        for (let round = 0; round < 10; round++) await send(client, subscribe(round), count);
-        expect(await send(client, subscribe(10))).toEqual([overLimit(limit)]);
-        expect(await client.call(command, `${padding}0:0`)).toEqual([
-          expect.any(String),
-          expect.any(String),
-          10 * count,
-        ]);
-      },
+  test.each([
+    ["WATCH", "WATCH", "MULTI"],
+    ["a queued command", "MULTI", "DEL"],
+  ])("%s with too many arguments aborts the transaction", async (_title, ...lines) => {
+    const keys = repeat(argumentsMax + 1, "k");
+    const input = lines.map((name) => encodeCommand(name === "MULTI" ? [name] : [name, ...keys]));
+    const replies = await send(
+      await connect(),
+      `${input.join("")}SET aborted 1\r\nEXEC\r\nEXISTS aborted\r\n`,
+      5,
     );
+    expect(replies.slice(-2)).toEqual([error(/^EXECABORT/), 0]);
+  });
 
-    test("the keys of many WATCH commands stop at the limit", async () => {
-      const replies = await send(
-        await connect(),
-        names(1_000)
-          .map((key) => `WATCH ${key}\r\n`)
-          .join(""),
-        1_000,
-      );
-      expect(replies.slice(99, 101)).toEqual([ok, overLimit(100)]);
-    });
+  test("long lists of members and arguments work", async () => {
+    const count = sized({ short: 20_000, long: argumentsMax });
+    const [client, members] = [await connect(), names(count - 2)];
+    const call = async (...argv: (string | string[])[]) =>
+      (await send(client, encodeCommand(argv.flat())))[0];
+    expect(await call("HMGET", "hash", members)).toHaveLength(members.length);
+    expect(await call("SREM", "absent", members)).toBe(0);
+    expect(await call("EXISTS", repeat(count, "set"))).toBe(count);
+    expect(await call("ZRANDMEMBER", "zset", `${-count}`, "WITHSCORES")).toHaveLength(2 * count);
+    expect(await call("MGET", repeat(31, "large:0"))).toHaveLength(31);
+  });
 
-    test.each([
-      ["commands", 50_000, "SET queued 1\r\n", sized({ short: 60_000, long: 500_000 })],
-      ["bytes", 16 << 20, encodeCommand(["SET", "queued", mebibyte]), 160],
-      [
-        "arguments",
-        16 << 20,
-        encodeCommand(["RPUSH", "queued", ...repeat(100_000, "ab")]),
-        sized({ short: 15, long: 100 }),
-      ],
-    ])("MULTI with too many %s is aborted", async (_title, limit, command, count) => {
-      const input = `MULTI\r\n${command.repeat(count)}EXEC\r\nEXISTS queued\r\n`;
-      const replies = await send(await connect(), input, count + 3);
-      expect(replies.slice(-3)).toEqual([overLimit(limit), error(/^EXECABORT/), 0]);
-    });
+  test("MGET of many large values, after small ones, stops at the limit of its reply", async () => {
+    const large = names(100, "distinct:");
+    for (const key of large) await writer.call("SET", key, mebibyte);
+    for (const keys of [large, [...names(72), ...large]])
+      expect(await send(await connect(), encodeCommand(["MGET", ...keys]))).toEqual([
+        overLimit(replyLimit),
+      ]);
+  });
 
-    test("MULTI stops at the limit of its replies", async () => {
-      const input = `MULTI\r\n${"GET large:0\r\n".repeat(320)}EXEC\r\n`;
-      const [replies] = (await send(await connect(), input, 322)).slice(-1) as unknown[][];
-      expect(replies!.at(-1)).toEqual(overLimit(replyLimit));
+  test("KEYS returns long lists, up to the limit of its reply", async () => {
+    const [count, reply] = sized({
+      short: [500, expect.any(Array)],
+      long: [34_000, overLimit(replyLimit)],
     });
+    const input = names(count, "k".repeat(1_000)).map((key) => `SET ${key} 1\r\n`);
+    await send(await connect(), input.join(""), count);
+    expect(await send(await connect(), "KEYS k*\r\n")).toEqual([reply]);
+  });
 
-    test("connections that together would fill the heap are closed", async () => {
-      const clients = await Promise.all(Array.from({ length: 20 }, connect));
-      const unfinished = encodeCommand(["DEL", ...names(argumentsMax)]).slice(0, -1);
-      for (const client of clients) client.write(unfinished);
-      await expect
-        .poll(() => clients.filter(({ isClosed }) => isClosed).length)
-        .toBeGreaterThan(14);
-      expect(await writer.call("SET", "other", "1")).toEqual(ok);
-    });
-  },
-);
+  test("MGET and DEL of many keys run in slices", async () => {
+    const [client, keys] = [
+      await connect(),
+      names(sized({ short: 5_000, long: argumentsMax - 1 }), "many:"),
+    ];
+    await client.call("MSET", keys[0], "first", keys.at(-1), "last");
+    const values = ["first", ...keys.slice(2).map(() => null), "last"];
+    expect(await send(client, encodeCommand(["MGET", ...keys]))).toEqual([values]);
+    expect(await send(client, encodeCommand(["DEL", ...keys, keys[0]]))).toEqual([2]);
+  });
+
+  test.each([
+    ["SUBSCRIBE", 100_000, 10_000, ""],
+    ["PSUBSCRIBE", 10_000, 1_000, ""],
+    ["SUBSCRIBE", 16 << 20, 50, "x".repeat(33_000)],
+  ])(
+    "the names of many %s commands stop at the limit of %i",
+    async (command, limit, count, padding) => {
+      const client = await connect();
+      const subscribe = (round: number) =>
+        encodeCommand([command, ...names(count, `${padding}${round}:`)]);
+      for (let round = 0; round < 10; round++) await send(client, subscribe(round), count);
+      expect(await send(client, subscribe(10))).toEqual([overLimit(limit)]);
+      expect(await client.call(command, `${padding}0:0`)).toEqual([
+        expect.any(String),
+        expect.any(String),
+        10 * count,
+      ]);
+    },
+  );
+
+  test("the keys of many WATCH commands stop at the limit", async () => {
+    const replies = await send(
+      await connect(),
+      names(1_000)
+        .map((key) => `WATCH ${key}\r\n`)
+        .join(""),
+      1_000,
+    );
+    expect(replies.slice(99, 101)).toEqual([ok, overLimit(100)]);
+  });
+
+  test.each([
+    ["commands", 50_000, "SET queued 1\r\n", sized({ short: 60_000, long: 500_000 })],
+    ["bytes", 16 << 20, encodeCommand(["SET", "queued", mebibyte]), 160],
+    [
+      "arguments",
+      16 << 20,
+      encodeCommand(["RPUSH", "queued", ...repeat(100_000, "ab")]),
+      sized({ short: 15, long: 100 }),
+    ],
+  ])("MULTI with too many %s is aborted", async (_title, limit, command, count) => {
+    const input = `MULTI\r\n${command.repeat(count)}EXEC\r\nEXISTS queued\r\n`;
+    const replies = await send(await connect(), input, count + 3);
+    expect(replies.slice(-3)).toEqual([overLimit(limit), error(/^EXECABORT/), 0]);
+  });
+
+  test("MULTI stops at the limit of its replies", async () => {
+    const input = `MULTI\r\n${"GET large:0\r\n".repeat(320)}EXEC\r\n`;
+    const [replies] = (await send(await connect(), input, 322)).slice(-1) as unknown[][];
+    expect(replies!.at(-1)).toEqual(overLimit(replyLimit));
+  });
+
+  test("connections that together would fill the heap are closed", async () => {
+    const clients = await Promise.all(Array.from({ length: 20 }, connect));
+    const unfinished = encodeCommand(["DEL", ...names(argumentsMax)]).slice(0, -1);
+    for (const client of clients) client.write(unfinished);
+    await expect.poll(() => clients.filter(({ isClosed }) => isClosed).length).toBeGreaterThan(14);
+    expect(await writer.call("SET", "other", "1")).toEqual(ok);
+  });
+});

@@ -22,7 +22,6 @@ const timerNames = ["setTimeout", "setInterval", "setImmediate"];
 const projectFrame = /[/\\](?:src|native-free-engine|test[/\\]simulator)[/\\][\w./\\-]+\.[jt]s:/;
 const taskQueueModule = "node:internal/process/task_queues";
 const frameMax = 24;
-const compiledDirectory = /everwrite-programs/;
 
 /**
  * Installs the determinism guard for the duration of `run`. Do not call this function concurrently.
@@ -108,7 +107,5 @@ function checkCaller(name: string): void {
 function isProjectFrame(frame: string): boolean {
   if (/^\s*at async /.test(frame) || /determinism-guard\.[jt]s|\.test\.ts/.test(frame))
     return false;
-  return (
-    projectFrame.test(frame) && (!frame.includes("node_modules") || compiledDirectory.test(frame))
-  );
+  return projectFrame.test(frame) && !frame.includes("node_modules");
 }
