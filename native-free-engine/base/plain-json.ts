@@ -35,7 +35,7 @@ function isPlainObject(object: Fields, depth: number): boolean {
       if (field !== null && !isPlainCollection(field, depth)) return false;
     } else if (typeof field !== "boolean" && field !== undefined) return false;
   }
-  // On Node 20, an iterator such as `map.values()` has no fields, and the constructor `Object`.
+  // An iterable that is written as an object literal has no fields, so JSON would store `{}`.
   return !isEmpty || !(Symbol.iterator in object);
 }
 

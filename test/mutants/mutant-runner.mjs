@@ -124,6 +124,5 @@ export class MutantRunner {
  * test".
  */
 function patternOf(title) {
-  const words = RegExp.escape(title.replaceAll(" > ", " "));
-  return new RegExp(`^${words}$`);
+  return new RegExp(`^${RegExp.escape(title)}$`);
 }
