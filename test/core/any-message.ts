@@ -95,6 +95,7 @@ const siblings = dots.chain((found) =>
           field: fc.option(text, { nil: undefined }),
           role: fc.option(fc.constantFrom(...siblingRoles), { nil: undefined }),
           since: fc.option(fc.constant(0), { nil: undefined }),
+          followsExpiry: fc.option(fc.constant(true), { nil: undefined }),
         }),
     ),
   ),

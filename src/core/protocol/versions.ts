@@ -7,7 +7,7 @@ import type { Actor } from "../base/ids.ts";
 import type { CountsRead } from "../updates/counter-base.ts";
 import { stampOf } from "../versions/ballots.ts";
 import { noOperations, type Operation, type OperationList } from "../versions/operations.ts";
-import { siblingRoles, withOptionalFields } from "../versions/sibling.ts";
+import { type SiblingRole, siblingRoles, withOptionalFields } from "../versions/sibling.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../versions/vector.ts";
 import {
   type CausalContext,
@@ -23,7 +23,7 @@ import {
   withReceipts,
 } from "../versions/versions.ts";
 import { encodedKeyBytesMin, readKey, writeKey } from "./key.ts";
-import { block, type Codec, oneOf, optional, struct } from "./layout.ts";
+import { block, type Codec, optional, struct } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import type { WireWriter } from "./writer.ts";
 
@@ -37,7 +37,9 @@ const roleFlag = 64;
 const sinceFlag = 128;
 /** No sibling has these flags. They mark receipts, which take the place of a first sibling. */
 const receiptsMarker = retriedFlag;
-const roleCodec = oneOf(siblingRoles, "sibling role");
+/** The flags byte is full, so the role's byte carries this flag. It can then stand for no role. */
+const followsExpiryFlag = 128;
+const noRoleCode = 127;
 
 /** Minimum encoded sizes, used to validate list lengths. */
 const vectorEntryBytesMin = 10;
@@ -88,13 +90,13 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
   }
   for (const sibling of siblings) {
     const { dot, operation, time, expiresAt, value } = sibling;
-    const { expirySetAt, counterBase, field, role, since } = sibling;
+    const { expirySetAt, counterBase, field, role, since, followsExpiry } = sibling;
     const operationFlags = operation === undefined ? 0 : operation.retried ? 3 : 1;
     const optionalFlags =
       (expirySetAt === undefined ? 0 : expirySetFlag) |
       (counterBase ? counterBaseFlag : 0) |
       (field === undefined ? 0 : fieldFlag) |
-      (role === undefined ? 0 : roleFlag) |
+      (role === undefined && !followsExpiry ? 0 : roleFlag) |
       (since === undefined ? 0 : sinceFlag);
     writer.u8(operationFlags | optionalFlags | (expiresAt === 0 ? 0 : expiryFlag));
     writeDot(writer, vector, dot);
@@ -107,7 +109,10 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
     if (expirySetAt !== undefined) writer.varint(expirySetAt);
     if (counterBase !== undefined) counterBaseCodec.write(writer, counterBase);
     if (field !== undefined) writer.text(field);
-    if (role !== undefined) roleCodec.write(writer, role);
+    if ((optionalFlags & roleFlag) !== 0) {
+      const code = role === undefined ? noRoleCode : siblingRoles.indexOf(role);
+      writer.u8(followsExpiry ? code | followsExpiryFlag : code);
+    }
     if (since !== undefined) writer.varint(time - since);
     writer.block(value);
   }
@@ -284,12 +289,26 @@ function readSibling(reader: WireReader, vector: Vector): Sibling {
   const expirySetAt = (flags & expirySetFlag) === 0 ? undefined : reader.varint();
   const counterBase = (flags & counterBaseFlag) === 0 ? undefined : counterBaseCodec.read(reader);
   const field = (flags & fieldFlag) === 0 ? undefined : reader.text();
-  const role = (flags & roleFlag) === 0 ? undefined : roleCodec.read(reader);
+  const roleByte = (flags & roleFlag) === 0 ? undefined : reader.u8();
+  const role = roleByte === undefined ? undefined : decodeRole(reader, roleByte);
+  const followsExpiry = roleByte !== undefined && roleByte >= followsExpiryFlag ? true : undefined;
   const since = (flags & sinceFlag) === 0 ? undefined : time - reader.varint();
   if (since !== undefined && since < 0) reader.fail("the key was created before time 0");
   const sibling = { dot, operation, time, expiresAt, value: reader.block() };
   if (flags < expirySetFlag) return sibling;
-  return withOptionalFields(sibling, { expirySetAt, counterBase, field, role, since });
+  return withOptionalFields(sibling, {
+    expirySetAt,
+    counterBase,
+    field,
+    role,
+    since,
+    followsExpiry,
+  });
+}
+
+function decodeRole(reader: WireReader, byte: number): SiblingRole | undefined {
+  if (byte === (noRoleCode | followsExpiryFlag)) return undefined;
+  return siblingRoles[byte & ~followsExpiryFlag] ?? reader.fail(`unknown sibling role ${byte}`);
 }
 
 /** Reads an operation ID. Its timestamp must fit in 48 bits, or the ID could not be stored. */

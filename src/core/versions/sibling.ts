@@ -26,6 +26,8 @@ export interface Sibling {
   readonly role?: SiblingRole | undefined;
   /** When the key that this write continues was created (lifetimes.ts), or last set. Default: `time`. */
   readonly since?: Millis | undefined;
+  /** The call gave no TTL, so a concurrent write decides when the key expires (lifetimes.ts). */
+  readonly followsExpiry?: true | undefined;
 }
 
 /**
@@ -35,15 +37,26 @@ export interface Sibling {
  * - `crdt`: the counts of a counter, or the state of another built-in CRDT.
  * - `delete`, `expire`: no value, but the counts that such a call saw (updates/counter-base.ts).
  * - `removal`: no value, but the plain values in which a field was removed (updates/fields.ts).
+ * - `overwrite`: any value but a CRDT, written by a `set` (equal-siblings.ts). It replaces the role
+ *   `set`, which protocol 6 stores only with integers.
+ * - `degraded-set`: an integer from a `set` that reached no owner (updates/degraded-sets.ts).
  */
 export type SiblingRole = (typeof siblingRoles)[number];
 export const startRoles = ["set", "modify", "degraded", "put"] as const;
 export type StartRole = (typeof startRoles)[number];
-export const siblingRoles = [...startRoles, "crdt", "delete", "expire", "removal"] as const;
+export const siblingRoles = [
+  ...startRoles,
+  "crdt",
+  "delete",
+  "expire",
+  "removal",
+  "overwrite",
+  "degraded-set",
+] as const;
 
 export type OptionalFields = Pick<
   Sibling,
-  "expirySetAt" | "counterBase" | "field" | "role" | "since"
+  "expirySetAt" | "counterBase" | "field" | "role" | "since" | "followsExpiry"
 >;
 
 /** The last reset of a counter (updates/counter-base.ts). */
@@ -58,12 +71,34 @@ export interface CounterBase {
 export function withOptionalFields(sibling: Sibling, optional: OptionalFields): Sibling {
   if (!hasOptionalFields(optional)) return sibling;
   const { dot, operation, time, expiresAt, value } = sibling;
-  const { expirySetAt, counterBase, field, role, since } = optional;
-  return { dot, operation, time, expiresAt, value, expirySetAt, counterBase, field, role, since };
+  const { expirySetAt, counterBase, field, role, since, followsExpiry } = optional;
+  return {
+    dot,
+    operation,
+    time,
+    expiresAt,
+    value,
+    expirySetAt,
+    counterBase,
+    field,
+    role,
+    since,
+    followsExpiry,
+  };
 }
 
 export function hasOptionalFields(one: OptionalFields): boolean {
-  return (one.expirySetAt ?? one.counterBase ?? one.field ?? one.role ?? one.since) !== undefined;
+  return one.role !== undefined || hasOptionalFieldsBesidesRole(one);
+}
+
+/** Whether the sibling has no optional field, apart from the role that each `set` stores. */
+export function isSimple(one: OptionalFields): boolean {
+  return (one.role ?? "overwrite") === "overwrite" && !hasOptionalFieldsBesidesRole(one);
+}
+
+function hasOptionalFieldsBesidesRole(one: OptionalFields): boolean {
+  const { expirySetAt, counterBase, field, since, followsExpiry } = one;
+  return (expirySetAt ?? counterBase ?? field ?? since ?? followsExpiry) !== undefined;
 }
 
 /** Returns the siblings that count towards the sibling limits. */

@@ -644,8 +644,8 @@ export function withExpiry(
   expiresAt: Millis,
   setAt: Millis | undefined,
 ): Sibling {
-  const { dot, operation, time, value, counterBase, field, role, since } = sibling;
-  const optional = { expirySetAt: setAt, counterBase, field, role, since };
+  const { dot, operation, time, value, counterBase, field, role, since, followsExpiry } = sibling;
+  const optional = { expirySetAt: setAt, counterBase, field, role, since, followsExpiry };
   return withOptionalFields({ dot, operation, time, expiresAt, value }, optional);
 }
 

@@ -13,8 +13,8 @@
  *   sibling     actor, counter, time, operation?, expiry?, time of the expiry change?, counter base?,
  *               field name?, role (1)?, time − since?
  *
- * The header is 0x40 plus the flags defined below, and 0x80 with receipts. After tombstone GC, a record with one sibling
- * has about 12 bytes of overhead.
+ * The header's two high bits are one of the tags below, and its other bits are flags. After tombstone GC,
+ * a record with one sibling has about 12 bytes of overhead.
  */
 import { append } from "../../core/base/append.ts";
 import { MalformedError, WireReader } from "../../core/protocol/reader.ts";
@@ -24,7 +24,8 @@ import {
   type OperationList,
 } from "../../core/versions/operations.ts";
 import {
-  hasOptionalFields,
+  isSimple,
+  type OptionalFields,
   type SiblingRole,
   siblingRoles,
   withOptionalFields,
@@ -47,10 +48,12 @@ interface EncodeOptions {
   readonly keepTimes: boolean;
 }
 
-const headerTag = 0x40;
 const headerTagMask = 0xc0;
+const plainTag = 0x40;
+/** The only sibling has the role `overwrite`. With the tag, the role takes no space. */
+const overwriteTag = 0x80;
+const receiptsTag = 0xc0;
 /** Header flags. Each `has` flag is set if the record contains that optional section. */
-const hasReceipts = 0x80;
 const hasVector = 1;
 const hasDots = 2;
 const hasOperations = 4;
@@ -65,6 +68,7 @@ const siblingHasCounterBase = 8;
 const siblingHasField = 16;
 const siblingHasRole = 32;
 const siblingHasSince = 64;
+const siblingFollowsExpiry = 128;
 
 const recordWriter = new RecordWriter();
 /** Headers have their own buffer, because one batch holds a record and its header. */
@@ -74,6 +78,7 @@ let writer = recordWriter;
 const noBytes = new Uint8Array(0);
 const reader = new WireReader(noBytes);
 const noDots: readonly Dot[] = [];
+const overwriteFields: OptionalFields = { role: "overwrite" };
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -102,13 +107,14 @@ export function encodeHeader(
 
 function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions): Uint8Array {
   const { vector, dots, operations, siblings, receipts } = versions;
-  const single =
-    siblings.length === 1 && !hasOptionalFields(siblings[0]!) ? siblings[0] : undefined;
-  let header = receipts === undefined ? headerTag : headerTag | hasReceipts;
+  const single = singleSiblingOf(versions);
+  let header = single?.role === undefined ? plainTag : overwriteTag;
+  if (receipts !== undefined) header = receiptsTag;
   if (vector.length > 0) header |= hasVector;
   if (dots.length > 0) header |= hasDots;
   if (operations.length > 0) header |= hasOperations;
-  if (single !== undefined) header |= isSingleSibling | (flagsOf(single) << singleFlagsShift);
+  if (single !== undefined)
+    header |= isSingleSibling | ((flagsOf(single) & ~siblingHasRole) << singleFlagsShift);
   writer.reset(encodedBytesMax(versions) + (receipts?.length ?? 0));
   writer.byte(header);
   if (receipts !== undefined) writeBlock(receipts);
@@ -120,10 +126,17 @@ function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions):
   if (operations.length > 0) writeOperations(operations);
   if (single === undefined) writeSiblings(siblings, actors);
   else {
-    writeSibling(single, actors);
+    writeBasicFields(single, actors);
     writer.bytes(single.value);
   }
   return writer.take();
+}
+
+/** Returns the only sibling, if the header byte can describe it. */
+function singleSiblingOf({ siblings, receipts }: Versions): Sibling | undefined {
+  const only = siblings.length === 1 ? siblings[0] : undefined;
+  if (only === undefined || !isSimple(only)) return undefined;
+  return only.role === undefined || receipts === undefined ? only : undefined;
 }
 
 /** Decodes a key's versions. The values are views of `bytes` and keep its buffer alive. */
@@ -142,15 +155,15 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
 
 function readRecord(actors: ActorIndex): Versions {
   const header = reader.u8();
-  if ((header & headerTag) === 0) reader.fail(`unknown header byte ${header}`, 0);
-  const receipts = (header & hasReceipts) === 0 ? undefined : reader.view(reader.varint());
+  const tag = header & headerTagMask;
+  if (tag === 0 || (tag === overwriteTag && (header & isSingleSibling) === 0))
+    reader.fail(`unknown header byte ${header}`, 0);
+  const receipts = tag === receiptsTag ? reader.view(reader.varint()) : undefined;
   const vector = (header & hasVector) === 0 ? emptyVector : readVector(actors);
   const dots = (header & hasDots) === 0 ? noDots : readDots(actors);
   const operations = (header & hasOperations) === 0 ? noOperations : readOperations();
   const siblings =
-    (header & isSingleSibling) === 0
-      ? readSiblings(actors)
-      : [readSibling(actors, (header & ~headerTagMask) >> singleFlagsShift, true)];
+    (header & isSingleSibling) === 0 ? readSiblings(actors) : [readSingleSibling(actors, header)];
   reader.finish();
   return withReceipts({ vector, dots, operations, siblings }, receipts);
 }
@@ -216,7 +229,8 @@ function writeSiblings(siblings: readonly Sibling[], actors: ActorIndex): void {
   writer.varint(siblings.length);
   for (const sibling of siblings) {
     writer.byte(flagsOf(sibling));
-    writeSibling(sibling, actors);
+    writeBasicFields(sibling, actors);
+    writeOptionalFields(sibling);
     writeBlock(sibling.value);
   }
 }
@@ -230,16 +244,21 @@ function flagsOf(sibling: Sibling): number {
     (counterBase ? siblingHasCounterBase : 0) |
     (field === undefined ? 0 : siblingHasField) |
     (role === undefined ? 0 : siblingHasRole) |
-    (since === undefined ? 0 : siblingHasSince)
+    (since === undefined ? 0 : siblingHasSince) |
+    (sibling.followsExpiry ? siblingFollowsExpiry : 0)
   );
 }
 
-function writeSibling(sibling: Sibling, actors: ActorIndex): void {
-  const { dot, time, operation, expiresAt, expirySetAt, counterBase, field, role, since } = sibling;
+function writeBasicFields(sibling: Sibling, actors: ActorIndex): void {
+  const { dot, time, operation, expiresAt } = sibling;
   writeDot(dot, actors);
   writer.varint(time);
   if (operation !== undefined) writeOperation(operation);
   if (expiresAt > 0) writer.varint(expiresAt);
+}
+
+function writeOptionalFields(sibling: Sibling): void {
+  const { time, expirySetAt, counterBase, field, role, since } = sibling;
   if (expirySetAt !== undefined) writer.varint(expirySetAt);
   if (counterBase !== undefined) {
     writer.varint(counterBase.setAt);
@@ -293,12 +312,14 @@ function readOperations(): OperationList {
 function readSiblings(actors: ActorIndex): readonly Sibling[] {
   const siblings: Sibling[] = [];
   const count = reader.varint();
-  for (let i = 0; i < count; i++) {
-    const flags = reader.u8();
-    if (flags >= 2 * siblingHasSince) reader.fail(`unknown sibling flags ${flags}`);
-    siblings.push(readSibling(actors, flags, false));
-  }
+  for (let i = 0; i < count; i++) siblings.push(readSibling(actors, reader.u8(), false));
   return siblings;
+}
+
+function readSingleSibling(actors: ActorIndex, header: number): Sibling {
+  const sibling = readSibling(actors, (header & ~headerTagMask) >> singleFlagsShift, true);
+  const isOverwrite = (header & headerTagMask) === overwriteTag;
+  return isOverwrite ? withOptionalFields(sibling, overwriteFields) : sibling;
 }
 
 function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibling {
@@ -319,7 +340,15 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
   const value = reader.view(isSingle ? reader.end - reader.at : reader.varint());
   const sibling = { dot, operation, time, expiresAt, value };
   if (flags < siblingHasExpirySetAt) return sibling;
-  return withOptionalFields(sibling, { expirySetAt, counterBase, field, role, since });
+  const followsExpiry = (flags & siblingFollowsExpiry) !== 0 ? true : undefined;
+  return withOptionalFields(sibling, {
+    expirySetAt,
+    counterBase,
+    field,
+    role,
+    since,
+    followsExpiry,
+  });
 }
 
 function readRole(): SiblingRole {

@@ -1,0 +1,39 @@
+import { expect, test } from "vitest";
+import { withOptionalFields } from "../../../src/core/versions/sibling.ts";
+import { ActorTable } from "../../../src/store/encoding/actor-table.ts";
+import { decodeRecord, encodeRecord } from "../../../src/store/encoding/record.ts";
+import { versionsWith } from "../../core/harness/versions.ts";
+
+const actors = new ActorTable();
+const written = versionsWith("on", 1, 5_000);
+
+const withFields = (fields) => ({
+  ...written,
+  siblings: [withOptionalFields(written.siblings[0], fields)],
+});
+const encode = (versions) => encodeRecord(versions, actors, { keepTimes: true }).slice();
+
+test.each([
+  ["the role of a set", {}, { role: "overwrite" }],
+  [
+    "a field's mark that its patch gave no TTL",
+    { field: "a" },
+    { field: "a", followsExpiry: true },
+  ],
+  ["the same mark of an increment", { role: "crdt" }, { role: "crdt", followsExpiry: true }],
+])("%s is stored, and takes no space", (_name, unmarked, marked) => {
+  const record = encode(withFields(marked));
+  expect(decodeRecord(record, actors).versions).toEqual(withFields(marked));
+  expect(record.length).toBe(encode(withFields(unmarked)).length);
+});
+
+test.each([
+  ["receipts", { ...withFields({ role: "overwrite" }), receipts: Uint8Array.of(1) }],
+  ["a changed expiry time", withFields({ role: "overwrite", expirySetAt: 7 })],
+])("a record with %s keeps the role of a set", (_name, versions) => {
+  expect(decodeRecord(encode(versions), actors).versions).toEqual(versions);
+});
+
+test.each([0x00, 0x08, 0x80])("a record with the header byte %i is invalid", (header) => {
+  expect(decodeRecord(Uint8Array.of(header, 0), actors).why).toContain("unknown header byte");
+});
