@@ -5,7 +5,7 @@ export { releaseVersion } from "../../../native-free-engine/base/release.ts";
 /** The oldest protocol version that this build speaks. It is the newest one of `previousRelease`. */
 export const protocolVersionMin = 6;
 /** The newest protocol version. A new cluster starts with it. */
-export const protocolVersionMax = 6;
+export const protocolVersionMax = 7;
 
 /** The oldest release whose nodes and clients work with this build. */
 export const previousRelease = "0.6.0";

@@ -7,7 +7,7 @@
  *   export const largeKeys: Feature = { protocol: 7, release: "0.7.0" };
  *
  * When `protocolVersionMin` reaches its protocol, delete the constant. The compiler then lists every
- * branch with the old behaviour. The file has no constant while this build speaks only one protocol.
+ * branch with the old behaviour.
  */
 import { type Failed, failed } from "../base/failure.ts";
 import type { RingState } from "./ring-state.ts";
