@@ -1,6 +1,7 @@
 /** `npm run sim`: the command line for random runs. See run.ts. */
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
+import { protocolVersionMax, protocolVersionMin } from "../../src/core/base/protocol-version.ts";
 import { runCampaign, type SeedReport, serveSeeds } from "./campaign.ts";
 import { operationNames } from "./client/operations.ts";
 import {
@@ -33,6 +34,7 @@ const { values } = parseArgs({
     clients: { type: "string" },
     consistent: { type: "boolean" },
     sole: { type: "boolean" },
+    protocol: { type: "string" },
     "idle-days": { type: "string" },
     with: { type: "string" },
     without: { type: "string" },
@@ -70,6 +72,7 @@ async function main(): Promise<void> {
     lasting: values.lasting,
     consistent: values.consistent,
     sole: values.sole,
+    protocol: parseNumber(values.protocol),
     idleDays: parseNumber(values["idle-days"]),
     with: parseList(values.with),
     without: parseList(values.without),
@@ -84,6 +87,12 @@ async function main(): Promise<void> {
   }
   if (values.lasting !== undefined && !lastingNames.includes(values.lasting)) {
     print(`unknown lasting fault ${values.lasting}; use one of ${lastingNames.join(", ")}`);
+    process.exit(2);
+  }
+  if (![undefined, protocolVersionMin, protocolVersionMax].includes(overrides.protocol)) {
+    print(
+      `unknown protocol ${values.protocol}; use ${protocolVersionMin} or ${protocolVersionMax}`,
+    );
     process.exit(2);
   }
   const runs = parseList(values.seed)!.flatMap((first) =>

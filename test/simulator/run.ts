@@ -255,9 +255,19 @@ class Run {
       this.#injections.push({ name, from: now, to: now + seconds * 1_000 });
     }
     const ms = (seconds + steadySeconds) * 1_000 + this.#recoveryMs;
+    this.#scheduleProtocolSwitch();
     this.#clients.start(ms);
     this.#load?.start(ms);
     if (operations.includes("contexts")) this.#startContextClients(now + ms);
+  }
+
+  #scheduleProtocolSwitch(): void {
+    const { switchAfterMs } = this.#situation;
+    if (switchAfterMs === undefined) return;
+    this.#cluster.timeline.after(switchAfterMs, () => {
+      this.#cluster.allowProtocolSwitch();
+      this.#log("the nodes report the newest protocol");
+    });
   }
 
   async #injectEvents(names: readonly string[], seconds: number): Promise<void> {
@@ -363,6 +373,7 @@ class Run {
     for (const id of cluster.stopped) await operator.start(cluster, id);
     if (!(await operator.finish(cluster))) throw new Error("the ring did not stabilize");
     await this.#retireLeftNodes();
+    await cluster.switchProtocol();
     await this.#clients.readConsistentKeys();
   }
 

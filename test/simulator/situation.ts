@@ -4,6 +4,7 @@
  * can hide a rare one. For example, frequent reads repair the replicas that a leave would expose.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { protocolVersionMax, protocolVersionMin } from "../../src/core/base/protocol-version.ts";
 import type { Random } from "../../src/core/base/random.ts";
 import type { CallMix } from "./client/caller.ts";
 import type { LoadPlan } from "./client/fixed-rate-load.ts";
@@ -30,6 +31,8 @@ export interface RunOptions {
   readonly consistent?: boolean | undefined;
   /** Starts with the cluster that `open` creates: one member, n = 3 and consistent buckets. */
   readonly sole?: boolean | undefined;
+  /** The cluster protocol at the start. A run that starts at the previous one switches during its calls. */
+  readonly protocol?: number | undefined;
   /** Days without requests between convergence and the final checks. */
   readonly idleDays?: number | undefined;
   /** Names of operations, membership changes and faults to enable or disable. */
@@ -43,6 +46,11 @@ export interface RunOptions {
 
 export interface Situation extends CallMix {
   readonly cluster: SimClusterOptions;
+  /**
+   * In a run that starts at the previous protocol, the time from the first call until the nodes report
+   * the newest protocol. The cluster then switches as soon as every member is reachable.
+   */
+  readonly switchAfterMs: number | undefined;
   readonly seconds: number;
   /** The phase after `seconds`, in which a majority is healthy and the other faults stay. May be 0. */
   readonly steadySeconds: number;
@@ -264,9 +272,15 @@ export function chooseSituation(options: RunOptions): Situation {
     options.seconds ??
     (lasting ? 1 : pick("seconds", hasSteadyPhase && focus !== "remove" ? [4, 6] : [6, 8, 12]));
   const steadySeconds = lasting ? 16 : hasSteadyPhase ? 12 : 0;
+  // A single node switches as soon as it starts. One in seven of the others is one seed in eight.
+  const startsAtPrevious = nodes > 1 && stream("previous protocol").below(7) === 0;
+  const protocol = options.protocol ?? (startsAtPrevious ? protocolVersionMin : protocolVersionMax);
+  const switchAfterMs = stream("switch time").below((seconds + steadySeconds) * 1_000 + 1);
   return {
+    switchAfterMs: protocol === protocolVersionMax ? undefined : switchAfterMs,
     cluster: {
       seed,
+      protocol,
       nodes,
       n,
       r: quorum,
@@ -343,6 +357,7 @@ export function describeSituation({ cluster, buckets, gc, ...rest }: Situation):
   const dcs = Array.from({ length: nodes }, (_, i) => dcOf(i + 1));
   return [
     `nodes in ${dcs.join(" ")}, n=${n}, ${partitions} partitions, durability ${durability}, ${gc} GC, syncs of up to ${cluster.diskMsMax} ms, ${cluster.cpuMsPerKey} ms of CPU time per key`,
+    `protocol ${cluster.protocol}${rest.switchAfterMs === undefined ? "" : `, which may switch after ${rest.switchAfterMs} ms`}`,
     `buckets: ${buckets.join(" ")}; clients' clock: ${rest.clientClockMs} ms`,
     `operations: ${rest.operations.join(" ")}`,
     ...(rest.load ? [`load: ${JSON.stringify(rest.load)}`] : []),

@@ -18,6 +18,11 @@ export interface SimClusterOptions {
   readonly r?: number;
   readonly w?: number;
   readonly partitions?: number;
+  /**
+   * The cluster protocol at the start. With `protocolVersionMin`, a cluster of two or more members
+   * stays at that protocol until `allowProtocolSwitch`. Default: the newest protocol.
+   */
+  readonly protocol?: number;
   readonly conditions?: NetworkConditions;
   /** Maximum duration of a disk sync. */
   readonly diskMsMax?: number;
@@ -62,6 +67,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
     owners: undefined,
     gcTuning: {},
     quorumTuning: {},
+    protocol: protocolVersionMax,
     dcOf,
     ...options,
   };
@@ -69,7 +75,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
 
 /** Builds a ring that already contains all nodes, so that tests need no joins. */
 export function buildInitialRing(options: Required<SimClusterOptions>): RingState {
-  const { nodes, n, partitions, dcOf } = options;
+  const { nodes, n, partitions, dcOf, protocol } = options;
   const members = Array.from({ length: nodes }, (_, i): Member => {
     const id = i + 1;
     const address = `n${id}:7400`;
@@ -79,7 +85,7 @@ export function buildInitialRing(options: Required<SimClusterOptions>): RingStat
   const owners = options.groupsFirstOwners
     ? planOwners(members, n, noOwners)
     : spreadFirstOwners(scatteredOwners(members, n, partitions), dcOf);
-  const changes = { moves: [], buckets: [], staged: [], protocol: protocolVersionMax };
+  const changes = { moves: [], buckets: [], staged: [], protocol };
   return {
     clusterId,
     generation: 1,

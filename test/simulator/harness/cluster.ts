@@ -92,6 +92,8 @@ export class SimCluster {
   readonly #joinRings = new Map<NodeId, RingState>();
   /** Caches each node's data centre, which never changes and is needed for every message. */
   readonly #dcs = new Map<NodeId, string>();
+  /** The newest protocol that nodes report to their peers. The cluster does not switch beyond it. */
+  #reportedProtocol: number;
   #requests = 0;
   #joined = 0;
   #incarnationCounter = 0;
@@ -101,6 +103,7 @@ export class SimCluster {
     this.timeline = new Timeline(resumed?.now ?? 1_700_000_000_000);
     const resolved = resolveSimOptions(options);
     this.#options = resolved;
+    this.#reportedProtocol = resolved.protocol;
     this.expirySweeps = new ExpirySweeps(resolved.partitions);
     this.#newDisk = createDiskFactory(this.timeline, resolved);
     this.network = new Network(this.timeline, resolved.seed, resolved.conditions);
@@ -138,7 +141,8 @@ export class SimCluster {
         return ms;
       },
       onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
-      post: (from, to, message) => {
+      post: (from, to, original) => {
+        const message = withReportedProtocol(original, this.#reportedProtocol);
         const send = (): void =>
           this.#initialQueues.send(from, to, () => this.#post(from, to, message));
         if (!this.intercept(from, to, message, send)) this.connections.send(from, to, send);
@@ -196,6 +200,19 @@ export class SimCluster {
     for (const id of this.ids) await this.restart(id);
     await this.run(3_000);
     await this.pollUntil(() => this.isRebuilt, 60_000);
+  }
+
+  /** Acts as the upgrade of the last member. The cluster switches once every member answers a poll. */
+  allowProtocolSwitch(): void {
+    this.#reportedProtocol = protocolVersionMax;
+  }
+
+  /** Allows the switch to the newest protocol, and runs until every running member has it. */
+  async switchProtocol(): Promise<void> {
+    this.allowProtocolSwitch();
+    const hasSwitched = (id: NodeId): boolean => this.ringOf(id).protocol === protocolVersionMax;
+    if (!(await this.pollUntil(() => this.#liveMembers.every(hasSwitched), 60_000)))
+      throw new Error(`the cluster did not switch to protocol ${protocolVersionMax}`);
   }
 
   run(ms: number): Promise<void> {
@@ -732,6 +749,14 @@ export class SimCluster {
     if (host === undefined) throw new Error(`there is no node ${id}`);
     return host;
   }
+}
+
+/** Makes a node's state report name `protocol` as its newest one, as the previous release's would. */
+function withReportedProtocol(message: Message, protocol: number): Message {
+  if (protocol === protocolVersionMax || message.kind !== "survey-reply") return message;
+  const report = JSON.parse(message.answer);
+  if (report?.protocol === undefined) return message;
+  return { ...message, answer: JSON.stringify({ ...report, protocol }) };
 }
 
 function isNewer(a: RingState, b: RingState): boolean {

@@ -6,7 +6,9 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, partitionOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { Poll } from "../../../src/core/base/watch-poll.ts";
+import { type Feature, supports } from "../../../src/core/ring/features.ts";
 import { currentMemberIds, type RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import type { Host } from "../harness/host.ts";
@@ -42,6 +44,8 @@ export type Condition =
   /** A burst needs over a second of each owner's CPU time. */
   | "overloaded"
   | "several-dcs"
+  /** Some member may not have installed a ring of the newest protocol. That is not a fault. */
+  | "previous-protocol"
   /** The moment at which the node's disk is destroyed, rolled back or damaged. */
   | "data-loss"
   /** Node 0 stands for the clients. */
@@ -112,6 +116,8 @@ export class Conditions {
   readonly #rings: { readonly ring: RingState; readonly from: number; to: number }[] = [];
   /** The process of each node at the last sample, and the fraction of its catch-up that remains. */
   readonly #processes = new Map<NodeId, { started: number; catchUp: number }>();
+  /** The nodes whose current disk is known to hold a ring of the newest protocol. */
+  readonly #switchedNodes = new Set<NodeId>();
   #haveOwnersChanged = false;
   #sampledAt: number;
   #lostDiskCount = 0;
@@ -178,6 +184,16 @@ export class Conditions {
 
   held(condition: Condition, from: number, to: number): boolean {
     return this.during([condition], from, to).length > 0;
+  }
+
+  /**
+   * Whether every node and client used the feature for the whole interval, by default from `from` to
+   * the end of the run. In a run that starts at the previous protocol, that is true from `settleMs`
+   * after the last member has switched. An exemption for the old behaviour applies while it is false.
+   */
+  hadFeature(feature: Feature, from: number, to = Infinity): boolean {
+    if (supports(this.#rings[0]!.ring, feature)) return true;
+    return !this.held("previous-protocol", from - settleMs, to);
   }
 
   /** Whether one of `conditions` held at one of `nodes`, on a link of theirs, or in the whole cluster. */
@@ -292,8 +308,10 @@ export class Conditions {
     this.#observeNodes(report);
     this.#observeNetwork(report);
     const { lostDisks } = this.#cluster.monitor;
-    for (const node of lostDisks.slice(this.#lostDiskCount)) report("data-loss", node);
+    const newlyLost = lostDisks.slice(this.#lostDiskCount);
+    for (const node of newlyLost) report("data-loss", node);
     this.#lostDiskCount = lostDisks.length;
+    this.#observeProtocol(newlyLost, report);
     for (const [name, span] of this.#open) {
       if (current.has(name)) continue;
       span.to = now;
@@ -320,6 +338,17 @@ export class Conditions {
     last.to = timeline.now;
     this.#rings.push({ ring, from: this.#sampledAt, to: Infinity });
     this.#haveOwnersChanged ||= ring.moves.length > 0 || `${ring.owners}` !== `${last.ring.owners}`;
+  }
+
+  /** A node that gets an older copy of its disk may be back at the previous protocol. */
+  #observeProtocol(lostDisks: readonly NodeId[], report: Report): void {
+    if (this.#rings[0]!.ring.protocol === protocolVersionMax) return;
+    const cluster = this.#cluster;
+    for (const id of cluster.live)
+      if (cluster.ringOf(id).protocol === protocolVersionMax) this.#switchedNodes.add(id);
+    for (const id of lostDisks) this.#switchedNodes.delete(id);
+    if (!currentMemberIds(cluster.newestRing).every((id) => this.#switchedNodes.has(id)))
+      report("previous-protocol");
   }
 
   #observeNetwork(report: Report): void {
