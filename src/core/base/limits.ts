@@ -82,10 +82,12 @@ export const certificateWarningMs = 14 * 86_400_000;
 export const requestsMax = 4_096;
 /**
  * To detect duplicate writes, a key remembers the operation IDs of its overwritten writes.
- * `retriedOperationsMax` applies to writes that were retried or stored while an owner was down.
+ * `repeatedOperationsMax` applies to writes that were sent more than once, and `retriedOperationsMax`
+ * to writes that may yet be, such as those that were stored while an owner was down.
  * `recentOperationsMax` applies otherwise, and is low because every write merges all the IDs. A
  * duplicate whose ID was evicted becomes a sibling, so no data is lost.
  */
+export const repeatedOperationsMax = 256;
 export const retriedOperationsMax = 256;
 export const recentOperationsMax = 32;
 /** At most 1 in `hedgeOneIn` reads is hedged, that is, also sent to an extra replica. */

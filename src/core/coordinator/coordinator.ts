@@ -59,8 +59,10 @@ import {
 } from "../requests/validate.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { repeatedIds, supports } from "../ring/features.ts";
 import { type Consistency, isSoleMember } from "../ring/ring-state.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
+import { asRepeated } from "../versions/operations.ts";
 import { WatchRequests, type WatchRequestsDeps } from "../watch/watch-requests.ts";
 import { admissionOf, commandWaiter, taskWaiter } from "./admission.ts";
 import { type GetOrPut, groupCommands } from "./command-groups.ts";
@@ -168,7 +170,7 @@ export class Coordinator {
     this.#contendedKeys = new ContendedKeys(deps);
     this.#ordinaryUpdates = new OrdinaryUpdates({
       now: () => this.#now,
-      run: (command, answer) => this.#coordinate(this.#now, command, answer),
+      run: (command, answer) => this.#run(this.#now, command, answer),
       ...deps,
     });
     this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer, origin) => {
@@ -606,7 +608,12 @@ export class Coordinator {
     this.#startRequest(now, request);
   }
 
-  #coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
+  #coordinate(now: Millis, given: QuorumCommand, answer: ResultCallback): void {
+    const isRepeated =
+      given.kind === "put" &&
+      given.operation.retried &&
+      supports(this.#deps.ring().state, repeatedIds);
+    const command = isRepeated ? { ...given, operation: asRepeated(given.operation) } : given;
     if (command.kind !== "put" || !command.sent || !mayBeLate(command.sent, now)) {
       this.#run(now, command, answer);
       return;

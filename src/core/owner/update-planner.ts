@@ -18,6 +18,7 @@ import { hasOnlyCountsSince } from "../quorum/set.ts";
 import { type KeyTask, latestDeadlineOf } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
+import { repeatedIds, supports } from "../ring/features.ts";
 import { BatchWork } from "../updates/batch-work.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import {
@@ -39,9 +40,11 @@ import {
   type UpdateContext,
 } from "../updates/update.ts";
 import { stampOf } from "../versions/ballots.ts";
+import { comparableOperations } from "../versions/future-operations.ts";
 import { isLaterWrite } from "../versions/last-write-wins.ts";
 import { expiresAsWhole } from "../versions/lifetimes.ts";
 import {
+  asRepeated,
   containsOperation,
   isNewerThanAll,
   isSameOperation,
@@ -141,7 +144,8 @@ export class UpdatePlanner {
     const operations: Operation[] = [];
     let mustWrite = false;
     const outcomeOf = (command: UpdateCommand): Edited | Failed => {
-      const { key, operation, sent } = command;
+      const { key, sent } = command;
+      const operation = this.#markedIdOf(command);
       const update = ordinaryUpdateOf(command);
       const isRemembered = isDeduplicated(update);
       if (
@@ -152,7 +156,7 @@ export class UpdatePlanner {
           return check.refusal(sent);
         // The earlier attempt may be on fewer than w replicas.
         mustWrite = true;
-        // A duplicate raises the `retried` flag of its ID.
+        // A duplicate raises the mark of its ID.
         if (update.kind === "patch") operations.push(operation);
         return { kind: "applied", count: 1 };
       }
@@ -160,7 +164,7 @@ export class UpdatePlanner {
       const write = { operation, isDeduplicated: isRemembered, isLww, followsWrite: mustWrite };
       if (sent && check.verdict(sent, { kind: "update", found, ...write }) === "refuse")
         return check.refusal(sent);
-      if (maySupersedeNewerSet(command, found))
+      if (maySupersedeNewerSet(command, found, this.#deps.wallTime(check.now)))
         return failed("CONFLICT", "the key may have been written after this set began");
       const outcome = apply(update, operation);
       if (outcome.kind === "failed") return outcome;
@@ -176,6 +180,12 @@ export class UpdatePlanner {
       outcomes.push(outcomeOf(updateOf(tasks[outcomes.length]!)));
     }
     return { outcomes, operations, mustWrite };
+  }
+
+  /** A request is marked `retried` only if an earlier attempt may be stored. */
+  #markedIdOf({ operation }: UpdateCommand): Operation {
+    const isRepeated = operation.retried && supports(this.#deps.ring().state, repeatedIds);
+    return isRepeated ? asRepeated(operation) : operation;
   }
 
   #planEdit(key: Key, tasks: readonly KeyTask[], found: Found): Plan {
@@ -310,14 +320,14 @@ export class UpdatePlanner {
 
   #putFor(tasks: readonly KeyTask[], found: Found, plan: Replacement): PutCommand {
     const { wallTime, now, random } = this.#deps;
-    const { key, operation } = updateOf(tasks[0]!);
+    const { key } = updateOf(tasks[0]!);
     const { values, expiresAt } = plan.state;
     const { vector, dots, operations } = found.context;
     // Several updates get an ID of their own. The store would skip them all if one was a duplicate.
     const at = Math.floor(wallTime(now()));
     const isAlone = tasks.length === 1;
     const id = isAlone
-      ? (plan.operations[0] ?? operation)
+      ? (plan.operations[0] ?? this.#markedIdOf(updateOf(tasks[0]!)))
       : { at, nonce: random.below(2 ** 32), retried: false };
     return {
       ...this.#basicPut(tasks, id),
@@ -434,11 +444,14 @@ function latestWriteTimeOf({ written, context }: Found): Millis {
 }
 
 /** Two retried sets must not supersede each other (quorum/set.ts). Counters come from increments. */
-function maySupersedeNewerSet({ update, operation }: UpdateCommand, found: Found): boolean {
+function maySupersedeNewerSet(
+  { update, operation }: UpdateCommand,
+  found: Found,
+  now: Millis,
+): boolean {
   if (update.kind !== "set" || update.condition !== undefined || !operation.retried) return false;
-  return (
-    !isNewerThanAll(operation, found.context.operations) && !hasOnlyCountsSince(operation, found)
-  );
+  const known = comparableOperations(found.context.operations, now);
+  return !isNewerThanAll(operation, known) && !hasOnlyCountsSince(operation, found);
 }
 
 /** Under last-write-wins the winner's expiry counts, and otherwise the latest. */

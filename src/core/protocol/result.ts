@@ -48,7 +48,7 @@ export function writeResult(writer: WireWriter, result: Result): void {
       break;
     case "page":
       writer.u8(result.next === undefined ? 0 : 1);
-      writeEntries(writer, result.entries);
+      writeEntries(writer, result.entries, false);
       if (result.next !== undefined) writeKey(writer, result.next);
       break;
     case "changes":
@@ -89,7 +89,7 @@ export function readResult(reader: WireReader): Result {
     }
     case "page": {
       const hasNext = reader.u8Below(2, "cursor flag") === 1;
-      const entries = readEntries(reader);
+      const entries = readEntries(reader, false);
       return { kind: "page", entries, next: hasNext ? readKey(reader) : undefined };
     }
     case "changes":

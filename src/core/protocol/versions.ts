@@ -6,7 +6,13 @@
 import type { Actor } from "../base/ids.ts";
 import type { CountsRead } from "../updates/counter-base.ts";
 import { stampOf } from "../versions/ballots.ts";
-import { noOperations, type Operation, type OperationList } from "../versions/operations.ts";
+import {
+  asRepeated,
+  noOperations,
+  type Operation,
+  type OperationList,
+  repeatedTimeOffset,
+} from "../versions/operations.ts";
 import { type SiblingRole, siblingRoles, withOptionalFields } from "../versions/sibling.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../versions/vector.ts";
 import {
@@ -52,7 +58,8 @@ const siblingBytesMin = 5;
 const metadataBytes = 96;
 const reservedBytesMax = 1 << 20;
 
-export function writeContext(writer: WireWriter, context: CausalContext): void {
+/** Only the versions that nodes exchange have `repeated` marks, because 0.6.0 clients cannot read them. */
+export function writeContext(writer: WireWriter, context: CausalContext, hasMarks = false): void {
   const { vector, dots, operations } = context;
   writer.count(vector.length);
   for (const { actor, counter, time } of vector) {
@@ -64,25 +71,26 @@ export function writeContext(writer: WireWriter, context: CausalContext): void {
   for (const dot of dots) writeDot(writer, vector, dot);
   writer.count(operations.length);
   let previousAt = 0;
-  for (const { at, nonce, retried } of operations) {
+  for (const { at, nonce, retried, repeated } of operations) {
+    const offset = hasMarks && repeated ? repeatedTimeOffset : 0;
     // Times are sorted newest first and delta-encoded. The low bit is the `retried` flag.
-    writer.varint(2 * (previousAt === 0 ? at : previousAt - at) + Number(retried));
+    writer.varint(2 * (offset + (previousAt === 0 ? at : previousAt - at)) + Number(retried));
     writer.u32(nonce);
     previousAt = at;
   }
 }
 
-export function readContext(reader: WireReader): CausalContext {
+export function readContext(reader: WireReader, hasMarks = false): CausalContext {
   const vector = readVector(reader);
   const dots = readDots(reader, vector);
-  const operations = readOperations(reader);
+  const operations = readOperations(reader, hasMarks);
   if (vector.length + dots.length + operations.length === 0) return emptyContext;
   return { vector, dots, operations };
 }
 
-export function writeVersions(writer: WireWriter, versions: Versions): void {
+export function writeVersions(writer: WireWriter, versions: Versions, hasMarks = true): void {
   const { vector, siblings, receipts } = versions;
-  writeContext(writer, versions);
+  writeContext(writer, versions, hasMarks);
   writer.count(siblings.length + Number(receipts !== undefined));
   if (receipts !== undefined) {
     writer.u8(receiptsMarker);
@@ -102,7 +110,7 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
     writeDot(writer, vector, dot);
     writer.varint(time);
     if (operation !== undefined) {
-      writer.varint(operation.at);
+      writer.varint(operation.at + (hasMarks && operation.repeated ? repeatedTimeOffset : 0));
       writer.u32(operation.nonce);
     }
     if (expiresAt !== 0) writer.varint(expiresAt);
@@ -118,29 +126,34 @@ export function writeVersions(writer: WireWriter, versions: Versions): void {
   }
 }
 
-export function readVersions(reader: WireReader): Versions {
-  const context = readContext(reader);
+export function readVersions(reader: WireReader, hasMarks = true): Versions {
+  const context = readContext(reader, hasMarks);
   const count = reader.count(siblingBytesMin);
   if (count === 0 || reader.bytes[reader.at] !== receiptsMarker)
-    return readSiblings(reader, context, count);
+    return readSiblings(reader, context, count, hasMarks);
   reader.u8();
   const receipts = reader.block();
-  const versions = readSiblings(reader, context, count - 1);
+  const versions = readSiblings(reader, context, count - 1, hasMarks);
   if (stampOf(versions) === undefined) reader.fail("a record without a stamp has receipts");
   return withReceipts(versions, receipts);
 }
 
-function readSiblings(reader: WireReader, context: CausalContext, count: number): Versions {
+function readSiblings(
+  reader: WireReader,
+  context: CausalContext,
+  count: number,
+  hasMarks: boolean,
+): Versions {
   const { vector, dots, operations } = context;
   if (count === 0) {
     if (vector.length + dots.length + operations.length === 0) return noVersions;
     return { vector, dots, operations, siblings: noVersions.siblings };
   }
-  let last = readSibling(reader, vector);
+  let last = readSibling(reader, vector, hasMarks);
   const siblings: Sibling[] = [last];
   while (siblings.length < count) {
     const start = reader.offset;
-    const sibling = readSibling(reader, vector);
+    const sibling = readSibling(reader, vector, hasMarks);
     if (compareDots(last.dot, sibling.dot) >= 0) reader.fail("siblings out of order", start);
     siblings.push(sibling);
     last = sibling;
@@ -148,19 +161,22 @@ function readSiblings(reader: WireReader, context: CausalContext, count: number)
   return { vector, dots, operations, siblings };
 }
 
-export function writeEntries(writer: WireWriter, entries: readonly Entry[]): void {
+export function writeEntries(writer: WireWriter, entries: readonly Entry[], hasMarks = true): void {
   writer.count(entries.length);
   // Growing the buffer once saves the copies of doubling it. A low estimate only loses that saving.
   const bytes = entries.reduce((sum, entry) => sum + payloadBytesOf(entry) + metadataBytes, 0);
   writer.reserve(Math.min(bytes, reservedBytesMax));
   for (const { key, versions } of entries) {
     writeKey(writer, key);
-    writeVersions(writer, versions);
+    writeVersions(writer, versions, hasMarks);
   }
 }
 
-export function readEntries(reader: WireReader): readonly Entry[] {
-  const readEntry = (): Entry => ({ key: readKey(reader), versions: readVersions(reader) });
+export function readEntries(reader: WireReader, hasMarks = true): readonly Entry[] {
+  const readEntry = (): Entry => ({
+    key: readKey(reader),
+    versions: readVersions(reader, hasMarks),
+  });
   return reader.list(readEntry, encodedKeyBytesMin + 4);
 }
 
@@ -255,7 +271,7 @@ function readDots(reader: WireReader, vector: Vector): readonly Dot[] {
   return dots;
 }
 
-function readOperations(reader: WireReader): OperationList {
+function readOperations(reader: WireReader, hasMarks: boolean): OperationList {
   const count = reader.count(operationBytesMin);
   if (count === 0) return noOperations;
   const operations: Operation[] = [];
@@ -263,26 +279,30 @@ function readOperations(reader: WireReader): OperationList {
     const start = reader.offset;
     const packed = reader.varint();
     const retried = packed % 2 === 1;
-    const timeOrDelta = (packed - Number(retried)) / 2;
+    const marked = (packed - Number(retried)) / 2;
+    const isRepeated = hasMarks && retried && marked >= repeatedTimeOffset;
+    const timeOrDelta = isRepeated ? marked - repeatedTimeOffset : marked;
     const last = operations.at(-1);
     const at = last === undefined || last.at === 0 ? timeOrDelta : last.at - timeOrDelta;
     const operation = { at, nonce: reader.u32(), retried };
     if (at < 0 || at >= 2 ** 48 || (last !== undefined && !isNewer(last, operation))) {
       reader.fail("operations out of order", start);
     }
-    operations.push(operation);
+    operations.push(isRepeated ? asRepeated(operation) : operation);
   }
   return operations;
 }
 
-function readSibling(reader: WireReader, vector: Vector): Sibling {
+function readSibling(reader: WireReader, vector: Vector, hasMarks: boolean): Sibling {
   const flags = reader.u8();
   if ((flags & (operationFlag | retriedFlag)) === retriedFlag)
     reader.fail("retried flag is set without an operation ID");
   const dot = readDot(reader, vector);
   const time = reader.varint();
   const operation =
-    (flags & operationFlag) === 0 ? undefined : readOperation(reader, (flags & retriedFlag) !== 0);
+    (flags & operationFlag) === 0
+      ? undefined
+      : readOperation(reader, (flags & retriedFlag) !== 0, hasMarks);
   const expiresAt = (flags & expiryFlag) === 0 ? 0 : reader.varint();
   if ((flags & expiryFlag) !== 0 && expiresAt === 0)
     reader.fail("expiry flag is set but the expiry time is 0");
@@ -312,11 +332,14 @@ function decodeRole(reader: WireReader, byte: number): SiblingRole | undefined {
 }
 
 /** Reads an operation ID. Its timestamp must fit in 48 bits, or the ID could not be stored. */
-export function readOperation(reader: WireReader, retried: boolean): Operation {
+export function readOperation(reader: WireReader, retried: boolean, hasMarks = false): Operation {
   const start = reader.offset;
-  const at = reader.varint();
+  const marked = reader.varint();
+  const isRepeated = hasMarks && retried && marked >= repeatedTimeOffset;
+  const at = isRepeated ? marked - repeatedTimeOffset : marked;
   if (at >= 2 ** 48) reader.fail(`operation time ${at} exceeds 48 bits`, start);
-  return { at, nonce: reader.u32(), retried };
+  const operation = { at, nonce: reader.u32(), retried };
+  return isRepeated ? asRepeated(operation) : operation;
 }
 
 function readCounter(reader: WireReader): number {

@@ -131,10 +131,9 @@ function olderSiblingChanges(
   siblings: readonly ExpiringValue[],
   isLww: boolean,
 ): Change[] {
-  const { at, nonce, retried } = newest.operation;
   return siblings.map(({ value, expiresAt }, i) => {
     const age = siblings.length - i;
-    const operation = { at, nonce: (nonce + age) >>> 0, retried };
+    const operation = { ...newest.operation, nonce: (newest.operation.nonce + age) >>> 0 };
     const writtenAt = Math.max(0, (newest.writtenAt ?? newest.time) - age);
     const dropsLosers = isLww && i === 0;
     return {

@@ -40,7 +40,7 @@ import { baseOfOverwrite, isCounter, withExpiredCounts } from "../updates/counte
 import { isPatchOf } from "../updates/fields.ts";
 import { isStartValue } from "../updates/start-values.ts";
 import type { Condition } from "../updates/update.ts";
-import { isReliableOperationAge } from "../versions/future-operations.ts";
+import { comparableOperations, isReliableOperationAge } from "../versions/future-operations.ts";
 import { sinceOf } from "../versions/lifetimes.ts";
 import {
   containsOperation,
@@ -154,7 +154,8 @@ export function coordinateSet(
     }
     if (set.readFirst?.isOnlyAttempt) return write(context, found);
     const isRecent = isReliableOperationAge(deps.wallTime() - operation.at);
-    if (isRecent && isNewerThanAll(operation, context.operations)) write(context, found);
+    const known = comparableOperations(context.operations, deps.wallTime());
+    if (isRecent && isNewerThanAll(operation, known)) write(context, found);
     else if (operation.retried) {
       // Another attempt may be stored, so write under the same ID. The second read lets read repair
       // deliver that attempt first, which makes this put a duplicate.

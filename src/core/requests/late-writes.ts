@@ -18,6 +18,7 @@ import {
   type WriteCaller,
 } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
+import { comparableOperations } from "../versions/future-operations.ts";
 import { containsOperation, isNewerThanAll, type Operation } from "../versions/operations.ts";
 
 /** A call can be aborted at any time, so only a write younger than this needs no check. */
@@ -177,7 +178,11 @@ export class LateCheck {
   #mayUndoWrite(operation: Operation, sent: SendTime, found: ResultOf<"found">): boolean {
     if (!this.#mayBeAbandoned(sent)) return false;
     // A value and a tombstone's vector have the coordinator's time, and an ID has the client's.
-    const { vector, operations } = found.context;
+    const { vector } = found.context;
+    const operations = comparableOperations(
+      found.context.operations,
+      this.#deps.wallTime(this.now),
+    );
     const times = [...vector, ...found.written].map(({ time }) => time);
     const writtenAt = Math.max(operations[0]?.at ?? 0, ...times);
     return !isNewerThanAll(operation, operations) || this.#mayFollow(writtenAt, sent);

@@ -36,3 +36,6 @@ export function checkSupport(
     `${problem}; upgrade every node to ${feature.release} or later`,
   );
 }
+
+/** A key keeps the IDs of repeated writes apart from the others (versions/operations.ts). */
+export const repeatedIds: Feature = { protocol: 7, release: "0.7.0" };

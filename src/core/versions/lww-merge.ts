@@ -3,6 +3,7 @@
  * between storing a write and replicating it would otherwise bring the key back when it resumes.
  */
 import type { Millis } from "../base/ids.ts";
+import { comparableOperations } from "./future-operations.ts";
 import { isNewerThanAll } from "./operations.ts";
 import { emptyVector } from "./vector.ts";
 import { contextOf, coversDot, isTombstone, merge, type Versions } from "./versions.ts";
@@ -32,7 +33,7 @@ function withoutDeleted(versions: Versions, tombstone: Versions, wallTime: Milli
     ({ time, operation }) =>
       time < deletion.time &&
       operation !== undefined &&
-      !isNewerThanAll(operation, tombstone.operations),
+      !isNewerThanAll(operation, comparableOperations(tombstone.operations, wallTime)),
   );
   if (siblings.length === 0) return versions;
   const deleted = contextOf({ vector: emptyVector, dots: [], operations: [], siblings });

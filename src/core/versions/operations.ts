@@ -1,10 +1,21 @@
 /**
  * Operation IDs. A retried write may be applied twice, under different dots; the shared ID reveals
  * the duplicate. Each key also keeps the IDs of overwritten writes, to detect late duplicates.
+ *
+ * A key keeps the newest IDs of three classes, each with its own limit (base/limits.ts): all IDs, those
+ * marked `retried`, and those also marked `repeated`. A merge keeps the higher mark of an ID.
+ *
+ * Example: node 1 stores a patch and crashes. The client retries at node 2, which marks the ID as
+ * `repeated`. The next 300 writes are marked only as `retried`, because an owner is down, so they do not
+ * evict that ID. When node 1 restarts, its copy of the patch is recognized as a duplicate.
  */
 
 import type { Millis } from "../base/ids.ts";
-import { recentOperationsMax, retriedOperationsMax } from "../base/limits.ts";
+import {
+  recentOperationsMax,
+  repeatedOperationsMax,
+  retriedOperationsMax,
+} from "../base/limits.ts";
 
 export interface Operation {
   /** When the operation started, in Unix milliseconds by the client's clock; 48 bits. */
@@ -13,6 +24,24 @@ export interface Operation {
   readonly nonce: number;
   /** The operation may have been attempted more than once, so its ID is kept longer. */
   readonly retried: boolean;
+  /** Another attempt was certainly sent, and a node may have stored it. Implies `retried`. */
+  readonly repeated?: true;
+}
+
+/** Records and messages mark a `repeated` ID by adding this to its time, which is always lower. */
+export const repeatedTimeOffset = 2 ** 48;
+
+export function asRepeated({ at, nonce }: Operation): Operation {
+  return { at, nonce, retried: true, repeated: true };
+}
+
+/** Whether `a` has a mark that `b` lacks. */
+export function hasHigherMark(a: Operation | undefined, b: Operation | undefined): boolean {
+  return a?.retried === true && (b === undefined || markOf(a) > markOf(b));
+}
+
+function markOf({ retried, repeated }: Operation): number {
+  return retried ? (repeated ? 2 : 1) : 0;
 }
 
 /** A list of operation IDs, sorted newest first. */
@@ -42,7 +71,7 @@ export function isNewerThanAll({ at, nonce }: Operation, operations: OperationLi
   return newest === undefined || (at - newest.at || nonce - newest.nonce) > 0;
 }
 
-/** Whether every ID marked `retried` in `others` is also marked `retried` in `operations`. */
+/** Whether every ID marked `retried` in `others` has the same marks in `operations`. */
 export function containsAllRetriedOperations(
   operations: OperationList,
   others: OperationList,
@@ -101,18 +130,20 @@ function isSorted(operations: readonly Operation[]): boolean {
 }
 
 /**
- * Keeps the newest `recentOperationsMax` IDs and the newest `retriedOperationsMax` retried IDs. The
- * first limit counts retried IDs too; otherwise the result would depend on merge order.
+ * Keeps the newest IDs of each class. A limit also counts the IDs with higher marks; otherwise the
+ * result would depend on merge order.
  */
 function evictOldest(sorted: readonly Operation[]): OperationList {
   let retried = 0;
+  let repeated = 0;
   return sorted.filter((operation, rank) => {
     if (operation.retried) retried += 1;
+    if (operation.repeated && ++repeated <= repeatedOperationsMax) return true;
     return rank < recentOperationsMax || (operation.retried && retried <= retriedOperationsMax);
   });
 }
 
-/** Sorts newest first. On a tie, the `retried` entry comes first, so deduplication keeps it. */
+/** Sorts newest first. On a tie, the higher mark comes first, so deduplication keeps it. */
 function newestFirst(a: Operation, b: Operation): number {
-  return b.at - a.at || b.nonce - a.nonce || Number(b.retried) - Number(a.retried);
+  return b.at - a.at || b.nonce - a.nonce || markOf(b) - markOf(a);
 }

@@ -14,6 +14,7 @@ import { currentLifetime, lifetimesOf, sinceFor, withWholeExpiry } from "./lifet
 import {
   containsAllRetriedOperations,
   containsOperation,
+  hasHigherMark,
   isNewerThanAll,
   isSameOperation,
   joinOperations,
@@ -455,14 +456,14 @@ function isSameSibling(a: Sibling, b: Sibling): boolean {
   return a.expirySetAt === undefined || a.expiresAt === b.expiresAt;
 }
 
-/** Whether `merged` adds nothing to `versions`, not even an operation's `retried` flag. */
+/** Whether `merged` adds nothing to `versions`, not even a mark of an operation ID. */
 export function isNoOpMerge(versions: Versions, merged: Versions): boolean {
   if (merged === versions) return true;
   if (!isEqual(merged, versions)) return false;
   const { operations, siblings } = versions;
   return (
     containsAllRetriedOperations(operations, merged.operations) &&
-    merged.siblings.every((s, i) => !s.operation?.retried || siblings[i]?.operation?.retried)
+    merged.siblings.every((s, i) => !hasHigherMark(s.operation, siblings[i]?.operation))
   );
 }
 
@@ -510,7 +511,9 @@ export function normalize(
     // Reading index -1 would be a slow property lookup.
     if (match < 0) continue;
     const first = siblings[match]!;
-    const known = operation?.retried ? withOperation(first, operation) : first;
+    const known = hasHigherMark(operation, first.operation)
+      ? withOperation(first, operation)
+      : first;
     siblings[match] = withMergedExpiry(known, sibling);
   }
   const extra = concat(dots, supersededDots);
@@ -521,8 +524,8 @@ export function normalize(
 }
 
 /**
- * Merges two replicas' lists of overwritten operation IDs. First copies the `retried` flag from any
- * sibling with the same ID, because the flag delays that ID's eviction.
+ * Merges two replicas' lists of overwritten operation IDs. First copies the marks from any
+ * sibling with the same ID, because they delay that ID's eviction.
  */
 function mergeOperations(a: Versions, b: Versions): OperationList {
   const retried: Operation[] = [];
@@ -537,7 +540,7 @@ function mergeOperations(a: Versions, b: Versions): OperationList {
   return joinOperations(a.operations, others);
 }
 
-/** Sets the `retried` flag of an operation that was already applied. */
+/** Copies the marks of a duplicate to the stored ID. */
 function markRetried(versions: Versions, operation: Operation): Versions {
   const { vector, dots, operations, siblings } = versions;
   const index = siblings.findIndex((sibling) => isOperationOf(sibling, operation));
@@ -545,7 +548,7 @@ function markRetried(versions: Versions, operation: Operation): Versions {
   if (sibling === undefined) {
     return { vector, dots, operations: joinOperations(operations, [operation]), siblings };
   }
-  if (sibling.operation?.retried) return versions;
+  if (!hasHigherMark(operation, sibling.operation)) return versions;
   return {
     vector,
     dots,
@@ -623,7 +626,7 @@ function mergeSameDot(match: Sibling, other: Sibling): Sibling {
   // If GC removed the operation ID from one copy, prefer that copy, so that the replicas converge.
   const preferOther =
     match.operation !== undefined &&
-    (other.operation === undefined || (other.operation.retried && !match.operation.retried));
+    (other.operation === undefined || hasHigherMark(other.operation, match.operation));
   return preferOther ? withMergedExpiry(other, match) : withMergedExpiry(match, other);
 }
 

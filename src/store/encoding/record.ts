@@ -7,7 +7,8 @@
  *   vector      2 × count + 1 if entries have times, then each: actor, counter, time?
  *   dots        count, then each: actor, counter
  *   operations  count, then each, newest first: 2 × time + 1 if retried, nonce (4);
- *               each time after the first is the difference from the previous one
+ *               each time after the first is the difference from the previous one,
+ *               and the time of a repeated operation has 2^48 added
  *   siblings    single: sibling, value to the end of the record
  *               otherwise: count, then each: flags (1), sibling, value length, value
  *   sibling     actor, counter, time, operation?, expiry?, time of the expiry change?, counter base?,
@@ -19,9 +20,11 @@
 import { append } from "../../core/base/append.ts";
 import { MalformedError, WireReader } from "../../core/protocol/reader.ts";
 import {
+  asRepeated,
   noOperations,
   type Operation,
   type OperationList,
+  repeatedTimeOffset,
 } from "../../core/versions/operations.ts";
 import {
   isSimple,
@@ -213,15 +216,18 @@ function writeDot({ actor, counter }: Dot, actors: ActorIndex): void {
 function writeOperations(operations: OperationList): void {
   writer.varint(operations.length);
   let previousAt = 0;
-  for (const { at, nonce, retried } of operations) {
-    writer.varint(2 * (previousAt === 0 ? at : previousAt - at) + (retried ? 1 : 0));
-    writer.u32(nonce);
-    previousAt = at;
+  for (const operation of operations) {
+    writeOperation(operation, previousAt);
+    previousAt = operation.at;
   }
 }
 
-function writeOperation({ at, nonce, retried }: Operation): void {
-  writer.varint(2 * at + (retried ? 1 : 0));
+/** `previousAt` is the time of the previous ID in a list, or 0. */
+function writeOperation({ at, nonce, retried, repeated }: Operation, previousAt: number): void {
+  const timeOrDelta = previousAt === 0 ? at : previousAt - at;
+  writer.varint(
+    2 * (repeated ? timeOrDelta + repeatedTimeOffset : timeOrDelta) + (retried ? 1 : 0),
+  );
   writer.u32(nonce);
 }
 
@@ -253,7 +259,7 @@ function writeBasicFields(sibling: Sibling, actors: ActorIndex): void {
   const { dot, time, operation, expiresAt } = sibling;
   writeDot(dot, actors);
   writer.varint(time);
-  if (operation !== undefined) writeOperation(operation);
+  if (operation !== undefined) writeOperation(operation, 0);
   if (expiresAt > 0) writer.varint(expiresAt);
 }
 
@@ -297,14 +303,11 @@ function readDots(actors: ActorIndex): readonly Dot[] {
 function readOperations(): OperationList {
   const operations: Operation[] = [];
   const count = reader.varint();
-  let at = 0;
+  let previousAt = 0;
   for (let i = 0; i < count; i++) {
-    const packed = reader.varint();
-    const retried = (packed & 1) === 1;
-    const timeOrDelta = Math.floor(packed / 2);
-    at = at === 0 ? timeOrDelta : at - timeOrDelta;
-    if (at < 0) reader.fail("unsorted operations");
-    operations.push({ at, nonce: reader.u32(), retried });
+    const operation = readOperation(previousAt);
+    operations.push(operation);
+    previousAt = operation.at;
   }
   return operations;
 }
@@ -325,7 +328,7 @@ function readSingleSibling(actors: ActorIndex, header: number): Sibling {
 function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibling {
   const dot = readDot(actors);
   const time = reader.varint();
-  const operation = (flags & siblingHasOperation) !== 0 ? readOperation() : undefined;
+  const operation = (flags & siblingHasOperation) !== 0 ? readOperation(0) : undefined;
   const expiresAt = (flags & siblingExpires) !== 0 ? reader.varint() : 0;
   const expirySetAt = (flags & siblingHasExpirySetAt) !== 0 ? reader.varint() : undefined;
   const counterBase =
@@ -360,10 +363,16 @@ function readDot(actors: ActorIndex): Dot {
   return { actor: readActor(actors), counter: reader.varint() };
 }
 
-function readOperation(): Operation {
+function readOperation(previousAt: number): Operation {
   const packed = reader.varint();
   const retried = (packed & 1) === 1;
-  return { at: Math.floor(packed / 2), nonce: reader.u32(), retried };
+  const marked = Math.floor(packed / 2);
+  const isRepeated = retried && marked >= repeatedTimeOffset;
+  const timeOrDelta = isRepeated ? marked - repeatedTimeOffset : marked;
+  const at = previousAt === 0 ? timeOrDelta : previousAt - timeOrDelta;
+  if (at < 0) reader.fail("unsorted operations");
+  const operation = { at, nonce: reader.u32(), retried };
+  return isRepeated ? asRepeated(operation) : operation;
 }
 
 function readActor(actors: ActorIndex): string {

@@ -1,13 +1,23 @@
 /** Tests that a key's operation IDs form a bounded set that is independent of merge order. */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { recentOperationsMax, retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import {
+  recentOperationsMax,
+  repeatedOperationsMax,
+  retriedOperationsMax,
+} from "../../../src/core/base/limits.ts";
+import {
+  comparableOperations,
+  withoutFutureOperations,
+} from "../../../src/core/versions/future-operations.ts";
+import {
+  asRepeated,
   containsOperation,
   joinOperations,
   noOperations,
   type Operation,
 } from "../../../src/core/versions/operations.ts";
+import { noVersions } from "../../../src/core/versions/versions.ts";
 
 const seed = 20251121;
 
@@ -17,7 +27,7 @@ const anyOperation: fc.Arbitrary<Operation> = fc.record({
   retried: fc.boolean(),
 });
 const anyOperations = fc
-  .array(anyOperation, { maxLength: 14 })
+  .array(fc.oneof(anyOperation, anyOperation.map(asRepeated)), { maxLength: 14 })
   .map((operations) => joinOperations(noOperations, operations));
 
 const at = (from: number, count: number, retried: boolean): Operation[] =>
@@ -54,4 +64,21 @@ test("an operation is marked as retried if either side marks it", () => {
   const again = { ...once, retried: true };
   expect(joinOperations([once], [again])).toEqual([again]);
   expect(joinOperations([again], [once])).toEqual([again]);
+});
+
+test("repeated operation IDs are evicted only by other repeated ones", () => {
+  const repeated = at(1, repeatedOperationsMax, true).map(asRepeated).reverse();
+  const found = joinOperations(repeated, at(1_000, 2 * retriedOperationsMax, true));
+  expect(found.slice(retriedOperationsMax)).toEqual(repeated);
+  const [newest] = at(2_000, 1, true).map(asRepeated);
+  expect(containsOperation(joinOperations(found, [newest]), repeated.at(-1))).toBe(false);
+});
+
+test("a few repeated IDs stay if they are far in the future, and comparisons skip them", () => {
+  const present = at(1, 1, false);
+  const future = [...at(3_600_000, 20, true).map(asRepeated), ...at(7_200_000, 5, true)];
+  const versions = { ...noVersions, operations: joinOperations(present, future) };
+  const { operations } = withoutFutureOperations(versions, 2, { operation: present[0] });
+  expect(operations).toEqual([...at(3_600_012, 8, true).map(asRepeated).reverse(), ...present]);
+  expect(comparableOperations(operations, 2)).toEqual(present);
 });
