@@ -1,11 +1,14 @@
 /** Creates the operation IDs that identify writes across retries. */
 
 import { dateNow } from "../../native-free-engine/base/real-timers.ts";
-import { siblingSetMax } from "../core/base/limits.ts";
+import type { LowId } from "../core/base/failure.ts";
+import type { Millis } from "../core/base/ids.ts";
+import { deadlineMsMax, repeatedOperationsMax, siblingSetMax } from "../core/base/limits.ts";
 import type { Operation } from "../core/versions/operations.ts";
 
 /** A put of several siblings also uses the nonces that follow its own. */
 const nonceStep = siblingSetMax + 1;
+const firstNonceMax = 0xf0000000;
 
 let lastAt = 0;
 let lastNonce = 0;
@@ -16,7 +19,36 @@ let lastNonce = 0;
  */
 export function newOperation(): Operation {
   const at = dateNow();
-  lastNonce = (at === lastAt ? lastNonce + nonceStep : Math.random() * 0xf0000000) >>> 0;
+  lastNonce = (at === lastAt ? lastNonce + nonceStep : Math.random() * firstNonceMax) >>> 0;
   lastAt = at;
   return { at, nonce: lastNonce, retried: false };
+}
+
+/** The IDs of a call whose first ID a node has refused as too low (core/requests/id-order.ts). */
+export interface RenewedIds {
+  readonly operation: Operation;
+  readonly earlierIds: readonly Operation[];
+  /** On the `performance.now()` clock. */
+  readonly firstRefusedAt: Millis;
+}
+
+/**
+ * Returns the IDs for the call's next attempt. `uncertainId` is the refused ID, if an attempt with it may
+ * be stored. `now` is on the `performance.now()` clock.
+ */
+export function renewIds(
+  previous: RenewedIds | undefined,
+  uncertainId: Operation | undefined,
+  { highestAt, wallTime }: LowId,
+  now: Millis,
+): RenewedIds {
+  const { earlierIds = [], firstRefusedAt = now } = previous ?? {};
+  // The ID must still be the highest when it arrives. Each further refusal moves it further ahead of the
+  // node's clock, so that nearer callers of a busy key cannot make this one fail until its timeout.
+  const leadMs = Math.min(deadlineMsMax, Math.ceil(2 * (now - firstRefusedAt)));
+  const at = Math.max(highestAt + 1, wallTime + leadMs);
+  const operation = { at, nonce: (Math.random() * firstNonceMax) >>> 0, retried: false };
+  if (uncertainId === undefined) return { operation, earlierIds, firstRefusedAt };
+  const all = [...earlierIds, { ...uncertainId, retried: true }];
+  return { operation, earlierIds: all.slice(-repeatedOperationsMax), firstRefusedAt };
 }

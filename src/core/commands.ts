@@ -103,6 +103,11 @@ export type Command =
       readonly writeId?: WriteId | undefined;
       /** Identifies the write across retries, so that it is applied only once. */
       readonly operation: Operation;
+      /**
+       * The call's earlier IDs under which an attempt may be stored. Set, even if empty, if the sender
+       * takes a new ID when a node asks for one (requests/id-order.ts).
+       */
+      readonly earlierIds?: readonly Operation[] | undefined;
       readonly w: number | undefined;
       readonly strict: boolean;
       readonly deadlineMs: number;
@@ -120,6 +125,7 @@ export type Command =
       readonly clientClock?: Millis | undefined;
       readonly reservationId?: number | undefined;
       readonly writeId?: WriteId | undefined;
+      readonly earlierIds?: readonly Operation[] | undefined;
       /** A consistent bucket ignores the quorum settings. */
       readonly r: number | undefined;
       readonly w: number | undefined;
@@ -453,6 +459,7 @@ export function copyPut(put: PutCommand): Mutable<PutCommand> {
     reservationId: put.reservationId,
     writeId: put.writeId,
     operation: put.operation,
+    earlierIds: put.earlierIds,
     w: put.w,
     strict: put.strict,
     deadlineMs: put.deadlineMs,
@@ -467,6 +474,7 @@ export function copyUpdate(command: UpdateCommand): Mutable<UpdateCommand> {
     key: command.key,
     update: command.update,
     operation: command.operation,
+    earlierIds: command.earlierIds,
     sent: command.sent,
     clientClock: command.clientClock,
     reservationId: command.reservationId,

@@ -15,9 +15,10 @@
  */
 
 import { performance, queueMicrotask } from "../../../native-free-engine/base/real-timers.ts";
+import { renewIds } from "../../calls/operation-ids.ts";
 import type { SentWrite } from "../../calls/write-once.ts";
 import { backoffMs, withJitter } from "../../core/base/backoff.ts";
-import type { Failed } from "../../core/base/failure.ts";
+import type { Failed, LowId } from "../../core/base/failure.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
 import { silentMsMax, unresponsiveMs } from "../../core/base/timeouts.ts";
 import {
@@ -319,6 +320,10 @@ export class CallDispatcher {
       this.#send(call, attempt.connection, now, true);
       return;
     }
+    if (failed.lowId !== undefined) {
+      this.#sendWithNewId(call, attempt.connection, failed.lowId, now);
+      return;
+    }
     if (call.attempts.length > 0) return;
     // A set's first attempt fails if it finds its hedged copy or a later write. A repeat is marked
     // `retried`, and succeeds in both cases.
@@ -370,6 +375,19 @@ export class CallDispatcher {
         this.#callsInBackoff.add(call);
       }
     } else this.#fail(call, callFailedError(call, failed));
+  }
+
+  /** The new ID supersedes the attempts that still await a reply (core/requests/id-order.ts). */
+  #sendWithNewId(call: Call, connection: NodeConnection, lowId: LowId, now: number): void {
+    const { command } = call.request;
+    const mayBeStored = isWrite(command) && (call.mayBeApplied || call.attempts.length > 0);
+    const uncertainId = mayBeStored ? (call.renewedIds ?? command).operation : undefined;
+    call.renewedIds = renewIds(call.renewedIds, uncertainId, lowId, now);
+    call.mayBeApplied = false;
+    this.#cancelAttempts(call);
+    // The refused attempt does not count against `attemptsMax`.
+    call.triedConnections = call.triedConnections.filter((tried) => tried !== connection);
+    this.#send(call, connection, now);
   }
 
   #onDisconnect(call: Call, attempt: CallAttempt, reason: string): void {

@@ -3,6 +3,7 @@
  * "no"` if any attempt may have been applied.
  */
 
+import type { RenewedIds } from "../../calls/operation-ids.ts";
 import type { SentWrite } from "../../calls/write-once.ts";
 import { type Failed, type FailureReason, failed, isTransient } from "../../core/base/failure.ts";
 import type { NodeId } from "../../core/base/ids.ts";
@@ -165,7 +166,9 @@ export class Call {
   failoverCount = 0;
   /** The earliest time of the next retry or hedged request, or 0 if none is set. */
   nextAttemptAt = 0;
-  /** True if an earlier attempt failed but may still have taken effect. */
+  /** Replaces the command's operation ID, once a node has refused that as too low. */
+  renewedIds: RenewedIds | undefined;
+  /** True if an earlier attempt with the current operation ID failed but may still have taken effect. */
   mayBeApplied = false;
   /** True once the default timeout has been extended for a late reply. */
   isExtended = false;
@@ -230,12 +233,14 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
     return { kind, key, r, strict, deadlineMs, trace, watermark, atOwner, reservation, watchDc };
   }
   if (!isWrite(command)) return { ...command, deadlineMs };
-  const { at, nonce, retried } = command.operation;
+  const { at, nonce, retried } = (call.renewedIds ?? command).operation;
   const writeId = call.write?.id;
   call.write?.recordSend(now);
   if (command.kind === "atomic") return { ...command, deadlineMs, clientClock: now, writeId };
+  const { earlierIds } = call.renewedIds ?? command;
   if (command.kind === "update") {
     const update = copyUpdate(command);
+    update.earlierIds = earlierIds;
     update.operation = { at, nonce, retried: appliedStatusOf(call) !== "no" };
     update.deadlineMs = deadlineMs;
     update.clientClock = now;
@@ -249,6 +254,7 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
   const isRetry = isExact ? appliedStatusOf(call) !== "no" : call.attemptCount > 0;
   const put = copyPut(command);
   put.operation = { at, nonce, retried: retried || isRetry };
+  put.earlierIds = earlierIds;
   put.deadlineMs = deadlineMs;
   put.clientClock = now;
   put.writeId = writeId;
@@ -373,5 +379,6 @@ export function describeWait(
 
 /** Returns an error's `applied` field: whether the failed call may have changed data. */
 function appliedStatusOf(call: Call): Applied {
+  if (call.renewedIds?.earlierIds.length) return "maybe";
   return hasSideEffects(call) && (call.mayBeApplied || call.attempts.length > 0) ? "maybe" : "no";
 }

@@ -9,8 +9,10 @@ import { replacementOf } from "../../calls/writes.ts";
 import type { Key } from "../../core/base/key.ts";
 import type { ExpiringValue, KeyCommand, PutCommand, Reservation } from "../../core/commands.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
+import { orderedIds, supports } from "../../core/ring/features.ts";
 import { isDecimal } from "../../core/updates/counter.ts";
 import type { Update } from "../../core/updates/update.ts";
+import { noOperations, type Operation } from "../../core/versions/operations.ts";
 import type {
   Found,
   GetOptions,
@@ -95,6 +97,12 @@ export class KeyRequests implements ReadWriter {
     return this.home !== undefined;
   }
 
+  /** The `earlierIds` of a set or a patch, which the dispatcher fills if the call needs a new ID. */
+  get #noEarlierIds(): readonly Operation[] | undefined {
+    const ring = this.#deps.ring();
+    return ring && supports(ring, orderedIds) && !this.isConsistent ? noOperations : undefined;
+  }
+
   async update(
     key: Key,
     update: Update,
@@ -106,6 +114,7 @@ export class KeyRequests implements ReadWriter {
       key,
       update,
       operation: newOperation(),
+      earlierIds: update.kind === "patch" || update.kind === "set" ? this.#noEarlierIds : undefined,
       reservationId: options.reservationId,
       r: checkedQuorum("r", options.r),
       w: checkedQuorum("w", options.w),
@@ -206,6 +215,7 @@ export class KeyRequests implements ReadWriter {
         ? (options.role ?? (context?.bytes.length === 0 ? "put" : undefined))
         : undefined,
       operation: newOperation(),
+      earlierIds: options.readFirst && this.#noEarlierIds,
       w: checkedQuorum("w", options.w),
       strict: options.strict === true,
       deadlineMs: 0,

@@ -45,6 +45,16 @@ export interface Failed extends Failure {
   /** The minimum delay before a retry. */
   readonly retryAfterMs: number;
   readonly reason?: FailureReason | undefined;
+  /** Set if the write needs a higher operation ID (requests/id-order.ts). */
+  readonly lowId?: LowId | undefined;
+}
+
+/** Both times are in Unix milliseconds. */
+export interface LowId {
+  /** The time of the highest operation ID that the write would supersede. */
+  readonly highestAt: number;
+  /** The clock of the node that refused the write. */
+  readonly wallTime: number;
 }
 
 const defaultActions: ReadonlyMap<string, RetryAction> = new Map<ClusterCode, RetryAction>([

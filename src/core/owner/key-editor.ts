@@ -7,6 +7,7 @@ import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { valueBytesMax } from "../base/limits.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
+import { lowIdRefusal } from "../requests/id-order.ts";
 import { type KeyView, viewOf } from "../requests/visible.ts";
 import { BatchWork } from "../updates/batch-work.ts";
 import {
@@ -40,6 +41,8 @@ export interface EditorContext {
   readonly bucketTtlMs: Millis;
   /** How many ended lifetimes stay, because a write that has not arrived may have extended them. */
   readonly endedKeptMax: number;
+  /** Whether a patch supersedes only lower operation IDs (requests/id-order.ts). */
+  readonly ordersById: boolean;
   add(values: readonly Uint8Array[], by: number, replaced: PnCounter): Sum | Failed;
 }
 
@@ -111,10 +114,13 @@ export class KeyEditor {
     return this.#hasChanged;
   }
 
-  /** A set must satisfy `isUninformedModify`, and its condition must hold. */
-  apply(update: Update, operation: Operation): Edited | Failed {
+  /**
+   * A set must satisfy `isUninformedModify`, and its condition must hold. `canTakeNewId` lets a patch
+   * be refused because its ID is too low.
+   */
+  apply(update: Update, operation: Operation, canTakeNewId = false): Edited | Failed {
     assert(update.kind !== "delete", "a delete is no edit");
-    if (update.kind === "patch") return this.#patch(update, operation);
+    if (update.kind === "patch") return this.#patch(update, operation, canTakeNewId);
     this.#endRun();
     const view = this.#currentView();
     if (update.kind === "increment") return this.#increment(view, update);
@@ -168,12 +174,16 @@ export class KeyEditor {
     return { kind: "applied", count: sum.count };
   }
 
-  #patch(update: UpdateOf<"patch">, operation: Operation): Edited | Failed {
+  #patch(update: UpdateOf<"patch">, operation: Operation, canTakeNewId: boolean): Edited | Failed {
     const patch = parsePatch(update.fields, this.#work);
     if (patch === undefined) return invalidPatch(update.fields);
     if (this.#run !== undefined && !hasSameExpiry(this.#run.first, update)) this.#endRun();
     this.#run ??= this.#startRun(update);
     const { view, expiry, fields } = this.#run;
+    const higherAt = canTakeNewId
+      ? fields.findHigherRemoved(patch, operation, this.#time)
+      : undefined;
+    if (higherAt !== undefined) return lowIdRefusal(higherAt, this.#time);
     const expirySetAt = expiry.version || undefined;
     const refusal = fields.patch(patch, operation, (field, value, role, after) =>
       this.#newSibling(view, value, operation, expiry, { expirySetAt, field, role }, after),
@@ -189,7 +199,7 @@ export class KeyEditor {
 
   #startRun(first: UpdateOf<"patch">): PatchRun {
     const view = this.#currentView();
-    const fields = new FieldEditor(view.visible, this.#work);
+    const fields = new FieldEditor(view.visible, this.#work, this.#context.ordersById);
     return { first, view, expiry: this.#expiryAfter(view, first), fields, hasChanged: false };
   }
 

@@ -15,10 +15,11 @@ import {
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import { healthyExpiredKeptMax } from "../quorum/client-write.ts";
 import { hasOnlyCountsSince } from "../quorum/set.ts";
+import { checkOverwrite, findStoredEarlierId, hasOperation } from "../requests/id-order.ts";
 import { type KeyTask, latestDeadlineOf } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
-import { repeatedIds, supports } from "../ring/features.ts";
+import { orderedIds, repeatedIds, supports } from "../ring/features.ts";
 import { BatchWork } from "../updates/batch-work.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import {
@@ -47,7 +48,6 @@ import {
   asRepeated,
   containsOperation,
   isNewerThanAll,
-  isSameOperation,
   joinOperations,
   type Operation,
 } from "../versions/operations.ts";
@@ -76,7 +76,7 @@ export interface Plan {
 
 interface AppliedBatch {
   readonly outcomes: readonly (Edited | Failed)[];
-  /** The IDs of the deduplicated updates, which the key must remember. */
+  /** The IDs that the key must remember: that of each deduplicated update, and then those that it names. */
   readonly operations: readonly Operation[];
   readonly mustWrite: boolean;
 }
@@ -85,6 +85,8 @@ interface AppliedBatch {
 interface Replacement {
   readonly state: KeyState;
   readonly operations: readonly Operation[];
+  /** The update whose ID the write takes. Undefined if the write needs an ID of its own. */
+  readonly source: UpdateCommand | undefined;
   /** True if the values are those that were read. */
   readonly keepsValues: boolean;
   /** False after a set or a delete, and under last-write-wins. */
@@ -138,14 +140,18 @@ export class UpdatePlanner {
     tasks: readonly KeyTask[],
     found: Found,
     work: BatchWork,
-    apply: (update: Update, operation: Operation) => (Edited & { isWrite: boolean }) | Failed,
+    apply: (
+      update: Update,
+      operation: Operation,
+      command: UpdateCommand,
+    ) => (Edited & { isWrite: boolean }) | Failed,
   ): AppliedBatch {
     const check = new LateCheck(this.#deps, this.#deps.now());
     const operations: Operation[] = [];
     let mustWrite = false;
     const outcomeOf = (command: UpdateCommand): Edited | Failed => {
-      const { key, sent } = command;
-      const operation = this.#markedIdOf(command);
+      const { key, sent, earlierIds } = command;
+      const operation = this.#idOf(command, found);
       const update = ordinaryUpdateOf(command);
       const isRemembered = isDeduplicated(update);
       if (
@@ -164,13 +170,14 @@ export class UpdatePlanner {
       const write = { operation, isDeduplicated: isRemembered, isLww, followsWrite: mustWrite };
       if (sent && check.verdict(sent, { kind: "update", found, ...write }) === "refuse")
         return check.refusal(sent);
-      if (maySupersedeNewerSet(command, found, this.#deps.wallTime(check.now)))
-        return failed("CONFLICT", "the key may have been written after this set began");
-      const outcome = apply(update, operation);
+      const outcome =
+        checkRetriedSet(command, found, this.#deps.wallTime(check.now)) ??
+        apply(update, operation, command);
       if (outcome.kind === "failed") return outcome;
       // Marking every patch would keep 256 IDs, which is several times the size of a small object.
       if (isRemembered)
         operations.push(update.kind === "patch" ? operation : { ...operation, retried: true });
+      if (earlierIds?.length) operations.push(...earlierIds.map(asRepeated));
       mustWrite ||= outcome.isWrite;
       return outcome;
     };
@@ -182,8 +189,10 @@ export class UpdatePlanner {
     return { outcomes, operations, mustWrite };
   }
 
-  /** A request is marked `retried` only if an earlier attempt may be stored. */
-  #markedIdOf({ operation }: UpdateCommand): Operation {
+  /** Returns the ID under which the key has the update, or will have it. */
+  #idOf(command: UpdateCommand, found: Found): Operation {
+    const operation = findStoredEarlierId(command, found) ?? command.operation;
+    // A request is marked `retried` only if an earlier attempt may be stored.
     const isRepeated = operation.retried && supports(this.#deps.ring().state, repeatedIds);
     return isRepeated ? asRepeated(operation) : operation;
   }
@@ -194,6 +203,7 @@ export class UpdatePlanner {
       now: wallTime(now()),
       bucketTtlMs: requestDefaultsOf(this.#deps, key.bucket).ttlMs,
       endedKeptMax: this.#mayMissWrites(key, found) ? siblingsMax : healthyExpiredKeptMax,
+      ordersById: supports(this.#deps.ring().state, orderedIds),
       add: this.#adderFor(key),
     };
     const work = new BatchWork(this.#deps.tuning?.batchWorkBytesMax);
@@ -203,11 +213,12 @@ export class UpdatePlanner {
       tasks,
       found,
       work,
-      (update, id) => {
+      (update, id, { earlierIds }) => {
         const condition = conditionOf(update);
         const refusal =
           condition && checkCondition(condition, true, { digest, version: () => undefined });
-        const outcome = refusal ?? editor.apply(update, id);
+        const outcome =
+          refusal ?? editor.apply(update, id, context.ordersById && earlierIds !== undefined);
         if (outcome.kind === "failed") return outcome;
         return { kind: "applied", count: outcome.count, isWrite: editor.hasChanged };
       },
@@ -215,7 +226,7 @@ export class UpdatePlanner {
     if (!mustWrite) return { outcomes, put: undefined };
     const { kept, edit } = editor.result(operations);
     const put = copyPut(
-      this.#basicPut(tasks.slice(0, outcomes.length), updateOf(tasks[0]!).operation),
+      this.#basicPut(tasks.slice(0, outcomes.length), this.#idOf(updateOf(tasks[0]!), found)),
     );
     put.kept = kept;
     put.edit = edit;
@@ -280,6 +291,7 @@ export class UpdatePlanner {
     const replacement: Replacement = {
       state,
       operations,
+      source: this.#sourceOf(tasks, outcomes, found, last !== undefined),
       keepsValues: last === undefined,
       keepsExpired,
       hasChanged: state !== read,
@@ -295,6 +307,29 @@ export class UpdatePlanner {
     if (last === undefined && isKept)
       return { outcomes, put: keepingDots(put, stored, replacement, wallTime(now())) };
     return { outcomes, put: keepsExpired && put.value ? keepingExpired(put, stored) : put };
+  }
+
+  /**
+   * Several updates get an ID of their own, because the store would skip them all if one was a duplicate.
+   * So does the first attempt of a set that supersedes a higher ID (requests/id-order.ts): a retry of
+   * that other write may supersede the set's ID elsewhere.
+   */
+  #sourceOf(
+    tasks: readonly KeyTask[],
+    outcomes: Plan["outcomes"],
+    found: Found,
+    replacesValues: boolean,
+  ): UpdateCommand | undefined {
+    const { ring, wallTime, now } = this.#deps;
+    if (!supports(ring().state, orderedIds))
+      return outcomes.length === 1 ? updateOf(tasks[0]!) : undefined;
+    const applied = tasks.filter((_, i) => outcomes[i]?.kind === "applied");
+    if (applied.length > 1) return undefined;
+    const command = updateOf(applied[0]!);
+    const isUnchecked = replacesValues && isPlainSet(command) && !command.operation.retried;
+    return isUnchecked && !isHighest(command.operation, found, wallTime(now()))
+      ? undefined
+      : command;
   }
 
   #adderFor(key: Key): EditorContext["add"] {
@@ -323,17 +358,14 @@ export class UpdatePlanner {
     const { key } = updateOf(tasks[0]!);
     const { values, expiresAt } = plan.state;
     const { vector, dots, operations } = found.context;
-    // Several updates get an ID of their own. The store would skip them all if one was a duplicate.
     const at = Math.floor(wallTime(now()));
-    const isAlone = tasks.length === 1;
-    const id = isAlone
-      ? (plan.operations[0] ?? this.#markedIdOf(updateOf(tasks[0]!)))
+    const id = plan.source
+      ? (plan.operations[0] ?? this.#idOf(plan.source, found))
       : { at, nonce: random.below(2 ** 32), retried: false };
+    const superseded = plan.source ? plan.operations.slice(1) : plan.operations;
     return {
       ...this.#basicPut(tasks, id),
-      context: isAlone
-        ? found.context
-        : { vector, dots, operations: joinOperations(operations, plan.operations) },
+      context: { vector, dots, operations: joinOperations(operations, superseded) },
       value: values.at(-1),
       counterBase: plan.counterBase,
       hasExactBase: this.mayEdit(key) || undefined,
@@ -430,28 +462,27 @@ function ordinaryUpdateOf({ update }: UpdateCommand): Update {
   return update;
 }
 
-/** A context has only the newest IDs, and the fields of an object can have many more. */
-function hasOperation({ context, stored }: Found, operation: Operation): boolean {
-  if (containsOperation(context.operations, operation)) return true;
-  return stored!.versions.siblings.some(
-    (one) => one.operation && isSameOperation(one.operation, operation),
-  );
-}
-
 /** The time of the latest write that the read saw, which is a delete if there is no value. */
 function latestWriteTimeOf({ written, context }: Found): Millis {
   return Math.max(0, ...(written.length > 0 ? written : context.vector).map(({ time }) => time));
 }
 
 /** Two retried sets must not supersede each other (quorum/set.ts). Counters come from increments. */
-function maySupersedeNewerSet(
-  { update, operation }: UpdateCommand,
-  found: Found,
-  now: Millis,
-): boolean {
-  if (update.kind !== "set" || update.condition !== undefined || !operation.retried) return false;
-  const known = comparableOperations(found.context.operations, now);
-  return !isNewerThanAll(operation, known) && !hasOnlyCountsSince(operation, found);
+function checkRetriedSet(command: UpdateCommand, found: Found, now: Millis): Failed | undefined {
+  const { operation, earlierIds } = command;
+  if (!operation.retried || !isPlainSet(command) || hasOnlyCountsSince(operation, found))
+    return undefined;
+  if (earlierIds !== undefined) return checkOverwrite(command, found, now);
+  if (isHighest(operation, found, now)) return undefined;
+  return failed("CONFLICT", "the key may have been written after this set began");
+}
+
+function isPlainSet({ update }: UpdateCommand): boolean {
+  return update.kind === "set" && update.condition === undefined;
+}
+
+function isHighest(operation: Operation, { context }: Found, now: Millis): boolean {
+  return isNewerThanAll(operation, comparableOperations(context.operations, now));
 }
 
 /** Under last-write-wins the winner's expiry counts, and otherwise the latest. */

@@ -2,7 +2,7 @@
 
 import type { HealthReport } from "../base/health.ts";
 import type { Actor } from "../base/ids.ts";
-import { bucketsMax, siblingSetMax } from "../base/limits.ts";
+import { bucketsMax, repeatedOperationsMax, siblingSetMax } from "../base/limits.ts";
 import type { ScanFilter } from "../base/scan-filter.ts";
 import {
   type Command,
@@ -36,7 +36,7 @@ import {
   writeCreationEpochs,
 } from "./ring.ts";
 import { readInteger, writeInteger } from "./update.ts";
-import { counterBaseCodec, countsRead, watermarkCounters } from "./versions.ts";
+import { counterBaseCodec, countsRead, retriedOperation, watermarkCounters } from "./versions.ts";
 import { stateReport } from "./watch-states.ts";
 import { idempotency, idempotentResponse, laneSequences, writeId } from "./write-id.ts";
 import type { WireWriter } from "./writer.ts";
@@ -80,6 +80,8 @@ const unmergedEntry = struct({ index: varint, isTooLarge: oneOf([false, true], "
 const actor: Codec<Actor> = { write: (w, id) => w.hex(id, 8), read: (r) => r.actor() };
 const reservation = struct({ id: varint, durationMs: varint, ageMs: varint });
 const olderSibling = struct({ expiresAt: varint, value: block });
+
+const operationIds = list(retriedOperation, 5, repeatedOperationsMax);
 
 const numberVerdict: Codec<NumberVerdict> = {
   write: (w, number) => {
@@ -215,6 +217,7 @@ export const extensionFields: readonly Field[] = [
   property(85, { ...result("step"), kinds: ["forward-reply"] }, "valueBytes", varint),
   property(87, command("changes"), "wantsStates", flag),
   property(87, result("changes"), "report", stateReport),
+  property(100, command("put", "update"), "earlierIds", operationIds),
   property(101, put, "role", oneOf(startRoles, "role")),
   property(101, result("found"), "number", numberVerdict),
   field(101, result("page"), ({ entries }) => entries.some(({ number }) => number !== undefined), {
@@ -243,6 +246,7 @@ export const extensionFields: readonly Field[] = [
       },
     },
   ),
+  property(105, result("failed"), "lowId", struct({ highestAt: varint, wallTime: varint })),
   property(110, command("atomic"), "partSizes", partSizes),
   property(110, result("atomic"), "failures", partFailures),
   property(111, command("get"), "reservation", reservation),

@@ -180,6 +180,15 @@ export function readEntries(reader: WireReader, hasMarks = true): readonly Entry
   return reader.list(readEntry, encodedKeyBytesMin + 4);
 }
 
+/** The ID of a write of which an attempt may be stored. */
+export const retriedOperation: Codec<Operation> = {
+  write: (writer, { at, nonce }) => {
+    writer.varint(at);
+    writer.u32(nonce);
+  },
+  read: (reader) => readOperation(reader, true),
+};
+
 export const counterBaseCodec: Codec<CounterBase> = {
   write: (writer, { setAt, replaced }) => {
     writer.varint(setAt);

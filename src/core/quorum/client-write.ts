@@ -9,8 +9,10 @@ import type { RequestDefaults } from "../requests/pending-request.ts";
 import type { WritePlacement } from "../requests/placement.ts";
 import { isDecimal } from "../updates/counter.ts";
 import { type CounterSibling, type CountsRead, countsReadFrom } from "../updates/counter-base.ts";
+import { asRepeated, joinOperations } from "../versions/operations.ts";
 import { holdsValue, type SiblingRole, withoutFields } from "../versions/sibling.ts";
 import {
+  type CausalContext,
   type Change,
   coversDot,
   emptyContext,
@@ -32,7 +34,7 @@ export function toClientWrite(
   placement: WritePlacement,
   isReplicaCurrent: boolean,
 ): ClientWrite {
-  const { key, context = emptyContext, operation, value, olderSiblings, kept, edit } = put;
+  const { key, operation, value, olderSiblings, kept, edit } = put;
   const targets = placement.writes[0]!.hintFor;
   // An owner that is down, or a stored hint, may deliver a duplicate write much later. In that
   // case, the store must keep the key's operation IDs longer to detect the duplicate.
@@ -68,7 +70,7 @@ export function toClientWrite(
   };
   return {
     key,
-    context,
+    context: contextOfPut(put),
     change,
     olderChanges: olderSiblings && olderSiblingChanges(change, olderSiblings, isLww),
     kept,
@@ -78,6 +80,13 @@ export function toClientWrite(
     siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,
     siblingBytesMax: isLww ? Number.POSITIVE_INFINITY : siblingBytesMax,
   };
+}
+
+/** Adds the IDs that the put names, so that it supersedes their writes on every replica. */
+function contextOfPut({ context = emptyContext, earlierIds }: PutCommand): CausalContext {
+  if (!earlierIds?.length) return context;
+  const { vector, dots, operations } = context;
+  return { vector, dots, operations: joinOperations(operations, earlierIds.map(asRepeated)) };
 }
 
 /** Returns the counts that the context of the write's result must carry, as that of a read does. */

@@ -14,8 +14,9 @@
  * An attempt therefore uses the context only if the set's ID is newer than every ID in it. In step 3 the
  * context has the ID of S itself, or the newer IDs that evicted it, so the check is safe under clock skew.
  * The check also prevents two retried sets from superseding each other. If it fails, a first attempt
- * fails with CONFLICT, and a retry supersedes only older values (`contextOfOlder`). A set with only one
- * attempt, such as a PUT or DELETE over HTTP, needs no check.
+ * fails with CONFLICT, and a retry needs a new ID (requests/id-order.ts). The retry of a sender that cannot
+ * take one supersedes only older values (`contextOfOlder`). A set with only one attempt, such as a PUT or
+ * DELETE over HTTP, needs no check.
  *
  * A set that finds a PN-Counter goes through the owner's queue, which orders it with the increments. If
  * the owner does not answer, this node writes the set, with the counts that it replaces
@@ -33,6 +34,7 @@ import {
   type ResultOf,
   type UpdateCommand,
 } from "../commands.ts";
+import { checkOverwrite, findStoredEarlierId, hasOperation } from "../requests/id-order.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
 import { isDecimal, isPnCounter } from "../updates/counter.ts";
@@ -105,6 +107,11 @@ export function coordinateSet(
 
   read((found) => {
     const { context, degraded } = found;
+    const storedId = findStoredEarlierId(set, found);
+    if (storedId !== undefined) {
+      const duplicate = { ...set, operation: storedId, earlierIds: [], deadlineMs: remainingMs() };
+      return coordinateSet(deps, duplicate, answer, caller, checkBeforeWrite);
+    }
     const check = deps.lateCheck();
     const isNew = (): boolean => !containsOperation(context.operations, operation);
     if (sent && check.verdict(sent, { kind: "set", operation, found }) === "refuse" && isNew())
@@ -141,6 +148,10 @@ export function coordinateSet(
       put.deadlineMs = remainingMs();
       deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten, caller);
     };
+    const isOrdered = set.earlierIds !== undefined && !hasOperation(found, operation);
+    const lowId = isOrdered ? checkOverwrite(set, found, deps.wallTime()) : undefined;
+    // After a first attempt, the client reads and puts instead, which no concurrent write can refuse.
+    if (lowId && (operation.retried || replacesCounter(set, found))) return answer(lowId);
     if (replacesCounter(set, found) && isNew()) {
       const deadlineMs = Math.max(deadlineMsMin, Math.min(ownerMsMax, remainingMs() >> 1));
       return deps.runAtOwner(
@@ -152,7 +163,7 @@ export function coordinateSet(
         caller,
       );
     }
-    if (set.readFirst?.isOnlyAttempt) return write(context, found);
+    if (set.readFirst?.isOnlyAttempt || (isOrdered && !lowId)) return write(context, found);
     const isRecent = isReliableOperationAge(deps.wallTime() - operation.at);
     const known = comparableOperations(context.operations, deps.wallTime());
     if (isRecent && isNewerThanAll(operation, known)) write(context, found);
@@ -254,6 +265,7 @@ export function toUpdate(
     key,
     update,
     operation,
+    earlierIds: set.earlierIds,
     sent,
     reservationId,
     r,

@@ -39,3 +39,6 @@ export function checkSupport(
 
 /** A key keeps the IDs of repeated writes apart from the others (versions/operations.ts). */
 export const repeatedIds: Feature = { protocol: 7, release: "0.7.0" };
+
+/** A `set` or `patch` supersedes only writes with lower operation IDs (requests/id-order.ts). */
+export const orderedIds: Feature = { protocol: 7, release: "0.7.0" };

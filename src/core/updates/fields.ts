@@ -8,8 +8,9 @@
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { deadlineMsMax } from "../base/limits.ts";
+import { isFarAhead } from "../versions/future-operations.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
-import type { Operation } from "../versions/operations.ts";
+import { isNewerThanAll, type Operation } from "../versions/operations.ts";
 import { holdsValue, isField } from "../versions/sibling.ts";
 import type { Sibling } from "../versions/versions.ts";
 import type { BatchWork } from "./batch-work.ts";
@@ -65,7 +66,11 @@ export class FieldEditor {
   readonly #siblings = new Set<Sibling>();
   readonly #byField = new Map<string, Sibling[]>();
 
-  constructor(siblings: readonly Sibling[], work: BatchWork) {
+  /** Whether a patch must leave the sibling, because that one's patch may have superseded this one. */
+  readonly #mustKeep: (operation: Operation, sibling: Sibling) => boolean;
+
+  constructor(siblings: readonly Sibling[], work: BatchWork, ordersById: boolean) {
+    this.#mustKeep = ordersById ? isBelow : mayBeSupersededBy;
     const overlays = overlaysOf(siblings);
     const objects = overlays.flatMap(({ fields }) => fields ?? []);
     for (const { size } of objects) work.addCopy(0, size);
@@ -86,6 +91,23 @@ export class FieldEditor {
   /** False once the object has no sibling left. The next patch then needs a new editor. */
   get hasObject(): boolean {
     return this.#hasPlainObject || this.#objects[0]!.fields.size > 0;
+  }
+
+  /**
+   * If the patch writes a field, returns the time of the highest ID above its own among the values that
+   * it would remove (requests/id-order.ts). Skips the IDs of a clock that is far ahead.
+   */
+  findHigherRemoved(patch: Fields, operation: Operation, now: Millis): Millis | undefined {
+    let highestAt: Millis | undefined;
+    for (const [name, value] of patch) {
+      if (!isNull(value)) continue;
+      for (const one of this.#byField.get(name) ?? []) {
+        if (one.role === "removal" || !isBelow(operation, one)) continue;
+        const { at } = one.operation!;
+        if (!isFarAhead(at, Math.max(now, operation.at))) highestAt = Math.max(highestAt ?? 0, at);
+      }
+    }
+    return highestAt === undefined || patch.values().every(isNull) ? undefined : highestAt;
   }
 
   /** Changes nothing if it returns a failure. */
@@ -118,10 +140,10 @@ export class FieldEditor {
     for (const one of siblings) {
       if (one.role === "removal") {
         // Another attempt of the removal may supersede this patch, so the removal must still hide the old field.
-        const isReplaced = isRemoval && !mayBeSupersededBy(operation, one);
+        const isReplaced = isRemoval && !this.#mustKeep(operation, one);
         if (isReplaced) this.#siblings.delete(one);
         else this.#add(one);
-      } else if (!isRemoval && mayBeSupersededBy(operation, one)) {
+      } else if (!isRemoval && this.#mustKeep(operation, one)) {
         this.#add(one);
         rivalTime = Math.max(rivalTime, one.time);
       } else this.#siblings.delete(one);
@@ -137,7 +159,12 @@ export class FieldEditor {
   }
 }
 
+function isBelow(operation: Operation, sibling: Sibling): boolean {
+  return sibling.operation !== undefined && isNewerThanAll(sibling.operation, [operation]);
+}
+
 /**
+ * The rule of protocol 6, which does not order patches by their IDs.
  * Whether another attempt of the sibling's patch may have superseded an earlier attempt of this one.
  * If this attempt superseded the sibling in turn, both values would be lost. It outranks it instead.
  */

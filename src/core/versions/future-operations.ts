@@ -24,6 +24,11 @@ export function isReliableOperationAge(ageMs: Millis): boolean {
   return ageMs <= deadlineMsMax && -ageMs <= operationAheadMsMax - deadlineMsMax;
 }
 
+/** Whether an ID above one with the time `at` would not be reliable. */
+export function isFarAhead(at: Millis, now: Millis): boolean {
+  return at >= now && !isReliableOperationAge(now - at - 1);
+}
+
 /**
  * Drops an ID only if it is ahead of two clocks: this node's (`now`), and that of the client that
  * wrote `change` or a sibling. One slow node or one fast client therefore keeps its deduplication.

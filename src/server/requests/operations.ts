@@ -16,14 +16,14 @@ import { checkedKey, toWireTtl } from "../../calls/arguments.ts";
 import { deleteScannedKeys } from "../../calls/clear.ts";
 import { Context } from "../../calls/context.ts";
 import { type DroppedBucket, dropBucket } from "../../calls/drop-bucket.ts";
-import { newOperation } from "../../calls/operation-ids.ts";
+import { newOperation, type RenewedIds, renewIds } from "../../calls/operation-ids.ts";
 import { retry } from "../../calls/retry.ts";
 import { expiryOf, findBucketResolver, writtenValues } from "../../calls/siblings.ts";
 import { statusJson } from "../../calls/status-json.ts";
 import type { WatchHost } from "../../calls/watch-feed.ts";
 import { chooseWrite, type Expiry, replacementOf, wireExpiryOf } from "../../calls/writes.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
-import type { Failed } from "../../core/base/failure.ts";
+import { asUncertain, type Failed } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import {
   deadlineMsDefault,
@@ -45,6 +45,7 @@ import type {
 import { atomicCommand, isReadOnly } from "../../core/commands.ts";
 import { findBucket } from "../../core/ring/buckets.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
+import { orderedIds, supports } from "../../core/ring/features.ts";
 import type { KeyOperation, OperationResult } from "../../core/updates/atomic.ts";
 import type { RedisAtomic, RedisUpdate } from "../../core/updates/redis-update.ts";
 import type { Condition, Update } from "../../core/updates/update.ts";
@@ -319,7 +320,10 @@ export class Operations {
 
   async patch(patch: Patch, options: CallOptions): Promise<SignedResult<"stored">> {
     const update: Update = { kind: "patch", fields: patch.fields, ...expiryOfChange(patch) };
-    return this.#update(patch, update, options);
+    const sent = this.#sendTimeOf(patch, options);
+    const command = updateCommand(patch.key, update, options, timeoutMsOf(options), sent);
+    const canTakeNewId = supports(this.#requests.node.ring(), orderedIds);
+    return this.#executeWrite(patch, { ...command, earlierIds: canTakeNewId ? [] : undefined });
   }
 
   /** Sets the key's TTL; Infinity removes the expiry. The result's `count` is 0 if the key is absent. */
@@ -507,7 +511,8 @@ export class Operations {
 
   /**
    * An owner that has stalled refuses a forwarded write, because its caller may have given up. If the
-   * caller's connection is still open, this node repeats the write, as a client would.
+   * caller's connection is still open, this node repeats the write, as a client would. It also repeats
+   * a patch that needs a higher operation ID (core/requests/id-order.ts).
    */
   async #executeWrite<C extends WriteCommand>(
     { hasCallerClosed }: Target,
@@ -515,21 +520,32 @@ export class Operations {
     context?: Uint8Array,
   ): Promise<SignedResult<SuccessKinds[C["kind"]]>> {
     const deadlineAt = performance.now() + first.deadlineMs;
+    let ids: RenewedIds | undefined;
     for (let command = first; ;) {
       const [result, signed] = await new Promise<Parameters<ClientRequest["answer"]>>((resolve) =>
         this.#run(command, context, (...answer) => resolve(answer)),
       );
       if (result.kind !== "failed")
         return { result, context: signed } as SignedResult<SuccessKinds[C["kind"]]>;
-      const { retry, applied } = result;
+      const { retry, applied, lowId } = result;
+      const failure = ids?.earlierIds.length ? asUncertain(result) : result;
       const isRepeatable = (retry === "repeat" || retry === "reroute") && applied === "no";
-      if (!isRepeatable || command.sent?.caller !== "waiting") throw toError(result);
+      if (!(isRepeatable || lowId) || command.sent?.caller !== "waiting") throw toError(failure);
       // The delay lets this node read a close that arrived with the refusal.
       await sleep(1);
       const deadlineMs = Math.floor(deadlineAt - performance.now());
-      if (deadlineMs < deadlineMsMin || hasCallerClosed?.() !== false) throw toError(result);
+      if (deadlineMs < deadlineMsMin || hasCallerClosed?.() !== false) throw toError(failure);
       const sent = this.#requests.sendTimeOf(deadlineMs, false);
-      command = { ...first, operation: newOperation(), sent, deadlineMs };
+      const uncertainId = applied === "no" ? undefined : command.operation;
+      if (lowId) ids = renewIds(ids, uncertainId, lowId, performance.now());
+      const operation = ids?.operation ?? newOperation();
+      command = {
+        ...first,
+        operation,
+        ...(ids && { earlierIds: ids.earlierIds }),
+        sent,
+        deadlineMs,
+      };
     }
   }
 

@@ -28,6 +28,8 @@ export function replicasOf(count) {
 
 class KeyReplica {
   versions = noVersions;
+  /** False gives the rule of protocol 6. */
+  ordersById = true;
   #counter = 0;
 
   constructor(id, clock) {
@@ -115,9 +117,10 @@ class KeyReplica {
       now: time,
       bucketTtlMs: 0,
       endedKeptMax: 2,
+      ordersById: this.ordersById,
       add,
     });
-    const outcome = editor.apply(update, operation);
+    const outcome = editor.apply(update, operation, this.ordersById);
     if (!editor.hasChanged) return outcome;
     const { kept, edit } = editor.result(remembered);
     const current = merge(this.versions, kept);

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { signContext } from "../../../src/core/protocol/signed-context.ts";
 import { applyWatermark, hasCausalMetadata } from "../../../src/core/versions/gc-watermark.ts";
+import { containsOperation } from "../../../src/core/versions/operations.ts";
 import { contextOf, isEqual, merge } from "../../../src/core/versions/versions.ts";
 import { seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
@@ -75,17 +76,42 @@ describe("a patch that two owners have applied", () => {
     expect(replicas.map(({ object }) => object)).toEqual([{ pen: 2 }, { pen: 2 }]);
   });
 
-  test("and another, in opposite orders, leave one of their values", () => {
-    const { replicas } = replicasOf(2);
-    const [a, b] = replicas;
-    const [first, second] = [a.newOperation(), a.newOperation()];
-    a.patch({ pen: 1 }, {}, first);
-    a.patch({ pen: 2 }, {}, second);
-    b.patch({ pen: 2 }, {}, { ...second, retried: true });
-    b.patch({ pen: 1 }, {}, { ...first, retried: true });
-    expect(b.object).toEqual({ pen: 1 });
+  test.each([7, 6])(
+    "and another, in opposite orders, leave one of their values at protocol %i",
+    (protocol) => {
+      const { replicas } = replicasOf(2);
+      for (const replica of replicas) replica.ordersById = protocol === 7;
+      const [a, b] = replicas;
+      const [first, second] = [a.newOperation(), a.newOperation()];
+      a.patch({ pen: 1 }, {}, first);
+      a.patch({ pen: 2 }, {}, second);
+      b.patch({ pen: 2 }, {}, { ...second, retried: true });
+      b.patch({ pen: 1 }, {}, { ...first, retried: true });
+      expect(b.object).toEqual({ pen: 1 });
+      synchronize(replicas);
+      expect(a.object).toEqual({ pen: 2 });
+    },
+  );
+});
+
+test("patches that each write one field and remove the others leave a field, wherever their attempts arrive", async () => {
+  const attempt = fc.record({ patch: fc.nat(2), owner: fc.nat(2), from: fc.nat(5) });
+  const check = (attempts) => {
+    const { replicas } = replicasOf(3);
+    const ids = [0, 1, 2].map(() => replicas[0].newOperation());
+    for (const { patch, owner, from } of attempts) {
+      const replica = replicas[owner];
+      // An owner skips a duplicate.
+      if (!containsOperation(replica.versions.operations, ids[patch]))
+        replica.patch({ 0: null, 1: null, 2: null, [patch]: 1 }, {}, ids[patch]);
+      if (from < replicas.length) replica.receive(replicas[from]);
+    }
     synchronize(replicas);
-    expect(a.object).toEqual({ pen: 2 });
+    expect(replicas[0].object).toBeDefined();
+  };
+  await fc.assert(fc.property(fc.array(attempt, { minLength: 1, maxLength: 9 }), check), {
+    seed,
+    numRuns: sized({ short: 300, long: 20_000 }),
   });
 });
 
@@ -112,15 +138,18 @@ describe("beside a plain value", () => {
     [null, 3],
     [2, 3],
   ])("late first attempts of patches to %s and %s leave no old field", (...pens) => {
-    const { replicas } = replicasOf(2);
-    replicas[0].write('{"book":1,"pen":1}');
-    synchronize(replicas);
-    for (const [i, replica] of replicas.entries()) {
-      replica.patch({ pen: pens[i] }, {}, { at: 5_000, nonce: i, retried: true });
-      replica.patch({ pen: pens[1 - i] }, {}, { at: 5_000, nonce: 1 - i, retried: false });
+    for (const ordersById of [true, false]) {
+      const { replicas } = replicasOf(2);
+      replicas[0].write('{"book":1,"pen":1}');
+      synchronize(replicas);
+      for (const [i, replica] of replicas.entries()) {
+        replica.ordersById = ordersById;
+        replica.patch({ pen: pens[i] }, {}, { at: 5_000, nonce: i, retried: true });
+        replica.patch({ pen: pens[1 - i] }, {}, { at: 5_000, nonce: 1 - i, retried: false });
+      }
+      synchronize(replicas);
+      expect(pens).toContain(replicas[0].object.pen ?? null);
     }
-    synchronize(replicas);
-    expect(pens).toContain(replicas[0].object.pen ?? null);
   });
 
   test("patches of a field leave no old value, wherever and whenever their attempts arrive", async () => {

@@ -83,6 +83,8 @@ export class ReplyChecker {
     if (open > 4 * requestsMax)
       this.violations.push(`too many pending requests at node ${node}: ${open}`);
     if (command.kind === "put") this.#attemptsOf(command.operation).sent += 1;
+    // A client names only IDs of which an attempt got no refusal, even if that one never reached a node.
+    for (const id of command.earlierIds ?? []) this.#attemptsOf(id).sent += 1;
     const before = this.#priorStrictWrites(node, command);
     const { period } = this.#strictQuorums;
     return (result) => {
@@ -153,7 +155,8 @@ export class ReplyChecker {
     const attempts = this.#attemptsOf(command.operation);
     if (result.kind === "failed" && result.applied === "no") attempts.refused += 1;
     if (result.kind !== "stored") return;
-    if (attempts.appliedBy === undefined) {
+    const names = [command.operation, ...(command.earlierIds ?? [])].map(formatOperationId);
+    if (!names.some((name) => this.isApplied(name))) {
       this.violations.push(`${toMapKey(command.key)}: a write was acknowledged but never applied`);
     }
     const { key, context = emptyContext, value } = command;
@@ -169,9 +172,8 @@ export class ReplyChecker {
     const dots = this.#durability.dotsOf(key, text);
     // The reply's context must contain the write's dot or operation ID. The dot may be absent if
     // the request is a retry and the first attempt's value was already overwritten.
-    const name = formatOperationId(command.operation);
-    const hasOperationId = result.context.operations.some(
-      (known) => formatOperationId(known) === name,
+    const hasOperationId = result.context.operations.some((known) =>
+      names.includes(formatOperationId(known)),
     );
     const hasDot = dots.some((dot) => includesDot(result.context, dot));
     if (!hasOperationId && dots.length > 0 && !hasDot) {

@@ -78,3 +78,65 @@ describe("after a crash of the node that stored its first attempt", () => {
       expect(await valuesAfterHealing(s, "k")).toEqual(["new"]);
     }));
 });
+
+const moves = { toCart: { cart: 1, saved: null }, toSaved: { saved: 1, cart: null } };
+
+test("two patches that each remove the other's field leave one, if two owners apply them in opposite orders", () =>
+  run(async (s) => {
+    // The shorter timeout makes the second client retry first.
+    const clients = [await connect(s), await connect(s, { timeoutMs: 2_000 })];
+    const [owner] = s.ownersOf("k");
+    s.cluster.freeze(owner);
+    const calls = [];
+    for (const [i, fields] of [moves.toCart, moves.toSaved].entries()) {
+      calls.push(clients[i].patch("k", fields, { r: 1, w: 1 }));
+      await s.cluster.run(5);
+    }
+    s.cluster.network.unreachable.add(owner);
+    s.cluster.thaw(owner);
+    await s.settle(Promise.all(calls));
+    expect(await valuesAfterHealing(s, "k")).toEqual([{ cart: 1 }]);
+  }));
+
+test("a set whose request was lost replaces the old value and 40 later patches", () =>
+  run(async (s, bucket) => {
+    await s.settle(bucket.set("k", { old: true }));
+    for (const node of s.cluster.ids) s.network.dropConnections(node);
+    const call = bucket.set("k", { fresh: true }, { timeoutMs: 20_000 });
+    const other = await connect(s);
+    for (let i = 0; i < 40; i++) await s.settle(other.patch("k", { i }));
+    await s.settle(call);
+    expect(await valuesAfterHealing(s, "k")).toEqual([{ fresh: true }]);
+  }));
+
+describe("on a healthy cluster", () => {
+  test.each([30_000, hourMs])("a patch changes the fields of a client %i ms ahead", (aheadMs) =>
+    run(async (s, bucket) => {
+      s.network.globals.clock.setOffset(aheadMs);
+      await s.settle(bucket.patch("k", { cart: 1, note: 1, size: 1 }));
+      s.network.globals.clock.setOffset(0);
+      for (const fields of [moves.toSaved, { note: null }, { size: 2 }])
+        await s.settle(bucket.patch("k", fields));
+      expect((await s.settle(bucket.get("k"))).values).toEqual([{ saved: 1, size: 2 }]);
+    }),
+  );
+
+  test("16 clients that move one item all succeed, also a distant one, and leave it in one place", () =>
+    run(async (s, reader) => {
+      const [owner, , distant] = s.ownersOf("k");
+      const clients = [await s.via([distant])];
+      while (clients.length < 16) clients.push(await s.via([owner]));
+      s.cluster.network.nodeDelays.set(distant, 30);
+      let isDone = false;
+      const loops = clients.slice(1).map(async (bucket, i) => {
+        while (!isDone) await bucket.patch("k", i % 2 ? moves.toCart : moves.toSaved);
+      });
+      for (let i = 0; i < 3; i++) {
+        await s.settle(clients[0].patch("k", moves.toCart));
+        const { values } = await s.settle(reader.get("k"));
+        expect(values).toBeOneOf([[{ cart: 1 }], [{ saved: 1 }]]);
+      }
+      isDone = true;
+      await s.settle(Promise.all(loops));
+    }));
+});

@@ -227,6 +227,74 @@ test("a set with an invalid r or a start time over a minute ago writes nothing",
   expect((await get(cluster, 1, "a", 3)).values).toEqual([]);
 });
 
+/** The set of a client that takes a new ID when a node asks for one. */
+function orderedSet(cluster: SimCluster, value: string, earlier: PutCommand[] = []): PutCommand {
+  const earlierIds = earlier.map((set) => retryOf(set).operation);
+  return { ...newSet(cluster, value), earlierIds };
+}
+
+const atOwner = (set: PutCommand) => toUpdate(set, 2_000);
+const routes = [
+  { route: "at the coordinator", send: (set: PutCommand) => set },
+  { route: "at the owner", send: atOwner },
+];
+
+test.each(routes)("a retry $route learns the ID that it must exceed", async ({ send }) => {
+  const cluster = await startCluster();
+  const set = orderedSet(cluster, "set");
+  await cluster.run(1);
+  const newer = newSet(cluster, "newer");
+  await cluster.runRequest(1, newer);
+  const lowId = { highestAt: newer.operation.at };
+  expect(await cluster.runRequest(2, send(retryOf(set)))).toMatchObject({ ...conflict, lowId });
+  expect((await get(cluster, 1, "a", 3)).values).toEqual(["newer"]);
+});
+
+test.each(routes)(
+  "a new ID $route is a duplicate if the key has the earlier one",
+  async ({ send }) => {
+    const cluster = await startCluster();
+    const first = orderedSet(cluster, "set");
+    await cluster.runRequest(1, first);
+    await cluster.runRequest(1, newSet(cluster, "later"));
+    const second = retryOf(orderedSet(cluster, "set", [first]));
+    expect(await cluster.runRequest(2, send(second))).toMatchObject(stored);
+    expect((await get(cluster, 1, "a", 3)).values).toEqual(["later"]);
+  },
+);
+
+test.each(routes)(
+  "a new ID $route supersedes the earlier one on a node that was cut off",
+  async ({ send }) => {
+    const cluster = await startCluster();
+    const [lone = 0, other = 0] = ownersOf(cluster, "a");
+    cluster.network.unreachable.add(lone);
+    const first = { ...orderedSet(cluster, "first"), readFirst: { r: 1 }, w: 1 };
+    expect(await cluster.runRequest(lone, first)).toMatchObject(stored);
+    await cluster.run(8_000);
+    const second = retryOf(orderedSet(cluster, "second", [first]));
+    expect(await cluster.runRequest(other, send(second))).toMatchObject(stored);
+    cluster.network.unreachable.clear();
+    await healAndSettle(cluster, 60_000);
+    expect(await convergedValues(cluster, ["a"])).toEqual({ a: ["second"] });
+  },
+);
+
+test("two sets that two owners apply in opposite orders leave a value", async () => {
+  const cluster = await startCluster();
+  const [lone = 0, other = 0] = ownersOf(cluster, "a");
+  cluster.network.unreachable.add(lone);
+  await cluster.run(8_000);
+  const [lower, higher] = [newSet(cluster, "lower"), newSet(cluster, "higher")];
+  for (const set of [higher, lower])
+    expect(await cluster.runRequest(lone, { ...atOwner(set), r: 1, w: 1 })).toMatchObject(stored);
+  for (const set of [lower, higher])
+    expect(await cluster.runRequest(other, atOwner(retryOf(set)))).toMatchObject(stored);
+  cluster.network.unreachable.clear();
+  await healAndSettle(cluster, 60_000);
+  expect(await convergedValues(cluster, ["a"])).toEqual({ a: ["lower"] });
+});
+
 const seeds = Array.from(
   { length: Number(process.env["SEEDS"] ?? sized({ short: 1, long: 10 })) },
   (_, i) => Number(process.env["SEED"] ?? 1) + i,
