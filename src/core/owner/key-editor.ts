@@ -43,6 +43,8 @@ export interface EditorContext {
   readonly endedKeptMax: number;
   /** Whether a patch supersedes only lower operation IDs (requests/id-order.ts). */
   readonly ordersById: boolean;
+  /** Whether a patch trims removed fields from the objects that were written whole. */
+  readonly trimsObjects: boolean;
   add(values: readonly Uint8Array[], by: number, replaced: PnCounter): Sum | Failed;
 }
 
@@ -199,7 +201,8 @@ export class KeyEditor {
 
   #startRun(first: UpdateOf<"patch">): PatchRun {
     const view = this.#currentView();
-    const fields = new FieldEditor(view.visible, this.#work, this.#context.ordersById);
+    const { ordersById, trimsObjects } = this.#context;
+    const fields = new FieldEditor(view.visible, this.#work, ordersById, trimsObjects);
     return { first, view, expiry: this.#expiryAfter(view, first), fields, hasChanged: false };
   }
 

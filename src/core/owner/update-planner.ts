@@ -19,7 +19,7 @@ import { checkOverwrite, findStoredEarlierId, hasOperation } from "../requests/i
 import { type KeyTask, latestDeadlineOf } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
-import { orderedIds, repeatedIds, supports } from "../ring/features.ts";
+import { orderedIds, repeatedIds, supports, trimmedObjects } from "../ring/features.ts";
 import { BatchWork } from "../updates/batch-work.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import {
@@ -204,6 +204,7 @@ export class UpdatePlanner {
       bucketTtlMs: requestDefaultsOf(this.#deps, key.bucket).ttlMs,
       endedKeptMax: this.#mayMissWrites(key, found) ? siblingsMax : healthyExpiredKeptMax,
       ordersById: supports(this.#deps.ring().state, orderedIds),
+      trimsObjects: supports(this.#deps.ring().state, trimmedObjects),
       add: this.#adderFor(key),
     };
     const work = new BatchWork(this.#deps.tuning?.batchWorkBytesMax);

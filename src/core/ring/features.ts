@@ -18,6 +18,9 @@ export interface Feature {
   readonly release: string;
 }
 
+/** A patch trims removed and replaced fields from an object that was written whole (updates/fields.ts). */
+export const trimmedObjects: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

@@ -4,6 +4,13 @@
  *
  * Reads lay the fields over each plain value that is an object. A field of such a value is removed by
  * a `removal` sibling, which names the values that it saw, and hides the field only in those.
+ *
+ * A merge can discard a removal as a duplicate of a retried patch, but only if it has an operation ID.
+ * A removal without an ID is permanent, so a patch trims the field from the plain value, which keeps its
+ * dot. Trimmed and untrimmed copies read the same, and a merge keeps the shorter one.
+ *
+ * Example: a set stores {draft, n} with a draft of 800 kB. A patch that removes or replaces `draft` adds a
+ * permanent removal, and stores the plain value as {n}.
  */
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
@@ -12,7 +19,7 @@ import { isFarAhead } from "../versions/future-operations.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { isNewerThanAll, type Operation } from "../versions/operations.ts";
 import { holdsValue, isField } from "../versions/sibling.ts";
-import type { Sibling } from "../versions/versions.ts";
+import { type Sibling, withOperation, withValue } from "../versions/versions.ts";
 import type { BatchWork } from "./batch-work.ts";
 import {
   type Fields,
@@ -39,6 +46,8 @@ interface Overlay {
   readonly fields: Fields | undefined;
 }
 
+/** A removal takes about this much space, so a patch does not trim a shorter field at once. */
+const trimmedFieldBytesMin = 64;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
@@ -62,6 +71,7 @@ export class FieldEditor {
   readonly #objects: readonly MutableObject[];
   readonly #hasPlainObject: boolean;
   readonly #hasWrongType: boolean;
+  readonly #trims: boolean;
   /** Oldest first. */
   readonly #siblings = new Set<Sibling>();
   readonly #byField = new Map<string, Sibling[]>();
@@ -69,8 +79,9 @@ export class FieldEditor {
   /** Whether a patch must leave the sibling, because that one's patch may have superseded this one. */
   readonly #mustKeep: (operation: Operation, sibling: Sibling) => boolean;
 
-  constructor(siblings: readonly Sibling[], work: BatchWork, ordersById: boolean) {
+  constructor(siblings: readonly Sibling[], work: BatchWork, ordersById: boolean, trims: boolean) {
     this.#mustKeep = ordersById ? isBelow : mayBeSupersededBy;
+    this.#trims = trims;
     const overlays = overlaysOf(siblings);
     const objects = overlays.flatMap(({ fields }) => fields ?? []);
     for (const { size } of objects) work.addCopy(0, size);
@@ -85,7 +96,10 @@ export class FieldEditor {
   }
 
   get siblings(): Sibling[] {
-    return [...this.#siblings];
+    const siblings = [...this.#siblings];
+    if (!this.#trims || !this.#hasPlainObject) return siblings;
+    const removals = siblings.filter(isPermanentRemoval);
+    return siblings.map((one) => (isPlain(one) ? withoutRemovedFields(one, removals) : one));
   }
 
   /** False once the object has no sibling left. The next patch then needs a new editor. */
@@ -120,15 +134,23 @@ export class FieldEditor {
     for (const object of this.#objects) object.apply(patch);
     for (const [name, value] of patch) {
       const rivalTime = this.#supersede(name, isNull(value), operation);
-      if (!isNull(value)) {
-        this.#add(newField(name, value, undefined, rivalTime));
-        continue;
-      }
-      const seen = this.#plain.filter((one) => objectOf(one.value)?.has(name));
-      if (seen.length > 0)
-        this.#add(newField(name, encoder.encode(seen.flatMap(namesOf).join()), "removal", 0));
+      if (!isNull(value)) this.#add(newField(name, value, undefined, rivalTime));
+      if (this.#hasPlainObject) this.#addRemovals(name, isNull(value), operation, newField);
     }
     return undefined;
+  }
+
+  /** Hides the field in the plain values. A new value of the field needs a removal only to free the old one. */
+  #addRemovals(name: string, isRemoval: boolean, operation: Operation, newField: NewField): void {
+    const permanent = this.#trims ? (this.#byField.get(name) ?? []).filter(isPermanentRemoval) : [];
+    const seen = this.#plain.filter(
+      (one) => objectOf(one.value)?.has(name) && !permanent.some((removal) => hides(removal, one)),
+    );
+    const trimmed = seen.filter((one) => this.#trims && shouldTrim(one, name, operation));
+    const removalOf = (values: readonly Sibling[]): Sibling =>
+      newField(name, encoder.encode(values.flatMap(namesOf).join()), "removal", 0);
+    if (trimmed.length > 0) this.#add(withOperation(removalOf(trimmed), undefined));
+    if (isRemoval && trimmed.length < seen.length) this.#add(removalOf(seen));
   }
 
   /** Drops the field's siblings that a patch replaces. Returns the latest time of a value that stays, or 0. */
@@ -138,7 +160,8 @@ export class FieldEditor {
     this.#byField.delete(name);
     let rivalTime = 0;
     for (const one of siblings) {
-      if (one.role === "removal") {
+      if (this.#trims && isPermanentRemoval(one)) this.#add(one);
+      else if (one.role === "removal") {
         // Another attempt of the removal may supersede this patch, so the removal must still hide the old field.
         const isReplaced = isRemoval && !this.#mustKeep(operation, one);
         if (isReplaced) this.#siblings.delete(one);
@@ -173,6 +196,27 @@ function mayBeSupersededBy({ at, retried }: Operation, sibling: Sibling): boolea
   // A first attempt can arrive late, after the retry of the other patch.
   if (operation === undefined || !(retried || operation.retried)) return false;
   return operation.at >= at - deadlineMsMax;
+}
+
+/** A patch that is older than the value may be a late duplicate, whose removal a merge must discard. */
+function shouldTrim({ value, operation }: Sibling, name: string, patch: Operation): boolean {
+  const isLarge = objectOf(value)!.get(name)!.length >= trimmedFieldBytesMin;
+  return isLarge && (operation === undefined || operation.at <= patch.at);
+}
+
+function isPermanentRemoval({ role, operation }: Sibling): boolean {
+  return role === "removal" && operation === undefined;
+}
+
+function withoutRemovedFields(plain: Sibling, removals: readonly Sibling[]): Sibling {
+  const object = objectOf(plain.value) ?? noFields;
+  const removed = removals.filter((one) => object.has(one.field!) && hides(one, plain));
+  if (removed.length === 0) return plain;
+  const fields = new Map(object);
+  for (const { field } of removed) fields.delete(field!);
+  const value = joinObject(fields);
+  // The remaining fields could have the form of a counter, which no patch may change.
+  return objectOf(value) === undefined ? plain : withValue(plain, value);
 }
 
 function overlaysOf(siblings: readonly Sibling[]): Overlay[] {

@@ -1,6 +1,6 @@
 /**
  * A 64-bit hash of a key's versions, compared by reads and anti-entropy. It covers the vector, the
- * extra dots and the siblings' dots. Values are skipped because a dot identifies its value.
+ * extra dots and the siblings' dots. Values are skipped because a dot identifies what its value reads as.
  * Operation IDs and times are skipped because differences in them need no repair, except an
  * expiry time that `expire` has changed.
  */

@@ -627,7 +627,10 @@ function mergeSameDot(match: Sibling, other: Sibling): Sibling {
   const preferOther =
     match.operation !== undefined &&
     (other.operation === undefined || hasHigherMark(other.operation, match.operation));
-  return preferOther ? withMergedExpiry(other, match) : withMergedExpiry(match, other);
+  const merged = preferOther ? withMergedExpiry(other, match) : withMergedExpiry(match, other);
+  // A patch may have trimmed removed fields from one copy of an object (updates/fields.ts).
+  if (match.value.length === other.value.length) return merged;
+  return withValue(merged, match.value.length < other.value.length ? match.value : other.value);
 }
 
 /**
@@ -655,6 +658,11 @@ export function withExpiry(
 /** Avoids a spread: a second V8 hidden class would deoptimize all code that handles siblings. */
 export function withOperation(sibling: Sibling, operation: Operation | undefined): Sibling {
   const { dot, time, expiresAt, value } = sibling;
+  return withOptionalFields({ dot, operation, time, expiresAt, value }, sibling);
+}
+
+export function withValue(sibling: Sibling, value: Uint8Array): Sibling {
+  const { dot, operation, time, expiresAt } = sibling;
   return withOptionalFields({ dot, operation, time, expiresAt, value }, sibling);
 }
 

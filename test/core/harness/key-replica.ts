@@ -118,6 +118,7 @@ class KeyReplica {
       bucketTtlMs: 0,
       endedKeptMax: 2,
       ordersById: this.ordersById,
+      trimsObjects: true,
       add,
     });
     const outcome = editor.apply(update, operation, this.ordersById);

@@ -205,6 +205,47 @@ describe("beside a plain value", () => {
   });
 });
 
+describe("a large field of an object that was written whole", () => {
+  const large = "x".repeat(10_000);
+
+  test.each([null, "short"])("takes no space on any replica after a patch to %j", (draft) => {
+    const { replicas } = replicasOf(3);
+    replicas[0].write(JSON.stringify({ draft: large, n: 0 }));
+    synchronize(replicas);
+    replicas[1].patch({ draft });
+    synchronize(replicas);
+    for (const replica of replicas) {
+      expect(replica.object).toEqual(draft === null ? { n: 0 } : { draft, n: 0 });
+      expect(replica.record.length).toBeLessThan(300);
+    }
+  });
+
+  test("stays removed after further patches, also beside an untrimmed copy of the object", () => {
+    const { replicas } = replicasOf(3);
+    const [a, b] = replicas;
+    a.write(JSON.stringify({ first: large, second: large + large, n: 0 }));
+    synchronize(replicas);
+    for (const first of [1, null, null]) a.patch({ first });
+    b.patch({ second: null });
+    synchronize(replicas);
+    for (const replica of replicas) expect(replica.object).toEqual({ n: 0 });
+    b.patch({ n: 1 });
+    expect(b.record.length).toBeLessThan(400);
+  });
+
+  test("survives a late duplicate of a patch that preceded the object", () => {
+    const { replicas, clock } = replicasOf(2);
+    const [a, b] = replicas;
+    const operation = a.newOperation();
+    a.patch({ draft: null }, {}, operation);
+    clock.now += 1_000;
+    b.write(JSON.stringify({ draft: large }));
+    b.patch({ draft: null }, {}, operation);
+    synchronize(replicas);
+    expect(b.object).toEqual({ draft: large });
+  });
+});
+
 test("a merge may exceed 1,000 fields, and then only patches that add none work", () => {
   const { replicas } = replicasOf(2);
   const [a, b] = replicas;

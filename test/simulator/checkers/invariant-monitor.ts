@@ -13,6 +13,7 @@ import { lockRecord } from "../../../src/core/protocol/transaction.ts";
 import { storedReply } from "../../../src/core/quorum/write-replies.ts";
 import { consistentBucketsOf } from "../../../src/core/ring/consistent-buckets.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import { splitObject } from "../../../src/core/updates/patch.ts";
 import { lockSiblingOf } from "../../../src/core/versions/locks.ts";
 import type { Dot, Versions } from "../../../src/core/versions/versions.ts";
 import { forEachOutcome, type TestWork } from "../../core/harness/single-writes.ts";
@@ -246,12 +247,29 @@ export class InvariantMonitor {
       const text = `${toMapKey(key)}=${Buffer.from(value).toString()}`;
       const known = this.#dots.get(name);
       if (known === undefined) this.#dots.set(name, { text, time });
-      else if (known.text !== text || (known.time !== time && !this.#reservedDots.has(name))) {
+      else if (
+        (known.text !== text && !differsInRemovedFields(known.text, text, key, versions)) ||
+        (known.time !== time && !this.#reservedDots.has(name))
+      ) {
         const earlier = `already used for ${known.text} at ${known.time}`;
         this.#violations.push(`${action} dot ${name} for ${text} at ${time}, ${earlier}`);
       }
     }
   }
+}
+
+/** Whether `text` is a copy of the `known` object, from which a patch has trimmed the removed fields. */
+function differsInRemovedFields(known: string, text: string, key: Key, record: Versions): boolean {
+  const prefix = `${toMapKey(key)}=`;
+  const [whole, trimmed] = [known, text].map((one) =>
+    one.startsWith(prefix) ? splitObject(Buffer.from(one.slice(prefix.length))) : undefined,
+  );
+  if (whole === undefined || trimmed === undefined) return false;
+  const isRemoved = (name: string): boolean =>
+    record.siblings.some(({ role, field }) => role === "removal" && field === name);
+  return [...whole.keys(), ...trimmed.keys()].every((name) =>
+    trimmed.has(name) ? `${trimmed.get(name)}` === `${whole.get(name)}` : isRemoved(name),
+  );
 }
 
 function hasSeveralKeys(requests: readonly { readonly key: Key }[]): boolean {

@@ -113,8 +113,11 @@ export class ModelKey {
   /** Returns `text` plus `amount`. Without `text`, returns the value of a set. */
   add(text: string | undefined, amount: number): string {
     if (this.encoding === "array") return JSON.stringify([JSON.parse(text ?? "[]"), amount].flat());
-    if (this.encoding === "object")
-      return JSON.stringify({ ...JSON.parse(text ?? "{}"), [fieldOf(amount)]: amount });
+    if (this.encoding === "object") {
+      const json = JSON.stringify({ ...JSON.parse(text ?? "{}"), [fieldOf(amount)]: amount });
+      // The zeros make the last field long enough for a patch to trim it from the stored object.
+      return `${json.slice(0, -1)}.${"0".repeat(64)}}`;
+    }
     const sum = Number(text ?? 0) + amount;
     if (Number.isNaN(sum)) throw new Error(`modify of ${this.name} received ${text}`);
     return `${sum}`.padEnd(this.encoding === "padded" ? paddedBytes : 0);
