@@ -2,6 +2,7 @@
 
 import type { Watch, WatchEvent, WatchOptions } from "./api.ts";
 import {
+  asRemovals,
   ChangeLog,
   changeLogBytesDefault,
   fromLatin1,
@@ -119,7 +120,7 @@ class EngineFeed implements ChangeFeed<StoredEntry> {
         return;
       }
       this.#position = page.position;
-      if (page.keys.length > 0) sink.report(page.keys);
+      if (page.keys.length > 0) sink.report(asRemovals(page.keys));
     }
     if (this.#position < log.head) return;
     this.#endWait = log.wait(this.#selection, (position) => {

@@ -10,8 +10,33 @@ export type KeySelection =
   | { readonly keys: ReadonlySet<string>; readonly prefix?: undefined }
   | { readonly prefix: string; readonly keys?: undefined };
 
+/**
+ * What a change has left of its key. This decides whether a later read that finds no value shows a delete,
+ * or has only missed the change. Of several changes of a key, the highest number counts.
+ */
+export const changeKinds = {
+  /** The key has a value, and none of its values expires. */
+  value: 0,
+  /** The key has a value, and one of its values expires. */
+  expiringValue: 1,
+  /** The key may have no value. */
+  removal: 2,
+} as const;
+export type ChangeKind = (typeof changeKinds)[keyof typeof changeKinds];
+export type KeyChange = readonly [key: string, kind: ChangeKind];
+
+export function combineKinds(kind: ChangeKind, other: ChangeKind | undefined): ChangeKind {
+  return other !== undefined && other > kind ? other : kind;
+}
+
+export function asRemovals(keys: Iterable<string>): KeyChange[] {
+  return Array.from(keys, (key) => [key, changeKinds.removal]);
+}
+
 export interface ChangePage {
   readonly keys: readonly string[];
+  /** One for each key. */
+  readonly kinds: readonly ChangeKind[];
   /** The position after the entries that were examined. */
   readonly position: number;
   readonly hasMore: boolean;
@@ -50,6 +75,8 @@ export class ChangeLog {
   readonly #bytes: Buffer;
   /** Where each entry starts, counted in all bytes ever appended. */
   readonly #starts: Float64Array;
+  /** Indexed like `#starts`. */
+  readonly #kinds: Uint8Array;
   #endByte = 0;
   #first: number;
   #head: number;
@@ -60,6 +87,7 @@ export class ChangeLog {
   constructor(capacityBytes: number, firstPosition = 0) {
     this.#bytes = Buffer.allocUnsafeSlow(capacityBytes);
     this.#starts = new Float64Array(Math.ceil(capacityBytes / entryBytesMin));
+    this.#kinds = new Uint8Array(this.#starts.length);
     this.#first = firstPosition;
     this.#head = firstPosition;
   }
@@ -74,12 +102,13 @@ export class ChangeLog {
     return this.#head;
   }
 
-  append(key: string): void {
+  append(key: string, kind: ChangeKind = changeKinds.removal): void {
     const [bytes, starts] = [this.#bytes, this.#starts];
     const start = this.#endByte;
     this.#endByte += key.length;
     if (this.#head - this.#first === starts.length) this.#first += 1;
     starts[this.#head % starts.length] = start;
+    this.#kinds[this.#head % starts.length] = kind;
     this.#head += 1;
     while (this.#first < this.#head && this.#endByte - this.#startOf(this.#first) > bytes.length)
       this.#first += 1;
@@ -93,16 +122,21 @@ export class ChangeLog {
   /** Returns the selected keys that changed after `from`, or undefined if the log lacks some. */
   read(from: number, { keys, prefix }: KeySelection): ChangePage | undefined {
     if (from < this.#first || from > this.#head) return undefined;
-    const found = new Set<string>();
+    const found = new Map<string, ChangeKind>();
     const end = Math.min(this.#head, from + examinedEntriesMax);
     let position = from;
     for (let bytes = 0; position < end && found.size < pageKeysMax && bytes < pageBytesMax;) {
       const key = this.keyAt(position++);
       if (keys === undefined ? !key.startsWith(prefix) : !keys.has(key)) continue;
-      found.add(key);
+      found.set(key, combineKinds(this.kindAt(position - 1), found.get(key)));
       bytes += key.length;
     }
-    return { keys: [...found], position, hasMore: position < this.#head };
+    const hasMore = position < this.#head;
+    return { keys: [...found.keys()], kinds: [...found.values()], position, hasMore };
+  }
+
+  kindAt(position: number): ChangeKind {
+    return this.#kinds[position % this.#kinds.length] as ChangeKind;
   }
 
   keyAt(position: number): string {

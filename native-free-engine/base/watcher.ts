@@ -2,10 +2,21 @@
  * Turns reports of changed keys into the events of a watch, for the engine, the client and HTTP. A
  * feed reports only keys, and the watcher reads each one. It reads a key once at a time, and again
  * if the key was reported meanwhile, so the last event of a key follows its last report.
+ *
+ * A read can miss the replica that reported a key. For example, in a network partition, owner 4 reports
+ * a new key, and the read reaches only owners 1 and 2. An absent key is therefore an event only if a
+ * report says that the key may have lost its value. Otherwise the watcher waits for the next report.
  */
 
 import { hash as digest } from "node:crypto";
-import type { KeySelection } from "./change-log.ts";
+import {
+  asRemovals,
+  type ChangeKind,
+  changeKinds,
+  combineKinds,
+  type KeyChange,
+  type KeySelection,
+} from "./change-log.ts";
 import {
   type Delivered,
   DeliveredKeys,
@@ -23,6 +34,9 @@ export interface KeyState<State> {
   /** The first time at which one of the values expires, or 0 for never. */
   readonly changesAt: number;
 }
+
+/** Undefined if the key is absent, or `no-record` if the read also found no tombstone or expired value. */
+export type ReadResult<State> = KeyState<State> | undefined | "no-record";
 
 export type WatcherEvent<State> =
   | { readonly type: "reset" | "ready" }
@@ -51,7 +65,7 @@ export interface ChangeSink {
   /** The feed reports every change from now on, so the current state can be listed. */
   begin(): void;
   /** Calls `commit` once these keys, and all that were reported earlier, are delivered. */
-  report(keys: readonly string[], commit?: () => void): void;
+  report(changes: Iterable<KeyChange>, commit?: () => void): void;
   /** The feed has reported its backlog. */
   caughtUp(): void;
   /** The feed cannot report changes. `caughtUp` follows when it can. */
@@ -67,8 +81,7 @@ export interface ChangeFeed<State> {
   resume(): void;
   /** Lists the selected keys after `after`, including any that may have been deleted. */
   list(after: string | undefined): Promise<{ keys: readonly string[]; next: string | undefined }>;
-  /** Resolves to undefined if the key is absent. */
-  read(key: string): Promise<KeyState<State> | undefined>;
+  read(key: string): Promise<ReadResult<State>>;
   /** Returns the code of an error after which a retry can succeed, and otherwise undefined. */
   transientCodeOf(error: unknown): string | undefined;
   close(): void;
@@ -97,8 +110,8 @@ interface Group {
 interface PendingKey {
   readonly key: string;
   readonly group: Group;
-  /** True if only the listing has named the key, so that its absence is not an event. */
-  isOnlyListed: boolean;
+  /** Combines all the reports. A key that only the listing has named counts as having a value. */
+  kind: ChangeKind;
   isReading: boolean;
   /** The group of a report that arrived during the read. */
   nextGroup: Group | undefined;
@@ -174,7 +187,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#delivered = new DeliveredKeys({
       budget: this.#budget,
       clock: this.#feed.clock,
-      onExpired: (key) => this.#pending.has(key) || this.#report([key], undefined, false),
+      onExpired: (key) => this.#onExpired(key),
     });
   }
 
@@ -192,25 +205,25 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   }
 
   /** The keys that are reported, but whose read has not finished. */
-  get pendingKeys(): Iterable<string> {
-    return this.#pending.keys();
+  get pendingChanges(): KeyChange[] {
+    return Array.from(this.#pending, ([key, { kind }]) => [key, kind]);
   }
 
-  /** The last round whose `keys` are delivered. */
+  /** The last round whose keys are delivered. */
   get completedRound(): number {
     return this.#completedRound;
   }
 
   /**
-   * Reads `keys` again, and returns the number of a new round. A key's first read in a round is an
+   * Reads the keys again, and returns the number of a new round. A key's first read in a round is an
    * event even if its state is unchanged, because a new subscriber may lack that state.
    */
-  startRound(keys: readonly string[]): number {
+  startRound(changes: Iterable<KeyChange>): number {
     const round = ++this.#round;
     const commit = (): void => {
       this.#completedRound = round;
     };
-    this.#report(keys, commit, false);
+    this.#report(changes, commit, false);
     return round;
   }
 
@@ -250,7 +263,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
         hasRoom: () => this.#hasRoom,
         reset: () => this.#reset(),
         begin: () => this.#begin(),
-        report: (keys, commit) => this.#report(keys, commit, false),
+        report: (changes, commit) => this.#report(changes, commit, false),
         caughtUp: () => {
           this.#isCaughtUp = true;
           this.#schedule();
@@ -312,7 +325,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     if (changesOnly && this.#isStale) this.#reset();
     if (changesOnly) return;
     if (selection.keys === undefined) this.#listing = { after: undefined, state: "due" };
-    else this.#report([...selection.keys], undefined, false);
+    else this.#report(asRemovals(selection.keys), undefined, false);
     this.#schedule();
   }
 
@@ -328,15 +341,20 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     return this.#pending.size + this.#groups.length < pendingMax;
   }
 
-  #report(keys: readonly string[], commit: Group["commit"], isListed: boolean): void {
+  /** The timer fires again while the key has its value, so a pending read needs no second report. */
+  #onExpired(key: string): void {
+    if (!this.#pending.has(key)) this.#report(asRemovals([key]), undefined, false);
+  }
+
+  #report(changes: Iterable<KeyChange>, commit: Group["commit"], isListed: boolean): void {
     const group = { pendingCount: 0, commit };
     this.#groups.push(group);
-    for (const key of keys) {
+    for (const [key, kind] of changes) {
       const pending = this.#pending.get(key);
-      if (pending === undefined) this.#enqueue(key, group, isListed);
+      if (pending === undefined) this.#enqueue(key, group, kind);
       else if (isListed) continue;
       else {
-        pending.isOnlyListed = false;
+        pending.kind = combineKinds(pending.kind, kind);
         // A read that has not started covers this report too, and its group completes first.
         if (!pending.isReading || pending.nextGroup !== undefined) continue;
         pending.nextGroup = group;
@@ -346,11 +364,11 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#schedule();
   }
 
-  #enqueue(key: string, group: Group, isOnlyListed: boolean): void {
+  #enqueue(key: string, group: Group, kind: ChangeKind): void {
     const pending: PendingKey = {
       key,
       group,
-      isOnlyListed,
+      kind,
       isReading: false,
       nextGroup: undefined,
       firstReadAt: undefined,
@@ -417,7 +435,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     pending.firstReadAt ??= this.#feed.clock.elapsed();
     this.#addReads(1);
     this.#addAheadBytes(reservedBytes);
-    let state: KeyState<State> | undefined;
+    let state: ReadResult<State>;
     let failure: { readonly error: unknown } | undefined;
     try {
       state = await this.#feed.read(pending.key);
@@ -436,8 +454,9 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#schedule();
   }
 
-  #onRead(pending: PendingKey, round: number, read: KeyState<State> | undefined): void {
-    const { key, group, nextGroup } = pending;
+  #onRead(pending: PendingKey, round: number, result: ReadResult<State>): void {
+    const { key, group, nextGroup, kind } = pending;
+    const read = result === "no-record" ? undefined : result;
     let bytes = eventOverheadBytes + key.length;
     for (const value of read?.values ?? []) bytes += value.length;
     this.#expectedBytes = Math.max(bytes, Math.floor(0.75 * this.#expectedBytes));
@@ -447,11 +466,11 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
       return;
     }
     if (nextGroup === undefined) this.#pending.delete(key);
-    else this.#enqueue(key, nextGroup, false);
+    else this.#enqueue(key, nextGroup, kind);
     const hash = read === undefined ? absentHash : hashOf(read);
     const previous = this.delivered.get(key);
-    const last = previous?.hash ?? (pending.isOnlyListed ? absentHash : undefined);
-    if (hash === last && round === (previous?.round ?? round)) {
+    const isRepeat = hash === previous?.hash && round === previous.round;
+    if (isRepeat || hasMissedValue(result, kind)) {
       group.pendingCount -= 1;
       return;
     }
@@ -469,7 +488,11 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
       const { keys, next } = await this.#feed.list(listing.after);
       if (this.#listing !== listing) return;
       this.#listing = next === undefined ? undefined : { after: next, state: "due" };
-      this.#report(keys, undefined, true);
+      this.#report(
+        keys.map((key) => [key, changeKinds.value]),
+        undefined,
+        true,
+      );
     } catch (error) {
       if (this.#listing !== listing) return;
       listing.state = "failed";
@@ -515,6 +538,12 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
       this.#consumers.shift()!({ done: false, value });
     }
   }
+}
+
+/** Whether the read found the key absent, although no report says that its value can be gone. */
+function hasMissedValue(result: ReadResult<unknown>, kind: ChangeKind): boolean {
+  if (kind === changeKinds.value) return result === undefined || result === "no-record";
+  return kind === changeKinds.expiringValue && result === "no-record";
 }
 
 function hashOf({ values, metadata }: KeyState<unknown>): string {

@@ -8,7 +8,9 @@
  */
 
 import {
+  changeKinds,
   fromLatin1,
+  type KeyChange,
   type KeySelection,
   toLatin1,
 } from "../../native-free-engine/base/change-log.ts";
@@ -22,7 +24,7 @@ import {
 import {
   type ChangeFeed,
   type ChangeSink,
-  type KeyState,
+  type ReadResult,
   staleAfterMs,
 } from "../../native-free-engine/base/watcher.ts";
 import type { Failed } from "../core/base/failure.ts";
@@ -32,8 +34,10 @@ import { keyRangeOf } from "../core/base/key-range.ts";
 import { pageKeysMax } from "../core/base/limits.ts";
 import { type LogPosition, pollReplyMs } from "../core/base/watch-poll.ts";
 import type { CommandOf, Result, ResultOf } from "../core/commands.ts";
+import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
 import { consistentBucketsOf, majorityOf } from "../core/ring/consistent-buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
+import { isConsistentContext } from "../core/versions/ballots.ts";
 import { dcToFollow, ownersIn } from "../core/watch/owners.ts";
 import { ClusterError, isClusterCode, isClusterError } from "../errors.ts";
 import { WatchCursors, type WatchPosition } from "./watch-cursor.ts";
@@ -141,7 +145,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     this.#states = new ReportedStates({
       budget,
       clock: this.clock,
-      report: (keys, commit) => this.#sink.report(keys, commit),
+      report: (changes, commit) => this.#sink.report(changes, commit),
       partitionOf: (key) => this.#partitionOf(key, this.#ring!),
       ownersOf: (partition) => this.#ownersOf!(partition),
       isFailed: (node) => this.#followers.get(node)?.status === "failed",
@@ -197,10 +201,10 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     };
   }
 
-  async read(key: string): Promise<KeyState<WatchedRead> | undefined> {
+  async read(key: string): Promise<ReadResult<WatchedRead>> {
     const state = await this.#states.read(key, () => this.get(key));
     const { values, written, version, expiries = [] } = state.result;
-    if (values.length === 0) return undefined;
+    if (values.length === 0) return hasFoundRecord(state) ? undefined : "no-record";
     const metadata = `${version ?? written.map(({ time }) => time)} ${expiries}`;
     const expiring = expiries.filter((time) => time > 0);
     return { state, values, metadata, changesAt: expiring.length > 0 ? Math.min(...expiring) : 0 };
@@ -234,8 +238,8 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   }
 
   /** The keys that the sources have reported, but the watcher has not received yet. */
-  get heldKeys(): Iterable<string> {
-    return this.#states.heldKeys;
+  get heldChanges(): KeyChange[] {
+    return this.#states.heldChanges;
   }
 
   /** Makes every later result of `read` at least as new as the owners' current states. */
@@ -243,7 +247,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     this.#states.startRound();
   }
 
-  /** Lets `keysMissedBy` serve a feed that is a few polls behind. */
+  /** Lets `changesMissedBy` serve a feed that is a few polls behind. */
   keepHistory(): void {
     this.#history ??= new PollHistory();
   }
@@ -252,17 +256,17 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
    * Returns the keys that this feed has reported beyond the positions of `other`. Returns undefined if
    * they are unknown, or if the feeds have different sources, so that a fault could reset only one.
    */
-  keysMissedBy(other: ClusterFeed): string[] | undefined {
+  changesMissedBy(other: ClusterFeed): KeyChange[] | undefined {
     if (!this.#isCaughtUp || !other.#isCaughtUp || this.#dc !== other.#dc) return undefined;
     if (this.#describeSources() !== other.#describeSources()) return undefined;
-    const missed: string[][] = [];
+    const missed: KeyChange[][] = [];
     for (const [node, { position }] of this.#followers) {
       const from = other.#followers.get(node)?.position;
       if (from === undefined || from.log !== position?.log || from.offset >= position.offset)
         continue;
-      const keys = this.#history?.keysAfter(node, from.offset);
-      if (keys === undefined) return undefined;
-      missed.push(keys);
+      const changes = this.#history?.changesAfter(node, from.offset);
+      if (changes === undefined) return undefined;
+      missed.push(changes);
     }
     return missed.flat();
   }
@@ -331,10 +335,12 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       !isGap &&
       epoch === follower.epoch &&
       this.#ring === this.#host.ring();
-    const keys = changes.keys.map(toLatin1);
+    const changed = changes.keys.map(
+      (key, index): KeyChange => [toLatin1(key), changes.kinds?.[index] ?? changeKinds.removal],
+    );
     const from = isGap ? undefined : follower.position;
     if (from === undefined) this.#history &&= new PollHistory();
-    else this.#history?.add(from.offset, { node, offset: position.offset, keys });
+    else this.#history?.add(from.offset, { node, offset: position.offset, changes: changed });
     Object.assign(follower, { position, status, excluded, epoch, hasReplied: true });
     if (isGap) this.#dropSource(node);
     // A listing or a `reset` follows, which covers the keys of this reply.
@@ -347,7 +353,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       };
       // The keys of a backlog are read, so that `ready` follows them.
       const report = isRoutine && epoch === this.#ring!.epoch ? changes.report : undefined;
-      this.#states.add({ node, askedAt, keys, report, commit });
+      this.#states.add({ node, askedAt, changes: changed, report, commit });
     }
     if (!isRoutine) this.#evaluate();
   }
@@ -513,6 +519,15 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
       this.#evaluate();
     }, outageRetryMs);
   }
+}
+
+/**
+ * Whether a read of an absent key found a tombstone or an expired value. A consistent read does not tell,
+ * and need not: the leader stores each expiry before it answers, and the owners report that as a removal.
+ */
+function hasFoundRecord({ context }: WatchedRead): boolean {
+  const known = decodeUnverifiedContext(context ?? new Uint8Array(0));
+  return known.vector.length + known.dots.length > 0 && !isConsistentContext(known);
 }
 
 /** Math.random suffices: another caller who guessed the ID could only make the watch poll again. */

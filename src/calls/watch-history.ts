@@ -1,10 +1,11 @@
 /** The last poll replies of a feed. They name the keys that a feed with earlier positions has missed. */
+import type { KeyChange } from "../../native-free-engine/base/change-log.ts";
 import type { NodeId } from "../core/base/ids.ts";
 
 interface Reply {
   readonly node: NodeId;
   readonly offset: number;
-  readonly keys: readonly string[];
+  readonly changes: readonly KeyChange[];
 }
 
 const repliesMax = 32;
@@ -17,11 +18,11 @@ export class PollHistory {
   #bytes = 0;
 
   /** `from` is the offset that the poll asked for. */
-  add(from: number, { node, offset, keys }: Reply): void {
+  add(from: number, { node, offset, changes }: Reply): void {
     if (!this.#since.has(node)) this.#since.set(node, from);
-    if (keys.length === 0) return;
-    const bytes = keys.reduce((sum, key) => sum + key.length, 0);
-    this.#replies.push({ node, offset, keys, bytes });
+    if (changes.length === 0) return;
+    const bytes = changes.reduce((sum, [key]) => sum + key.length, 0);
+    this.#replies.push({ node, offset, changes, bytes });
     this.#bytes += bytes;
     while (this.#replies.length > repliesMax || this.#bytes > keyBytesMax) {
       const oldest = this.#replies.shift()!;
@@ -31,10 +32,10 @@ export class PollHistory {
   }
 
   /** Returns undefined if the history does not reach back to `offset`. */
-  keysAfter(node: NodeId, offset: number): string[] | undefined {
+  changesAfter(node: NodeId, offset: number): KeyChange[] | undefined {
     if (offset < (this.#since.get(node) ?? Number.POSITIVE_INFINITY)) return undefined;
     return this.#replies.flatMap((one) =>
-      one.node === node && one.offset > offset ? one.keys : [],
+      one.node === node && one.offset > offset ? one.changes : [],
     );
   }
 }

@@ -11,7 +11,14 @@
  * The key's final state therefore arrives as it would with reads alone.
  */
 
-import { fromLatin1, toLatin1 } from "../../native-free-engine/base/change-log.ts";
+import {
+  type ChangeKind,
+  changeKinds,
+  combineKinds,
+  fromLatin1,
+  type KeyChange,
+  toLatin1,
+} from "../../native-free-engine/base/change-log.ts";
 import type { WatchBudget, WatchClock } from "../../native-free-engine/base/delivered-keys.ts";
 import type { Hash, NodeId, Partition } from "../core/base/ids.ts";
 import type { ReportedState, ResultOf, StateReport } from "../core/commands.ts";
@@ -32,7 +39,7 @@ export interface ReportedStatesDeps {
   readonly budget: WatchBudget;
   readonly clock: WatchClock;
   /** Passes keys to the watcher, which then calls `read` for each. */
-  report(keys: readonly string[], commit?: () => void): void;
+  report(changes: readonly KeyChange[], commit?: () => void): void;
   partitionOf(key: string): Partition;
   ownersOf(partition: Partition): readonly NodeId[];
   isFailed(node: NodeId): boolean;
@@ -42,14 +49,14 @@ export interface PollReply {
   readonly node: NodeId;
   /** The value of `sequence` when the poll was sent. */
   readonly askedAt: number;
-  readonly keys: readonly string[];
+  readonly changes: readonly KeyChange[];
   /** Without it, every key is read. */
   readonly report: StateReport | undefined;
   /** Called once the keys are delivered. */
   commit(): void;
 }
 
-interface HeldReply extends Omit<PollReply, "keys" | "report"> {
+interface HeldReply extends Omit<PollReply, "changes" | "report"> {
   readonly lateNodes: readonly NodeId[];
   heldCount: number;
 }
@@ -63,6 +70,8 @@ interface HeldReport {
 
 interface HeldKey {
   readonly partition: Partition;
+  /** Combines all the reports. */
+  kind: ChangeKind;
   /** The latest of each owner. */
   reports: HeldReport[];
   /** Includes the reports that later ones have replaced. */
@@ -99,7 +108,7 @@ export class ReportedStates {
   /** The running reads, which may return a state that is newer than any report. */
   readonly #reading = new Map<string, object>();
   /** The keys for the next `report`. */
-  #due: string[] = [];
+  #due: KeyChange[] = [];
   #valueBytes = 0;
   #cancelTimer: (() => void) | undefined;
   #checkCount = 0;
@@ -121,18 +130,18 @@ export class ReportedStates {
     return this.#held.size + this.#replies.length < heldMax;
   }
 
-  get heldKeys(): Iterable<string> {
-    return this.#held.keys();
+  get heldChanges(): KeyChange[] {
+    return Array.from(this.#held, ([key, { kind }]) => [key, kind]);
   }
 
-  add({ node, askedAt, keys, report, commit }: PollReply): void {
+  add({ node, askedAt, changes, report, commit }: PollReply): void {
     const reply = { node, askedAt, commit, lateNodes: report?.lateNodes ?? [], heldCount: 0 };
     this.#pollIntervalMs = report?.pollIntervalMs ?? this.#pollIntervalMs;
     this.#replies.push(reply);
-    keys.forEach((key, index) => {
+    changes.forEach(([key, kind], index) => {
       const state = report?.states[index];
-      if (state === undefined || this.#unread.has(key)) this.#requireRead(key);
-      else this.#hold(key, state, reply);
+      if (state === undefined || this.#unread.has(key)) this.#requireRead(key, kind);
+      else this.#hold(key, kind, state, reply);
     });
     this.#flush();
   }
@@ -182,9 +191,10 @@ export class ReportedStates {
     this.#cancelTimer = undefined;
   }
 
-  #hold(key: string, state: ReportedState, reply: HeldReply): void {
+  #hold(key: string, kind: ChangeKind, state: ReportedState, reply: HeldReply): void {
     const held = this.#held.get(key) ?? {
       partition: this.#deps.partitionOf(key),
+      kind,
       reports: [],
       reportCount: 0,
       offer: undefined,
@@ -194,6 +204,7 @@ export class ReportedStates {
     this.#release(held, (one) => one.reply.node === reply.node);
     held.reports.push({ reply, digest: state.digest, at: this.#checkCount });
     held.reportCount += 1;
+    held.kind = combineKinds(held.kind, kind);
     reply.heldCount += 1;
     const hasRoom = this.#valueBytes < valueBytesMax && this.#deps.budget.aheadBytes > 0;
     if (state.found !== undefined && hasRoom) {
@@ -251,7 +262,7 @@ export class ReportedStates {
     this.#takeAccepted(key);
     this.#accepted.set(key, state);
     this.#last.set(key, state.digest, state.stamp, toLatin1(state.signedContext ?? noBytes));
-    this.#due.push(key);
+    this.#due.push([key, held.kind]);
     held.offer = undefined;
     held.differsSince = undefined;
     this.#release(held, ({ digest }) => isSameHash(digest, state.digest));
@@ -270,7 +281,7 @@ export class ReportedStates {
     return state;
   }
 
-  #requireRead(key: string): void {
+  #requireRead(key: string, kind: ChangeKind = changeKinds.value): void {
     const held = this.#held.get(key);
     const state = held?.offer?.state;
     const context = toLatin1(state?.signedContext ?? noBytes);
@@ -278,7 +289,7 @@ export class ReportedStates {
     if (held !== undefined) this.#drop(key, held);
     this.#takeAccepted(key);
     this.#unread.set(key, offered ?? this.#unread.get(key));
-    this.#due.push(key);
+    this.#due.push([key, combineKinds(kind, held?.kind)]);
   }
 
   #drop(key: string, held: HeldKey): void {

@@ -11,6 +11,7 @@
  * - The new watcher tracks the expiry of every key that the old one did.
  */
 
+import { changeKinds, type KeyChange } from "../../native-free-engine/base/change-log.ts";
 import { absentHash, type KeyRead, type Watcher } from "../../native-free-engine/base/watcher.ts";
 import type { ClusterFeed } from "./watch-feed.ts";
 import type { WatchedRead } from "./watch-states.ts";
@@ -44,13 +45,14 @@ export interface Transfer {
 export function startTransfer(from: TransferParty, to: TransferParty): Transfer | undefined {
   // The subscribers would keep the state of every listed key.
   if (from.hasListed && !to.hasListed) return undefined;
-  const missed = to.feed.keysMissedBy(from.feed);
+  const missed = to.feed.changesMissedBy(from.feed);
   if (missed === undefined) return undefined;
   const pending = [from, to].flatMap(({ watcher, feed }) => [
-    ...watcher.pendingKeys,
-    ...feed.heldKeys,
+    ...watcher.pendingChanges,
+    ...feed.heldChanges,
   ]);
-  const reread = new Set([...missed, ...pending]);
+  const changes: KeyChange[] = [...missed, ...pending];
+  const reread = new Set(changes.map(([key]) => key));
   const [old, current] = [from.watcher.delivered, to.watcher.delivered];
   const states = new Map<string, OldState>();
   for (const [key, { hash, checkAt }] of old) {
@@ -60,6 +62,8 @@ export function startTransfer(from: TransferParty, to: TransferParty): Transfer 
     // Reading this key would give the other subscribers an event without a change.
     if (!current.has(key) && !reread.has(key)) return undefined;
     reread.add(key);
+    const isDeleted = current.get(key)?.hash === absentHash;
+    changes.push([key, isDeleted ? changeKinds.removal : changeKinds.expiringValue]);
   }
   if (from.hasListed) {
     for (const [key, { hash }] of current)
@@ -67,7 +71,7 @@ export function startTransfer(from: TransferParty, to: TransferParty): Transfer 
     for (const key of reread) states.set(key, { hash: old.get(key)?.hash });
   }
   to.feed.startRound();
-  const round = to.watcher.startRound([...reread]);
+  const round = to.watcher.startRound(changes);
   return { round, cursor: from.watcher.cursor, states, isDifference: from.hasListed };
 }
 

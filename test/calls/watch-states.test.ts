@@ -1,5 +1,6 @@
 /** Checks `ReportedStates` against a model of three owners, with delayed copies, polls and reads. */
 import { expect, test } from "vitest";
+import { asRemovals } from "../../native-free-engine/base/change-log.ts";
 import { ReportedStates } from "../../src/calls/watch-states.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";
@@ -26,7 +27,7 @@ class Model {
       },
     },
     report: (keys, commit) => {
-      for (const key of keys) this.due.add(key);
+      for (const [key] of keys) this.due.add(key);
       this.commits.push(commit!);
     },
     partitionOf: () => 0,
@@ -105,7 +106,8 @@ class Model {
         this.committed[i] = length;
       };
       this.later(() => {
-        this.states.add({ node, askedAt, keys, report, commit } as never);
+        const changes = asRemovals(keys);
+        this.states.add({ node, askedAt, changes, report, commit } as never);
         this.poll(node, length);
       });
     };

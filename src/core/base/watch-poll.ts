@@ -1,5 +1,6 @@
 /** A watcher's request for the keys that have changed on one node, and its result. */
 
+import type { ChangeKind } from "../../../native-free-engine/base/change-log.ts";
 import type { NodeId, Partition } from "./ids.ts";
 
 /** A place in one node's change log. Each process gives its log a new ID. */
@@ -29,6 +30,8 @@ export interface Poll {
 
 export interface Changes {
   readonly keys: readonly Uint8Array[];
+  /** One for each key. Without them, every change may be a removal. */
+  readonly kinds?: readonly ChangeKind[] | undefined;
   readonly position: LogPosition;
   /** The log lacks the requested position. `position` is then the current one. */
   readonly isGap: boolean;

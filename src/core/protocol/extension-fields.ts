@@ -1,5 +1,6 @@
 /** The table of extension fields. docs/formats/protocol.md describes each tag. */
 
+import { changeKinds } from "../../../native-free-engine/base/change-log.ts";
 import type { HealthReport } from "../base/health.ts";
 import type { Actor } from "../base/ids.ts";
 import { bucketsMax, repeatedOperationsMax, siblingSetMax } from "../base/limits.ts";
@@ -77,6 +78,7 @@ const time: FieldCodec<number> = {
 };
 const forwardPath = struct({ isRelayed: oneOf([false, true], "relay flag"), refusedBy: varints });
 const unmergedEntry = struct({ index: varint, isTooLarge: oneOf([false, true], "size flag") });
+const changeKind = oneOf(Object.values(changeKinds), "change kind");
 const actor: Codec<Actor> = { write: (w, id) => w.hex(id, 8), read: (r) => r.actor() };
 const reservation = struct({ id: varint, durationMs: varint, ageMs: varint });
 const olderSibling = struct({ expiresAt: varint, value: block });
@@ -254,6 +256,12 @@ export const extensionFields: readonly Field[] = [
   property(121, message("forward"), "caller", varint),
   property(123, health, "fullForMs", varint),
   property(124, command("put", "update", "atomic"), "writeId", writeId),
+  property(125, result("changes"), "kinds", {
+    write: (w, kinds) => {
+      for (const kind of kinds) changeKind.write(w, kind);
+    },
+    read: (r, { keys }) => keys.map(() => changeKind.read(r)),
+  }),
   property(126, lockedKey, "fences", laneSequences),
   property(127, { ...command("atomic"), kinds: ["forward"] }, "idempotency", idempotency),
   property(127, { ...result("atomic"), kinds: ["forward-reply"] }, "isReplayed", flag),

@@ -20,7 +20,7 @@ export const pollCodec = struct<Omit<Poll, "wantsStates">>({
   epoch: varint,
 });
 
-export const changesCodec = struct<Changes>({
+export const changesCodec = struct<Omit<Changes, "kinds">>({
   keys: list(block, 1),
   position: logPosition,
   isGap: flag("gap flag"),

@@ -21,6 +21,9 @@ export interface Feature {
 /** A patch trims removed and replaced fields from an object that was written whole (updates/fields.ts). */
 export const trimmedObjects: Feature = { protocol: 7, release: "0.7.0" };
 
+/** The reply to a watch's poll says whether each change may have removed the key's value. */
+export const watchChangeKinds: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

@@ -19,6 +19,7 @@ import type { CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { Forwarder } from "../requests/forwarder.ts";
+import { supports, watchChangeKinds } from "../ring/features.ts";
 import { storesData } from "../ring/ring-state.ts";
 import type { StateReporter } from "./state-reporter.ts";
 
@@ -158,10 +159,12 @@ export class WatchRequests {
   #reply(
     now: Millis,
     bucket: string,
-    { records, ...changes }: Extract<StoreOutcome, { kind: "changes" }>,
+    { records, kinds, ...outcome }: Extract<StoreOutcome, { kind: "changes" }>,
     answer: ResultCallback,
   ): void {
     const { ring, stateReporter } = this.#deps;
+    const sendsKinds = outcome.keys.length > 0 && supports(ring().state, watchChangeKinds);
+    const changes = sendsKinds ? { ...outcome, kinds } : outcome;
     // The watcher compares the reply's epoch with its own, so the states must be from that ring.
     if (!records?.length || changes.epoch !== ring().state.epoch) answer(changes);
     else

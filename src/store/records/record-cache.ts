@@ -28,8 +28,8 @@ export interface RecordWrite {
   previous: RecordWrite | undefined;
   /** True if a later write was built on this one. */
   hasSuccessor: boolean;
-  /** True until a write that a read can observe is in the change log. */
-  isUnreported: boolean;
+  /** The written record, until the write is in the change log. Undefined if no read can observe the write. */
+  unreported: Versions | undefined;
 }
 
 /** Local data if `target` is `selfTarget`, else a hint for node `target`. */

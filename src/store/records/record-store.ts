@@ -181,14 +181,14 @@ export class RecordStore {
       cause === "gc"
         ? versions.siblings.length === before.versions.siblings.length
         : keepsConsistentValue(before.versions, versions);
-    const isUnreported = cached.target === selfTarget && !keepsValues;
+    const unreported = cached.target === selfTarget && !keepsValues ? versions : undefined;
     cached.lastWrite = {
       record: cached,
       commit,
       before,
       previous,
       hasSuccessor: false,
-      isUnreported,
+      unreported,
     };
     if (cached.target === selfTarget) return;
     const { hints } = this.#deps;
@@ -200,8 +200,8 @@ export class RecordStore {
   finishWrite(write: RecordWrite): void {
     const { record } = write;
     if (!write.commit.hasFailed) {
-      if (write.isUnreported) this.#deps.changes.record(record.key);
-      write.isUnreported = false;
+      if (write.unreported !== undefined) this.#deps.changes.record(record.key, write.unreported);
+      write.unreported = undefined;
       write.previous = undefined;
       if (record.lastWrite === write) record.lastWrite = undefined;
     } else {

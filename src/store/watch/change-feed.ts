@@ -5,9 +5,13 @@
  */
 
 import {
+  type ChangeKind,
   ChangeLog,
   type ChangePage,
+  changeKinds,
+  combineKinds,
   fromLatin1,
+  type KeyChange,
   type KeySelection,
   toLatin1,
 } from "../../../native-free-engine/base/change-log.ts";
@@ -19,7 +23,8 @@ import { staleLockMs } from "../../core/consistent/lock-steps.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
 import type { RingView } from "../../core/ring/ring.ts";
 import { isResponseKey } from "../../core/updates/idempotency.ts";
-import { lockSiblingOf } from "../../core/versions/locks.ts";
+import { lockSiblingOf, withoutLock } from "../../core/versions/locks.ts";
+import { holdsValue } from "../../core/versions/sibling.ts";
 import type { Versions } from "../../core/versions/versions.ts";
 import { ChangedRecords, type ChangedRecordsDeps } from "./changed-records.ts";
 import { WatchedExpiries, type WatchedExpiriesDeps } from "./watched-expiries.ts";
@@ -35,9 +40,17 @@ interface WatchedBucket {
 export interface SavedChangeLog {
   readonly first: number;
   readonly keys: readonly string[];
+  /** One for each key. A file of 0.6.0 has none. */
+  readonly kinds?: readonly ChangeKind[];
   readonly earlierLogs: readonly LogPosition[];
   readonly buckets: readonly (readonly [string, WatchedBucket])[];
   readonly ownedSince: readonly (readonly [Partition, number])[];
+}
+
+interface LockedKey {
+  readonly key: Key;
+  /** A removal if the key has a value, because the transaction may delete it. */
+  readonly kind: ChangeKind;
 }
 
 interface ChangeFeedDeps extends WatchedExpiriesDeps, ChangedRecordsDeps {
@@ -70,25 +83,30 @@ export class ChangeFeed {
   readonly #expiries: WatchedExpiries;
   readonly #records: ChangedRecords;
   /** The locked keys of all buckets, because a transaction can commit after a bucket's first poll. */
-  readonly #locked = new KeyTable<Key>();
+  readonly #locked = new KeyTable<LockedKey>();
   /** The locked keys of watched buckets, in the order in which their locks become stale. */
-  readonly #freshLocks = new Map<string, { readonly key: Key; readonly staleAt: Millis }>();
+  readonly #freshLocks = new Map<string, LockedKey & { readonly staleAt: Millis }>();
   #isAwaitingStaleLocks = false;
 
   constructor(deps: ChangeFeedDeps) {
     this.#deps = deps;
-    this.#expiries = new WatchedExpiries(deps, (key) => this.record(key));
+    this.#expiries = new WatchedExpiries(deps, (key) => this.#append(key, changeKinds.removal));
     this.#records = new ChangedRecords(deps);
   }
 
-  record(key: Key): void {
+  /** Logs a write that has changed the key to `versions`. */
+  record(key: Key, versions: Versions): void {
+    if (this.#log !== undefined) this.#append(key, kindOf(versions));
+  }
+
+  #append(key: Key, kind: ChangeKind): void {
     const log = this.#log;
     if (log === undefined) return;
     const bucket = this.#buckets.get(key.bucket);
     if (bucket === undefined) return;
     if (bucket.waitingCount === 0 && bucket.polledAt < log.first) this.#stopAbandonedBuckets(log);
     else if (this.#ownedSince.has(partitionOf(key, this.#deps.partitions)))
-      log.append(toLatin1Name(key));
+      log.append(toLatin1Name(key), kind);
   }
 
   /** Call when a write completes. If `isPending`, `versions` is from a write that has not. */
@@ -97,7 +115,9 @@ export class ChangeFeed {
     if (!this.#records.isEmpty && this.#buckets.has(key.bucket))
       this.#records.onWrite(toLatin1Name(key));
     if (lockSiblingOf(versions) !== undefined) {
-      if (versions.siblings.length > 1 || !isResponseKey(key)) this.#trackLock(key);
+      const hasValue = versions.siblings.length > 1;
+      const kind = hasValue ? changeKinds.removal : changeKinds.value;
+      if (hasValue || !isResponseKey(key)) this.#trackLock({ key, kind });
     } else if (!isPending && !this.#locked.isEmpty) {
       this.#locked.delete(key);
       if (this.#freshLocks.size > 0) this.#freshLocks.delete(toMapKey(key));
@@ -108,12 +128,13 @@ export class ChangeFeed {
    * A lock changes no value, so it is logged only once it is stale. The watcher's read then finishes
    * a transaction whose coordinator has failed.
    */
-  #trackLock(key: Key): void {
-    this.#locked.set(key, key);
+  #trackLock(locked: LockedKey): void {
+    const { key, kind } = locked;
+    this.#locked.set(key, locked);
     if (!this.#buckets.has(key.bucket)) return;
     const name = toMapKey(key);
     this.#freshLocks.delete(name);
-    this.#freshLocks.set(name, { key, staleAt: this.#deps.elapsed() + staleLockMs });
+    this.#freshLocks.set(name, { key, kind, staleAt: this.#deps.elapsed() + staleLockMs });
     if (!this.#isAwaitingStaleLocks) void this.#logStaleLocks();
   }
 
@@ -125,7 +146,7 @@ export class ChangeFeed {
       if (waitMs > 0) await sleep(waitMs);
       if (this.#freshLocks.get(name) !== entry) continue;
       this.#freshLocks.delete(name);
-      this.record(entry.key);
+      this.#append(entry.key, entry.kind);
     }
     this.#isAwaitingStaleLocks = false;
   }
@@ -134,24 +155,24 @@ export class ChangeFeed {
    * A transaction is acknowledged before its keys are unlocked, so a backlog includes the locked keys.
    * The watcher's reads wait for them. Those that exceed the reply's limit are logged instead.
    */
-  #reportLocks({ keys, prefix }: KeySelection): string[] {
-    const names: string[] = [];
+  #reportLocks({ keys, prefix }: KeySelection): KeyChange[] {
+    const changes: KeyChange[] = [];
     let bytes = 0;
-    for (const key of this.#locked.values()) {
+    for (const { key, kind } of this.#locked.values()) {
       const name = toLatin1Name(key);
       if (keys === undefined ? !name.startsWith(prefix) : !keys.has(name)) continue;
       bytes += name.length;
-      if (bytes <= lockedBytesMax) names.push(name);
-      else if (this.#freshLocks.delete(toMapKey(key))) this.record(key);
+      if (bytes <= lockedBytesMax) changes.push([name, kind]);
+      else if (this.#freshLocks.delete(toMapKey(key))) this.#append(key, kind);
     }
-    return names;
+    return changes;
   }
 
   /** Call before the partition's records are deleted, which is not a change of their keys. */
   onDrop(partition: Partition): void {
     this.#ownedSince.delete(partition);
     this.#records.clear();
-    for (const key of this.#locked.values())
+    for (const { key } of this.#locked.values())
       if (partitionOf(key, this.#deps.partitions) === partition) this.#locked.delete(key);
   }
 
@@ -173,7 +194,8 @@ export class ChangeFeed {
     const answer = (page: ChangePage | undefined): void => {
       const keyAt = prefixOf(poll.bucket).length;
       const bytesOf = (name: string): Uint8Array => fromLatin1(name.slice(keyAt));
-      const names = page?.keys.concat(locked) ?? [];
+      const names = page?.keys.concat(locked.map(([name]) => name)) ?? [];
+      const kinds = page?.kinds.concat(locked.map(([, kind]) => kind)) ?? [];
       // Another poll has received these changes, so more may follow.
       const isShared = bucket.polledAt > (from ?? 0);
       const records = poll.wantsStates
@@ -183,6 +205,11 @@ export class ChangeFeed {
       done({
         kind: "changes",
         keys: names.map((name, index) => records?.[index]?.key.bytes ?? bytesOf(name)),
+        // A record can be newer than the log. The watcher skips later reports of the same record.
+        kinds: kinds.map((kind, index) => {
+          const versions = records?.[index]?.versions;
+          return versions && !lockSiblingOf(versions) ? combineKinds(kind, kindOf(versions)) : kind;
+        }),
         records,
         position: { log: id, offset: page?.position ?? log.head },
         isGap: page === undefined && poll.position !== undefined,
@@ -219,23 +246,25 @@ export class ChangeFeed {
 
   /** Returns undefined if no bucket is watched. No write may be pending or follow. */
   save(): SavedChangeLog | undefined {
-    for (const key of this.#locked.values()) this.record(key);
+    for (const { key, kind } of this.#locked.values()) this.#append(key, kind);
     this.#freshLocks.clear();
     const log = this.#log;
     if (log === undefined) return undefined;
     const own = this.#id === undefined ? [] : [{ log: this.#id, offset: log.head }];
+    const positions = Array.from({ length: log.head - log.first }, (_, i) => log.first + i);
     return {
       first: log.first,
-      keys: Array.from({ length: log.head - log.first }, (_, i) => log.keyAt(log.first + i)),
+      keys: positions.map((position) => log.keyAt(position)),
+      kinds: positions.map((position) => log.kindAt(position)),
       earlierLogs: [...this.#earlierLogs, ...own].slice(-earlierLogsMax),
       buckets: [...this.#buckets].map(([name, one]) => [name, { ...one, waitingCount: 0 }]),
       ownedSince: [...this.#ownedSince],
     };
   }
 
-  load({ first, keys, earlierLogs, buckets, ownedSince }: SavedChangeLog): void {
+  load({ first, keys, kinds, earlierLogs, buckets, ownedSince }: SavedChangeLog): void {
     this.#log = new ChangeLog(this.#deps.capacityBytes, first);
-    for (const key of keys) this.#log.append(key);
+    for (const [index, key] of keys.entries()) this.#log.append(key, kinds?.[index]);
     this.#earlierLogs = earlierLogs;
     this.#buckets = new Map(buckets);
     this.#ownedSince = new Map(ownedSince);
@@ -259,7 +288,7 @@ export class ChangeFeed {
       this.#records.clear();
       bucket = { since: log.head, polledAt: log.head, waitingCount: 0 };
       this.#buckets.set(name, bucket);
-      for (const key of this.#locked.values()) if (key.bucket === name) this.#trackLock(key);
+      for (const one of this.#locked.values()) if (one.key.bucket === name) this.#trackLock(one);
     }
     this.#buckets.delete(name);
     this.#buckets.set(name, bucket);
@@ -297,6 +326,13 @@ export class ChangeFeed {
     for (const [partition, since] of this.#ownedSince) if (since > epoch) gained.push(partition);
     return gained;
   }
+}
+
+function kindOf(versions: Versions): ChangeKind {
+  const { siblings } = withoutLock(versions);
+  if (!siblings.some(holdsValue)) return changeKinds.removal;
+  const expires = siblings.some(({ expiresAt }) => expiresAt !== 0);
+  return expires ? changeKinds.expiringValue : changeKinds.value;
 }
 
 function prefixOf(bucket: string): string {

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { ChangeLog } from "../../../native-free-engine/base/change-log.ts";
+import { ChangeLog, changeKinds } from "../../../native-free-engine/base/change-log.ts";
 
 const anyKey = fc.string({
   unit: fc.constantFrom("a", "b", "\xff", "\0"),
@@ -15,7 +15,9 @@ test("a read returns every later key, or a gap once the log has wrapped", async 
     for (let at = 0; at <= keys.length; at++) {
       const later = keys.slice(at);
       const fits = later.length <= 4 && later.join("").length <= 256;
-      const page = { keys: [...new Set(later)], position: 7 + keys.length, hasMore: false };
+      const unique = [...new Set(later)];
+      const kinds = unique.map(() => changeKinds.removal);
+      const page = { keys: unique, kinds, position: 7 + keys.length, hasMore: false };
       expect(log.read(7 + at, { prefix: "" })).toEqual(fits ? page : undefined);
     }
     expect(log.read(8 + keys.length, { prefix: "" })).toBeUndefined();
@@ -41,4 +43,13 @@ test("a waiter wakes once, at the first key that it selects", async () => {
   log.append("z");
   await Promise.resolve();
   expect(woken).toEqual(["prefix 1", "keys 2", "ended 5"]);
+});
+
+test("a page has the highest kind of each key's changes", () => {
+  const log = new ChangeLog(1024);
+  const { value, expiringValue, removal } = changeKinds;
+  for (const kind of [value, removal, value]) log.append("deleted", kind);
+  for (const kind of [expiringValue, value]) log.append("expiring", kind);
+  expect(log.read(0, { prefix: "" })?.kinds).toEqual([removal, expiringValue]);
+  expect(log.read(2, { prefix: "" })?.kinds).toEqual([value, expiringValue]);
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { asRemovals } from "../../../native-free-engine/base/change-log.ts";
 import { Watcher } from "../../../native-free-engine/base/watcher.ts";
 
 test("watchers share one limit on running reads, and each waiting consumer gets one more", async () => {
@@ -8,7 +9,7 @@ test("watchers share one limit on running reads, and each waiting consumer gets 
   const watchers = readCounts.map((_, i) => {
     const feed = {
       clock: { now: () => 0, elapsed: () => 0 },
-      start: (sink) => sink.report(keys),
+      start: (sink) => sink.report(asRemovals(keys)),
       read: () => new Promise(() => readCounts[i]++),
       resume() {},
       close() {},

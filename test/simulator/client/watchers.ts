@@ -7,6 +7,7 @@ import { settleMs } from "../model/conditions.ts";
 import type { ModelBucket, ModelKey } from "../model/history.ts";
 import type { MayLose, ModelWatcher } from "../model/model.ts";
 import { expiryDelayMsMax, findMissedWrite, isExpiryLate } from "../model/watch-delays.ts";
+import { mayReportDelete } from "../model/watch-deletes.ts";
 import { mayGoBack, mayMissExpiry, type Regression } from "../model/watch-regressions.ts";
 import { mayReset } from "../model/watch-resets.ts";
 import type { Caller } from "./caller.ts";
@@ -193,6 +194,7 @@ class SimWatcher implements ModelWatcher {
     if (event.key.includes("\0")) this.#fail("an internal key was reported");
     if (!this.#selects(event.key)) this.#fail(`${event.key} is not selected`);
     const found = event.type === "put" ? event : undefined;
+    if (found === undefined) this.#checkDelete(event.key);
     this.#checkExpiry(event.key);
     const hasCounted = addsCounts(this.#view.get(event.key), found);
     this.#view.set(event.key, found);
@@ -212,6 +214,13 @@ class SimWatcher implements ModelWatcher {
       () => !mayReset(model, { bucket: this.#bucket.name, ...this.#selection }, logBytes, from, to),
     );
     this.#positionsAt = Math.max(from, to - this.#pausedMsSince(to) - settleMs);
+  }
+
+  #checkDelete(key: string): void {
+    // A watch of named keys starts with a delete for each absent one.
+    if ("keys" in this.#selection && !this.#changesOnly && !this.#view.has(key)) return;
+    const event = { bucket: this.#bucket.name, key, from: this.#startedAt, to: this.#now };
+    this.#suspect(`nobody deleted ${key}`, () => !mayReportDelete(this.#caller.model, event));
   }
 
   #checkBacklog(): void {

@@ -22,6 +22,8 @@ export const valueExemptions = {
   "pubsub-lost-message": { knownLimit: "redis-lost-message", applies },
   "watch-log-overflow": { knownLimit: "watch-reset", applies },
   "watch-lost-owners": { knownLimit: "watch-reset", applies },
+  "watch-protocol-6": { promise: "Watches", applies },
+  "watch-cancelled-write": { knownLimit: "cancelled-write", applies },
   "watch-new-home": { knownLimit: "watch-reset", applies },
   "watch-faulty-relay": { knownLimit: "watch-reset", applies },
   "watch-clock-error": { knownLimit: "watch-expired-value", applies },
