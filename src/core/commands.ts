@@ -108,6 +108,8 @@ export type Command =
        * takes a new ID when a node asks for one (requests/id-order.ts).
        */
       readonly earlierIds?: readonly Operation[] | undefined;
+      /** The IDs of other calls that this write supersedes, whether or not it has read them. */
+      readonly replaces?: readonly Operation[] | undefined;
       readonly w: number | undefined;
       readonly strict: boolean;
       readonly deadlineMs: number;
@@ -126,6 +128,7 @@ export type Command =
       readonly reservationId?: number | undefined;
       readonly writeId?: WriteId | undefined;
       readonly earlierIds?: readonly Operation[] | undefined;
+      readonly replaces?: readonly Operation[] | undefined;
       /** A consistent bucket ignores the quorum settings. */
       readonly r: number | undefined;
       readonly w: number | undefined;
@@ -460,6 +463,7 @@ export function copyPut(put: PutCommand): Mutable<PutCommand> {
     writeId: put.writeId,
     operation: put.operation,
     earlierIds: put.earlierIds,
+    replaces: put.replaces,
     w: put.w,
     strict: put.strict,
     deadlineMs: put.deadlineMs,
@@ -475,6 +479,7 @@ export function copyUpdate(command: UpdateCommand): Mutable<UpdateCommand> {
     update: command.update,
     operation: command.operation,
     earlierIds: command.earlierIds,
+    replaces: command.replaces,
     sent: command.sent,
     clientClock: command.clientClock,
     reservationId: command.reservationId,

@@ -28,6 +28,7 @@ import {
   isWrite,
   resultBytesOf,
 } from "../../core/commands.ts";
+import { replacedIds, supports } from "../../core/ring/features.ts";
 import { type ClusterCode, ClusterError, withMessage } from "../../errors.ts";
 import type { NodeReply } from "../connection/connection.ts";
 import { isLate } from "../connection/request-window.ts";
@@ -62,6 +63,7 @@ import {
 import { Hedging } from "./hedging.ts";
 import type { OutageRetries } from "./outage-retries.ts";
 import { endsReservation } from "./reservation.ts";
+import { UncertainWrites } from "./uncertain-writes.ts";
 
 /**
  * A lane starts no further call while this many of its requests wait for a connection. More than one
@@ -95,6 +97,7 @@ export class CallDispatcher {
   readonly #waitingCalls = Array.from({ length: laneCount }, () => new Set<Call>());
   readonly #callsInBackoff = new Set<Call>();
   readonly #abandoned = new AbandonedTransactions();
+  readonly #uncertainWrites = new UncertainWrites();
   /** Writes that wait for an abandoned transaction to end, oldest first. */
   readonly #heldCalls = new Set<Call>();
   readonly #abortWatch = new AbortWatch<Call>((call) =>
@@ -138,6 +141,7 @@ export class CallDispatcher {
       const now = performance.now();
       const call = new Call(request, resolve, reject);
       call.write = write;
+      if (this.#mayNameUncertainWrites) call.replaces = this.#uncertainWrites.replacedBy(request);
       call.index = this.#calls.length;
       this.#calls.push(call);
       if (signal !== undefined) this.#abortWatch.add(signal, call);
@@ -180,6 +184,12 @@ export class CallDispatcher {
   close(): void {
     this.#isClosed = true;
     for (const call of [...this.#calls]) this.#fail(call, clientClosedError(call));
+  }
+
+  get #mayNameUncertainWrites(): boolean {
+    if (this.#uncertainWrites.isEmpty) return false;
+    const { ring } = this.#connections;
+    return ring !== undefined && supports(ring, replacedIds);
   }
 
   /** Sends an attempt of the call. Returns false if the call must wait for a connection. */
@@ -276,7 +286,10 @@ export class CallDispatcher {
     }
     this.#scheduleDispatch(lane);
     if (result.kind === "failed") this.#onFailure(call, attempt, result, now);
-    else if (this.#finish(call)) call.resolve(reply);
+    else if (this.#finish(call)) {
+      if (call.replaces !== undefined) this.#uncertainWrites.forget(call);
+      call.resolve(reply);
+    }
   }
 
   /** Runs once for a frame's replies, and before their callers can take the room for new calls. */
@@ -404,6 +417,7 @@ export class CallDispatcher {
   /** An uncertain transaction with an ID stays pending until a `resolve` or its deadline ends it. */
   #fail(call: Call, error: ClusterError): void {
     if (this.#calls[call.index] !== call) return;
+    if (error.applied === "maybe") this.#uncertainWrites.add(call);
     const isUncertain = call.write !== undefined && error.applied === "maybe" && !this.#isClosed;
     if (isUncertain && this.#abandoned.add(call)) {
       // Otherwise a later abort would find no attempt, and end the call as not applied.

@@ -17,6 +17,8 @@ import {
   isRepeatable,
   isWrite,
 } from "../../core/commands.ts";
+import type { RingState } from "../../core/ring/ring-state.ts";
+import type { Operation } from "../../core/versions/operations.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../../errors.ts";
 import type { NodeReply, ReplyListener } from "../connection/connection.ts";
 import { payloadBytesOf } from "../connection/request-batcher.ts";
@@ -42,6 +44,8 @@ export interface CallRequest extends CallScope {
   readonly signedContext: Uint8Array | undefined;
   /** The preferred coordinator, or 0 for none. */
   readonly preferred: NodeId;
+  /** True for a set or a delete that replaces whatever the key holds. */
+  readonly isOverwrite?: boolean | undefined;
 }
 
 /** The subset of `Connection` that the call dispatcher needs. */
@@ -65,6 +69,7 @@ export interface NodeConnection {
 }
 
 export interface ConnectionSource {
+  readonly ring?: RingState | undefined;
   /** Picks the best usable connection, preferring untried ones. Undefined if none is usable. */
   choose(
     request: CallRequest,
@@ -168,6 +173,8 @@ export class Call {
   nextAttemptAt = 0;
   /** Replaces the command's operation ID, once a node has refused that as too low. */
   renewedIds: RenewedIds | undefined;
+  /** The IDs of the uncertain writes that this one supersedes (uncertain-writes.ts). */
+  replaces: readonly Operation[] | undefined;
   /** True if an earlier attempt with the current operation ID failed but may still have taken effect. */
   mayBeApplied = false;
   /** True once the default timeout has been extended for a late reply. */
@@ -241,6 +248,7 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
   if (command.kind === "update") {
     const update = copyUpdate(command);
     update.earlierIds = earlierIds;
+    update.replaces = call.replaces;
     update.operation = { at, nonce, retried: appliedStatusOf(call) !== "no" };
     update.deadlineMs = deadlineMs;
     update.clientClock = now;
@@ -255,6 +263,7 @@ export function commandForAttempt(call: Call, remainingMs: number, now: number):
   const put = copyPut(command);
   put.operation = { at, nonce, retried: retried || isRetry };
   put.earlierIds = earlierIds;
+  put.replaces = call.replaces;
   put.deadlineMs = deadlineMs;
   put.clientClock = now;
   put.writeId = writeId;

@@ -11,7 +11,7 @@ import type { ExpiringValue, KeyCommand, PutCommand, Reservation } from "../../c
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { orderedIds, supports } from "../../core/ring/features.ts";
 import { isDecimal } from "../../core/updates/counter.ts";
-import type { Update } from "../../core/updates/update.ts";
+import { conditionOf, type Update } from "../../core/updates/update.ts";
 import { noOperations, type Operation } from "../../core/versions/operations.ts";
 import type {
   Found,
@@ -33,7 +33,8 @@ import type { CallRequest, CallScope } from "../dispatch/call.ts";
 
 /** The options of a write, with the internal ones that `set`, `modify` and `update` use. */
 export type WriteOptions = PutOptions &
-  Pick<PutCommand, "writtenAt" | "readFirst" | "role" | "reservationId">;
+  Pick<PutCommand, "writtenAt" | "readFirst" | "role" | "reservationId"> &
+  Pick<CallRequest, "isOverwrite">;
 
 type UpdateOptions = ReadWriteOptions & Pick<PutCommand, "reservationId">;
 
@@ -122,7 +123,8 @@ export class KeyRequests implements ReadWriter {
       deadlineMs: 0,
       trace: options.trace === true,
     };
-    const reply = await this.#deps.calls.run(this.#request(command, call));
+    const isOverwrite = (update.kind === "set" || update.kind === "delete") && !conditionOf(update);
+    const reply = await this.#deps.calls.run(this.#request(command, call, undefined, isOverwrite));
     const { result } = reply;
     return {
       stored: storedFromReply(reply),
@@ -221,13 +223,14 @@ export class KeyRequests implements ReadWriter {
       deadlineMs: 0,
       trace: options.trace === true,
     };
-    return this.#request(command, call, context);
+    return this.#request(command, call, context, options.isOverwrite);
   }
 
   #request(
     command: KeyCommand,
     { lane, deadline, signal }: CallScope,
     context?: Context,
+    isOverwrite?: boolean,
   ): CallRequest {
     return {
       command,
@@ -235,6 +238,7 @@ export class KeyRequests implements ReadWriter {
       bucket: this,
       signedContext: context?.bytes,
       preferred: context?.fastest ?? 0,
+      isOverwrite,
       lane,
       deadline,
       signal,

@@ -295,7 +295,10 @@ export class ReadThenWrite {
   async write(value: Uint8Array | undefined, found: Found, expiry?: Expiry): Promise<Stored> {
     // A delete has no expiry.
     const { ttlMs, expiresAt } = value === undefined ? {} : (expiry ?? this.defaultExpiry(found));
-    const rank = expiry === undefined ? this.#rankOfChange(found) : ({ role: "set" } as const);
+    const rank =
+      expiry === undefined
+        ? this.#rankOfChange(found)
+        : ({ role: "set", isOverwrite: true } as const);
     const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt };
     return withDegraded(
       await this.#bucketOrSession.put(this.#key, value, options, this.#call),

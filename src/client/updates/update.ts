@@ -208,7 +208,7 @@ export class KeyUpdate {
   #trySetAtNode(value: Uint8Array, { ttlMs, expiresAt }: Expiry): Promise<Stored | undefined> {
     const { r, w, strict, trace } = this.#options;
     const readFirst = { r: checkedQuorum("r", r) };
-    const options = { readFirst, w, strict, trace, ttlMs, expiresAt };
+    const options = { readFirst, isOverwrite: true, w, strict, trace, ttlMs, expiresAt };
     return this.#bucketOrSession
       .put(this.#key, value, options, this.#call)
       .catch((error: unknown) => (isContentionError(error) ? undefined : Promise.reject(error)));

@@ -15,7 +15,12 @@ import {
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import { healthyExpiredKeptMax } from "../quorum/client-write.ts";
 import { hasOnlyCountsSince } from "../quorum/set.ts";
-import { checkOverwrite, findStoredEarlierId, hasOperation } from "../requests/id-order.ts";
+import {
+  checkOverwrite,
+  findStoredEarlierId,
+  hasOperation,
+  namedIdsOf,
+} from "../requests/id-order.ts";
 import { type KeyTask, latestDeadlineOf } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
@@ -150,7 +155,7 @@ export class UpdatePlanner {
     const operations: Operation[] = [];
     let mustWrite = false;
     const outcomeOf = (command: UpdateCommand): Edited | Failed => {
-      const { key, sent, earlierIds } = command;
+      const { key, sent } = command;
       const operation = this.#idOf(command, found);
       const update = ordinaryUpdateOf(command);
       const isRemembered = isDeduplicated(update);
@@ -177,7 +182,7 @@ export class UpdatePlanner {
       // Marking every patch would keep 256 IDs, which is several times the size of a small object.
       if (isRemembered)
         operations.push(update.kind === "patch" ? operation : { ...operation, retried: true });
-      if (earlierIds?.length) operations.push(...earlierIds.map(asRepeated));
+      if (isRemembered) for (const id of namedIdsOf(command)) operations.push(id);
       mustWrite ||= outcome.isWrite;
       return outcome;
     };

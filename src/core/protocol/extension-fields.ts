@@ -230,6 +230,7 @@ export const extensionFields: readonly Field[] = [
       for (const entry of entries) Object.assign(entry, { number: optionalVerdict.read(r) });
     },
   }),
+  property(102, command("put", "update"), "replaces", operationIds),
   property(103, { ...put, kinds: ["forward"] }, "hasExactBase", flag),
   property(103, { ...result("found", "stored"), kinds: ["forward-reply"] }, "counts", countsRead),
   field(

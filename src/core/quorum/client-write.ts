@@ -5,11 +5,12 @@ import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
 import type { ExpiringValue, PutCommand } from "../commands.ts";
 import { hasCrdtPrefix, hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import type { ClientWrite, Written } from "../events.ts";
+import { namedIdsOf } from "../requests/id-order.ts";
 import type { RequestDefaults } from "../requests/pending-request.ts";
 import type { WritePlacement } from "../requests/placement.ts";
 import { isDecimal } from "../updates/counter.ts";
 import { type CounterSibling, type CountsRead, countsReadFrom } from "../updates/counter-base.ts";
-import { asRepeated, joinOperations } from "../versions/operations.ts";
+import { joinOperations, olderSiblingId } from "../versions/operations.ts";
 import { holdsValue, type SiblingRole, withoutFields } from "../versions/sibling.ts";
 import {
   type CausalContext,
@@ -83,10 +84,12 @@ export function toClientWrite(
 }
 
 /** Adds the IDs that the put names, so that it supersedes their writes on every replica. */
-function contextOfPut({ context = emptyContext, earlierIds }: PutCommand): CausalContext {
-  if (!earlierIds?.length) return context;
+function contextOfPut(put: PutCommand): CausalContext {
+  const { context = emptyContext } = put;
+  const named = namedIdsOf(put);
+  if (named.length === 0) return context;
   const { vector, dots, operations } = context;
-  return { vector, dots, operations: joinOperations(operations, earlierIds.map(asRepeated)) };
+  return { vector, dots, operations: joinOperations(operations, named) };
 }
 
 /** Returns the counts that the context of the write's result must carry, as that of a read does. */
@@ -142,7 +145,7 @@ function olderSiblingChanges(
 ): Change[] {
   return siblings.map(({ value, expiresAt }, i) => {
     const age = siblings.length - i;
-    const operation = { ...newest.operation, nonce: (newest.operation.nonce + age) >>> 0 };
+    const operation = olderSiblingId(newest.operation, age);
     const writtenAt = Math.max(0, (newest.writtenAt ?? newest.time) - age);
     const dropsLosers = isLww && i === 0;
     return {

@@ -266,6 +266,7 @@ export function toUpdate(
     update,
     operation,
     earlierIds: set.earlierIds,
+    replaces: set.replaces,
     sent,
     reservationId,
     r,

@@ -25,9 +25,11 @@ import {
   isReliableOperationAge,
 } from "../versions/future-operations.ts";
 import {
+  asRepeated,
   containsOperation,
   isNewerThanAll,
   isSameOperation,
+  noOperations,
   type Operation,
 } from "../versions/operations.ts";
 
@@ -49,6 +51,15 @@ export function findStoredEarlierId(
 ): Operation | undefined {
   if (!earlierIds?.length || hasOperation(found, operation)) return undefined;
   return earlierIds.find((id) => hasOperation(found, id));
+}
+
+/** Returns the IDs that the write records as superseded, although it may not have read their writes. */
+export function namedIdsOf({
+  earlierIds,
+  replaces,
+}: Pick<PutCommand, "earlierIds" | "replaces">): readonly Operation[] {
+  if (!earlierIds?.length && replaces === undefined) return noOperations;
+  return [...(earlierIds ?? []), ...(replaces ?? [])].map(asRepeated);
 }
 
 /** Returns a refusal unless the set may supersede all that it has read. The key must lack its IDs. */

@@ -48,3 +48,6 @@ export const repeatedIds: Feature = { protocol: 7, release: "0.7.0" };
 
 /** A `set` or `patch` supersedes only writes with lower operation IDs (requests/id-order.ts). */
 export const orderedIds: Feature = { protocol: 7, release: "0.7.0" };
+
+/** A write names the uncertain writes that it supersedes (client/dispatch/uncertain-writes.ts). */
+export const replacedIds: Feature = { protocol: 7, release: "0.7.0" };

@@ -35,6 +35,11 @@ export function asRepeated({ at, nonce }: Operation): Operation {
   return { at, nonce, retried: true, repeated: true };
 }
 
+/** Returns the ID of the value that a put of several siblings stores `age` places before its newest. */
+export function olderSiblingId(put: Operation, age: number): Operation {
+  return { ...put, nonce: (put.nonce + age) >>> 0 };
+}
+
 /** Whether `a` has a mark that `b` lacks. */
 export function hasHigherMark(a: Operation | undefined, b: Operation | undefined): boolean {
   return a?.retried === true && (b === undefined || markOf(a) > markOf(b));

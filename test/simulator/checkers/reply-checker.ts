@@ -10,6 +10,7 @@ import { type Key, toMapKey } from "../../../src/core/base/key.ts";
 import { requestsMax } from "../../../src/core/base/limits.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
+import { namedIdsOf } from "../../../src/core/requests/id-order.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import type { TestWork } from "../../core/harness/single-writes.ts";
 import { includesContext, includesDot } from "./causality.ts";
@@ -84,7 +85,7 @@ export class ReplyChecker {
       this.violations.push(`too many pending requests at node ${node}: ${open}`);
     if (command.kind === "put") this.#attemptsOf(command.operation).sent += 1;
     // A client names only IDs of which an attempt got no refusal, even if that one never reached a node.
-    for (const id of command.earlierIds ?? []) this.#attemptsOf(id).sent += 1;
+    for (const id of namedIdsOf(command)) this.#attemptsOf(id).sent += 1;
     const before = this.#priorStrictWrites(node, command);
     const { period } = this.#strictQuorums;
     return (result) => {

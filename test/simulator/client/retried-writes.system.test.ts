@@ -140,3 +140,72 @@ describe("on a healthy cluster", () => {
       await s.settle(Promise.all(loops));
     }));
 });
+
+describe("a write that a node stored before it was cut off, and that its caller aborted,", () => {
+  async function abortAfterStoring(s: BucketScenario, write): Promise<void> {
+    const controller = new AbortController();
+    void cutOffNextWriter(s).then(() => controller.abort());
+    const call = write({ signal: controller.signal });
+    await expect(s.settle(call)).rejects.toMatchObject({ code: "ABORTED", applied: "maybe" });
+    await s.cluster.run(8_000);
+  }
+
+  const abortedWrites = {
+    set: (bucket, options) => bucket.set("k", { old: 1 }, options),
+    patch: (bucket, options) => bucket.patch("k", { old: 1 }, options),
+    modify: (bucket, options) => bucket.modify("k", () => ({ old: 1 }), options),
+    putSiblings: (bucket, options) =>
+      bucket.putSiblings("k", [{ value: 1 }, { value: 2 }], options),
+  };
+  const overwrites = {
+    delete: { write: (bucket) => bucket.delete("k"), expected: [] },
+    set: { write: (bucket) => bucket.set("k", "new"), expected: ["new"] },
+    "session's set": { write: (bucket) => bucket.session().set("k", "new"), expected: ["new"] },
+  };
+
+  test.each([
+    ["set", "delete"],
+    ["set", "set"],
+    ["set", "session's set"],
+    ["patch", "delete"],
+    ["modify", "set"],
+    ["putSiblings", "delete"],
+  ])("a %s, does not undo the caller's %s", (aborted, overwrite) =>
+    run(async (s, bucket) => {
+      await abortAfterStoring(s, (options) => abortedWrites[aborted](bucket, options));
+      await s.settle(overwrites[overwrite].write(bucket));
+      expect(await valuesAfterHealing(s, "k")).toEqual(overwrites[overwrite].expected);
+    }),
+  );
+
+  test.each([
+    { effect: "is superseded by", later: { book: null, pen: 2 }, expected: { pen: 2 } },
+    { effect: "keeps the other field of", later: { pen: 2 }, expected: { book: 1, pen: 2 } },
+  ])("a patch of two fields, $effect the patch $later", ({ later, expected }) =>
+    run(async (s, bucket) => {
+      await abortAfterStoring(s, (options) => bucket.patch("k", { book: 1, pen: 1 }, options));
+      await s.settle(bucket.patch("k", later));
+      expect(await valuesAfterHealing(s, "k")).toEqual([expected]);
+    }),
+  );
+});
+
+test.each(["put", "patch"])(
+  "an aborted %s that arrives 40 ms late does not undo the caller's delete",
+  (method) =>
+    run(async (s) => {
+      // Requests alternate between the two nodes.
+      const bucket = await s.via<unknown>([1, 2]);
+      for (const key of ["a", "b", "c", "d"]) {
+        for (const node of [1, 2]) s.network.holdRequests(node, 40);
+        const controller = new AbortController();
+        const call = bucket[method](key, { old: 1 }, { signal: controller.signal });
+        void s.cluster.pause(1).then(() => controller.abort());
+        await expect(s.settle(call)).rejects.toMatchObject({ applied: "maybe" });
+        for (const node of [1, 2]) s.network.holdRequests(node, 0);
+        await s.settle(bucket.delete(key));
+        await s.cluster.run(1_000);
+        expect((await s.settle(bucket.get(key, { r: 3 }))).values).toEqual([]);
+      }
+    }),
+);
