@@ -87,6 +87,8 @@ export type Command =
       readonly readDigest?: string | undefined;
       /** The call that wrote a decimal integer. Default: `put` with a context, and `set` without. */
       readonly role?: StartRole | undefined;
+      /** The call gave no TTL. The put repeats the expiry time that it read, or creates the key. */
+      readonly followsExpiry?: true | undefined;
       /** Versions that a put stores again, under their own dots. Not sent. */
       readonly kept?: Versions | undefined;
       /** Changes some siblings of `kept`, in place of a value. Not sent. */
@@ -454,6 +456,7 @@ export function copyPut(put: PutCommand): Mutable<PutCommand> {
     hasExactBase: put.hasExactBase,
     readDigest: put.readDigest,
     role: put.role,
+    followsExpiry: put.followsExpiry,
     kept: put.kept,
     edit: put.edit,
     readFirst: put.readFirst,

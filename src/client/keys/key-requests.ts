@@ -33,7 +33,7 @@ import type { CallRequest, CallScope } from "../dispatch/call.ts";
 
 /** The options of a write, with the internal ones that `set`, `modify` and `update` use. */
 export type WriteOptions = PutOptions &
-  Pick<PutCommand, "writtenAt" | "readFirst" | "role" | "reservationId"> &
+  Pick<PutCommand, "writtenAt" | "readFirst" | "role" | "followsExpiry" | "reservationId"> &
   Pick<CallRequest, "isOverwrite">;
 
 type UpdateOptions = ReadWriteOptions & Pick<PutCommand, "reservationId">;
@@ -211,6 +211,7 @@ export class KeyRequests implements ReadWriter {
       olderSiblings,
       writtenAt: options.writtenAt,
       readFirst: options.readFirst,
+      followsExpiry: options.followsExpiry,
       reservationId: options.reservationId,
       // A node cannot tell an empty context from none.
       role: isDecimal(value)

@@ -26,8 +26,10 @@ import { deadlineMsMin } from "../../core/base/limits.ts";
 import type { Reservation } from "../../core/commands.ts";
 import { type Crdt, fromSiblings } from "../../core/crdt/crdt.ts";
 import { pnCounter } from "../../core/crdt/pn-counter.ts";
+import { hasCrdtPrefix } from "../../core/crdt/prefixes.ts";
 import { decodeUnverifiedContext } from "../../core/protocol/signed-context.ts";
-import { isPnCounter, parseDecimal } from "../../core/updates/counter.ts";
+import { expiryFollowers, type Feature, supports } from "../../core/ring/features.ts";
+import { isDecimal, isPnCounter, parseDecimal } from "../../core/updates/counter.ts";
 import {
   formatKeyVersion,
   isBallot,
@@ -299,11 +301,27 @@ export class ReadThenWrite {
       expiry === undefined
         ? this.#rankOfChange(found)
         : ({ role: "set", isOverwrite: true } as const);
-    const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt };
+    const followsExpiry = (expiry === undefined && this.#followsExpiry(value)) || undefined;
+    const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt, followsExpiry };
     return withDegraded(
       await this.#bucketOrSession.put(this.#key, value, options, this.#call),
       found,
     );
+  }
+
+  /** Whether the value merges with concurrent writes, and must leave the key's expiry time to them. */
+  #followsExpiry(value: Uint8Array | undefined): boolean {
+    if (value === undefined || this.#setsExpiry || !this.#supports(expiryFollowers)) return false;
+    return hasCrdtPrefix(value) || isDecimal(value);
+  }
+
+  #supports(feature: Feature): boolean {
+    const ring = this.#deps.ring();
+    return ring !== undefined && supports(ring, feature);
+  }
+
+  get #setsExpiry(): boolean {
+    return this.#options.ttlMs !== undefined || this.#options.expiresAt !== undefined;
   }
 
   /**
@@ -329,8 +347,7 @@ export class ReadThenWrite {
 
   /** The expiry that the options set. Without one, an existing key keeps its expiry time. */
   defaultExpiry(found: Found): Expiry {
-    const setsExpiry = this.#options.ttlMs !== undefined || this.#options.expiresAt !== undefined;
-    if (setsExpiry || found.values.length === 0) return this.#options;
+    if (this.#setsExpiry || found.values.length === 0) return this.#options;
     const expiresAt = this.expiresAt(found);
     return expiresAt === Number.POSITIVE_INFINITY ? { ttlMs: expiresAt } : { expiresAt };
   }

@@ -23,9 +23,9 @@ import { baseOfCounts, replacedByAll } from "../updates/counter-base.ts";
 import { FieldEditor } from "../updates/fields.ts";
 import { invalidPatch, parsePatch } from "../updates/patch.ts";
 import { hasInformedStart, isStartValue, keepsContainedStart } from "../updates/start-values.ts";
-import { expiryAfter, nextExpiry, type Sum, type Update } from "../updates/update.ts";
+import { expiryAfter, keepsExpiry, nextExpiry, type Sum, type Update } from "../updates/update.ts";
 import { type Edit, unassignedDot } from "../versions/edit.ts";
-import { expiryVersionOf, lifetimesOf, sinceFor, sinceOf } from "../versions/lifetimes.ts";
+import { latestExpiryVersionOf, lifetimesOf, sinceFor, sinceOf } from "../versions/lifetimes.ts";
 import { withoutLock } from "../versions/locks.ts";
 import type { Operation } from "../versions/operations.ts";
 import {
@@ -45,6 +45,8 @@ export interface EditorContext {
   readonly ordersById: boolean;
   /** Whether a patch trims removed fields from the objects that were written whole. */
   readonly trimsObjects: boolean;
+  /** Whether the cluster supports the mark `followsExpiry`. */
+  readonly marksFollowers: boolean;
   add(values: readonly Uint8Array[], by: number, replaced: PnCounter): Sum | Failed;
 }
 
@@ -61,6 +63,8 @@ interface Expiry {
   readonly expiresAt: Millis;
   /** See `expiryVersionOf`. */
   readonly version: Millis;
+  /** The mark for the update's new siblings. */
+  readonly followsExpiry: true | undefined;
 }
 
 /**
@@ -217,10 +221,13 @@ export class KeyEditor {
     const counts = pnCounter.value(withStart(counterOf(counters)!, 0));
     const start = parseDecimal(update.value)! - counts;
     if (!Number.isSafeInteger(start)) return outOfRange(-counts);
-    const { now, bucketTtlMs } = this.#context;
+    const { now, bucketTtlMs, marksFollowers } = this.#context;
     const expiresAt = update.expiresAt ?? expiryAfter(update.ttlMs ?? bucketTtlMs, now);
-    const expiry = this.#expiryOf(view, expiresAt, expiresAt !== expiryTimeOf(view));
+    const current = expiryTimeOf(view);
+    const isChange = marksFollowers ? !keepsExpiry(update, current, now) : expiresAt !== current;
+    const expiry = this.#expiryOf(view, expiresAt, isChange);
     const number = this.#newSibling(view, encodeDecimal(start), operation, expiry, {
+      expirySetAt: expiry.followsExpiry && (expiry.version || undefined),
       role: "degraded",
     });
     const kept = view.visible.filter((one) => !holdsValue(one) || isPnCounter(one.value));
@@ -252,18 +259,21 @@ export class KeyEditor {
   }
 
   #expiryOf({ visible }: KeyView, expiresAt: Millis, isChange: boolean): Expiry {
-    if (isChange)
-      return { expiresAt, version: Math.max(this.#time, latestVersionOf(this.#siblings) + 1) };
+    if (isChange) {
+      const version = Math.max(this.#time, latestExpiryVersionOf(this.#siblings) + 1);
+      return { expiresAt, version, followsExpiry: undefined };
+    }
     // After a merge, the key's expiry time must not depend on a sibling that a write may supersede.
     const isUniform = visible.every((one) => one.expiresAt === expiresAt);
-    return { expiresAt, version: latestVersionOf(visible) + Number(!isUniform) };
+    const version = latestExpiryVersionOf(visible) + Number(!isUniform);
+    return { expiresAt, version, followsExpiry: this.#context.marksFollowers || undefined };
   }
 
   #newSibling(
     view: KeyView,
     value: Uint8Array,
     operation: Operation | undefined,
-    { expiresAt }: Expiry,
+    { expiresAt, followsExpiry }: Expiry,
     optional: OptionalFields,
     after: Millis = -1,
   ): Sibling {
@@ -271,13 +281,20 @@ export class KeyEditor {
     const sibling = { dot: unassignedDot, operation, time, expiresAt, value };
     const { expirySetAt, counterBase, field, role } = optional;
     const since = sinceFor(time, view.since ?? this.#time);
-    return withOptionalFields(sibling, { expirySetAt, counterBase, field, role, since });
+    return withOptionalFields(sibling, {
+      expirySetAt,
+      counterBase,
+      field,
+      role,
+      since,
+      followsExpiry,
+    });
   }
 
   /** Replaces the visible siblings. `holdsResets` means that a new one has the base of the others. */
   #replace(view: KeyView, next: readonly Sibling[], expiry: Expiry, holdsResets: boolean): void {
     const { expiresAt, version } = expiry;
-    const isChange = version > latestVersionOf(view.visible);
+    const isChange = version > latestExpiryVersionOf(view.visible);
     const current = next.map((one) =>
       isChange && one.expirySetAt !== version ? withExpiry(one, expiresAt, version) : one,
     );
@@ -318,10 +335,6 @@ function expiryTimeOf({ values }: KeyView): Millis | undefined {
   if (values.length === 0) return undefined;
   const times = values.map(({ expiresAt }) => expiresAt);
   return times.includes(0) ? 0 : Math.max(...times);
-}
-
-function latestVersionOf(siblings: readonly Sibling[]): Millis {
-  return siblings.reduce((latest, one) => Math.max(latest, expiryVersionOf(one)), 0);
 }
 
 function withoutStart(counters: readonly Uint8Array[]): Uint8Array {

@@ -24,7 +24,13 @@ import {
 import { type KeyTask, latestDeadlineOf } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import { type CoordinatorDeps, requestDefaultsOf } from "../requests/pending-request.ts";
-import { orderedIds, repeatedIds, supports, trimmedObjects } from "../ring/features.ts";
+import {
+  expiryFollowers,
+  orderedIds,
+  repeatedIds,
+  supports,
+  trimmedObjects,
+} from "../ring/features.ts";
 import { BatchWork } from "../updates/batch-work.ts";
 import { parseDecimal } from "../updates/counter.ts";
 import {
@@ -42,6 +48,7 @@ import {
   conditionOf,
   isDeduplicated,
   type KeyState,
+  keepsExpiry,
   type Update,
   type UpdateContext,
 } from "../updates/update.ts";
@@ -102,6 +109,8 @@ interface Replacement {
   readonly role: StartRole | undefined;
   /** The last change is a `modify`, which must not outrank a value that it could not read. */
   readonly isModify: boolean;
+  /** The last change is a `modify` whose call gave no TTL. */
+  readonly followsExpiry: boolean;
 }
 
 export class UpdatePlanner {
@@ -210,6 +219,7 @@ export class UpdatePlanner {
       endedKeptMax: this.#mayMissWrites(key, found) ? siblingsMax : healthyExpiredKeptMax,
       ordersById: supports(this.#deps.ring().state, orderedIds),
       trimsObjects: supports(this.#deps.ring().state, trimmedObjects),
+      marksFollowers: supports(this.#deps.ring().state, expiryFollowers),
       add: this.#adderFor(key),
     };
     const work = new BatchWork(this.#deps.tuning?.batchWorkBytesMax);
@@ -294,6 +304,7 @@ export class UpdatePlanner {
     // A condition holds only for the first change of a batch.
     const isModify = last !== undefined && conditionOf(last) !== undefined;
     const isNumber = last?.kind === "set" && parseDecimal(last.value) !== undefined;
+    const readExpiry = read.values.length > 0 ? read.expiresAt : undefined;
     const replacement: Replacement = {
       state,
       operations,
@@ -304,6 +315,7 @@ export class UpdatePlanner {
       counterBase,
       role: isNumber ? (isModify ? "modify" : "set") : undefined,
       isModify,
+      followsExpiry: isModify && last?.kind === "set" && keepsExpiry(last, readExpiry, context.now),
     };
     const put = this.#putFor(tasks.slice(0, outcomes.length), found, replacement);
     // A duplicate stores the values that it read again, under their own dots. Under its operation ID,
@@ -376,6 +388,7 @@ export class UpdatePlanner {
       counterBase: plan.counterBase,
       hasExactBase: this.mayEdit(key) || undefined,
       role: plan.role,
+      followsExpiry: plan.followsExpiry || undefined,
       expiresAt,
       olderSiblings:
         values.length > 1 ? values.slice(0, -1).map((value) => ({ value, expiresAt })) : undefined,

@@ -254,6 +254,7 @@ export const extensionFields: readonly Field[] = [
   property(110, result("atomic"), "failures", partFailures),
   property(111, command("get"), "reservation", reservation),
   property(111, command("put", "update"), "reservationId", varint),
+  property(113, put, "followsExpiry", flag),
   property(121, message("forward"), "caller", varint),
   property(123, health, "fullForMs", varint),
   property(124, command("put", "update", "atomic"), "writeId", writeId),

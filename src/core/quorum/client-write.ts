@@ -8,6 +8,8 @@ import type { ClientWrite, Written } from "../events.ts";
 import { namedIdsOf } from "../requests/id-order.ts";
 import type { RequestDefaults } from "../requests/pending-request.ts";
 import type { WritePlacement } from "../requests/placement.ts";
+import { expiryFollowers, supports } from "../ring/features.ts";
+import type { RingState } from "../ring/ring-state.ts";
 import { isDecimal } from "../updates/counter.ts";
 import { type CounterSibling, type CountsRead, countsReadFrom } from "../updates/counter-base.ts";
 import { joinOperations, olderSiblingId } from "../versions/operations.ts";
@@ -56,6 +58,7 @@ export function toClientWrite(
   // Last-write-wins keeps one value, so its siblings need neither a counter base nor a role.
   const mayHaveBase = !isLww && (value !== undefined || isDelete);
   const expiredKeptMax = isOwnerDown || !isReplicaCurrent ? siblingsMax : healthyExpiredKeptMax;
+  const role = isLww ? undefined : roleOf(value, put.role);
   const change = {
     operation,
     time,
@@ -63,7 +66,8 @@ export function toClientWrite(
     expiresAt,
     value,
     counterBase: mayHaveBase ? put.counterBase : undefined,
-    role: isLww ? undefined : roleOf(value, put.role),
+    role,
+    expirySource: expirySourceOf(put, role, placement.options.ring.state),
     isOwnerDown,
     replacesAll,
     dropsLosers,
@@ -112,6 +116,17 @@ function roleOf(value: Uint8Array | undefined, role: PutCommand["role"]): Siblin
   return isDecimal(value) ? (role ?? "put") : undefined;
 }
 
+/** Other values have their write time as the version of their expiry time (versions/lifetimes.ts). */
+function expirySourceOf(
+  put: PutCommand,
+  role: SiblingRole | undefined,
+  ring: RingState,
+): Change["expirySource"] {
+  if (role !== "crdt" && role !== "modify" && role !== "degraded") return undefined;
+  if (!supports(ring, expiryFollowers)) return undefined;
+  return put.followsExpiry ? "read" : "call";
+}
+
 /**
  * A delete is sent without the values of concurrent writes, which a full replica would refuse. A
  * duplicate's context was not applied, so it is sent as it is stored.
@@ -155,6 +170,7 @@ function olderSiblingChanges(
       writtenAt,
       value,
       role: newest.role && roleOf(value, undefined),
+      expirySource: undefined,
       expiresAt,
       dropsLosers,
     };

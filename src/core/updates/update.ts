@@ -145,6 +145,19 @@ export function nextExpiry(
   return expiresAt ?? current ?? expiryAfter(initialTtlMs ?? bucketTtlMs, now);
 }
 
+/**
+ * Whether the call of a `modify` gave no TTL. Its write then repeats the key's `current` expiry time, or
+ * has none if the key is absent.
+ */
+export function keepsExpiry(
+  { expiresAt, ttlMs }: Expiry,
+  current: Millis | undefined,
+  now: Millis,
+): boolean {
+  const given = expiresAt ?? (ttlMs === undefined ? undefined : expiryAfter(ttlMs, now));
+  return given === current;
+}
+
 /** Any update that is not an `Update`, such as that of Redis commands. */
 interface OtherUpdate {
   readonly kind: "redis" | "lock" | "decide" | "unlock" | "read" | "resolve";

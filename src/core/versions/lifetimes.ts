@@ -6,8 +6,20 @@
  * whose times overlap form a lifetime, which ends at the latest of their expiry times. Only the last
  * lifetime can be alive, whatever the reader's clock says: a later one began after the others ended.
  *
- * A write without a TTL inherits the expiry time that it read. If a concurrent change had ended the
- * key before that write, the write starts a new lifetime.
+ * A write whose call gave no TTL is a follower, and has the mark `followsExpiry`. It stores the expiry
+ * time that it read. If it read no value, it creates the key, and stores the initial TTL of the call or
+ * the bucket. A follower does not extend the key's lifetime:
+ *
+ * 1. If it missed a change of the expiry time, it expires at the changed time.
+ * 2. Of concurrent creations, only the earliest one's initial TTL counts, or its lack of one.
+ * 3. If the key had expired before the follower was written, the follower starts a new lifetime.
+ *
+ * For example, an object is created at time 0 with an initial TTL of 60, and its owners become
+ * unreachable. Two patches without a TTL, at times 10 and 70, find no value, and store "never expires".
+ * After the merge, the first patch expires with the object at 60 (rule 2). The second patch remains, as
+ * a new object without an expiry time (rule 3).
+ *
+ * Protocol 6 stores no marks. Its writes extend the lifetime, except that its increments obey rule 1.
  */
 import type { Millis } from "../base/ids.ts";
 import { continuesCounter } from "./counter-end.ts";
@@ -31,9 +43,16 @@ interface Span {
   readonly sibling: Sibling;
   since: Millis;
   end: Millis;
+  /** If true, `end` counts only if this is the first span of its lifetime. */
+  isPassive: boolean;
 }
 
 const never = Number.POSITIVE_INFINITY;
+/**
+ * A change of the expiry time has its timestamp as its version. An initial TTL has version 0, plus 1 for
+ * each merge of different initial TTLs, which stays far below this number.
+ */
+const initialVersionMax = 1_000_000;
 
 export function expiresAsWhole(siblings: readonly Sibling[]): boolean {
   for (const { field, role } of siblings)
@@ -57,18 +76,40 @@ export function lifetimesOf(stored: readonly Sibling[]): Lifetimes {
   const spans = siblings.map(spanOf);
   const ended = applyChanges(spans);
   const all: Lifetime[] = [];
-  const sorted = spans.sort((a, b) => a.since - b.since);
-  for (let at = 0; at < sorted.length;) {
-    const { since } = sorted[at]!;
-    const members: Sibling[] = [];
-    let end = 0;
-    do {
-      members.push(sorted[at]!.sibling);
-      end = Math.max(end, sorted[at]!.end);
-    } while (++at < sorted.length && sorted[at]!.since < end);
-    all.push({ since, expiresAt: end === never ? 0 : end, siblings: members });
-  }
+  while (spans.length > 0) all.push(takeFirstLifetime(spans));
   return { all, ended };
+}
+
+/** Removes the spans of the earliest lifetime from `spans`, and returns that lifetime. */
+function takeFirstLifetime(spans: Span[]): Lifetime {
+  spans.sort(compareSpans);
+  const { since } = spans[0]!;
+  let { end } = spans[0]!;
+  let count = 1;
+  for (; count < spans.length && spans[count]!.since < end; count++)
+    if (!spans[count]!.isPassive) end = Math.max(end, spans[count]!.end);
+  const siblings: Sibling[] = [];
+  for (const span of spans.splice(0, count)) {
+    if (span.sibling.time < end || span.end <= end) siblings.push(span.sibling);
+    else {
+      startNewLifetime(span);
+      spans.push(span);
+    }
+  }
+  return { since, expiresAt: end === never ? 0 : end, siblings };
+}
+
+/** Of spans that begin together, the one with the newest expiry time comes first. */
+function compareSpans(a: Span, b: Span): number {
+  if (a.since !== b.since) return a.since - b.since;
+  const order = expiryVersionOf(b.sibling) - expiryVersionOf(a.sibling);
+  return order || Number(a.end < b.end) - Number(a.end > b.end);
+}
+
+/** Makes the span begin at its own write, because the key had expired by then. */
+function startNewLifetime(span: Span): void {
+  span.since = Math.min(span.sibling.time, span.end - 1);
+  span.isPassive = span.sibling.followsExpiry === true;
 }
 
 /** Returns the lifetime that has not ended at `now`, if it holds a value. */
@@ -104,6 +145,15 @@ export function expiryVersionOf({ expirySetAt, role, field, time }: Sibling): Mi
   return expirySetAt ?? (hasOwnExpiry ? time : 0);
 }
 
+export function latestExpiryVersionOf(siblings: readonly Sibling[]): Millis {
+  return siblings.reduce((latest, one) => Math.max(latest, expiryVersionOf(one)), 0);
+}
+
+/** Whether the sibling is a follower that knows of no expiry time but that of a creation. */
+function hasInitialExpiry(sibling: Sibling): boolean {
+  return sibling.followsExpiry === true && expiryVersionOf(sibling) <= initialVersionMax;
+}
+
 /** An `expire` applies to the counts that were added to its counter, unless that was reset. */
 function isExpireInForce({ counterBase }: Sibling, siblings: readonly Sibling[]): boolean {
   const setAt = counterBase?.setAt ?? 0;
@@ -115,11 +165,13 @@ function isExpireInForce({ counterBase }: Sibling, siblings: readonly Sibling[])
 
 /**
  * Applies changes of the expiry time to the writes that have not seen them. One that came after that
- * time starts a new lifetime. An earlier increment without a TTL expires with the counter, and of two
- * `expire` calls the later one counts. Returns the siblings whose counts such a new lifetime holds.
+ * time starts a new lifetime. An earlier follower expires at that time, and of two `expire` calls the
+ * later one counts. Returns the siblings whose counts such a new lifetime holds.
  */
 function applyChanges(spans: readonly Span[]): Sibling[] {
-  const byVersion = Map.groupBy(spans, ({ sibling }) => expiryVersionOf(sibling));
+  const byVersion = Map.groupBy(spans, ({ sibling }) =>
+    hasInitialExpiry(sibling) ? 0 : expiryVersionOf(sibling),
+  );
   const ended: Sibling[] = [];
   const older = new Set(spans);
   let continuedFrom = never;
@@ -146,22 +198,28 @@ function applyChange(changed: readonly Sibling[], end: Millis, older: Iterable<S
     // An earlier step may have moved the span, but the sibling still holds the counts since its own start.
     if (sinceOf(sibling) >= end || span.end <= end) continue;
     if (sibling.time >= end) {
-      span.since = Math.min(sibling.time, span.end - 1);
+      startNewLifetime(span);
       isOutlived ||= sibling.role === "crdt";
-    } else if (isExplicit && isIncrementWithoutTtl(sibling)) span.end = end;
+    } else if (sibling.followsExpiry) span.end = end;
+    else if (isExplicit && isUnmarkedIncrementWithoutTtl(sibling)) span.end = end;
     else if (isExpire && sibling.role === "expire") span.end = end;
   }
   return isOutlived;
 }
 
-function isIncrementWithoutTtl({ role, expirySetAt, time }: Sibling): boolean {
+function isUnmarkedIncrementWithoutTtl({ role, expirySetAt, time }: Sibling): boolean {
   return role === "crdt" && expirySetAt !== undefined && expirySetAt < time;
 }
 
 /** A clock that was ahead can have set a write time after the expiry time. */
 function spanOf(sibling: Sibling): Span {
   const end = sibling.expiresAt || never;
-  return { sibling, since: Math.min(sinceOf(sibling), end - 1), end };
+  return {
+    sibling,
+    since: Math.min(sinceOf(sibling), end - 1),
+    end,
+    isPassive: hasInitialExpiry(sibling),
+  };
 }
 
 export function sinceOf({ since, time }: Sibling): Millis {

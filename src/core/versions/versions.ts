@@ -10,7 +10,13 @@ import type { Actor, Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
 import { isBallot, type StampedRecord, stampOf } from "./ballots.ts";
-import { currentLifetime, lifetimesOf, sinceFor, withWholeExpiry } from "./lifetimes.ts";
+import {
+  currentLifetime,
+  latestExpiryVersionOf,
+  lifetimesOf,
+  sinceFor,
+  withWholeExpiry,
+} from "./lifetimes.ts";
 import {
   containsAllRetriedOperations,
   containsOperation,
@@ -28,6 +34,7 @@ import {
   type Dot,
   holdsValue,
   isField,
+  type OptionalFields,
   type Sibling,
   type SiblingRole,
   setTimeOf,
@@ -77,6 +84,8 @@ export interface Change {
   /** A delete with a base leaves a sibling that holds it. */
   readonly counterBase?: CounterBase | undefined;
   readonly role?: SiblingRole | undefined;
+  /** Where `expiresAt` comes from. Set if the new sibling must store its version (lifetimes.ts). */
+  readonly expirySource?: "call" | "read" | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
   readonly isOwnerDown?: boolean;
   /** How many expired siblings stay, because an `expire` elsewhere may have extended them. */
@@ -92,6 +101,7 @@ export interface Change {
 
 const noDots: readonly Dot[] = [];
 const noBytes = new Uint8Array(0);
+const noOptionalFields: OptionalFields = {};
 /** Longer lists, such as the fields of a patched object, are indexed or searched by bisection. */
 const shortListMax = 8;
 
@@ -297,7 +307,10 @@ export function applyWrite(
     const sibling = { dot, operation, time: writeTimeOf(change, kept), expiresAt, value };
     const { counterBase, role } = change;
     const since = sinceOfWrite(role, sibling.time, current.siblings, context, time);
-    kept.push(withOptionalFields(sibling, { counterBase, role, since }));
+    const { expirySetAt, followsExpiry } = expiryFieldsOf(change, sibling.time, timed);
+    kept.push(
+      withOptionalFields(sibling, { expirySetAt, counterBase, role, since, followsExpiry }),
+    );
   } else if (change.counterBase !== undefined) {
     const reset = { dot, operation: undefined, time, expiresAt: 1, value: noBytes };
     kept.push(withOptionalFields(reset, { counterBase: change.counterBase, role: "delete" }));
@@ -335,6 +348,26 @@ function sinceOfWrite(
   );
   const setAt = Math.max(0, ...withoutFields(read).map(setTimeOf));
   return setAt === 0 ? undefined : Math.min(setAt, writtenAt);
+}
+
+/** Returns the version of a new sibling's expiry time, and its mark. `stored` has whole expiry times. */
+function expiryFieldsOf(
+  change: Change,
+  writtenAt: Millis,
+  stored: readonly Sibling[],
+): OptionalFields {
+  const { expirySource, expiresAt, role, time } = change;
+  if (expirySource === undefined) return noOptionalFields;
+  const live = stored.filter((one) => !isExpired(one, time));
+  const repeated = live.filter((one) => one.expiresAt === expiresAt);
+  if (expirySource === "call" && live.length > 0 && repeated.length === 0)
+    return { expirySetAt: Math.max(writtenAt, latestExpiryVersionOf(stored) + 1) };
+  // A number from `modify` does not store the key's creation time, which a follower needs.
+  const isFollower = expirySource === "read" && role !== "modify";
+  return {
+    expirySetAt: latestExpiryVersionOf(repeated) || undefined,
+    followsExpiry: isFollower || undefined,
+  };
 }
 
 /** Whether a write that has not read the expired sibling must leave it. */

@@ -86,6 +86,7 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
     value: isDelete ? undefined : body,
     ttlMs: ttlOf(query.ttlMs),
     expiresAt: query.keepTtl ? await readKeptExpiry(operations, key, condition, query) : undefined,
+    followsExpiry: query.keepTtl || undefined,
     context,
     isBlind: query.blind,
     condition,

@@ -76,6 +76,8 @@ export interface Write {
   readonly ttlMs?: number | undefined;
   /** Unix milliseconds, or Infinity for never. Excludes `ttlMs`. */
   readonly expiresAt?: number | undefined;
+  /** `expiresAt` repeats the expiry time that the caller read. */
+  readonly followsExpiry?: true | undefined;
   /** The signed context of a read, or empty for that of an unwritten key. */
   readonly context?: Uint8Array | undefined;
   /** Write without reading first. Excludes `context`. */
@@ -637,6 +639,7 @@ function putCommand(
     value,
     ttlMs: expiry.ttlMs,
     expiresAt: expiry.expiresAt,
+    followsExpiry: write.followsExpiry,
     readFirst,
     sent,
     operation: newOperation(),

@@ -1,9 +1,11 @@
 /** One replica of one ordinary key, which applies updates as an owner and its store do. */
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { KeyEditor } from "../../../src/core/owner/key-editor.ts";
 import { WireReader } from "../../../src/core/protocol/reader.ts";
 import { readVersions, writeVersions } from "../../../src/core/protocol/versions.ts";
 import { WireWriter } from "../../../src/core/protocol/writer.ts";
 import { viewOf } from "../../../src/core/requests/visible.ts";
+import { expiryFollowers } from "../../../src/core/ring/features.ts";
 import { readNumber } from "../../../src/core/updates/counter.ts";
 import { baseOfOverwrite } from "../../../src/core/updates/counter-base.ts";
 import { CounterWriters } from "../../../src/core/updates/counter-writers.ts";
@@ -19,9 +21,12 @@ const actorTable = {
 const noExpiry = { ttlMs: undefined, expiresAt: undefined, initialTtlMs: undefined };
 const epoch = 1_800_000_000_000;
 
-/** Returns replicas that share a clock. `clock.now` is relative, and each write advances it by 1 ms. */
+/**
+ * Returns replicas that share a clock and a cluster protocol. `clock.now` is relative, and each write
+ * advances it by 1 ms.
+ */
 export function replicasOf(count) {
-  const clock = { now: 0, nonce: 0 };
+  const clock = { now: 0, nonce: 0, protocol: protocolVersionMax };
   const replicas = Array.from({ length: count }, (_, i) => new KeyReplica(i + 1, clock));
   return { clock, replicas, epoch };
 }
@@ -119,6 +124,7 @@ class KeyReplica {
       endedKeptMax: 2,
       ordersById: this.ordersById,
       trimsObjects: true,
+      marksFollowers: this.clock.protocol >= expiryFollowers.protocol,
       add,
     });
     const outcome = editor.apply(update, operation, this.ordersById);

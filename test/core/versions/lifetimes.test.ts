@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { protocolVersionMax, protocolVersionMin } from "../../../src/core/base/protocol-version.ts";
 import { replicasOf, synchronize } from "../harness/key-replica.ts";
 
 function twoSides(prepare) {
@@ -145,4 +146,113 @@ test("an object keeps its expiry time when the field that brought it is removed"
   heal();
   clock.now = 5_000;
   expect(b.object).toEqual({ book: 1 });
+});
+
+describe("concurrent creations without a TTL of their own", () => {
+  const initial = (initialTtlMs) => ({ initialTtlMs });
+
+  test.each([
+    [1_000, undefined, undefined],
+    [1_000, 9_000, undefined],
+    [9_000, 1_000, { book: 1, pen: 1 }],
+    [undefined, 1_000, { book: 1, pen: 1 }],
+  ])("with initial TTLs of %s and then %s ms follow the first", (first, second, object) => {
+    const { a, b, clock, heal } = twoSides(() => {});
+    a.patch({ book: 1 }, initial(first));
+    b.patch({ pen: 1 }, initial(second));
+    heal();
+    expect(a.object).toEqual({ book: 1, pen: 1 });
+    clock.now = 5_000;
+    expect(a.object).toEqual(object);
+  });
+
+  test("leave only the writes that came after the first one's expiry", () => {
+    const { a, b, clock, heal } = twoSides(() => {});
+    a.patch({ book: 1 }, initial(1_000));
+    b.patch({ pen: 1 });
+    clock.now = 2_000;
+    b.patch({ lamp: 1 });
+    heal();
+    expect(a.object).toEqual({ lamp: 1 });
+    a.patch({ cup: 1 });
+    heal();
+    clock.now = 1e9;
+    expect(b.object).toEqual({ cup: 1, lamp: 1 });
+  });
+
+  test("follow the first one of each window of a rate limit", () => {
+    const { a, b, clock, heal } = twoSides(() => {});
+    a.increment(1, initial(1_000));
+    clock.now = 2_000;
+    a.increment(2, initial(1_000));
+    clock.now = 2_500;
+    b.increment(4, initial(1_000));
+    heal();
+    expect(a.number).toBe(6);
+    clock.now = 3_100;
+    expect(a.number).toBeUndefined();
+  });
+
+  test("keep the first one's expiry time after its field is removed", () => {
+    const { a, b, clock, heal } = twoSides(() => {});
+    a.patch({ book: 1 }, initial(1_000));
+    b.patch({ pen: 1 });
+    a.receive(b);
+    a.patch({ book: null });
+    b.patch({ lamp: 1 });
+    heal();
+    expect(a.object).toEqual({ lamp: 1, pen: 1 });
+    clock.now = 2_000;
+    expect(a.object).toBeUndefined();
+  });
+
+  test("do not expire an earlier permanent key after they have merged with each other", () => {
+    const { replicas, clock } = replicasOf(3);
+    const [owner, b, c] = replicas;
+    owner.patch({ book: 1 });
+    b.patch({ pen: 1 }, initial(1_000));
+    c.patch({ cup: 1 }, initial(1_500));
+    b.receive(c);
+    b.patch({ lamp: 1 });
+    synchronize(replicas);
+    clock.now = 5_000;
+    expect(owner.object).toEqual({ book: 1, cup: 1, lamp: 1, pen: 1 });
+  });
+
+  test("keep the later expiry time if the previous protocol stored them", () => {
+    const { a, b, clock, heal } = twoSides(() => {});
+    clock.protocol = protocolVersionMin;
+    a.patch({ book: 1 }, initial(1_000));
+    b.patch({ pen: 1 });
+    heal();
+    clock.protocol = protocolVersionMax;
+    clock.now = 5_000;
+    a.patch({ lamp: 1 });
+    expect(a.object).toEqual({ book: 1, lamp: 1, pen: 1 });
+  });
+});
+
+test.each([
+  ["an expire", (replica) => replica.expire(1_000)],
+  ["a patch", (replica) => replica.patch({ cup: 1 }, { ttlMs: 1_000 })],
+  ["a set", (replica) => replica.write('{"cup":1}', undefined, 1_000)],
+])("a patch without a TTL expires at the time that %s has set concurrently", (_name, change) => {
+  const { a, b, clock, heal } = twoSides((replica) => replica.patch({ book: 1 }));
+  change(a);
+  b.patch({ pen: 1 });
+  heal();
+  expect(a.object).toHaveProperty("pen");
+  clock.now = 2_000;
+  expect(a.object).toBeUndefined();
+});
+
+test("an increment without a TTL that the previous protocol stored follows a concurrent expire", () => {
+  const { a, b, clock, heal } = twoSides((replica) => replica.increment(100));
+  clock.protocol = protocolVersionMin;
+  a.expire(1_000);
+  b.increment(1);
+  heal();
+  expect(b.number).toBe(101);
+  clock.now = 2_000;
+  expect(b.number).toBeUndefined();
 });

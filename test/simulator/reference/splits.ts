@@ -9,12 +9,14 @@ import { randomStream } from "../faults/schedule.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import type { Call, DataType } from "./calls.ts";
 import { detectionMs, runOnTwoSides, type Side, type TwoSides } from "./two-sides.ts";
-import { expiryOf, unexpired, type Write } from "./writes.ts";
+import { expiryOf, unexpired, unseenBy, type Write } from "./writes.ts";
 
 const keyCount = 24;
 const rounds = 2;
 const updateKinds = ["increment", "modify", "patch"];
 const slidingTtlMs = 20_000;
+/** Outlasts a run. Half of the increments and patches of such a key give no TTL, even if it is absent. */
+const longTtlMs = 36_000_000;
 /** No call runs this close to an expiry time, which the test knows only to within a call's duration. */
 const expiryMarginMs = 300;
 
@@ -50,6 +52,10 @@ function onlyAdds({ kind, fields = {} }: { kind: string; fields?: object }): boo
   return kind === "increment" || (kind === "patch" && !Object.values(fields).includes(null));
 }
 
+function isPartial({ kind }: { kind: string }): boolean {
+  return kind === "increment" || kind === "patch";
+}
+
 class Schedule<Change extends { kind: string }, Result> {
   readonly violations: string[] = [];
   readonly #type: DataType<Change, Result>;
@@ -66,7 +72,7 @@ class Schedule<Change extends { kind: string }, Result> {
     this.#random = random;
     this.#keys = Array.from({ length: keyCount }, (_, i) => ({
       name: `${type.name} ${random.below(1_000)}-${i}`,
-      ttlMs: i % 3 === 0 ? slidingTtlMs : undefined,
+      ttlMs: [slidingTtlMs, longTtlMs, undefined][i % 3],
       writes: [],
       sideOf: new Map(),
       log: [],
@@ -90,6 +96,7 @@ class Schedule<Change extends { kind: string }, Result> {
       await this.#readKeys();
       await this.#heal();
       await this.#readKeys();
+      await this.#checkLongTtls();
       await this.#overwriteConflicts();
       if (this.#random.below(2) === 0) await this.#readUntilExpired();
     }
@@ -110,8 +117,7 @@ class Schedule<Change extends { kind: string }, Result> {
     const [from, seen, hasOwner] = [this.#now, this.#viewOf(key, side), this.#hasOwner(key, side)];
     const live = unexpired(seen, from);
     // Without a TTL of its own, an update keeps the key's expiry time.
-    const mayInherit = live.length > 0 && updateKinds.includes(call.change.kind);
-    const inherits = mayInherit && this.#random.below(4) === 0;
+    const inherits = this.#omitsTtl(key, call.change, live.length > 0);
     const ttlMs = inherits ? undefined : key.ttlMs;
     try {
       await this.#scenario.call(call.run(side.bucket, key.name, { ttlMs }));
@@ -120,7 +126,7 @@ class Schedule<Change extends { kind: string }, Result> {
       return;
     }
     const { change } = call;
-    const expiresAt = inherits ? expiryOf(live) : from + (ttlMs ?? Infinity);
+    const expiresAt = inherits && live.length > 0 ? expiryOf(live) : from + (ttlMs ?? Infinity);
     const write = { change, from, to: from, saw: new Set(seen), expiresAt };
     const results = this.#type.resultsOf([...live, write]);
     if (results.every((result) => result === this.#type.absent)) write.expiresAt = -Infinity;
@@ -133,6 +139,24 @@ class Schedule<Change extends { kind: string }, Result> {
     if (call.after) this.#compare(key, "it returned", call.after.result, results);
     if (!hasOwner && !call.isDegraded)
       this.#fail(key, "it reached no owner, and did not report that");
+  }
+
+  #omitsTtl({ ttlMs }: Key<Change>, change: Change, isLive: boolean): boolean {
+    if (ttlMs === longTtlMs) return isPartial(change) && this.#random.below(2) === 0;
+    return isLive && updateKinds.includes(change.kind) && this.#random.below(4) === 0;
+  }
+
+  /** A key has a TTL if one of its concurrent last writes has added a value, and gave or read a TTL. */
+  async #checkLongTtls(): Promise<void> {
+    for (const key of this.#keys) {
+      if (key.ttlMs !== longTtlMs || key.hasFailed) continue;
+      const hasTtl = unseenBy(key.writes, key.writes).some(
+        ({ change, expiresAt }) =>
+          Number.isFinite(expiresAt) && (onlyAdds(change) || "value" in change),
+      );
+      const ttlMs = await this.#scenario.cluster.settle(this.#sides[0]!.bucket.ttl(key.name));
+      if (hasTtl && ttlMs === Infinity) this.#fail(key, "it has lost its TTL");
+    }
   }
 
   async #readKeys(keys = this.#keys): Promise<void> {
@@ -148,7 +172,7 @@ class Schedule<Change extends { kind: string }, Result> {
 
   /** The reads fall between the expiry times of the two sides' writes, and after both. */
   async #readUntilExpired(): Promise<void> {
-    const keys = this.#keys.filter(({ ttlMs }) => ttlMs !== undefined);
+    const keys = this.#keys.filter(({ ttlMs }) => ttlMs === slidingTtlMs);
     while (keys.some(({ writes }) => expiryOf(writes) > this.#now)) {
       await this.#scenario.cluster.run(detectionMs / 2);
       await this.#readKeys(keys);
@@ -177,7 +201,15 @@ class Schedule<Change extends { kind: string }, Result> {
   }
 
   #resultsAt(key: Key<Change>, side: Side): Result[] {
-    return this.#type.resultsOf(unexpired(this.#viewOf(key, side), this.#now));
+    const live = unexpired(this.#viewOf(key, side), this.#now);
+    const results = this.#type.resultsOf(live);
+    // Without counts or patched fields, the values may be ordinary siblings, which expire one by one.
+    const whole = live.filter(({ change }) => !isPartial(change));
+    const lasting = live.filter(({ expiresAt }) => expiresAt > this.#now);
+    const last = unseenBy(whole, live);
+    const hasExpired = last.some((one) => one.expiresAt > 0 && !lasting.includes(one));
+    if (!hasExpired || last.some(({ change }) => isPartial(change))) return results;
+    return [...new Set([...results, ...this.#type.resultsOf(lasting)])];
   }
 
   #viewOf(key: Key<Change>, side: Side): Write<Change>[] {
