@@ -70,6 +70,7 @@ export type { KeyCount } from "./core/admin/key-counts.ts";
 export type { Plan } from "./core/admin/plan.ts";
 export type { NodeStatus, NodeUsage, Status } from "./core/admin/status.ts";
 export type { DamagedTable } from "./core/base/damage.ts";
+export type { DiscardedValues } from "./core/base/discarded-values.ts";
 export type { HealthCause } from "./core/base/health.ts";
 export type { UnmergedKey } from "./core/base/unmerged-keys.ts";
 export { type Crdt, fromSiblings } from "./core/crdt/crdt.ts";

@@ -15,7 +15,11 @@ import {
 } from "../cluster/connection.ts";
 import { exitCodeIfDeclined } from "../cluster/membership.ts";
 import { formatKnown } from "../cluster/usage-text.ts";
-import { createBucketWithHint, isRedisBucket } from "../data/bucket-kinds.ts";
+import {
+  createBucketWithHint,
+  isRedisBucket,
+  unconfirmedBucketWarning,
+} from "../data/bucket-kinds.ts";
 
 export const bucketCommand: CommandSpec = {
   name: "bucket",
@@ -73,7 +77,11 @@ async function bucket(invocation: Invocation): Promise<number> {
   const options = { timeoutMs: timeoutOption(invocation) };
   const records = await withClient(invocation, async (client) => {
     if (verb === "set") await client.setBucket(name, properties, options);
-    else await createBucketWithHint(client, name, { ...properties, consistent, home }, options);
+    else {
+      const onDegraded = (): void => warn(invocation.output, unconfirmedBucketWarning(name));
+      const wanted = { ...properties, consistent, home };
+      await createBucketWithHint(client, name, wanted, { ...options, onDegraded });
+    }
     return (await client.buckets(options)).filter((one) => one.name === name);
   });
   await invocation.output.result(records[0], formatTable(records, columnsFor(records)));

@@ -6,6 +6,7 @@ import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
+import { warn } from "../cli/output.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, duration, parseTimeout, plural, size } from "../cli/units.ts";
 import { isConverged, isHealthy, needsRelay, nextPollArgs } from "../cluster/cluster-health.ts";
@@ -54,6 +55,8 @@ async function status(invocation: Invocation): Promise<number> {
   const { statusJson } = await import("../../src/calls/status-json.ts");
   const copies = isLocalDatabase(invocation, cluster) ? "  this directory is the only copy\n" : "";
   await invocation.output.result(statusJson(cluster), statusText(cluster) + copies);
+  for (const report of cluster.discardedValues ?? [])
+    warn(invocation.output, discardedValuesWarning(report));
   const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !hasWarning(cluster);
   return isOk ? exitCodes.ok : exitCodes.partial;
 }
@@ -62,7 +65,25 @@ function isLocalDatabase({ isLocalNode }: Invocation, { nodes }: Status): boolea
   return isLocalNode === true && nodes.length === 1;
 }
 
-function hasWarning({ nodes, healthIssues }: Status): boolean {
+function discardedValuesWarning(
+  report: NonNullable<Status["discardedValues"]>[number],
+): Parameters<typeof warn>[1] {
+  const { node, bucket, keys, isComplete, exportPath } = report;
+  const cause = `bucket ${JSON.stringify(bucket)} became consistent while node ${node} was unreachable`;
+  const loss = `discarded that node's values of ${isComplete ? "" : "over "}${plural(keys, "key")}`;
+  const remedy =
+    exportPath === undefined
+      ? "the node could not save them, and its log says why"
+      : `to recover ${isComplete ? "them" : `${count(keys)} of them`}, run "kvctl import" with that node's file ${exportPath}`;
+  return {
+    code: "VALUES_DISCARDED",
+    message: `${cause}, and ${loss}; ${remedy}`,
+    buckets: [bucket],
+  };
+}
+
+function hasWarning({ nodes, healthIssues, discardedValues = [] }: Status): boolean {
+  if (discardedValues.length > 0) return true;
   return nodes.some(isSkewed) || healthIssues.some(({ severity }) => severity === "warning");
 }
 

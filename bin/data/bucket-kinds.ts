@@ -3,6 +3,7 @@
 import type { Client } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
+import type { warn } from "../cli/output.ts";
 
 export function isRedisBucket(name: unknown): boolean {
   return /^redis(\d|1[0-5])$/.test(String(name));
@@ -22,6 +23,13 @@ export function changeBucketHint(
   );
 }
 
+/** The warning for a creation that resolved with `degraded: true`. */
+export function unconfirmedBucketWarning(name: string): Parameters<typeof warn>[1] {
+  const problem = `the node knows bucket ${JSON.stringify(name)}, but reached no majority of the voters`;
+  const message = `${problem}, so the bucket may have been changed or dropped; repeat the command when "kvctl status" shows a majority`;
+  return { code: "BUCKET_UNCONFIRMED", message, buckets: [name] };
+}
+
 /** Creates a bucket. A BUCKET_EXISTS error gets the remedy that applies to the existing bucket. */
 export async function createBucketWithHint(
   client: Client,
@@ -32,7 +40,9 @@ export async function createBucketWithHint(
     await client.createBucket(...args);
   } catch (error) {
     if (!isClusterError(error, "BUCKET_EXISTS")) throw error;
-    const existing = (await client.buckets(options)).find((bucket) => bucket.name === name);
+    const existing = (await client.buckets({ timeoutMs: options?.timeoutMs })).find(
+      (bucket) => bucket.name === name,
+    );
     throw Object.assign(error, { hint: changeBucketHint(existing, wanted) });
   }
 }

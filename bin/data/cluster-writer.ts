@@ -50,6 +50,8 @@ interface WriterOptions {
   readonly signal?: AbortSignal;
   /** Called for each key whose read before the write was degraded. */
   readonly onDegraded?: () => void;
+  /** Called for each bucket whose creation was degraded. */
+  readonly onUnconfirmedBucket?: (name: string) => void;
 }
 
 export class ClusterWriter {
@@ -90,17 +92,14 @@ export class ClusterWriter {
     await this.finish();
     const { bucket } = line;
     const { home, ...settings }: { home?: unknown } = line.settings;
-    // Skip creation if the bucket exists with the same settings. Creation needs the admin role, and
-    // importing into existing buckets should need only the write role.
     const existing = await this.#bucketSettings(bucket);
-    const known: Record<string, unknown> = { ...existing };
-    const isSame = Object.entries(settings).every(([name, value]) => known[name] === value);
-    if (known["name"] === bucket && isSame) return undefined;
     try {
-      await this.#client.createBucket(bucket, {
+      const properties = {
         ...settings,
-        home: known["consistent"] ? undefined : await usableHome(this.#client, home),
-      });
+        home: existing?.consistent ? undefined : await usableHome(this.#client, home),
+      };
+      const onDegraded = this.#options.onUnconfirmedBucket;
+      await this.#client.createBucket(bucket, properties, { onDegraded });
     } catch (error) {
       const subject = `cannot create bucket ${quote(bucket)}`;
       if (!isClusterError(error) || !invalidSettingsCodes.includes(error.code))

@@ -4,9 +4,11 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { type Invocation, targetsCluster } from "../cli/command.ts";
+import { warn } from "../cli/output.ts";
 import { plural } from "../cli/units.ts";
 import { parseQuorumOptions, warnOfDegradedWrite, withBulkClient } from "../cluster/connection.ts";
 import { BatchWriter } from "../data/batch-writer.ts";
+import { unconfirmedBucketWarning } from "../data/bucket-kinds.ts";
 import type { ImportCounts } from "../data/cluster-writer.ts";
 import { toDecimalCounter } from "../data/counters.ts";
 import { writeDirectory } from "../data/database.ts";
@@ -70,6 +72,8 @@ export async function withWriter(
       ttlMs,
       ...parseQuorumOptions(invocation),
       onDegraded: () => void degradedCount++,
+      onUnconfirmedBucket: (name: string) =>
+        warn(invocation.output, unconfirmedBucketWarning(name)),
     };
     let bucketCheck: Promise<void> | undefined;
     const write = (client: Client) =>

@@ -984,6 +984,22 @@ export interface NewBucketProperties extends BucketProperties {
   readonly home?: string | undefined;
 }
 
+export interface CreateBucketOptions extends CallOptions {
+  /**
+   * Called with the bucket's name before the call resolves with `degraded: true`. If it throws, the
+   * call rejects with that error.
+   */
+  readonly onDegraded?: ((name: string) => void) | undefined;
+}
+
+export interface CreatedBucket {
+  /**
+   * True if the node knows the bucket, but reached no majority of the voters. The bucket may then have
+   * been changed or dropped while the node was cut off. Call `createBucket` again later to find out.
+   */
+  readonly degraded: boolean;
+}
+
 /** A connection to a cluster. Its key operations use the default bucket. */
 export interface Client<V = Uint8Array, K = Uint8Array> extends Bucket<V, K>, AsyncDisposable {
   bucket<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
@@ -1018,12 +1034,13 @@ export interface Client<V = Uint8Array, K = Uint8Array> extends Bucket<V, K>, As
    * Creates a bucket, and resolves once every reachable live node uses its properties. Rejects with
    * BUCKET_EXISTS if the bucket exists and a given property differs; omitted ones are not compared.
    * Needs the admin role and a majority of the voters, unless the bucket exists with the given properties.
+   * If no majority confirms that within 1 s, the call resolves with `degraded: true`.
    */
   createBucket(
     name: string,
     properties?: NewBucketProperties,
-    options?: CallOptions,
-  ): Promise<void>;
+    options?: CreateBucketOptions,
+  ): Promise<CreatedBucket>;
   /**
    * Changes only the given properties. Rejects with BUCKET_UNKNOWN unless `createBucket` has
    * created the bucket.

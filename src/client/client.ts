@@ -12,9 +12,14 @@ import {
 } from "../../native-free-engine/base/real-timers.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
-import { type BucketSettings, isBucketCreated } from "../core/admin/buckets.ts";
+import {
+  type BucketCreationReply,
+  type BucketSettings,
+  isBucketCreated,
+} from "../core/admin/buckets.ts";
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
-import { hasGivenProperties } from "../core/ring/bucket-changes.ts";
+import { type BucketUpdate, hasGivenProperties } from "../core/ring/bucket-changes.ts";
+import { confirmedBucketCreation, supports } from "../core/ring/features.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import {
   ClusterError,
@@ -31,6 +36,8 @@ import type {
   CallOptions,
   Client,
   ConnectOptions,
+  CreateBucketOptions,
+  CreatedBucket,
   DroppedBucket,
   EncodingOption,
   Endpoint,
@@ -253,24 +260,38 @@ class ClusterClient
   async createBucket(
     name: string,
     properties: NewBucketProperties = {},
-    options?: CallOptions,
-  ): Promise<void> {
+    rawOptions: CreateBucketOptions = {},
+  ): Promise<CreatedBucket> {
     checkBucket(name);
-    const checked = checkedNewBucketProperties(properties);
-    const [ring, args] = [this.#pool.ring, { ...checked, name }];
+    const args = { ...checkedNewBucketProperties(properties), name };
+    checkOptions("createBucket", rawOptions);
+    const { onDegraded, ...options } = copyOptions(rawOptions);
+    const { degraded = false } = await this.#sendCreation(args, options);
+    if (degraded) onDegraded?.(name);
+    return { degraded };
+  }
+
+  async #sendCreation(args: BucketUpdate, options: CallOptions): Promise<BucketCreationReply> {
+    const { ring } = this.#pool;
     // A node that is cut off may still have a bucket that this client has seen dropped.
-    const epoch = ring && !isBucketCreated(ring, args) ? ring.epoch : undefined;
+    const epoch = ring && !isBucketCreated(ring, { ...args }) ? ring.epoch : undefined;
     try {
-      await this.admin("bucket-create", { ...args, epoch }, options);
+      return (await this.admin(
+        "bucket-create",
+        { ...args, epoch },
+        options,
+      )) as BucketCreationReply;
     } catch (error) {
+      if (ring && supports(ring, confirmedBucketCreation)) throw error;
       // A node of release 0.6.0 also compares the omitted properties, with their defaults.
       if (!isClusterError(error, "BUCKET_EXISTS") && !isClusterError(error, "FORBIDDEN"))
         throw error;
       const listed = (await this.admin("bucket-list", {}, options).catch(() => {
         throw error;
       })) as BucketSettings;
-      const record = listed.buckets.find((one) => one.name === name);
+      const record = listed.buckets.find((one) => one.name === args.name);
       if (!record || listed.epoch < (epoch ?? 0) || !hasGivenProperties(record, args)) throw error;
+      return listed;
     }
   }
 

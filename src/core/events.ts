@@ -4,6 +4,7 @@
  */
 
 import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
+import type { DiscardedValues } from "./base/discarded-values.ts";
 import type { Failure } from "./base/failure.ts";
 import type { HealthCause } from "./base/health.ts";
 import type {
@@ -26,7 +27,7 @@ import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
 import type { RingView } from "./ring/ring.ts";
-import type { RingState } from "./ring/ring-state.ts";
+import type { BucketResolver, RingState } from "./ring/ring-state.ts";
 import type { Edit } from "./versions/edit.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
@@ -214,6 +215,17 @@ export type StoreWork =
       readonly partitions: readonly Partition[];
       readonly now: Millis;
     }
+  /**
+   * Waits for the bucket's earlier writes, then counts and saves the ordinary values in all hints and in
+   * the data of the partitions. `resolver` is the one that the bucket had. Outcome: `discarded`.
+   */
+  | {
+      readonly kind: "find-discarded";
+      readonly bucket: string;
+      readonly resolver: BucketResolver;
+      readonly partitions: readonly Partition[];
+      readonly now: Millis;
+    }
   /** Reports the keys and bytes of the partitions, without reading data. Outcome: `key-counts`. */
   | { readonly kind: "count-keys"; readonly partitions: readonly Partition[]; readonly now: Millis }
   /** Reads engine statistics, after starting a compaction if `compact`. Outcome: `storage`. */
@@ -308,6 +320,11 @@ export type IndexState = "building" | "rebuilding" | "complete";
 export interface MergeRules {
   /** The buckets whose keys merge by last-write-wins. `Node` adds them to each merging operation. */
   readonly lwwBuckets?: ReadonlySet<string>;
+  /**
+   * If set, the store keeps the ordinary values that a consistent record replaces, for `find-discarded`.
+   * It keeps none of these buckets, whose values were already reported.
+   */
+  readonly keepsDiscardedExceptIn?: ReadonlySet<string>;
 }
 
 export type StoreWorkOf<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
@@ -426,6 +443,7 @@ export type StoreOutcome =
   /** `rounds` has the tombstone GC round of each partition. */
   | { readonly kind: "snapshot"; readonly rounds: readonly number[] }
   | { readonly kind: "value-search"; readonly hasValue: boolean }
+  | { readonly kind: "discarded"; readonly report: DiscardedValues; readonly exportError?: string }
   | { readonly kind: "scrubbed"; readonly report: ScrubReport }
   | {
       readonly kind: "buckets";
@@ -526,6 +544,10 @@ export type Notice =
   | { readonly kind: "health"; readonly node: NodeId; readonly cause: HealthCause | undefined }
   | { readonly kind: "hint-kept"; readonly target: NodeId }
   | ({ readonly kind: "unmerged-key" } & KeyName)
+  | ({
+      readonly kind: "values-discarded";
+      readonly exportError?: string | undefined;
+    } & DiscardedValues)
   | { readonly kind: "hints-delivered"; readonly target: NodeId; readonly keys: number }
   | {
       readonly kind: "exchanged";

@@ -25,6 +25,7 @@ import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
 import { ConsistentKeys } from "./consistent/consistent.ts";
+import { DiscardReporter } from "./consistent/discard-reporter.ts";
 import type { DirectStore } from "./consistent/leader.ts";
 import { Coordinator } from "./coordinator/coordinator.ts";
 import type {
@@ -146,6 +147,7 @@ export class Node implements EffectSink {
   readonly #addressUpdater: AddressUpdater;
   readonly #rebalancer: Rebalancer;
   readonly #replicaState: ReplicaState;
+  readonly #discardReporter: DiscardReporter;
   readonly #handoff: HintedHandoff;
   readonly #antiEntropy: Exchanges;
   readonly #consistentKeys: ConsistentKeys;
@@ -235,7 +237,12 @@ export class Node implements EffectSink {
       replicaState,
       ...context,
     });
+    this.#discardReporter = new DiscardReporter({
+      isRingOutdated: () => this.#epochs.isRingOutdated,
+      ...context,
+    });
     this.#handoff = new HintedHandoff({
+      whenHintsMayBeDeleted: (run) => this.#discardReporter.whenHintsMayBeDeleted(run),
       onHints: (now, from) => replicaState.onHintBatch(now, from),
       onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
       ...context,
@@ -333,6 +340,8 @@ export class Node implements EffectSink {
       propose,
       force: (lost, done) => this.#epochs.force(lost, done),
       unsavedRing: () => this.#epochs.unsavedRing,
+      voterPosition: () => this.#epochs.position,
+      discardedValues: () => this.#discardReporter.reports,
       isAddressChangePending: () => this.#addressUpdater.isPending,
       certificateExpiry,
       monitor: options.monitor,
@@ -565,7 +574,8 @@ export class Node implements EffectSink {
     this.#storeCallbacks.add(ticket, this.#markers.track(work, callback));
     const skipsSync = work.kind === "replicate" && work.writes.every((one) => one.skipsSync);
     if (timedWorkKinds.has(work.kind) && !skipsSync) this.#peers.health.onWriteStarted(ticket);
-    this.#effects.push({ kind: "store", ticket, work: withMergeRules(work, this.#ring.state) });
+    const withRules = this.#discardReporter.withDiscardRule(withMergeRules(work, this.#ring.state));
+    this.#effects.push({ kind: "store", ticket, work: withRules });
   }
 
   notice(notice: Notice): void {
@@ -602,6 +612,7 @@ export class Node implements EffectSink {
   }
 
   #receive(now: Millis, from: NodeId, message: Message, epoch: number): void {
+    if (epoch > this.#ring.state.epoch) this.#discardReporter.onLaterEpoch(now);
     const isEpoch = message.kind === "ring" || message.kind === "ring-ask";
     if (!this.#ring.isMember(from) && !isEpoch) {
       const isAhead = epoch > this.#ring.state.epoch;
@@ -752,6 +763,7 @@ export class Node implements EffectSink {
     this.#replicaState.tick(now);
     this.#publishLocalRebuildStatus();
     this.#tombstoneGc.tick(now);
+    this.#discardReporter.tick(now);
     this.#admin.tick(now);
   }
 
@@ -817,6 +829,7 @@ export class Node implements EffectSink {
     }
     this.#effects.push({ kind: "ring", state });
     this.notice({ kind: "epoch", epoch: state.epoch });
+    this.#discardReporter.onRingChanged(now, previous);
     this.#replicaState.ringChanged(now);
     this.#coordinator.deliverDeferred(now);
     this.#consistentKeys.onRingChanged(now, previous);

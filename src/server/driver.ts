@@ -283,6 +283,9 @@ export class Driver {
       case "clock-stepped":
         log.warn(`node.${kind}`, fields);
         break;
+      case "values-discarded":
+        log.warn("bucket.values-discarded", fields);
+        break;
       case "clock-skew":
         log.error("peer.clock-skew", fields);
         break;

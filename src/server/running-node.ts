@@ -65,6 +65,7 @@ import { runLocalCommand } from "./requests/local-commands.ts";
 import type { RequestService } from "./requests/request-service.ts";
 import { createCheckpointer } from "./storage/checkpoint.ts";
 import { defaultCheckpointsDirectory } from "./storage/checkpoint-files.ts";
+import { createDiscardedExporter } from "./storage/discarded-export.ts";
 import { DiskMonitor } from "./storage/disk-monitor.ts";
 import { reclaimAtClose } from "./storage/reclaim-at-close.ts";
 
@@ -143,7 +144,10 @@ export class NodeServer implements RunningNode {
       ...(vectorEntriesMax === undefined ? {} : { vectorEntriesMax }),
       ...(deps.isInMemory
         ? { clock: { now: deps.clock.wall, elapsed: () => performance.now() } }
-        : { checkpoint: createCheckpointer(engine, checkpoints(), membership.identity.id) }),
+        : {
+            checkpoint: createCheckpointer(engine, checkpoints(), membership.identity.id),
+            saveDiscarded: createDiscardedExporter(checkpoints(), membership.identity.id),
+          }),
       scrub: settings,
       onDataRemoved: (partition) => server.#driver.onDamage(partition),
       refillState: (partition) => server.#core.refillState(partition),

@@ -26,6 +26,7 @@ import { ensureStoreFormat, ringWrites } from "./encoding/store-format.ts";
 import { scanBatches } from "./engine/scan-batches.ts";
 import { storeBytesOf } from "./engine/store-bytes.ts";
 import { countKeys } from "./listings/count-keys.ts";
+import { DiscardedRecords, type SaveDiscarded } from "./listings/discarded-records.ts";
 import { hasValue } from "./listings/find-value.ts";
 import { readFilteredPage, readRangePage } from "./listings/listings.ts";
 import { PageReader } from "./listings/pages.ts";
@@ -80,6 +81,8 @@ export interface StoreOptions {
   readonly checkpoint?: (
     name: string,
   ) => Promise<{ readonly path: string; readonly bytes: number }>;
+  /** Saves the values that a consistent bucket has discarded. Without this option, they are only counted. */
+  readonly saveDiscarded?: SaveDiscarded;
   /** Maximum total size of the hints stored for one unreachable node. Default: 1 GiB. */
   readonly hintBytesMax?: number;
   /** Maximum version vector entries. Truncation can cause false conflicts. Default: no limit. */
@@ -112,6 +115,7 @@ export class Store {
   readonly #indexStarted: Promise<void>;
   readonly #compaction: ManualCompaction;
   readonly #records: RecordStore;
+  readonly #discarded: DiscardedRecords;
   readonly #writer: StoreWriter;
   readonly #reader: StoreReader;
   readonly #pageReader: PageReader;
@@ -194,7 +198,9 @@ export class Store {
     const keepTimes = vectorEntriesMax !== undefined;
     this.#records = new RecordStore({ actors, onFailure, keepTimes, ...context });
     const [records, outcomes] = [this.#records, this.#outcomes];
-    this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
+    const discarded = new DiscardedRecords(context, options.saveDiscarded);
+    this.#discarded = discarded;
+    this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, discarded, ...context });
     this.#reader = new StoreReader({ records, outcomes, ...context });
     this.#pageReader = new PageReader(context);
     this.#snapshots = new StoreSnapshots(context);
@@ -389,6 +395,9 @@ export class Store {
       case "find-value":
         await this.#writer.waitForWrites(work.bucket);
         return { kind: "value-search", hasValue: await hasValue(this.#context, work) };
+      case "find-discarded":
+        await this.#writer.waitForWrites(work.bucket);
+        return this.#discarded.find(work);
       case "count-keys":
         return countKeys(this.#context, work);
       case "storage":

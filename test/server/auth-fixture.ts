@@ -123,7 +123,7 @@ export class AuthFixture {
   tryUpgrade(
     { address }: Pick<RunningNode, "address">,
     options: {
-      readonly protocol?: "everwrite.client.6" | "everwrite.peer.6";
+      readonly protocol?: "everwrite.client.6" | "everwrite.peer.7";
       readonly headers?: Readonly<Record<string, string>>;
       readonly tls?: object | undefined;
     } = {},

@@ -119,7 +119,7 @@ export function tryPeerUpgrade(
     clock: Date.now(),
     ...hello,
   };
-  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.6", {
+  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.7", {
     headers: encodeHello(fullHello),
   });
   closers.push(() => socket.terminate());

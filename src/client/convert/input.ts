@@ -141,6 +141,7 @@ const optionNamesByMethod = {
     snapshot: true,
   },
   bucketsWithData: scanOptionNames,
+  createBucket: { ...callOptionNames, onDegraded: true },
   dropBucket: callOptionNames,
   admin: callOptionNames,
 } as const;

@@ -15,7 +15,6 @@ import { fromWireFailure } from "../protocol/failure.ts";
 import { checkSupport } from "../ring/features.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
 import { type BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
-import { bucketSettingsOf, createExistingBucket, isBucketCreated } from "./buckets.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
@@ -23,6 +22,7 @@ import { type AdminCommand, isObject, toResult, tryParseJson } from "./handler.t
 import { knownIssues } from "./health-issues.ts";
 import type { MembershipDeps } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
+import { RepeatedCreations } from "./repeated-creations.ts";
 import { ScriptSharing } from "./script-sharing.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
 import type { AnswerDeps, PassedCommand, SurveyAnswers } from "./survey-schema.ts";
@@ -45,6 +45,7 @@ export type AdminDeps = Omit<
   | "runForPeer"
   | "shareScripts"
   | "createConsistentBucket"
+  | "answerIfBucketExists"
 > & { unsavedRing(): RingState | undefined };
 
 export class Admin {
@@ -52,11 +53,10 @@ export class Admin {
   readonly #surveys: Surveys;
   readonly #protocolUpgrade: ProtocolUpgrade;
   readonly #bucketCreations: BucketCreations;
+  readonly #repeatedCreations: RepeatedCreations;
   readonly #scriptSharing: ScriptSharing;
   readonly #epochWaiters: EpochWaiters;
   readonly #handlerDeps: CommandDeps & AnswerDeps;
-  /** The epoch at the last tick, and when a tick first saw it. */
-  #lastEpochChange = { epoch: 0, at: 0 };
 
   constructor(deps: AdminDeps) {
     this.#deps = deps;
@@ -73,6 +73,7 @@ export class Admin {
         if (!this.#surveys.ask(this.#deps.now(), question, peerTimeoutMs, () => done())) done();
       },
       createConsistentBucket: (...args) => this.#bucketCreations.create(...args),
+      answerIfBucketExists: (...args) => this.#repeatedCreations.answer(...args),
       shareScripts: (request) => this.#scriptSharing.request(request),
       replyAtEpoch: (epoch, reply) => this.#epochWaiters.waitFor(epoch, reply),
       runForPeer: (command, reply) => {
@@ -86,6 +87,11 @@ export class Admin {
       diagnose: this.#diagnose,
       ...this.#handlerDeps,
     });
+    this.#repeatedCreations = new RepeatedCreations({
+      surveys: this.#surveys,
+      waitForEpoch: this.#handlerDeps.waitForEpoch,
+      ...deps,
+    });
     this.#scriptSharing = new ScriptSharing(this.#handlerDeps);
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
   }
@@ -93,32 +99,17 @@ export class Admin {
   request(command: AdminCommand, principal: string, reply: ResultCallback): void {
     const { audit, needsVoter } = adminCommandEntry(command.name);
     const send = audit ? this.#withAuditLog(command, principal, reply) : reply;
-    if (command.name === "bucket-create" && this.#answerIfBucketExists(command, send)) return;
-    const voter = needsVoter && this.#findOtherVoter();
-    if (voter) this.#passTo(voter, command, send);
-    else this.#run(command, send);
-  }
-
-  /** Applications create their buckets at every start, which must work without a majority of voters. */
-  #answerIfBucketExists(command: AdminCommand, send: ResultCallback): boolean {
-    const args = tryParseJson(command.arguments);
-    if (!isObject(args)) return false;
-    const outcome = createExistingBucket(this.#deps.ring().state, args);
-    if (outcome === undefined) return false;
-    // A drop does not wait for a slow disk, so the installed ring may have a bucket that is gone.
-    const unsaved = this.#deps.unsavedRing();
-    if (unsaved !== undefined && ("kind" in outcome || !isBucketCreated(unsaved, args)))
-      return false;
-    if ("kind" in outcome) {
-      send(outcome);
-      return true;
-    }
-    const answer = (): void => send(toResult(bucketSettingsOf(outcome)));
-    // Another caller may have just created the bucket, and still wait for the other nodes.
-    const { epoch, at } = this.#lastEpochChange;
-    if (epoch === outcome.epoch && this.#deps.now() - at >= peerTimeoutMs) answer();
-    else this.#handlerDeps.waitForEpoch(outcome.epoch, answer);
-    return true;
+    const start = (deadlineMs: Millis): void => {
+      const voter = needsVoter && this.#findOtherVoter();
+      if (voter) this.#passTo(voter, { ...command, deadlineMs }, send);
+      else this.#run({ ...command, deadlineMs }, send);
+    };
+    const { deadlineMs } = command;
+    const args = command.name === "bucket-create" ? tryParseJson(command.arguments) : undefined;
+    if (isObject(args)) {
+      const answer = (value: object): void => send(toResult(value));
+      this.#repeatedCreations.answer({ now: this.#deps.now(), deadlineMs, args, answer }, start);
+    } else start(deadlineMs);
   }
 
   /** Returns a live voter if this node is not one, as while it joins, or if its disk would delay a vote. */
@@ -184,11 +175,10 @@ export class Admin {
   }
 
   tick(now: Millis): void {
-    const { epoch } = this.#deps.ring().state;
-    if (epoch !== this.#lastEpochChange.epoch) this.#lastEpochChange = { epoch, at: now };
     this.#surveys.tick(now);
     this.#epochWaiters.tick();
     this.#bucketCreations.tick(now);
+    this.#repeatedCreations.tick(now);
     this.#scriptSharing.tick(now);
     this.#protocolUpgrade.tick(now);
   }

@@ -5,6 +5,7 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
 import { type BucketUpdate, createBucket, removeBucket } from "../ring/bucket-changes.ts";
 import { bucketRecordsOf, findBucket, resolverNames, validateBucketName } from "../ring/buckets.ts";
 import { beginCreation } from "../ring/pending-buckets.ts";
@@ -14,11 +15,21 @@ import type { AdminArguments, AdminRequest } from "./handler.ts";
 
 export interface BucketDeps extends Omit<BucketCreationDeps, "w" | "surveys" | "diagnose"> {
   readonly createConsistentBucket: BucketCreations["create"];
+  /** Answers a creation if the bucket exists (repeated-creations.ts), and otherwise calls `onMissing`. */
+  answerIfBucketExists(
+    request: AdminRequest<BucketCreationReply>,
+    onMissing: (deadlineMs: Millis) => void,
+  ): void;
 }
 
 export interface BucketSettings {
   readonly epoch: number;
   readonly buckets: readonly BucketRecord[];
+}
+
+export interface BucketCreationReply extends BucketSettings {
+  /** True if the node found the bucket in its own ring, but no majority of the voters confirmed that ring. */
+  readonly degraded?: boolean;
 }
 
 export function changeBucket(
@@ -37,13 +48,28 @@ export function changeBucket(
   };
 }
 
-export function handleCreateBucket(deps: BucketDeps, request: AdminRequest<BucketSettings>): void {
+export function handleCreateBucket(
+  deps: BucketDeps,
+  request: AdminRequest<BucketCreationReply>,
+): void {
   const { now, deadlineMs, args, answer } = request;
   const update = parseBucketUpdate(args);
   if ("kind" in update || !update.consistent) changeBucket(createBucket)(deps, request);
   else {
     deps.createConsistentBucket(now, update, deadlineMs, (outcome) =>
       answer("kind" in outcome ? outcome : bucketSettingsOf(outcome)),
+    );
+  }
+}
+
+/** The `bucket-create` of a caller without the admin role. It succeeds only if the bucket exists. */
+export function confirmBucket(deps: BucketDeps, request: AdminRequest<BucketCreationReply>): void {
+  const update = parseBucketUpdate(request.args);
+  if ("kind" in update) request.answer(update);
+  else {
+    const problem = `bucket ${JSON.stringify(update.name)} does not exist with these properties`;
+    deps.answerIfBucketExists(request, () =>
+      request.answer(failed("FORBIDDEN", `${problem}, and creating it requires the admin role`)),
     );
   }
 }

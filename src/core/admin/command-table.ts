@@ -13,6 +13,7 @@ import {
   type BucketSettings,
   bucketSettingsOf,
   changeBucket,
+  confirmBucket,
   dropBucket,
   handleCreateBucket,
 } from "./buckets.ts";
@@ -206,6 +207,7 @@ const adminCommands = {
     },
   },
   "bucket-create": { role: "admin", audit: true, needsVoter: true, run: handleCreateBucket },
+  "bucket-confirm": { role: "read", run: confirmBucket },
   "bucket-set": { role: "admin", audit: true, needsVoter: true, run: changeBucket(setBucket) },
   "bucket-drop": {
     role: "admin",

@@ -4,6 +4,7 @@
  */
 
 import type { DamagedTable } from "../base/damage.ts";
+import type { DiscardedValues } from "../base/discarded-values.ts";
 import { type Hash, type Millis, type NodeId, type Partition, wordToHex } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
@@ -72,6 +73,8 @@ export interface StateReport extends CertificateExpiry {
   readonly unmergedKeys?: readonly KeyName[] | undefined;
   /** How many of `hints` are for such keys. */
   readonly hintsUnmerged?: number | undefined;
+  /** Absent if the node has found none since it started. */
+  readonly discardedValues?: readonly DiscardedValues[] | undefined;
   /** Estimated time until all inbound transfers finish; null if there is no estimate yet. */
   readonly timeLeftMs: Millis | null;
   /** Merkle root of each requested partition; null while the tree is being built. */
@@ -103,6 +106,7 @@ export interface ReportDeps extends NodeContext {
   readonly redisUrl?: string | undefined;
   transfers(): readonly TransferReport[];
   tooLargeHints?(): readonly HintAddress[];
+  discardedValues(): readonly DiscardedValues[];
   readonly transferLimit: { bytesPerSecond: number };
 }
 
@@ -129,6 +133,7 @@ export function reportState(
   const done = (): void => {
     waiting -= 1;
     if (waiting > 0) return;
+    const discardedValues = deps.discardedValues();
     answer({
       version: releaseVersion,
       protocol: protocolVersionMax,
@@ -144,6 +149,7 @@ export function reportState(
       diskFull: measured.diskFull,
       damagedTables: measured.damagedTables,
       ...reportUnmergedKeys(refusedKeys, deps.tooLargeHints?.() ?? []),
+      ...(discardedValues.length > 0 && { discardedValues }),
       timeLeftMs: estimateTransferTime(deps.transfers()),
       roots,
       keyCounts,

@@ -3,6 +3,7 @@
  * live nodes, so `rootsAgree` compares current Merkle roots.
  */
 import type { DamagedTable } from "../base/damage.ts";
+import type { DiscardedValues } from "../base/discarded-values.ts";
 import type { HealthCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { type UnmergedKey, unmergedKeyRemedy } from "../base/unmerged-keys.ts";
@@ -112,6 +113,11 @@ export interface Status {
   readonly healthIssues: readonly HealthIssue[];
   /** Number of replicas in the cluster that are rebuilding. */
   readonly rebuilding: number;
+  /**
+   * The ordinary values that each node held when their bucket became consistent, until that node
+   * restarts. Absent for a token that is limited to key prefixes.
+   */
+  readonly discardedValues?: readonly (DiscardedValues & { readonly node: NodeId })[];
   /** Damaged tables that are not repaired yet. */
   readonly damagedTables: readonly (DamagedTable & { readonly node: NodeId })[];
   /**
@@ -201,6 +207,11 @@ export function buildStatus(
       unreachable.filter((to) => reports.has(to)).map((to) => ({ from, to })),
     ),
     healthIssues: running.flatMap(({ id }) => issuesOf(id, healthOf(id))),
+    ...(withUsage && {
+      discardedValues: present.flatMap(({ id }) =>
+        (reports.get(id)?.discardedValues ?? []).map((report) => ({ node: id, ...report })),
+      ),
+    }),
     damagedTables: present.flatMap(({ id }) =>
       (reports.get(id)?.damagedTables ?? []).map((table) => ({ node: id, ...table })),
     ),

@@ -10,6 +10,7 @@ import { healthCauses } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { expiresAtMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import type { ResultCallback, ResultOf } from "../commands.ts";
+import type { VoterPosition } from "../consensus/vote.ts";
 import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
 import type { WireFailure } from "../protocol/failure.ts";
@@ -69,6 +70,7 @@ export interface AnswerDeps extends ReportDeps {
    * generation even if it lost its earlier Paxos votes.
    */
   expectForcedGeneration(generation: number): void;
+  voterPosition(): VoterPosition | undefined;
   gcReport(): GcReport;
   readonly snapshots: Pick<LocalSnapshots, "answer">;
   readonly promises: Pick<Promises, "highest" | "raiseAllAbove">;
@@ -143,6 +145,7 @@ interface QuestionTypes {
   cleanup: [object, GcReport];
   command: [PassedCommand, ResultOf<"answer"> | WireFailure];
   epoch: [{ readonly epoch: number }, { readonly epoch: number }];
+  "voter-position": [object, VoterPosition];
   /** Announces a `ring force`. Each forced ring has a higher `generation` than the one before. */
   force: [{ readonly generation: number }, { readonly generation: number }];
 }
@@ -179,6 +182,13 @@ const isResourceReport = fields({
   downPeers: listOf(fields({ node: isNonNegative, forMs: isNonNegative })),
 });
 
+const isDiscardedValues = fields({
+  bucket: isBucket,
+  keys: isNonNegative,
+  isComplete: isBoolean,
+  exportPath: optional(isString),
+});
+
 const isStateReport = fields({
   version: (text) => isString(text) && /^[\w.+-]{1,64}$/.test(text),
   protocol: Number.isInteger,
@@ -199,6 +209,7 @@ const isStateReport = fields({
   damagedTables: optional(nullable(listOf(isTableProblem))),
   unmergedKeys: optional(listOf(fields({ bucket: isBucket, key: isString }))),
   hintsUnmerged: optional(isNonNegative),
+  discardedValues: optional(listOf(isDiscardedValues)),
   timeLeftMs: nullable(isNonNegative),
   roots: recordOf(nullable(isString)),
   keyCounts: optional(isKeyCountReport),
@@ -393,6 +404,10 @@ export const questions: {
     isValid: fields({ epoch: isNonNegative }),
     answer: (deps, { epoch }, reply) => deps.replyAtEpoch(epoch, reply),
     isAnswer: fields({ epoch: isNonNegative }),
+  },
+  "voter-position": {
+    answer: (deps, _, reply) => reply(deps.voterPosition() ?? null),
+    isAnswer: fields({ epoch: isNonNegative, hasAcceptedNext: isBoolean }),
   },
   force: {
     isValid: fields({ generation: isNonNegative }),

@@ -45,6 +45,8 @@ function acceptsPartialAnswers(question: SurveyQuestion, answerCount: number): b
 
 interface PendingSurvey {
   readonly needs: "disk" | "memory";
+  /** False if the survey ends with enough answers, although healthy nodes have yet to answer. */
+  readonly awaitsHealthyNodes: boolean;
   hasEnoughAnswers(): boolean;
   readonly awaitedNodes: Set<NodeId>;
   readonly deadline: Millis;
@@ -84,6 +86,7 @@ export class Surveys {
     this.#pendingSurveys.set(request, {
       awaitedNodes,
       needs,
+      awaitsHealthyNodes: question.ask !== "voter-position",
       hasEnoughAnswers: () => suffices(answers as SurveyAnswers<Question>),
       deadline: now + timeoutMs,
       onAnswer: (from, answer) => {
@@ -117,10 +120,12 @@ export class Surveys {
     }
   }
 
-  #isComplete({ awaitedNodes, needs, hasEnoughAnswers }: PendingSurvey): boolean {
+  #isComplete(survey: PendingSurvey): boolean {
+    const { awaitedNodes, needs, awaitsHealthyNodes, hasEnoughAnswers } = survey;
     const { peers, self } = this.#deps;
     const isLate = (node: NodeId): boolean => node !== self && !peers.isWorthWaiting(node, needs);
-    return awaitedNodes.size === 0 || ([...awaitedNodes].every(isLate) && hasEnoughAnswers());
+    if (awaitedNodes.size === 0) return true;
+    return (!awaitsHealthyNodes || [...awaitedNodes].every(isLate)) && hasEnoughAnswers();
   }
 
   #answerQuestion(from: NodeId, { request, question }: MessageOf<"survey">): void {

@@ -56,6 +56,11 @@ export class RingAcceptor {
     return this.#currentVote().promised;
   }
 
+  /** Whether this node has accepted a ring for the next epoch. */
+  get hasAccepted(): boolean {
+    return this.#currentVote().accepted !== undefined;
+  }
+
   /** Handles a prepare request or, if `state` is given, an accept request. */
   vote(
     now: Millis,

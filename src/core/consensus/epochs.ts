@@ -33,6 +33,7 @@ import { withReplicaEpochs } from "../ring/replica-epochs.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { RingAcceptor } from "./acceptor.ts";
 import { Proposer, votersOf } from "./proposer.ts";
+import type { VoterPosition } from "./vote.ts";
 import { VoteRecovery } from "./vote-recovery.ts";
 
 export interface EpochDeps extends NodeContext {
@@ -213,6 +214,14 @@ export class Epochs {
   /** A newer ring that is being saved, or whose save has failed. */
   get unsavedRing(): RingState | undefined {
     return this.#ringBeingSaved ?? this.#ringOfFailedSave;
+  }
+
+  /** Undefined while this node may have forgotten a vote. */
+  get position(): VoterPosition | undefined {
+    if (!this.#mayVote()) return undefined;
+    const unsaved = this.unsavedRing;
+    if (unsaved !== undefined) return { epoch: unsaved.epoch, hasAcceptedNext: false };
+    return { epoch: this.#deps.ring().state.epoch, hasAcceptedNext: this.#acceptor.hasAccepted };
   }
 
   /** True if the node knows a newer ring, but could not save and install it. */

@@ -17,6 +17,14 @@ export interface AcceptedProposal {
   readonly state: RingState;
 }
 
+/** What a voter knows of the ring, for a peer that confirms its own (admin/ring-confirmation.ts). */
+export interface VoterPosition {
+  /** The newest epoch that the voter knows to be decided. */
+  readonly epoch: number;
+  /** Whether the voter has accepted a ring for the epoch after that. */
+  readonly hasAcceptedNext: boolean;
+}
+
 export interface Vote {
   readonly generation: number;
   readonly epoch: number;

@@ -28,7 +28,7 @@ import type { Key } from "../base/key.ts";
 import { pageBytesTarget } from "../base/limits.ts";
 import { backgroundRetryMs } from "../base/timeouts.ts";
 import { toUnmergedEntry } from "../base/unmerged-keys.ts";
-import type { HintAddress, StoreWork } from "../events.ts";
+import type { HintAddress, StoreOutcome, StoreWork } from "../events.ts";
 import type { HintMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -73,6 +73,8 @@ const quickReplyMs = tuning.timeoutMs / 5;
 const timeShareMin = 0.02;
 
 export interface HintedHandoffDeps extends NodeContext {
+  /** Runs the deletion of delivered hints, unless a new consistent bucket may first have to count them. */
+  whenHintsMayBeDeleted(run: () => void): void;
   onHints(now: Millis, from: NodeId): void;
   /** Called when peer `from` has no hints for this node. `since` is this node's start time. */
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
@@ -457,7 +459,7 @@ export class HintedHandoff {
     for (const { key } of entries) target.unmerged.delete(key);
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
-    this.#deps.effects.store(work, (outcome, now) => {
+    const onDeleted = (outcome: StoreOutcome, now: Millis): void => {
       if (outcome.kind !== "failed") target.onDeleted(since, completeThrough);
       else if (outcome.code !== "DISK_FULL" || !target.trySkip(since, completeThrough)) {
         this.#backOff(now, target);
@@ -470,7 +472,8 @@ export class HintedHandoff {
       target.hintCount = Math.max(1, target.hintCount - entries.length);
       this.#nextHintCountAt = Math.min(this.#nextHintCountAt, now);
       this.#deliverIfReady(now, node, target);
-    });
+    };
+    this.#deps.whenHintsMayBeDeleted(() => this.#deps.effects.store(work, onDeleted));
   }
 
   #backOff(now: Millis, target: HintTargetState): void {

@@ -27,6 +27,12 @@ export const watchChangeKinds: Feature = { protocol: 7, release: "0.7.0" };
 /** A write whose call gave no TTL is marked, and leaves the expiry time to concurrent writes. */
 export const expiryFollowers: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A node confirms its ring with a majority of the voters before it answers that a bucket exists. */
+export const confirmedBucketCreation: Feature = { protocol: 7, release: "0.7.0" };
+
+/** A node reports the ordinary values that it holds in a new consistent bucket. */
+export const reportedDiscardedValues: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

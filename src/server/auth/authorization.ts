@@ -82,7 +82,7 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
 
 /**
  * Lets an application without the admin role run `createBucket` at every start. A creation that would
- * change nothing becomes a `bucket-list`, which has the same reply. Other commands are unchanged.
+ * change nothing becomes a `bucket-confirm`, which never changes the ring. Other commands are unchanged.
  */
 export function withoutRepeatedCreation(
   { role }: Principal,
@@ -92,7 +92,7 @@ export function withoutRepeatedCreation(
   if (command.name !== "bucket-create" || role === "admin") return command;
   const args = tryParseJson(command.arguments);
   const isRepeated = isObject(args) && isBucketCreated(ring, args);
-  return isRepeated ? { ...command, name: "bucket-list", arguments: "{}" } : command;
+  return isRepeated ? { ...command, name: "bucket-confirm" } : command;
 }
 
 function authorizeAdminCommand(principal: Principal, command: string): Failed | undefined {

@@ -1,6 +1,7 @@
 /** Handles the routes that create, change and drop a bucket. */
 import { isUtf8 } from "node:buffer";
 import { z } from "zod";
+import type { BucketCreationReply } from "../../core/admin/buckets.ts";
 import { resolverNames, validateBucketName } from "../../core/ring/buckets.ts";
 import { invalidArgument } from "../../errors.ts";
 import { checkNoBody, withJsonBody } from "./json-body.ts";
@@ -26,8 +27,12 @@ export const setBucket = writeSettings("bucket-set");
 function writeSettings(command: "bucket-create" | "bucket-set") {
   return withJsonBody(bucketBody, async (request, _, settings) => {
     const name = bucketNameOf(request);
-    const { buckets } = await request.operations.admin(command, { ...settings, name });
-    return jsonResponse(buckets.find((bucket) => bucket.name === name));
+    const reply: BucketCreationReply = await request.operations.admin(command, {
+      ...settings,
+      name,
+    });
+    const record = reply.buckets.find((bucket) => bucket.name === name);
+    return jsonResponse(record, reply.degraded ? { "Everwrite-Degraded": "true" } : undefined);
   });
 }
 

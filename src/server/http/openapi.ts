@@ -257,7 +257,16 @@ export const responses = {
     413: problem(`The body exceeds ${atomicBodyBytesMax} bytes, or the values exceed their limit.`),
   },
   createBucket: {
-    200: bucket,
+    200: {
+      ...bucket,
+      headers: {
+        "Everwrite-Degraded": {
+          description:
+            "Set if the node knows the bucket, but reached no majority of the voters. The bucket may have been changed or dropped.",
+          schema: boolean,
+        },
+      },
+    },
     409: problem("The bucket exists with different settings, or cannot become consistent."),
     ...jsonBodyErrors,
   },
@@ -288,6 +297,12 @@ export const responses = {
         usage: object(keyCount),
         singleRackPartitions: integer,
         hintsUnmerged: integer,
+        discardedValues: array(
+          object(
+            { node: integer, bucket: string, keys: integer, isComplete: boolean },
+            { exportPath: string },
+          ),
+        ),
         unmergedKeys: array(
           object({ bucket: string, key: string, nodes: array(integer), remedy: string }),
         ),

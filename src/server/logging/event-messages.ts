@@ -8,6 +8,9 @@ import { unmergedKeyRemedy } from "../../core/base/unmerged-keys.ts";
 export const eventMessages: Readonly<Record<string, string>> = {
   "auth.ended": "closed a client connection because its token or certificate is no longer valid",
   "bootstrap.waiting": "waiting for other nodes before creating or joining a cluster",
+  "bucket.values-discarded":
+    "a bucket became consistent while this node was unreachable, so reads ignore the values that " +
+    'this node had in it; to recover them, run "kvctl import" with the file exportPath',
   "certificate.parent-trusted":
     "the CA file holds an intermediate CA and its issuer, so every CA under that issuer is " +
     "trusted; remove the issuer",

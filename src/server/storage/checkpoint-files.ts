@@ -84,6 +84,17 @@ export async function renameDurably(from: string, to: string): Promise<void> {
   await disk.syncDirectory(dirname(to));
 }
 
+/** Durably creates a file with mode 0600. It gets its name only when it is complete. */
+export async function createPrivateFile(path: string, chunks: Iterable<string>): Promise<void> {
+  const partial = `${path}.partial`;
+  try {
+    await fs.promises.writeFile(partial, chunks, { flag: "wx", mode: 0o600, flush: true });
+    await renameDurably(partial, path);
+  } finally {
+    await fs.promises.rm(partial, { force: true });
+  }
+}
+
 /** Whether `path` has the marker, or is empty, as after a crash just before the marker was written. */
 export function isStagingDirectory(path: string): boolean {
   if (!fs.lstatSync(path, { throwIfNoEntry: false })?.isDirectory()) return false;

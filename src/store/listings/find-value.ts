@@ -33,9 +33,9 @@ export async function hasValue(context: StoreContext, query: Query): Promise<boo
 }
 
 /** Scans all hints, or the bucket's index entries. While the index is being built, scans all keys. */
-async function* recordKeysOf(
+export async function* recordKeysOf(
   { engine, index, partitions }: StoreContext,
-  query: Query,
+  query: Pick<Query, "bucket" | "place" | "partitions">,
 ): AsyncGenerator<Uint8Array> {
   const { bucket, place } = query;
   const held = new Set(query.partitions);

@@ -50,6 +50,7 @@ import { type BatchItem, WriteBatches } from "./write-batches.ts";
 export interface StoreWriterDeps extends StoreContext {
   readonly records: RecordStore;
   readonly outcomes: OutcomeQueue;
+  readonly discarded: { beforeMerge(key: Key, stored: Versions, received: Versions): void };
   /** Maximum entries per version vector; the oldest are dropped. Undefined means no limit. */
   readonly vectorEntriesMax: number | undefined;
 }
@@ -114,7 +115,7 @@ export class StoreWriter {
 
   /** Merges a batch of replica writes. A write that fails does not affect the others. */
   replicate(
-    { writes, lwwBuckets }: StoreWorkOf<"replicate">,
+    { writes, lwwBuckets, keepsDiscardedExceptIn }: StoreWorkOf<"replicate">,
     done: OutcomeCallback,
     toOutcome: (rejected: RejectedWrite[], changed: number) => StoreOutcome = toReplicated,
     isAbsent?: readonly boolean[],
@@ -140,6 +141,8 @@ export class StoreWriter {
         if (accepted !== versions) rejected.set(index, { index, reason: { kind: "stale-round" } });
         const isRestamp = ballot !== undefined && isRestamped(versions);
         now ??= clock.now();
+        if (keepsDiscardedExceptIn?.has(key.bucket) === false)
+          this.#deps.discarded.beforeMerge(key, records[0]!.state.versions, accepted);
         if (this.#mergeRecord(now, records[0]!, accepted, lwwBuckets, isRestamp, skipsSync))
           changed += 1;
         return true;

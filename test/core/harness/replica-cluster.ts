@@ -247,6 +247,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
       ...common,
       share,
       startedOf: (node) => this.nodes.get(node)?.started,
+      whenHintsMayBeDeleted: (run) => run(),
       onHints: (now, from) => replicaState.onHintBatch(now, from),
       onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
     });

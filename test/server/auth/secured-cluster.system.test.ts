@@ -147,7 +147,7 @@ describe("peer authentication", () => {
     const hello = encodeHello(joiningHello(Date.now()));
     const ca = cluster.authority.certificate;
     const upgrade = (tls: object) =>
-      cluster.tryUpgrade(first, { protocol: "everwrite.peer.6", headers: hello, tls });
+      cluster.tryUpgrade(first, { protocol: "everwrite.peer.7", headers: hello, tls });
     const wrong = {
       none: { ca },
       clients: await cluster.clientTls("bob", "admin"),
@@ -188,7 +188,7 @@ describe("peer authentication", () => {
     cluster.defer(() => auth.files.close());
     const hello = encodeHello(joiningHello(Date.now()));
     const headers = { ...hello, ...auth.prove(hello, 0).headers };
-    const upgrade = { protocol: "everwrite.peer.6", headers } as const;
+    const upgrade = { protocol: "everwrite.peer.7", headers } as const;
     expect(await cluster.tryUpgrade(node, upgrade)).toMatchObject({ status: 101 });
     expect(await cluster.tryUpgrade(node, upgrade)).toMatchObject({
       status: 403,

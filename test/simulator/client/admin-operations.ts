@@ -2,6 +2,8 @@
 import type { NewBucketProperties } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import { findBucket } from "../../../src/core/ring/buckets.ts";
+import { confirmedBucketCreation } from "../../../src/core/ring/features.ts";
 import { ClusterError } from "../../../src/errors.ts";
 import type { Attempt } from "../model/attempt.ts";
 import { type BucketKind, ModelBucket, type ModelKey } from "../model/history.ts";
@@ -86,6 +88,28 @@ async function refillThrough(
   });
 }
 
+/** Asks every node whether a dropped bucket exists. One that missed the drop may say so only as degraded. */
+async function checkDropIsKnown({ model, network }: Caller, name: string): Promise<void> {
+  const { cluster } = network;
+  const { conditions } = model;
+  const start = cluster.timeline.now;
+  const isDropped = (): boolean => findBucket(cluster.newestRing, name) === undefined;
+  if (!isDropped()) return;
+  const command = {
+    kind: "admin",
+    name: "bucket-confirm",
+    arguments: JSON.stringify({ name }),
+    deadlineMs: 1_000,
+  } as const;
+  const ask = async (node: NodeId): Promise<void> => {
+    const result = await cluster.request(node, command);
+    if (result?.kind !== "answer" || JSON.parse(result.json).degraded || !isDropped()) return;
+    if (conditions.hadFeature(confirmedBucketCreation, start))
+      model.violations.push(`node ${node} confirmed the dropped bucket ${name}`);
+  };
+  await Promise.all(cluster.live.map(ask));
+}
+
 export const adminOperations: Record<string, Operation> = {
   "create-bucket": (caller, name) =>
     caller.model.openBuckets.length < Math.max(bucketsMax, caller.situation.buckets.length + 1)
@@ -105,6 +129,7 @@ export const adminOperations: Record<string, Operation> = {
     const mayBeOrdinary = situation.allowsOrdinary && caller.chance(60);
     const kind = mayBeOrdinary ? "siblings" : pickKind(caller);
     if (drop.outcome !== "ok") return createBucket(caller, name, kind);
+    if (caller.chance(30)) await checkDropIsKnown(caller, bucket.name);
     const keys = model.keysDeletedBy(drop, bucket).map((key) => key.afterDrop(bucket));
     const usable = keys.filter(({ encoding }) => kind !== "union" || encoding === "array");
     const missedDrop = network.cluster.stopped;

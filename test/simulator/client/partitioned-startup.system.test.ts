@@ -40,7 +40,8 @@ test.each(layouts)(
           const startedAt = cluster.timeline.now;
           await scenario.settle(client.createBucket("counter", { resolver: "counter" }));
           await scenario.settle(client.createBucket("orders", { consistent: true }));
-          await scenario.settle(client.createBucket("counter"));
+          const { degraded } = await scenario.settle(client.createBucket("counter"));
+          expect(degraded).toBe(side.length <= nodes / 2);
           for (const conflicting of [
             () => client.createBucket("counter", { resolver: "lww" }),
             () => client.createBucket("orders", { consistent: false }),
@@ -50,7 +51,9 @@ test.each(layouts)(
               code: "BUCKET_EXISTS",
             });
           expect(await scenario.settle(client.buckets())).toHaveLength(2);
-          expect(cluster.timeline.now - startedAt).toBeLessThan(100);
+          // Until the verdict, a node without a majority waits up to 1 s in each call.
+          const waitsForVoters = degraded && waitMs === 0;
+          expect(cluster.timeline.now - startedAt).toBeLessThan(waitsForVoters ? 4_000 : 100);
           if (waitMs === 0) continue;
           for (let i = 0; i < 10; i++)
             await scenario.settle(client.bucket("counter").increment(`k${i}`));
@@ -75,8 +78,9 @@ test("an application starts while most of its endpoints are down", () =>
     cluster.freeze(3);
     const startedAt = cluster.timeline.now;
     const client = await network.connect();
-    await scenario.settle(client.createBucket("counter", { resolver: "counter" }));
-    expect(cluster.timeline.now - startedAt).toBeLessThan(100);
+    const creation = client.createBucket("counter", { resolver: "counter" });
+    expect(await scenario.settle(creation)).toEqual({ degraded: true });
+    expect(cluster.timeline.now - startedAt).toBeLessThan(1_100);
     await cluster.run(10_000);
     await scenario.settle(client.bucket("counter").increment("k"));
     expect(await scenario.settle(client.bucket("counter").getNumber("k"))).toBe(1);
