@@ -18,7 +18,7 @@ import { isDeduplicated, type Update } from "./updates/update.ts";
 import type { Resolve, WriteId } from "./updates/write-id.ts";
 import type { Edit } from "./versions/edit.ts";
 import type { Operation } from "./versions/operations.ts";
-import type { StartRole } from "./versions/sibling.ts";
+import type { PutRole } from "./versions/sibling.ts";
 import type { CausalContext, CounterBase, Entry, Sibling, Versions } from "./versions/versions.ts";
 
 /** What one owner has stored for a changed key. */
@@ -85,8 +85,8 @@ export type Command =
       readonly hasExactBase?: true | undefined;
       /** The context is too small for the counts that were read, and has this digest. Not sent. */
       readonly readDigest?: string | undefined;
-      /** The call that wrote a decimal integer. Default: `put` with a context, and `set` without. */
-      readonly role?: StartRole | undefined;
+      /** The call that wrote the value. An integer's default is `put` with a context, and `set` without. */
+      readonly role?: PutRole | undefined;
       /** The call gave no TTL. The put repeats the expiry time that it read, or creates the key. */
       readonly followsExpiry?: true | undefined;
       /** Versions that a put stores again, under their own dots. Not sent. */

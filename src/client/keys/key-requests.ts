@@ -214,9 +214,10 @@ export class KeyRequests implements ReadWriter {
       followsExpiry: options.followsExpiry,
       reservationId: options.reservationId,
       // A node cannot tell an empty context from none.
-      role: isDecimal(value)
-        ? (options.role ?? (context?.bytes.length === 0 ? "put" : undefined))
-        : undefined,
+      role:
+        isDecimal(value) || options.role === "overwrite"
+          ? (options.role ?? (context?.bytes.length === 0 ? "put" : undefined))
+          : undefined,
       operation: newOperation(),
       earlierIds: options.readFirst && this.#noEarlierIds,
       w: checkedQuorum("w", options.w),

@@ -30,6 +30,7 @@ import { hasCrdtPrefix } from "../../core/crdt/prefixes.ts";
 import { decodeUnverifiedContext } from "../../core/protocol/signed-context.ts";
 import { expiryFollowers, type Feature, supports } from "../../core/ring/features.ts";
 import { isDecimal, isPnCounter, parseDecimal } from "../../core/updates/counter.ts";
+import { roleOfSet } from "../../core/updates/write-marks.ts";
 import {
   formatKeyVersion,
   isBallot,
@@ -300,7 +301,7 @@ export class ReadThenWrite {
     const rank =
       expiry === undefined
         ? this.#rankOfChange(found)
-        : ({ role: "set", isOverwrite: true } as const);
+        : ({ role: roleOfSet(value, this.#deps.ring()), isOverwrite: true } as const);
     const followsExpiry = (expiry === undefined && this.#followsExpiry(value)) || undefined;
     const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt, followsExpiry };
     return withDegraded(

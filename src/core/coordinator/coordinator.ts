@@ -115,6 +115,7 @@ export class Coordinator {
     lateCheck: this.#lateCheck,
     now: () => this.#now,
     wallTime: () => this.#deps.wallTime(this.#now),
+    ring: () => this.#deps.ring().state,
     readCoversDelay: ({ key, readFirst }) => {
       const { r, resolver } = requestDefaultsOf(this.#deps, key.bucket);
       return resolver !== "lww" && (readFirst?.r ?? r) >= Math.max(r, 2);

@@ -32,7 +32,7 @@ import {
   trimmedObjects,
 } from "../ring/features.ts";
 import { BatchWork } from "../updates/batch-work.ts";
-import { parseDecimal } from "../updates/counter.ts";
+import { isDecimal } from "../updates/counter.ts";
 import {
   baseOfIncrement,
   baseOfReset,
@@ -52,6 +52,7 @@ import {
   type Update,
   type UpdateContext,
 } from "../updates/update.ts";
+import { roleOfSet } from "../updates/write-marks.ts";
 import { stampOf } from "../versions/ballots.ts";
 import { comparableOperations } from "../versions/future-operations.ts";
 import { isLaterWrite } from "../versions/last-write-wins.ts";
@@ -63,7 +64,7 @@ import {
   joinOperations,
   type Operation,
 } from "../versions/operations.ts";
-import type { StartRole } from "../versions/sibling.ts";
+import type { PutRole } from "../versions/sibling.ts";
 import { type CounterBase, contextOf, noVersions, withExpiry } from "../versions/versions.ts";
 import {
   type Edited,
@@ -106,7 +107,7 @@ interface Replacement {
   /** False if every update was a duplicate or had no effect. */
   readonly hasChanged: boolean;
   readonly counterBase: CounterBase | undefined;
-  readonly role: StartRole | undefined;
+  readonly role: PutRole | undefined;
   /** The last change is a `modify`, which must not outrank a value that it could not read. */
   readonly isModify: boolean;
   /** The last change is a `modify` whose call gave no TTL. */
@@ -303,7 +304,6 @@ export class UpdatePlanner {
     if (!mustWrite) return { outcomes, put: undefined };
     // A condition holds only for the first change of a batch.
     const isModify = last !== undefined && conditionOf(last) !== undefined;
-    const isNumber = last?.kind === "set" && parseDecimal(last.value) !== undefined;
     const readExpiry = read.values.length > 0 ? read.expiresAt : undefined;
     const replacement: Replacement = {
       state,
@@ -313,7 +313,7 @@ export class UpdatePlanner {
       keepsExpired,
       hasChanged: state !== read,
       counterBase,
-      role: isNumber ? (isModify ? "modify" : "set") : undefined,
+      role: last?.kind === "set" ? this.#roleOf(last.value, isModify) : undefined,
       isModify,
       followsExpiry: isModify && last?.kind === "set" && keepsExpiry(last, readExpiry, context.now),
     };
@@ -348,6 +348,11 @@ export class UpdatePlanner {
     return isUnchecked && !isHighest(command.operation, found, wallTime(now()))
       ? undefined
       : command;
+  }
+
+  #roleOf(value: Uint8Array, isModify: boolean): PutRole | undefined {
+    if (isModify) return isDecimal(value) ? "modify" : undefined;
+    return roleOfSet(value, this.#deps.ring().state);
   }
 
   #adderFor(key: Key): EditorContext["add"] {

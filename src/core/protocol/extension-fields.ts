@@ -18,7 +18,7 @@ import type { RingState } from "../ring/ring-state.ts";
 import type { NumberVerdict } from "../updates/counter.ts";
 import type { LockedKey } from "../updates/transaction-step.ts";
 import { toSortedDots } from "../versions/gc-watermark.ts";
-import { startRoles } from "../versions/sibling.ts";
+import { putRoles } from "../versions/sibling.ts";
 import { partFailures, partSizes } from "./atomic.ts";
 import { hash, varints } from "./background-messages.ts";
 import { healthReport } from "./health.ts";
@@ -220,7 +220,7 @@ export const extensionFields: readonly Field[] = [
   property(87, command("changes"), "wantsStates", flag),
   property(87, result("changes"), "report", stateReport),
   property(100, command("put", "update"), "earlierIds", operationIds),
-  property(101, put, "role", oneOf(startRoles, "role")),
+  property(101, put, "role", oneOf(putRoles, "role")),
   property(101, result("found"), "number", numberVerdict),
   field(101, result("page"), ({ entries }) => entries.some(({ number }) => number !== undefined), {
     write: (w, { entries }) => {

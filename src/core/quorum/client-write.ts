@@ -113,6 +113,7 @@ export function countsSeenBy(put: PutCommand, written: Written): CountsRead | un
 function roleOf(value: Uint8Array | undefined, role: PutCommand["role"]): SiblingRole | undefined {
   if (value === undefined) return undefined;
   if (hasCrdtPrefix(value)) return "crdt";
+  if (role === "overwrite") return role;
   return isDecimal(value) ? (role ?? "put") : undefined;
 }
 

@@ -37,11 +37,13 @@ import {
 import { checkOverwrite, findStoredEarlierId, hasOperation } from "../requests/id-order.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
 import type { QuorumCommand } from "../requests/validate.ts";
+import type { RingState } from "../ring/ring-state.ts";
 import { isDecimal, isPnCounter } from "../updates/counter.ts";
 import { baseOfOverwrite, isCounter, withExpiredCounts } from "../updates/counter-base.ts";
 import { isPatchOf } from "../updates/fields.ts";
 import { isStartValue } from "../updates/start-values.ts";
 import type { Condition } from "../updates/update.ts";
+import { roleOfSet } from "../updates/write-marks.ts";
 import { comparableOperations, isReliableOperationAge } from "../versions/future-operations.ts";
 import { sinceOf } from "../versions/lifetimes.ts";
 import {
@@ -67,6 +69,7 @@ const ownerMsMax = 2_000;
 export interface SetDeps {
   now(): Millis;
   wallTime(): Millis;
+  ring(): RingState;
   /** Returns a check as of the current time. */
   lateCheck(): LateCheck;
   /** Starts a get or a put, without validation or load shedding. */
@@ -144,7 +147,7 @@ export function coordinateSet(
         put.counterBase = baseOfOverwrite(set.value, replaced, deps.wallTime());
         put.hasExactBase = true;
       }
-      if (!set.olderSiblings?.length && isDecimal(set.value)) put.role = "set";
+      if (!set.olderSiblings?.length) put.role = roleOfSet(set.value, deps.ring());
       put.deadlineMs = remainingMs();
       deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten, caller);
     };

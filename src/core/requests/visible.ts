@@ -17,10 +17,11 @@ import {
 import { withFieldsApplied } from "../updates/fields.ts";
 import { foldStartValues } from "../updates/start-values.ts";
 import { isBallot } from "../versions/ballots.ts";
+import { withoutRepeatedSets } from "../versions/equal-siblings.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { currentLifetime, expiresAsWhole, lifetimesOf, sinceOf } from "../versions/lifetimes.ts";
 import { withoutLock } from "../versions/locks.ts";
-import { hasOptionalFields, holdsValue, isField, withoutFields } from "../versions/sibling.ts";
+import { holdsValue, isField, isSimple, withoutFields } from "../versions/sibling.ts";
 import { counterOf } from "../versions/vector.ts";
 import {
   compareDots,
@@ -51,11 +52,11 @@ export interface KeyView {
 export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): KeyView {
   // Saves most reads the steps below.
   const only = stored.length === 1 ? stored[0] : undefined;
-  if (stored.length === 0 || (only && !hasOptionalFields(only) && !isExpired(only, options.now)))
+  if (stored.length === 0 || (only && isSimple(only) && !isExpired(only, options.now)))
     return {
       visible: stored,
       counted: stored,
-      values: stored,
+      values: only?.role === undefined ? stored : [toValue(only, only.expiresAt)],
       number: undefined,
       since: only?.time,
     };
@@ -77,10 +78,9 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
     : { siblings: rebased, number: undefined };
   const fields = visible.filter(isField);
   const joined = fields.length === 0 ? siblings : withFieldsApplied([...siblings, ...fields]);
-  const values = joined.map(({ dot, operation, time, expiresAt, value }) => {
-    return { dot, operation, time, expiresAt: sharedLifetime?.expiresAt ?? expiresAt, value };
-  });
-  if (lifetimes) values.sort((a, b) => compareDots(a.dot, b.dot));
+  const values = withoutRepeatedSets(joined)
+    .map((one) => toValue(one, sharedLifetime?.expiresAt ?? one.expiresAt))
+    .sort((a, b) => compareDots(a.dot, b.dot));
   const counted = withExpiredResets(plain, resets);
   const since = sharedLifetime?.since ?? (plain[0] && Math.min(...plain.map(sinceOf)));
   return {
@@ -90,6 +90,10 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
     since,
     number: joined.length > siblings.length ? undefined : number,
   };
+}
+
+function toValue({ dot, operation, time, value }: Sibling, expiresAt: Millis): Sibling {
+  return { dot, operation, time, expiresAt, value };
 }
 
 /** Builds the client's result for a successful get. */
@@ -138,12 +142,17 @@ export function valuesOf(
 export function withoutHidden(versions: Versions, { values }: KeyView): Versions {
   const { vector, dots, operations, siblings } = versions;
   if (values === siblings) return versions;
+  // Saves a key that `set` wrote the search for hidden siblings.
+  if (siblings.length === 1 && values.length === 1 && isSimple(siblings[0]!))
+    return { vector, dots, operations, siblings: values };
   const shown = new Set(values.map(dotOf));
   const hiddenDots = siblings
     .map(dotOf)
     .filter((dot) => !shown.has(dot) && counterOf(vector, dot.actor) < dot.counter);
-  // A client's context must name every patch that it replaces, or a late attempt would return.
-  const known = siblings.some(isField) ? contextOf(versions).operations : operations;
+  // A client's context must name every patch and set that it replaces, or a late attempt would return.
+  const known = siblings.some((one) => isField(one) || one.role === "overwrite")
+    ? contextOf(versions).operations
+    : operations;
   return {
     vector,
     dots: [...dots, ...hiddenDots].sort(compareDots),

@@ -24,6 +24,9 @@ export const trimmedObjects: Feature = { protocol: 7, release: "0.7.0" };
 /** The reply to a watch's poll says whether each change may have removed the key's value. */
 export const watchChangeKinds: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A `set` stores the role `overwrite`, and equal values of concurrent sets read as one. */
+export const overwriteRole: Feature = { protocol: 7, release: "0.7.0" };
+
 /** A write whose call gave no TTL is marked, and leaves the expiry time to concurrent writes. */
 export const expiryFollowers: Feature = { protocol: 7, release: "0.7.0" };
 

@@ -8,7 +8,7 @@
  * Replacing all counts would give 50, and replacing none 93, so the put is refused.
  */
 
-import { withoutFields } from "../versions/sibling.ts";
+import { isSetRole, withoutFields } from "../versions/sibling.ts";
 import type {
   CausalContext,
   Change,
@@ -35,7 +35,7 @@ interface Write {
 
 /** Whether the write must be refused. A `set` need not be, because it does not depend on its read. */
 export function isStaleNumberPut(write: Write, stored: Versions): boolean {
-  return write.change.role !== "set" && isNumberOverUnreadCounts(write, stored);
+  return !isSetRole(write.change.role) && isNumberOverUnreadCounts(write, stored);
 }
 
 /** Returns undefined if the change already has a base, or needs none. */

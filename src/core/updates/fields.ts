@@ -59,8 +59,15 @@ export function withFieldsApplied(siblings: readonly Sibling[]): Sibling[] {
   );
   return overlaysOf(siblings).map(({ sibling, fields }) => {
     if (fields === undefined) return sibling;
-    const { dot, operation, time, expiresAt } = sibling;
-    return { dot, operation, time: Math.max(time, latest), expiresAt, value: joinObject(fields) };
+    const { dot, operation, time, expiresAt, role } = sibling;
+    return {
+      dot,
+      operation,
+      time: Math.max(time, latest),
+      expiresAt,
+      value: joinObject(fields),
+      role,
+    };
   });
 }
 

@@ -3,9 +3,9 @@
  * The start value is a decimal integer in a sibling of its own, which increments leave in place. If a
  * read finds several start values, they were therefore written concurrently.
  *
- * A start value's role names the call that wrote it: `set`, `modify` or `put`. The role `degraded` marks
- * a `modify` whose read reached no owner, and so may have missed the key's value. Every other start value
- * is called informed. The rules are:
+ * A start value's role names the call that wrote it: `set` (or `overwrite`), `modify` or `put`. The role
+ * `degraded` marks a `modify` whose read reached no owner, and so may have missed the key's value. Every
+ * other start value is called informed. The rules are:
  *
  * 1. The latest `set` wins, as if the other writes had come before it. A `modify` or `put` that read the
  *    result of a later `set` outranks it, and goes on to rule 2.
@@ -23,7 +23,7 @@
 import { pnCounter } from "../crdt/pn-counter.ts";
 import { continuesCounter } from "../versions/counter-end.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
-import { holdsValue, setTimeOf } from "../versions/sibling.ts";
+import { holdsValue, isSetRole, setTimeOf } from "../versions/sibling.ts";
 import type { Sibling } from "../versions/versions.ts";
 import {
   isPnCounter,
@@ -97,7 +97,7 @@ export function isStartValue({ value, field }: Sibling): boolean {
 
 /** Returns undefined for a conflict. */
 function winnerOf(starts: readonly Sibling[]): Sibling | undefined {
-  const sets = starts.filter(({ role }) => role === "set");
+  const sets = starts.filter(({ role }) => isSetRole(role));
   const set = sets[0] && sets.reduce((a, b) => (isLaterSibling(b, a) ? b : a));
   const informed = starts.filter((one) =>
     set ? setTimeOf(one) > set.time : one.role !== "degraded",

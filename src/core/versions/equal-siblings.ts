@@ -2,14 +2,46 @@
  * Siblings with equal bytes are no conflict, so every interface reads them as one value. They stay
  * separate in storage, because each has its own dot and expiry time. Apply a resolver first: one
  * that adds up siblings needs every copy.
+ *
+ * `modify` is the exception: equal siblings may be two results of the same change, and it would lose
+ * one of them. The value of a `set` holds no change, so nodes omit it from a read that has an equal
+ * value. That read is the same as if the set had run after the other write.
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
+import { isSetRole, type Sibling } from "./sibling.ts";
 
 /** Also true for no values and for one. */
 export function areAllEqual(values: readonly Uint8Array[]): boolean {
-  for (let i = 1; i < values.length; i++) {
-    if (values[i]!.length !== values[0]!.length || compare(values[i]!, values[0]!) !== 0)
-      return false;
-  }
+  for (let i = 1; i < values.length; i++) if (!isSameValue(values[i]!, values[0]!)) return false;
   return true;
+}
+
+/**
+ * Omits each value of a `set` that equals another value. That one gets the later write time and expiry
+ * time. The result is in no particular order.
+ */
+export function withoutRepeatedSets(siblings: readonly Sibling[]): readonly Sibling[] {
+  if (siblings.length < 2 || !siblings.some(isMarkedSet)) return siblings;
+  const kept = siblings.filter((one) => !isMarkedSet(one));
+  for (const set of siblings.filter(isMarkedSet)) {
+    const index = kept.findIndex(({ value }) => isSameValue(value, set.value));
+    if (index < 0) kept.push(set);
+    else kept[index] = withLaterTimes(kept[index]!, set);
+  }
+  return kept;
+}
+
+/** The role `set` does not qualify, because a put without a context also gives it to an integer. */
+function isMarkedSet({ role }: Sibling): boolean {
+  return role !== "set" && isSetRole(role);
+}
+
+function withLaterTimes(sibling: Sibling, { time, expiresAt }: Sibling): Sibling {
+  const isPermanent = sibling.expiresAt === 0 || expiresAt === 0;
+  const end = isPermanent ? 0 : Math.max(sibling.expiresAt, expiresAt);
+  return { ...sibling, time: Math.max(sibling.time, time), expiresAt: end };
+}
+
+function isSameValue(a: Uint8Array, b: Uint8Array): boolean {
+  return a.length === b.length && compare(a, b) === 0;
 }

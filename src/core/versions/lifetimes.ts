@@ -23,7 +23,7 @@
  */
 import type { Millis } from "../base/ids.ts";
 import { continuesCounter } from "./counter-end.ts";
-import { type Sibling, withoutFields } from "./sibling.ts";
+import { isSetRole, type Sibling, withoutFields } from "./sibling.ts";
 
 export interface Lifetime {
   readonly since: Millis;
@@ -141,7 +141,7 @@ export function withWholeExpiry(siblings: readonly Sibling[]): readonly Sibling[
 /** Orders the changes of a key's expiry time. A write that inherits the time keeps this number. */
 export function expiryVersionOf({ expirySetAt, role, field, time }: Sibling): Millis {
   const hasOwnExpiry =
-    role === "set" || role === "put" || (role === undefined && field === undefined);
+    isSetRole(role) || role === "put" || (role === undefined && field === undefined);
   return expirySetAt ?? (hasOwnExpiry ? time : 0);
 }
 
@@ -190,7 +190,7 @@ function applyChanges(spans: readonly Span[]): Sibling[] {
 /** Returns whether counts outlive the change. */
 function applyChange(changed: readonly Sibling[], end: Millis, older: Iterable<Span>): boolean {
   // A put with a context usually repeats the expiry time that its caller read.
-  const isExplicit = changed.some((one) => one.expirySetAt !== undefined || one.role === "set");
+  const isExplicit = changed.some((one) => one.expirySetAt !== undefined || isSetRole(one.role));
   const isExpire = changed.some(({ role }) => role === "expire");
   let isOutlived = false;
   for (const span of older) {

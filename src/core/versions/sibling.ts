@@ -42,8 +42,10 @@ export interface Sibling {
  * - `degraded-set`: an integer from a `set` that reached no owner (updates/degraded-sets.ts).
  */
 export type SiblingRole = (typeof siblingRoles)[number];
-export const startRoles = ["set", "modify", "degraded", "put"] as const;
-export type StartRole = (typeof startRoles)[number];
+const startRoles = ["set", "modify", "degraded", "put"] as const;
+/** The roles that a put can ask for, in the order of their codes in that command. */
+export const putRoles = [...startRoles, "overwrite"] as const;
+export type PutRole = (typeof putRoles)[number];
 export const siblingRoles = [
   ...startRoles,
   "crdt",
@@ -87,7 +89,7 @@ export function withOptionalFields(sibling: Sibling, optional: OptionalFields): 
   };
 }
 
-export function hasOptionalFields(one: OptionalFields): boolean {
+function hasOptionalFields(one: OptionalFields): boolean {
   return one.role !== undefined || hasOptionalFieldsBesidesRole(one);
 }
 
@@ -110,9 +112,14 @@ export function isField({ field }: Sibling): boolean {
   return field !== undefined;
 }
 
+/** Whether a `set` wrote the value, so that it does not depend on a read. */
+export function isSetRole(role: SiblingRole | undefined): boolean {
+  return role === "set" || role === "overwrite";
+}
+
 /** Returns the time of the `set` that a decimal integer comes from, or 0 if there is none. */
 export function setTimeOf({ role, time, since = 0 }: Sibling): Millis {
-  if (role === "set") return time;
+  if (isSetRole(role)) return time;
   return role === "modify" || role === "put" ? since : 0;
 }
 

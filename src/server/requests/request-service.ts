@@ -34,9 +34,9 @@ import type { BatchedRequest } from "../../core/events.ts";
 import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import { expiryFollowers, supports } from "../../core/ring/features.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { isDecimal } from "../../core/updates/counter.ts";
+import { removeUnsupportedMarks } from "../../core/updates/write-marks.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
 import { ClusterError, isError } from "../../errors.ts";
@@ -441,8 +441,7 @@ export class RequestService {
     if (verified?.counter) applyCountsRead(put, verified.counter, this.wallTime());
     if (context === undefined && !put.olderSiblings?.length && isDecimal(put.value))
       put.role ??= "set";
-    if (put.followsExpiry && !supports(this.node.ring(), expiryFollowers))
-      put.followsExpiry = undefined;
+    removeUnsupportedMarks(put, this.node.ring());
     // An empty context, as from a scan, covers no value. Without a condition it would replace any.
     if (context?.length === 0 && consistentBucketsOf(this.node.ring()).has(put.key.bucket))
       put.context = contextFor(undefined);

@@ -11,6 +11,15 @@ const previousProtocol = { ...fiveNodes, protocol: protocolVersionMin };
 const minutesLeft = async (s: TwoSides, key: string) =>
   Math.round((await s.call(s.a.bucket.ttl(key))) / 60_000);
 
+/** Returns a client of the default bucket on each side. Only that bucket has sessions. */
+async function connectSides({ scenario, a, b }: TwoSides) {
+  const options = { routing: "any", valueEncoding: "json" };
+  return [
+    await scenario.network.connect(options, a.nodes),
+    await scenario.network.connect(options, b.nodes),
+  ];
+}
+
 const addItem = (bucket, key, item, options = {}) =>
   bucket.update(key, (values) => gSet.encode(gSet.add(fromSiblings(gSet, values), item)), {
     valueEncoding: "view",
@@ -118,4 +127,72 @@ describe("a write without a TTL that reaches no owner", () => {
       await s.heal();
       expect(await minutesLeft(s, key)).toBe(60);
     }));
+});
+
+describe("equal values that both sides of a split have written", () => {
+  /** Writes on each side, and passes the merged key to `check`. */
+  const afterWrites = (topology, onA, onB, check) =>
+    runOnTwoSides("siblings", topology, async (s) => {
+      const key = s.findKey({ hasOwnerOnB: true });
+      await s.split();
+      await s.call(onA(s.a, key));
+      await s.call(onB(s.b, key));
+      await s.heal();
+      await s.cluster.switchProtocol();
+      await check(s, key);
+    });
+  const set = (value, options?) => (side, key) => side.bucket.set(key, value, options);
+  const modify = (value) => (side, key) => side.bucket.modify(key, () => value);
+  const put = (value) => (side, key) => side.bucket.put(key, value);
+  const modified = (s, key) =>
+    s.call(s.a.bucket.modify(key, (value) => [value]).catch(({ code }) => code));
+
+  test.each([
+    ["two sets", set("on"), set("on"), ["on"]],
+    ["two sets of an integer", set(5), set(5), [5]],
+    ["a set and a modify", set("on"), modify("on"), ["on"]],
+    ["two modify calls", modify("on"), modify("on"), "CONFLICT"],
+    ["two puts", put("on"), put("on"), "CONFLICT"],
+    ["two puts of an integer", put(5), put(5), "CONFLICT"],
+    ["two sets of different values", set("on"), set("off"), "CONFLICT"],
+  ])("modify after %s", (_name, onA, onB, result) =>
+    afterWrites(fiveNodes, onA, onB, async (s, key) => {
+      expect(await modified(s, key)).toEqual(result);
+    }),
+  );
+
+  test("are one value if sessions set them", () =>
+    runOnTwoSides("siblings", fiveNodes, async (s) => {
+      const [a, b] = await connectSides(s);
+      await s.split();
+      for (const client of [a, b]) await s.call(client.session().set("key", "on"));
+      await s.heal();
+      expect(await s.call(a.modify("key", (value) => [value]))).toEqual(["on"]);
+    }));
+
+  test("are one object after a patch, if sets wrote them", () =>
+    afterWrites(fiveNodes, set({ book: 1 }), set({ book: 1 }), async (s, key) => {
+      await s.call(s.a.bucket.patch(key, { pen: 1 }));
+      expect(await modified(s, key)).toEqual([{ book: 1, pen: 1 }]);
+    }));
+
+  test("last until the later expiry time, and the context of a scan replaces both", () =>
+    afterWrites(
+      fiveNodes,
+      set("on", { ttlMs: 2 * hourMs }),
+      set("on", { ttlMs: hourMs }),
+      async (s, key) => {
+        expect(await minutesLeft(s, key)).toBe(120);
+        const [[, entry]] = await s.call(Array.fromAsync(s.a.bucket.scan()));
+        expect(entry.values).toEqual(["on"]);
+        await s.call(s.a.bucket.put(key, "off", { context: entry.context }));
+        expect((await s.call(s.a.bucket.get(key))).values).toEqual(["off"]);
+      },
+    ));
+
+  test.each(["on", 5])("stay a conflict if the previous protocol stored two sets of %s", (value) =>
+    afterWrites(previousProtocol, set(value), set(value), async (s, key) => {
+      expect(await modified(s, key)).toBe("CONFLICT");
+    }),
+  );
 });
