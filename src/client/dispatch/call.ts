@@ -217,6 +217,9 @@ export function retryPolicyOf(failure: Failed, remainingMs: number): RetryPolicy
   if (failure.code === "WRITE_TIMEOUT")
     return remainingMs > 2 * replyMarginMsMax ? "elsewhere" : "none";
   if (failure.retry === "none") return "none";
+  // Only the reply margins of the nodes on the way are left. A retry would wait for the same lock, and
+  // could time out in the client, with an unknown outcome.
+  if (failure.reason === "lock-timeout" && remainingMs <= 4 * replyMarginMsMax) return "none";
   return isTransient(failure) ? "later" : "elsewhere";
 }
 

@@ -10,6 +10,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { type OpenedSnapshot, snapshotLimits } from "../base/snapshot.ts";
 import { peerTimeoutMs } from "../base/timeouts.ts";
 import type { NodeContext } from "../node-context.ts";
+import { downNodesNote } from "../requests/outages.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { bucketQuorumsOf, type Quorums } from "../ring/move-rule.ts";
 import { recentSnapshotRefusal, type SnapshotQuestion } from "../snapshots/local-snapshots.ts";
@@ -80,7 +81,7 @@ class Attempt {
     const startedAt = now();
     if (groups.length === 0) this.#answer({ id: this.#id, buckets: [], plans: [] });
     else if (lacking !== undefined) {
-      const problem = `a consistent bucket needs a majority of nodes ${lacking.join(", ")}`;
+      const problem = `a consistent bucket needs a majority of nodes ${lacking.join(", ")}${downNodesNote(peers, lacking)}`;
       this.#answer(failed("QUORUM_UNAVAILABLE", `${problem}; start those that are down`));
     } else
       this.#run("probe", [...new Set(groups.flat())], peerTimeoutMs, undefined, (ready) =>

@@ -39,6 +39,7 @@ import {
 import { LateCheck } from "../requests/late-writes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
+import { committedLockReads, supports } from "../ring/features.ts";
 import { quorumsOf } from "../ring/move-rule.ts";
 import { isSoleMember } from "../ring/ring-state.ts";
 import type { BatchUpdate, Evaluator, Steps } from "../updates/evaluator.ts";
@@ -481,6 +482,7 @@ export class Leader {
       gcRound: stored.round,
       acks: majorityOf(ring.localOwners(batch.partition)),
       isSole: batch.isSole,
+      readsCommittedLocks: supports(ring.state, committedLockReads),
     };
     const interrupted = this.#interrupted.get(batch.queue);
     if (interrupted !== undefined) {
@@ -520,7 +522,8 @@ export class Leader {
     queue.tasks = [...waiting, ...queue.tasks];
     if (isAtHead) return this.#evaluate(now, batch, stored, options);
     for (const task of waiting) task.hasMetLock = true;
-    if (lock !== undefined && waiting.length > 0 && isStale(lock, options.wallTime))
+    const hasMetLock = waiting.length > 0 || tasks.some(isRead);
+    if (lock !== undefined && hasMetLock && isStale(lock, options.wallTime))
       this.#deps.onStaleLock(now, queue.key, lock);
     if (record !== undefined) this.#write(now, batch, outcome, record, stored.round);
     else if (indices.length > 0) return outcome;

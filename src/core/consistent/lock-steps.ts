@@ -11,7 +11,7 @@ import {
   type LockedKey,
   type TransactionStep,
 } from "../updates/transaction-step.ts";
-import { absentKey } from "../updates/update.ts";
+import { absentKey, type KeyState } from "../updates/update.ts";
 import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
 import { isSameOperation } from "../versions/operations.ts";
@@ -20,6 +20,7 @@ import { Receipts } from "./receipts.ts";
 import {
   type BatchOptions,
   type BatchOutcome,
+  foundResult,
   needsRestamp,
   recordOf,
   restamp,
@@ -83,7 +84,7 @@ export function passesLock(command: OwnerCommand): boolean {
 
 /**
  * Runs every `decide` and `unlock`, and then grants or refuses `lock` steps. The outcome covers the
- * tasks at `indices`. The others must wait. On a free key, steps also wait for an earlier request.
+ * tasks at `indices`, which also include the gets that a committed primary can answer. The others must wait. On a free key, steps also wait for an earlier request.
  */
 export function applySteps(
   now: Millis,
@@ -96,7 +97,7 @@ export function applySteps(
   const indices: number[] = [];
   const results: Result[] = [];
   const hasChanged: boolean[] = [];
-  const run = (index: number, apply: () => StepResult): void => {
+  const run = (index: number, apply: () => Result): void => {
     const before = key.lock;
     indices.push(index);
     results.push(apply());
@@ -122,6 +123,10 @@ export function applySteps(
     if (!mustRefuse(step, tasks[index]!)) return;
     const size = !step.waits && key.lock === undefined ? { valueBytes: key.valueBytes } : {};
     run(index, () => ({ ...resultOf("refused"), ...size }));
+  });
+  const committed = options.readsCommittedLocks ? key.readCommitted() : undefined;
+  tasks.forEach(({ command, hasMetLock }, index) => {
+    if (committed && hasMetLock && command.kind === "get") run(index, () => committed);
   });
   // A decision is revealed only after this leader has written it, as a value is.
   const mustRestamp = needsRestamp(stored, options);
@@ -191,6 +196,20 @@ class LockableKey {
     return this.#value && !isExpired(this.#value, this.#time) ? this.#value.value.length : 0;
   }
 
+  /**
+   * A committed primary stays locked while another key of its transaction is unreachable. Its lock holds
+   * its new value, and the other keys stay locked until they have theirs, so a get may return that value.
+   * Returns undefined if the get must wait, as for an expiry, which must be written before it is revealed.
+   */
+  readCommitted(): ResultOf<"found"> | undefined {
+    const { lock } = this;
+    if (lock?.writes === undefined || !isStale(lock, this.#time)) return undefined;
+    const { written } = lock.writes[0]!;
+    const value = written === undefined ? this.#value : writtenValueOf(lock, written, lock.time);
+    const hasExpired = value !== undefined && isExpired(value, this.#time);
+    return hasExpired ? undefined : foundResult(value, this.#options.leader);
+  }
+
   acquire({ attempt, primary }: StepOf<"lock">, hasWaited: boolean): StepResult {
     const { term, bucketEpoch } = this.#options;
     if (this.#value !== undefined && isExpired(this.#value, this.#time)) {
@@ -235,11 +254,9 @@ class LockableKey {
     for (const { id, outcome } of step.receipts ?? []) this.#receipts.add(id, outcome);
     if (step.response !== undefined) this.#receipts.storeResponse(step.response, this.#time);
     if (step.written !== undefined) {
-      const { values, expiresAt } = step.written;
-      const [dot, time] = [lock.reserved, this.#time];
-      this.#value = values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
-      this.#stamp = dot;
-      this.#writtenAt = time;
+      this.#value = writtenValueOf(lock, step.written, this.#time);
+      this.#stamp = lock.reserved;
+      this.#writtenAt = this.#time;
     }
     return resultOf("unlocked");
   }
@@ -262,6 +279,16 @@ class LockableKey {
   #lockOf({ attempt }: TransactionStep): Lock | undefined {
     return this.lock && isSameOperation(this.lock.attempt, attempt) ? this.lock : undefined;
   }
+}
+
+/** Returns undefined for a delete. */
+function writtenValueOf(
+  { reserved: dot }: Lock,
+  written: KeyState,
+  time: Millis,
+): Sibling | undefined {
+  const { values, expiresAt } = written;
+  return values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
 }
 
 function resultOf(

@@ -22,6 +22,7 @@ import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ForwardPath } from "../messages.ts";
 import { type Forward, type ForwardOutcome, isLockOrReadStep } from "../requests/forwarder.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
+import { describeLockOutage, downNodesNote } from "../requests/outages.ts";
 import {
   PendingRequest,
   type RequestDeps,
@@ -184,10 +185,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   /** Whether a majority of a consistent key's owners are up, without `excluded`. */
   #hasMajority(excluded?: NodeId): boolean {
-    const { home } = this.#route;
-    if (home === undefined) return false;
-    const ring = this.deps.ring();
-    const owners = homeOwnersOf(ring, ring.partitionOf(this.command.key), home);
+    if (this.#route.home === undefined) return false;
+    const owners = this.#owners;
     const up = owners.filter((node) => node !== excluded && this.deps.peers.isUp(node));
     return up.length >= majorityOf(owners);
   }
@@ -240,7 +239,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
       this.#refusedBy = noNodes;
     } else
       this.#reply(
-        failure ?? failed("QUORUM_UNAVAILABLE", "none of the key's owners can be reached"),
+        failure ??
+          failed("QUORUM_UNAVAILABLE", `none of the key's owners can be reached${this.#downNote}`),
       );
   }
 
@@ -252,14 +252,21 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     return this.#lastFailure ? this.#lastFailure.code === "NOT_READY" : this.#hasMajority();
   }
 
+  get #owners(): readonly NodeId[] {
+    const { home } = this.#route;
+    const ring = this.deps.ring();
+    const partition = ring.partitionOf(this.command.key);
+    return home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
+  }
+
+  get #downNote(): string {
+    return downNodesNote(this.deps.peers, this.#owners);
+  }
+
   #chooseOwner(excluded: readonly NodeId[]): NodeId | undefined {
     const { home } = this.#route;
     const { peers } = this.deps;
-    const ring = this.deps.ring();
-    const partition = ring.partitionOf(this.command.key);
-    const owners =
-      home === undefined ? ring.localOwners(partition) : homeOwnersOf(ring, partition, home);
-    const ordered = peers.order(owners, "lead");
+    const ordered = peers.order(this.#owners, "lead");
     const next = ordered.find((node) => !excluded.includes(node));
     if (home === undefined || next === undefined || this.#refusedBy.length === 0) return next;
     // Availability promises that writes succeed beside one cut link, also after a refusal in a ring change.
@@ -315,14 +322,23 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   #failWithTimeout(when: string): void {
-    const problem = `no answer ${when}`;
-    if (this.hasMetLock && !this.mayBeApplied) this.#reply(lockTimeoutFailure(this.command, when));
-    else if (isReadOnly(this.command)) this.#reply(failed("READ_TIMEOUT", problem));
+    const { ring, peers } = this.deps;
+    const problem = `no answer ${when}${this.#downNote}`;
+    if (this.hasMetLock && !this.mayBeApplied) {
+      const outage = describeLockOutage(ring(), peers, this.command.key.bucket);
+      this.#reply(lockTimeoutFailure(this.command, when, outage));
+    } else if (isReadOnly(this.command)) this.#reply(failed("READ_TIMEOUT", problem));
     else if (this.mayBeApplied)
       this.#reply(
         failed("WRITE_TIMEOUT", `${problem}; the write may still be applied`, { applied: "maybe" }),
       );
-    else this.#reply(failed("QUORUM_UNAVAILABLE", `too few of the key's owners answered ${when}`));
+    else
+      this.#reply(
+        failed(
+          "QUORUM_UNAVAILABLE",
+          `too few of the key's owners answered ${when}${this.#downNote}`,
+        ),
+      );
   }
 
   #reply(result: Result): void {
@@ -341,8 +357,13 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 }
 
-function lockTimeoutFailure(command: OwnerCommand, when: string): Failed {
-  const message = `other transactions did not release the key ${when}; retry, or raise the timeout`;
+function lockTimeoutFailure(
+  command: OwnerCommand,
+  when: string,
+  outage: string | undefined,
+): Failed {
+  const advice = outage ?? "retry, or raise the timeout";
+  const message = `other transactions did not release the key ${when}; ${advice}`;
   const reason = "lock-timeout";
   if (isLockOrReadStep(command)) return failed("CONFLICT", message, { reason });
   if (isReadOnly(command)) return failed("READ_TIMEOUT", message, { reason });

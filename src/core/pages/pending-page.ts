@@ -15,6 +15,7 @@ import { deadlineMsMin } from "../base/limits.ts";
 import { notReadyRetryMs } from "../base/timeouts.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { downNodesNote } from "../requests/outages.ts";
 import {
   PendingCommand,
   replicaTimeoutOf,
@@ -311,7 +312,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
         pending === undefined
           ? "a write is unconfirmed, and not all of its owners"
           : `a partition is moving to nodes ${pending}, and no majority of them`;
-      this.reply(failed(code, `${problem} ${condition}`));
+      const down = downNodesNote(this.deps.peers, this.#unconfirmedMove ?? []);
+      this.reply(failed(code, `${problem} ${condition}${down}`));
       return;
     }
     const { owners, size: quorum } = this.#plan.quorums[partition]!;
@@ -321,15 +323,28 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       this.reply(damagedOwners(owners));
       return;
     }
-    const failures = this.#queries.flatMap(({ node, reply }) =>
-      reply?.failure === undefined ? [] : [`node ${node}: ${reply.failure}`],
-    );
+    const failures = this.#describeMissingOwners(missing);
     const details = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
     const got = quorum - missing[partition]!;
-    const problem = `${got} of ${quorum} required owners ${condition}${details}`;
+    const shortfall = `${got} of ${quorum} required owners ${condition}${details}`;
+    const problem = `a listing needs every partition, and in one of them ${shortfall}`;
     const remedy = code === "QUORUM_UNAVAILABLE" ? this.#remedyFor(missing) : undefined;
     const reason = storageReasonOf(this.#queries.map(({ reply }) => reply?.failure));
     this.reply(failed(code, remedy === undefined ? problem : `${problem}; ${remedy}`, { reason }));
+  }
+
+  /** Says what is wrong with each owner of the partitions that lack a quorum. */
+  #describeMissingOwners(missing: readonly number[]): string[] {
+    const lacking = this.#plan.quorums.filter((_, partition) => isPositive(missing[partition]));
+    const owners = new Set(lacking.flatMap(({ owners }) => owners).sort((a, b) => a - b));
+    return [...owners].flatMap((node) => {
+      const query = this.#queries.find((one) => one.node === node);
+      if (query?.reply?.failure !== undefined) return `node ${node}: ${query.reply.failure}`;
+      if (query?.reply?.excluded.length) return `node ${node} has incomplete data`;
+      if (query?.reply !== undefined) return [];
+      if (!this.deps.peers.isUp(node)) return `node ${node} is down`;
+      return query === undefined ? [] : `node ${node} did not answer`;
+    });
   }
 
   /** Returns undefined if a quorum is missing that `r` does not decide. */

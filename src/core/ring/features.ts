@@ -36,6 +36,9 @@ export const confirmedBucketCreation: Feature = { protocol: 7, release: "0.7.0" 
 /** A node reports the ordinary values that it holds in a new consistent bucket. */
 export const reportedDiscardedValues: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A get reads the new value from the stale lock of a committed transaction's primary key. */
+export const committedLockReads: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

@@ -16,6 +16,7 @@ import {
 } from "../commands.ts";
 import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
 import { needsThread } from "../redis/run.ts";
+import { describeLockOutage } from "../requests/outages.ts";
 import { validateCommand } from "../requests/validate.ts";
 import { applyOperations, type TransactionInput } from "../updates/atomic.ts";
 import { applyParts } from "../updates/atomic-batch.ts";
@@ -88,7 +89,8 @@ export class Transactions {
 
   /** Calls `answer` exactly once, possibly synchronously. */
   request(now: Millis, given: AtomicCommand, reply: ResultCallback, caller: CallerId): void {
-    const answer: ResultCallback = (result) => reply(this.#withPauseAsCause(now, result));
+    const answer: ResultCallback = (result) =>
+      reply(this.#withPauseAsCause(now, this.#withOutage(given, result)));
     const command = shiftSendTime(given, now, now);
     const refusal = this.#validate(command);
     if (refusal !== undefined) answer(refusal);
@@ -107,6 +109,14 @@ export class Transactions {
       else
         transaction.answer(failed("OVERLOADED", "too many transactions are running; retry later"));
     }
+  }
+
+  /** Names the unreachable nodes in a timeout. A key's leader has already done so in its own errors. */
+  #withOutage({ key }: AtomicCommand, result: Result): Result {
+    if (result.kind !== "failed" || result.reason !== undefined) return result;
+    if (result.code !== "CONFLICT" && result.code !== "WRITE_TIMEOUT") return result;
+    const outage = describeLockOutage(this.#deps.ring(), this.#deps.peers, key.bucket);
+    return outage === undefined ? result : { ...result, message: `${result.message}; ${outage}` };
   }
 
   /** A transaction that ran out of time in this node's pause has met neither contention nor an outage. */
