@@ -21,7 +21,8 @@ export async function deleteScannedKeys(
     if (errors.length > 0) throw errors[0];
     // The count cannot report a degraded delete, and the scan has shown that the key exists.
     if (results.some((one) => one.status === "fulfilled" && one.value.degraded)) {
-      const problem = "too few owners of a key replied, so its value may return";
+      const problem =
+        "too few owners of a key replied, or its siblings are too large to merge, so its value may return";
       throw new ClusterError("QUORUM_UNAVAILABLE", problem);
     }
   };

@@ -329,8 +329,9 @@ export interface Found<V = Uint8Array> {
    */
   readonly version?: string | undefined;
   /**
-   * True if the read may have missed values, in one of two cases: no owner with a complete copy of
-   * the key's partition replied, or fewer than r such owners replied and the read found no value.
+   * True if the read may have missed values, in one of three cases: no owner with a complete copy of
+   * the key's partition replied, fewer than r such owners replied and the read found no value, or an
+   * owner replied that the key's siblings are too large to merge.
    */
   readonly degraded?: boolean | undefined;
   /**

@@ -407,6 +407,8 @@ export type StoreOutcome =
       readonly watermark?: ReadonlyMap<Actor, number> | undefined;
       /** Set if a write of the key is in progress, or a sync has failed. A crash may then undo the record. */
       readonly mayBeUnsynced?: true;
+      /** Set if the record has refused a peer's values for lack of room (base/unmerged-keys.ts). */
+      readonly isUnmerged?: true;
     }
   | Written
   | { readonly kind: "durable" }

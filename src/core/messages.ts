@@ -42,6 +42,8 @@ type ReplicaBody =
       readonly watermark?: ReadonlyMap<Actor, number> | undefined;
       /** The replica refuses puts, so other nodes may have newer versions. */
       readonly isDiskFull?: true;
+      /** The key has further values on other nodes, which do not fit in this replica's record. */
+      readonly isUnmerged?: true;
       /** An error code, or the coordinator's reason. If set, the reply does not count towards the quorum. */
       readonly failure: string | undefined;
     }

@@ -155,9 +155,12 @@ function readRelayTargets(reader: WireReader): readonly NodeId[] {
 }
 
 function writeReadReply(writer: WireWriter, message: MessageOf<"read-reply">): void {
-  const { versions, failure, isDiskFull } = message;
+  const { versions, failure, isDiskFull, isUnmerged } = message;
   const flags =
-    (versions === undefined ? 0 : 4) | (failure === undefined ? 0 : 8) | (isDiskFull ? 16 : 0);
+    (versions === undefined ? 0 : 4) |
+    (failure === undefined ? 0 : 8) |
+    (isDiskFull ? 16 : 0) |
+    (isUnmerged ? 32 : 0);
   writer.u8(replicaStates.indexOf(message.replicaState) | flags);
   writer.varint(message.round);
   writeHash(writer, message.digest);
@@ -171,10 +174,10 @@ export function readReadRequest(reader: WireReader, request: number): MessageOf<
 }
 
 export function readReadReply(reader: WireReader, request: number): MessageOf<"read-reply"> {
-  const flags = reader.u8Below(32, "read-reply flags");
+  const flags = reader.u8Below(64, "read-reply flags");
   const replicaState = replicaStates[flags & 3];
   if (replicaState === undefined) return reader.fail("invalid replica state: 3");
-  const reply: MessageOf<"read-reply"> = {
+  let reply: MessageOf<"read-reply"> = {
     kind: "read-reply",
     request,
     replicaState,
@@ -183,5 +186,6 @@ export function readReadReply(reader: WireReader, request: number): MessageOf<"r
     versions: (flags & 4) === 0 ? undefined : readVersions(reader),
     failure: (flags & 8) === 0 ? undefined : reader.text(),
   };
+  if ((flags & 32) !== 0) reply = { ...reply, isUnmerged: true };
   return (flags & 16) === 0 ? reply : { ...reply, isDiskFull: true };
 }

@@ -51,6 +51,7 @@ import {
   isDegradedRead,
   isDigestResolved,
   isInFlight,
+  isUnmerged,
   lacksReplica,
   mergedDigestOf,
   mergeReplies,
@@ -154,7 +155,7 @@ export class PendingGet extends PendingBatch {
     const agrees = (reply: ReadReply, index: number): boolean => {
       if (!isExpected || reply.failure !== undefined || reply.replicaState !== "current")
         return false;
-      if (reply.isDiskFull && !this.isStrict) return false;
+      if (reply.isUnmerged || (reply.isDiskFull && !this.isStrict)) return false;
       if (reply.versions !== undefined || reply.watermark !== undefined) return isFirst;
       const full = fullReplies[index];
       return full !== undefined && isSameHash(full.digest, reply.digest);
@@ -292,6 +293,7 @@ export class PendingGet extends PendingBatch {
     read.state = "answered";
     read.replicaState = message.replicaState;
     read.isDiskFull = message.isDiskFull === true;
+    read.isUnmerged = message.isUnmerged === true;
     read.digest = message.digest;
     read.versions = message.versions;
     read.watermark = message.watermark;
@@ -380,6 +382,7 @@ export class PendingGet extends PendingBatch {
       state: "waiting",
       replicaState: "current",
       isDiskFull: false,
+      isUnmerged: false,
       digest: emptyDigest,
       versions: undefined,
       watermark: undefined,
@@ -525,7 +528,7 @@ export class PendingGet extends PendingBatch {
     for (const { node } of stale) this.trace?.add(now, node, "is stale: read repair scheduled");
     this.trace?.add(now, deps.self, `answers: ${merged.siblings.length} values`);
     const fastest = this.#preferredCoordinator(stale);
-    const degraded = isDegradedRead(reads, merged, this.quorum.size);
+    const degraded = isDegradedRead(reads, merged, this.quorum.size) || reads.some(isUnmerged);
     const trace = this.trace?.text();
     const { wantsStored } = command;
     const isFromOwner = !degraded || !isDegradedRead(reads, merged, 1);

@@ -23,6 +23,7 @@ export interface ReplicaRead {
   state: "waiting" | "silent" | "overdue" | "answered" | "starting" | "failed";
   replicaState: ReplicaStatus;
   isDiskFull: boolean;
+  isUnmerged: boolean;
   digest: Hash;
   versions: Versions | undefined;
   watermark?: ReadonlyMap<Actor, number> | undefined;
@@ -33,6 +34,11 @@ export const emptyDigest = digestOf(noVersions);
 
 export function isInFlight({ state }: ReplicaRead): boolean {
   return state === "waiting" || state === "silent" || state === "overdue";
+}
+
+/** Whether the replica knows of values that did not fit in its record, and that the read may lack. */
+export function isUnmerged(read: ReplicaRead): boolean {
+  return read.isUnmerged;
 }
 
 /** True for a read reply from a node that is rebuilding the partition, or does not hold it. */

@@ -14,6 +14,7 @@ import {
   serveRangePage,
 } from "../pages/page-replica.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { supports, unmergedReads } from "../ring/features.ts";
 import { digestOf } from "../versions/digest.ts";
 import { WriteReplies } from "./write-replies.ts";
 
@@ -110,17 +111,20 @@ export class ReplicaHandler {
     outcome: StoreOutcome,
     tookMs: Millis,
   ): void {
-    const { effects, self } = this.#deps;
+    const { effects, self, ring } = this.#deps;
     const isDiskFull = outcome.kind === "read-results" && outcome.isDiskFull;
     const replies: ReadReply[] = [];
     reads.forEach((read, i) => {
       // Send no reply if the coordinator's deadline has passed.
       if (tookMs > read.message.deadlineMs) return;
+      const result = outcome.kind === "read-results" ? outcome.results[i]! : outcome;
       let reply = this.#readReplyOf(
         read,
         to === self || read.message.wantsWatermark === true,
-        outcome.kind === "read-results" ? outcome.results[i]! : outcome,
+        result,
       );
+      const isUnmerged = result.kind === "versions" && result.isUnmerged;
+      if (isUnmerged && supports(ring().state, unmergedReads)) reply = { ...reply, isUnmerged };
       if (isDiskFull) reply = { ...reply, isDiskFull };
       // Send values to a peer separately, because a batch of them could exceed the frame limit.
       if (reply.versions !== undefined && to !== self) effects.send(to, reply);

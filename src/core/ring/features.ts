@@ -39,6 +39,9 @@ export const reportedDiscardedValues: Feature = { protocol: 7, release: "0.7.0" 
 /** A get reads the new value from the stale lock of a committed transaction's primary key. */
 export const committedLockReads: Feature = { protocol: 7, release: "0.7.0" };
 
+/** An owner's read reply says that it could not merge all values of the key, and the read is degraded. */
+export const unmergedReads: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

@@ -85,9 +85,10 @@ export class StoreReader {
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
     const stored = records.read(key, selfTarget);
     const mayBeUnsynced = records.mayBeUnsynced(key);
+    const isUnmerged = records.unmerged.has(key);
     if (stored instanceof Promise)
-      return stored.then((versions) => toOutcome(versions, watermark, mayBeUnsynced));
-    return toOutcome(stored, watermark, mayBeUnsynced);
+      return stored.then((versions) => toOutcome(versions, watermark, mayBeUnsynced, isUnmerged));
+    return toOutcome(stored, watermark, mayBeUnsynced, isUnmerged);
   }
 
   async #readHints(key: Key, targets: readonly NodeId[]): Promise<StoreOutcome> {
@@ -102,10 +103,12 @@ function toOutcome(
   stored: Versions,
   watermark: GcWatermark,
   mayBeUnsynced: boolean,
+  isUnmerged: boolean,
 ): StoredVersions {
   const { round, events } = watermark;
   const versions = applyWatermark(stored, watermark);
   const counters = round > 0 ? events : undefined;
-  const outcome = { kind: "versions", versions, round, watermark: counters } as const;
+  let outcome: StoredVersions = { kind: "versions", versions, round, watermark: counters };
+  if (isUnmerged) outcome = { ...outcome, isUnmerged };
   return mayBeUnsynced ? { ...outcome, mayBeUnsynced } : outcome;
 }

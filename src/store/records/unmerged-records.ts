@@ -17,6 +17,10 @@ export class UnmergedRecords {
     return [...this.#records.values()].map(({ key }) => key);
   }
 
+  has(key: Key): boolean {
+    return this.#records.size > 0 && this.#records.has(toMapKey(key));
+  }
+
   /** Returns true if this adds the key to the list. */
   add(key: Key, { siblings }: Versions): boolean {
     const refused = siblings.map(({ dot }) => dot);

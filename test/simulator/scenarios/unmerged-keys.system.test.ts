@@ -16,6 +16,12 @@ const partitionOfKey = (key: string) => partitionOf(keyFrom(key), partitions);
 const statusOf = async (cluster: SimCluster) => (await cluster.admin(1, "status", {})) as Status;
 const labelsOf = (values: readonly string[]) => values.map((value) => value.slice(0, 3));
 
+/** Starts a get without waiting, so that several share a batch. */
+function requestGet(cluster: SimCluster, node: number, key: string) {
+  const options = { r: undefined, strict: false, deadlineMs: 2_000, trace: false };
+  return cluster.request(node, { kind: "get", key: keyFrom(key), ...options });
+}
+
 /** Isolates each of five nodes, and writes 4 MB to one key and 8 small keys on each. */
 async function writeInIsolation(options: Partial<SimClusterOptions> = {}) {
   const cluster = new SimCluster({
@@ -53,7 +59,8 @@ async function dropAllHints(cluster: SimCluster): Promise<void> {
 
 /** Deletes the values that one read returns, and expects exactly the others to remain. */
 async function expectDeleteToClear(cluster: SimCluster, labels: readonly string[]): Promise<void> {
-  const { values, context } = await get(cluster, 1, large, 1);
+  const { values, context, degraded } = await get(cluster, 1, large, 1);
+  expect(degraded).toBe(true);
   const seen = labelsOf(values);
   expect(seen.length).toBeLessThan(labels.length);
   expect(await put(cluster, 1, large, undefined, { context })).toMatchObject({ kind: "stored" });
@@ -62,6 +69,7 @@ async function expectDeleteToClear(cluster: SimCluster, labels: readonly string[
   expect(await statusOf(cluster)).toMatchObject(cleared);
   const remaining = labelsOf((await convergedValues(cluster, [large]))[large]!);
   expect(remaining).toEqual(labels.filter((label) => !seen.includes(label)));
+  expect((await get(cluster, 1, large)).degraded).toBe(false);
   expect(cluster.monitor.violations).toEqual([]);
 }
 
@@ -77,6 +85,12 @@ test("the hints of other keys drain, and the status and the log name the key", a
   ]);
   expect(await cluster.admin(1, "status", { withUsage: false })).not.toHaveProperty("unmergedKeys");
   expect(await convergedValues(cluster, Object.keys(small))).toEqual(small);
+  for (const id of cluster.ids) {
+    const reads = [large, ...Object.keys(small)].map((key) => requestGet(cluster, id, key));
+    const [unmerged, ...others] = await cluster.settle(Promise.all(reads));
+    expect(unmerged).toMatchObject({ degraded: true });
+    for (const other of others) expect(other).toMatchObject({ degraded: false });
+  }
   const logged = cluster.notices.filter(({ notice }) => notice.kind === "unmerged-key");
   expect(logged.map(({ node }) => node).sort()).toEqual([...ownersOf(cluster, large)].sort());
   expect(logged[0]?.notice).toMatchObject({ key: "large%20key" });
