@@ -13,6 +13,7 @@ import { stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf, storedValueOf, withoutLock } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import {
+  compareDots,
   type Dot,
   type Entry,
   isSameDot,
@@ -27,6 +28,12 @@ export interface ReplicaPage {
   readonly isEnd: boolean;
   /** The last key that the replica examined. Default: that of its last entry. */
   readonly scannedTo?: Key | undefined;
+}
+
+export interface SnapshotQuorum {
+  /** The number of pages that cover the key's partition. */
+  readonly replyCount: number;
+  readonly majority: number;
 }
 
 export interface MergePagesOptions {
@@ -47,6 +54,8 @@ export interface MergePagesOptions {
   readonly withDeleted?: boolean;
   /** The pages come from snapshots of a consistent bucket. A locked entry keeps its lock. */
   readonly isSnapshot?: boolean;
+  /** For a snapshot. With it, a record is that of the majority whose copies are oldest. */
+  readonly snapshotQuorumOf?: ((key: Key) => SnapshotQuorum) | undefined;
   readonly now: Millis;
 }
 
@@ -56,7 +65,7 @@ export interface MergedPage {
   readonly next: Key | undefined;
   /** The indices of the entries that are locked, or may not be committed. Each must be read again. */
   readonly unconfirmedAt: readonly number[];
-  /** True if one of them is not locked, so that the page of another owner may confirm it. */
+  /** True if one of them is not locked, or if snapshots differ, so that another owner's page may decide. */
   readonly lacksCopies: boolean;
 }
 
@@ -96,6 +105,12 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       versions = merge(versions, all[at]!.versions);
     }
     last = key;
+    const quorum = options.snapshotQuorumOf?.(key);
+    if (quorum !== undefined) {
+      const copies = oldestMajorityOf(all.slice(from, at), quorum);
+      if (quorum.replyCount > quorum.majority) versions = copies.reduce(merge);
+      lacksCopies ||= compareStamps(copies[0]!, copies.at(-1)!) !== 0;
+    }
     versions = withReceipts(versions, undefined);
     const consistency = options.consistentBuckets?.get(key.bucket);
     // A pending bucket may stay ordinary, or already be consistent in a later ring.
@@ -143,6 +158,26 @@ function hasCopies(record: Versions, entries: readonly Entry[], count: number): 
     for (const other of entries) if (isSameDot(stamp, stampOf(other.versions))) copies += 1;
     return copies >= count;
   });
+}
+
+/**
+ * Every majority of the snapshots has each acknowledged write. A write that the oldest majority lacks was
+ * therefore not acknowledged, and its sender may have cancelled it since.
+ *
+ * Example: of three owners, only the leader has stored version 5, and the others have version 4. The
+ * result is the two copies of version 4. Without the third reply, it is one copy of each version.
+ */
+function oldestMajorityOf(entries: readonly Entry[], quorum: SnapshotQuorum): Versions[] {
+  const copies = entries.map(({ versions }) => versions);
+  while (copies.length < quorum.replyCount) copies.push(noVersions);
+  return copies.sort(compareStamps).slice(0, quorum.majority);
+}
+
+/** A record without a stamp comes first. */
+function compareStamps(a: Versions, b: Versions): number {
+  const [left, right] = [stampOf(a), stampOf(b)];
+  if (left !== undefined && right !== undefined) return compareDots(left, right);
+  return Number(left !== undefined) - Number(right !== undefined);
 }
 
 /** A restamp does not change the dot of a value. */

@@ -158,6 +158,12 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     return this.merge(pages.map(withExpiries), this.deps.wallTime(now));
   }
 
+  /** The number of pages that each partition has, indexed by partition. */
+  protected replyCounts(): number[] {
+    const { quorums } = this.#plan;
+    return this.#missingReplies().map((missing, partition) => quorums[partition]!.size - missing);
+  }
+
   #restartIfMoved(now: Millis): boolean {
     const [before, ring] = [this.#ring, this.deps.ring()];
     const deadlineMs = Math.floor(this.startedAt + this.command.deadlineMs - now);

@@ -14,8 +14,14 @@ import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { majoritySnapshots, supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
-import { type MergedPage, mergePages, type ReplicaPage } from "./merge-pages.ts";
+import {
+  type MergedPage,
+  type MergePagesOptions,
+  mergePages,
+  type ReplicaPage,
+} from "./merge-pages.ts";
 import {
   type ListingQuorum,
   listingQuorumOf,
@@ -121,9 +127,20 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
       isFromKeyIndex: true,
       now: snapshot?.time ?? now,
       isSnapshot: snapshot !== undefined,
+      snapshotQuorumOf: this.#snapshotQuorums(ring),
       resolverOf,
       consistentBuckets,
     });
+  }
+
+  #snapshotQuorums(ring: RingView): MergePagesOptions["snapshotQuorumOf"] {
+    const { snapshot } = this.command;
+    if (snapshot === undefined || !supports(ring.state, majoritySnapshots)) return undefined;
+    const replyCounts = this.replyCounts();
+    return (key) => {
+      const partition = ring.partitionOf(key);
+      return { replyCount: replyCounts[partition]!, majority: snapshot.quorums[partition]! };
+    };
   }
 
   /**

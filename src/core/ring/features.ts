@@ -42,6 +42,9 @@ export const committedLockReads: Feature = { protocol: 7, release: "0.7.0" };
 /** An owner's read reply says that it could not merge all values of the key, and the read is degraded. */
 export const unmergedReads: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A page of a snapshot omits a write that only a minority of the owners had (pages/merge-pages.ts). */
+export const majoritySnapshots: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

@@ -7,12 +7,13 @@ import type { Message } from "../../../src/core/messages.ts";
 import { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
-import { fill, Scenario, set } from "./scenario.ts";
+import { carriesRecords, fill, get, Scenario, set } from "./scenario.ts";
 import { runTransactions } from "./transaction-scenario.ts";
 
 interface Setup {
   readonly scenario: Scenario;
   readonly cluster: SimCluster;
+  readonly network: ClientNetwork;
   /** Uses only node 1. */
   readonly client: Client;
 }
@@ -27,7 +28,7 @@ async function run(body: (setup: Setup) => Promise<void>, options?: Partial<SimC
   const { cluster } = scenario;
   const network = new ClientNetwork(cluster, 1);
   await network.run(async () =>
-    body({ scenario, cluster, client: await network.connect({ routing: "any" }, [1]) }),
+    body({ scenario, cluster, network, client: await network.connect({ routing: "any" }, [1]) }),
   );
   expect(cluster.monitor.violations).toEqual([]);
 }
@@ -62,6 +63,8 @@ async function beginExport({ cluster, client }: Setup, options: ExportOptions = 
 
 const isStep = (step: string, message: Message): boolean =>
   message.kind === "survey" && message.question.includes(`"step":"${step}"`);
+const carriesCopies = (message: Message): boolean =>
+  message.kind !== "range-reply" && carriesRecords(message);
 const openCounts = (cluster: SimCluster): number[] =>
   cluster.live.map((id) => cluster.coreOf(id).snapshots.openCount);
 const dropReasons = ({ notices }: SimCluster): string[] =>
@@ -269,6 +272,78 @@ test("a transaction is whole although the owners take their snapshots at differe
     },
     { n: 1, r: 1, w: 1 },
   ));
+
+/**
+ * Drops the leader's copies of Ada's conditional set, and exports through `via`. Then cuts the leader off,
+ * so that Bob's set wins. Returns the export, and the outcome of Ada's call.
+ */
+async function exportDuringLostWrite(options: {
+  readonly via: (owners: readonly NodeId[]) => NodeId;
+  readonly hasOldValue: boolean;
+  readonly hidesThirdOwner?: boolean;
+}) {
+  const scenario = await Scenario.start();
+  const { cluster, owners } = scenario;
+  const [leader, , third] = owners;
+  const network = new ClientNetwork(cluster, 1);
+  let result!: { lines: string[]; ada: string };
+  await network.run(async () => {
+    const connect = (nodes: readonly NodeId[]) => network.connect({ routing: "any" }, nodes);
+    const exporter = await connect([options.via(owners)]);
+    const [ada, bob] = [await connect([leader]), await connect(owners.slice(1))];
+    await scenario.call(leader, options.hasOldValue ? set(1) : get);
+    const { version } = await cluster.settle(ada.bucket("locks").get("key"));
+    const condition = { ifVersion: version, timeoutMs: 30_000 };
+    await cluster.run(200);
+    scenario.drop(
+      (from, to, message) =>
+        (from === leader && to !== leader && carriesCopies(message)) ||
+        (options.hidesThirdOwner === true && to === third && message.kind === "range"),
+    );
+    const adasSet = ada.bucket("locks").set("key", "Ada", condition);
+    const outcome = adasSet.then(
+      () => "ok",
+      ({ code }) => code,
+    );
+    await cluster.run(100);
+    const lines = await cluster.settle(linesOf(exporter.exportEntries(fromSnapshot)));
+    cluster.network.partition([leader], owners.slice(1));
+    await cluster.settle(bob.bucket("locks").set("key", "Bob", condition));
+    scenario.drop(() => false);
+    cluster.network.heal();
+    result = { lines, ada: await cluster.settle(outcome) };
+  });
+  return result;
+}
+
+test.each(
+  [0, 1, 2].flatMap((owner) => [true, false].map((hasOldValue) => ({ owner, hasOldValue }))),
+)(
+  "an export omits a write that only its leader has, and that is later refused: %o",
+  async ({ owner, hasOldValue }) => {
+    const result = await exportDuringLostWrite({ via: (owners) => owners[owner]!, hasOldValue });
+    expect(result).toEqual({ lines: hasOldValue ? ["key=1"] : [], ada: "PRECONDITION_FAILED" });
+  },
+);
+
+test("an export that cannot read the third owner keeps a write that may have been acknowledged", async () => {
+  const options = { via: ([leader]) => leader, hasOldValue: true, hidesThirdOwner: true };
+  expect((await exportDuringLostWrite(options)).lines).toEqual(["key=Ada"]);
+});
+
+test.each([0, 1, 2])(
+  "an export has an acknowledged write that one owner lacks, via owner %i",
+  (via) =>
+    run(async ({ scenario, cluster, network }) => {
+      const { owners } = scenario;
+      await scenario.call(owners[0], set(1));
+      await cluster.run(200);
+      scenario.drop((_from, to, message) => to === owners[2] && carriesCopies(message));
+      await scenario.call(owners[0], set(2));
+      const client = await network.connect({ routing: "any" }, [owners[via]!]);
+      expect(await cluster.settle(linesOf(client.exportEntries(fromSnapshot)))).toEqual(["key=2"]);
+    }),
+);
 
 test("a snapshot is void if it is confirmed after the holds have ended", () =>
   run(async ({ cluster, client }) => {
