@@ -68,6 +68,7 @@ export type { DescribedVersions } from "./core/admin/describe.ts";
 export type { HealthIssue } from "./core/admin/health-issues.ts";
 export type { KeyCount } from "./core/admin/key-counts.ts";
 export type { Plan } from "./core/admin/plan.ts";
+export type { RemovalStatus } from "./core/admin/removal-status.ts";
 export type { NodeStatus, NodeUsage, Status } from "./core/admin/status.ts";
 export type { DamagedTable } from "./core/base/damage.ts";
 export type { DiscardedValues } from "./core/base/discarded-values.ts";

@@ -88,7 +88,7 @@ export async function exitCodeIfDeclined(
 /**
  * Formats the result of an applied membership change. `copies` is the number of replicas to
  * transfer. That number comes from the plan, because the reply's `moves` count omits the replicas
- * that are rebuilt after a node is removed.
+ * that are rebuilt after `remove --accept-loss`.
  */
 export function appliedChangeText(
   verb: string,
@@ -114,7 +114,8 @@ export function planText(plan: Plan): string {
   const lines = changes.map((item) => {
     if (item.kind === "weight") return `  ${nodeText(item.node)} gets weight ${item.weight}`;
     if (item.kind === "leave") return `  ${nodeText(item.node)} leaves`;
-    if (item.kind === "remove") return `  ${nodeText(item.node)} is removed`;
+    if (item.kind === "remove")
+      return `  ${nodeText(item.node)} is removed${item.acceptLoss ? ", even if writes are lost" : ""}`;
     const { node, replaces } = item;
     const how = replaces === undefined ? "joins" : `replaces node ${replaces}`;
     return `  ${nodeText(node)} ${how}`;

@@ -39,12 +39,14 @@ async function ring(invocation: Invocation): Promise<void> {
 }
 
 function ringText(state: RingState, sizes: ReadonlyMap<number, string>): string {
-  const present = state.members.filter((member) => member.state !== "left");
+  const owning = new Set(state.owners.flat());
+  // A removed node owns its partitions until they have moved.
+  const present = state.members.filter((one) => one.state !== "left" || owning.has(one.id));
   const picture = renderRing(state).map((line) => `${line.trimEnd()}\n`);
   const table = formatTable(present, {
     symbol: (member) => memberSymbol(state.members.indexOf(member)),
     id: ({ id }) => id,
-    address: ({ address }) => address,
+    address: ({ address, state }) => (state === "left" ? `${address} (removed)` : address),
     dc: ({ dc }) => dc,
     weight: ({ weight }) => weight,
     partitions: ({ id }) => state.owners.filter((owners) => owners.includes(id)).length,
@@ -100,7 +102,7 @@ async function forceRingChange(invocation: Invocation): Promise<void> {
   const text = typeof options["lost"] === "string" ? options["lost"] : "";
   const lost = text.split(",").flatMap((name) => (name.trim() === "" ? [] : [name.trim()]));
   return withClient(invocation, async (client) => {
-    const changes = lost.map((node) => ({ kind: "remove", node }));
+    const changes = lost.map((node) => ({ kind: "remove", node, acceptLoss: true }));
     const plan = await sendAdminRequest(invocation, client, "plan", { changes });
     if (!output.json) output.note(planText(plan).trimEnd());
     if (options["yes"] !== true) {

@@ -116,7 +116,8 @@ export function statusText(cluster: Status): string {
   const head =
     `cluster ${clusterId.slice(0, 8)}  epoch ${epoch}  n=${n} r=${r} w=${w}  ` +
     `${live} of ${plural(nodes.length, "node")} live\n`;
-  const owned = nodes.reduce((total, { partitions }) => total + partitions, 0);
+  const owners = [...nodes, ...(cluster.removals ?? [])];
+  const owned = owners.reduce((total, { partitions }) => total + partitions, 0);
   const table = formatTable(nodes, {
     id: (node) => node.id,
     address: (node) => node.address,
@@ -189,6 +190,8 @@ function healthLines(cluster: Status): string[] {
   if (cluster.addressChangePending) lines.push("  an address change is in progress");
   if (hintsPending > 0) lines.push(`! ${plural(hintsPending, "hint")} pending delivery`);
   if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} moving to new owners`);
+  for (const { waitsFor, message } of cluster.removals ?? [])
+    lines.push(`${waitsFor.length > 0 ? "!" : " "} ${message}`);
   if (membershipLock !== null) {
     lines.push(
       "! membership changes are blocked: no voter quorum; this does not block reads or writes",

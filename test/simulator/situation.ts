@@ -121,6 +121,7 @@ const rareFaults: Readonly<Record<string, readonly string[]>> = {
   "disk-misdirected": [],
   lose: [],
   remove: ["lose"],
+  "cut-remove": [],
   storm: [],
   "slow-receiver": [],
   replay: ["crash"],
@@ -252,7 +253,8 @@ export function chooseSituation(options: RunOptions): Situation {
     lasting !== undefined ||
     pick("usual cluster", [true, false, false, false]);
   // Some lasting faults meet five owners, or two data centres.
-  const usualShape: Shape = isSole ? { nodes: 1 } : {};
+  // Five nodes are the fewest whose voters keep a quorum without a majority of a key's owners.
+  const usualShape: Shape = isSole ? { nodes: 1 } : focus === "cut-remove" ? { nodes: 5 } : {};
   const shape = lasting && !hasLoad ? pick("shape", lastingShapes) : usualShape;
   const size = pick("nodes", isUsual ? [3, 3, 4] : [1, 1, 2, 2, 2, 3, 3, 4, 4, 5, 6, 7, 8]);
   const nodes = options.nodes ?? shape.nodes ?? size;
@@ -270,7 +272,9 @@ export function chooseSituation(options: RunOptions): Situation {
   const slowSyncTuning = durability === "sync" ? longBackPressure : smallBacklog;
   const seconds =
     options.seconds ??
-    (lasting ? 1 : pick("seconds", hasSteadyPhase && focus !== "remove" ? [4, 6] : [6, 8, 12]));
+    (lasting
+      ? 1
+      : pick("seconds", hasSteadyPhase && !focus?.endsWith("remove") ? [4, 6] : [6, 8, 12]));
   const steadySeconds = lasting ? 16 : hasSteadyPhase ? 12 : 0;
   // A single node switches as soon as it starts. One in seven of the others is one seed in eight.
   const startsAtPrevious = nodes > 1 && stream("previous protocol").below(7) === 0;

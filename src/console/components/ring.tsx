@@ -64,6 +64,11 @@ export function Ring(props: RingProps) {
           <title>{`Node ${id} at ${address} is ${live ? "up" : "down"}`}</title>
         </path>
       ))}
+      {status.removals?.map(({ node, address }) => (
+        <path key={node} class="down" fill={nodeColor(node)} d={replicasPath(node)}>
+          <title>{`Node ${node} at ${address} is being removed`}</title>
+        </path>
+      ))}
       <path class="mark warning" d={marksPath(underReplicated, outerRadius + 3)} />
       <path class="mark neutral" d={marksPath(moving, innerRadius - 2)} />
       {selected !== undefined && (
@@ -90,7 +95,7 @@ export function Ring(props: RingProps) {
   );
 }
 
-/** Lists the owners of the selected key in preference order, followed by pending owners. */
+/** Lists the owners of the selected key in preference order, followed by pending and removed owners. */
 export function Owners(props: RingProps) {
   const { ring, status } = props.cluster;
   const partition = selectedPartition(props);
@@ -108,6 +113,15 @@ export function Owners(props: RingProps) {
             <code class="muted grow">{node.address}</code>
             {!owners.includes(node.id) && <span class="badge info">Pending</span>}
             <NodeState node={node} />
+          </li>
+        ))}
+      {status.removals
+        ?.filter(({ node }) => owners.includes(node))
+        .map(({ node, address }) => (
+          <li key={node} class="row">
+            <NodeName id={node} />
+            <code class="muted grow">{address}</code>
+            <span class="badge warning">Being removed</span>
           </li>
         ))}
     </ol>

@@ -35,6 +35,7 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
     ...clause(discardedKeys, "key", "discarded by a new consistent bucket"),
     ...clause(fullDisks, "disk", "full"),
     ...clause(underReplicated, "partition", "under-replicated"),
+    ...clause(status.removals?.length ?? 0, "node", "being removed"),
     ...clause(rebuilding, "replica", "rebuilding"),
     ...clause(transfers, "transfer", "pending"),
     ...clause(hintsPending, "hint", "pending"),

@@ -8,6 +8,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
 import type { Propose, RingChange } from "../node-context.ts";
 import { admitNode, applyChanges } from "../ring/membership-changes.ts";
+import { removedOwnersOf } from "../ring/removals.ts";
 import {
   currentMembers,
   type JoinCandidate,
@@ -17,7 +18,7 @@ import {
   type StagedChange,
 } from "../ring/ring-state.ts";
 import { abortChanges, commitStaged, stageChange, stageJoin } from "../ring/staging.ts";
-import { type ForceDeps, forceRing } from "./force.ts";
+import { diagnoseQuorumLoss, type ForceDeps, forceRing } from "./force.ts";
 import { type AdminArguments, type AdminRequest, quoteArgument } from "./handler.ts";
 import { type CanReceive, canAllOwnersReceive, checkOwnersCanReceive } from "./join-check.ts";
 import { buildPlan, estimateSizes, type Plan, planIdOf } from "./plan.ts";
@@ -41,15 +42,21 @@ type ChangeRequest = AdminRequest<MembershipChangeReply>;
 export function changeMember(kind: MemberChange["kind"]) {
   return (deps: MembershipDeps, { now, deadlineMs, args, answer }: ChangeRequest): void => {
     const change = parseChange({ ...args, kind }, deps.ring().state);
+    const isStaged = args["stage"] === true;
     if (change.kind === "failed") answer(change);
+    else if (isStaged && change.kind === "remove" && change.acceptLoss) answer(stagedLoss);
     else {
-      const isStaged = args["stage"] === true;
       const apply: RingChange = (state) =>
         isStaged ? stageChange(state, change) : applyChanges(state, [change]);
       deps.propose(now, apply, (outcome) => answer(toReply(outcome)), deadlineMs);
     }
   };
 }
+
+const stagedLoss = failed(
+  "INVALID_ARGUMENT",
+  "a removal that accepts a loss cannot be staged; omit --stage or --accept-loss",
+);
 
 export function handleCommit(deps: MembershipDeps, request: ChangeRequest): void {
   const { args, answer } = request;
@@ -139,8 +146,15 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
     const isLive = (node: NodeId): boolean => deps.peers.isUp(node);
     const mayRegroup = canAllOwnersReceive(deps, reports) === "yes";
     const valid = changes.filter((change) => change.kind !== "failed");
-    answer(buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive, mayRegroup }));
+    const input = { state: deps.ring().state, changes: valid, ...sizes, isLive, mayRegroup };
+    // Without a voter quorum, only `ring force` can remove a node.
+    const isForced = diagnoseQuorumLoss({ state: input.state, reports, isLive }) !== null;
+    answer(buildPlan(isForced ? { ...input, changes: valid.map(acceptingLoss) } : input));
   });
+}
+
+function acceptingLoss(change: StagedChange): StagedChange {
+  return change.kind === "remove" ? { ...change, acceptLoss: true } : change;
 }
 
 function commitReviewedPlan(
@@ -182,13 +196,16 @@ function toReply(outcome: RingState | Failed): MembershipChangeReply | Failed {
 }
 
 function parseChange(
-  { kind, node: name, weight }: AdminArguments,
+  { kind, node: name, weight, acceptLoss = false }: AdminArguments,
   state: RingState,
 ): MemberChange | Failed {
   const node = resolveNode(name, state);
   if (node === undefined) {
     return failed("NODE_UNKNOWN", `${quoteArgument(name)} is not a member of the cluster`);
   }
+  if (typeof acceptLoss !== "boolean")
+    return failed("INVALID_ARGUMENT", "acceptLoss must be true or false");
+  if (kind === "remove" && acceptLoss) return { kind, node, acceptLoss };
   if (kind === "leave" || kind === "remove") return { kind, node };
   if (kind !== "weight")
     return failed("INVALID_ARGUMENT", 'change must be "leave", "remove" or "weight"');
@@ -196,14 +213,13 @@ function parseChange(
   return failed("INVALID_ARGUMENT", "weight must be a number");
 }
 
-/** Looks up a member by node ID or address. */
-function resolveNode(name: unknown, { members }: RingState): NodeId | undefined {
+/** Looks up a member by node ID or address. The address of a replaced node means its replacement. */
+function resolveNode(name: unknown, ring: RingState): NodeId | undefined {
   if (typeof name !== "number" && typeof name !== "string") return undefined;
   const isNumber = typeof name === "number" || /^\d{1,9}$/.test(name);
-  const found = members.findLast(({ id, address, state }) =>
-    isNumber ? id === Number(name) : address === name && state !== "left",
-  );
-  return found?.id;
+  if (isNumber) return ring.members.find(({ id }) => id === Number(name))?.id;
+  const candidates = [...removedOwnersOf(ring), ...currentMembers(ring)];
+  return candidates.findLast(({ address }) => address === name)?.id;
 }
 
 export function parseCandidate(args: AdminArguments): JoinCandidate | undefined {

@@ -8,9 +8,10 @@ import type { NodeId, Partition } from "../base/ids.ts";
 import { md5Hex } from "../base/md5.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
-import { applyChanges } from "../ring/membership-changes.ts";
+import { applyChanges, lostNodesOf } from "../ring/membership-changes.ts";
 import { findRackConflicts, findSingleRackPartitions, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
+import { findDelayedRemovals, findRemovedMajorities, listNodes } from "../ring/removals.ts";
 import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
 import type { RingView } from "../ring/ring.ts";
 import {
@@ -161,21 +162,41 @@ function estimateBytes(moves: readonly PlannedMove[], { replicaBytes }: PlanInpu
   return Math.round(bytes);
 }
 
-function collectWarnings(input: PlanInput, next: RingState, moves: PlannedMove[]): string[] {
+function removalWarnings(input: PlanInput, next: RingState): string[] {
   const { state, changes, isLive, rebuildingReplicas } = input;
   const warnings: string[] = [];
   const present = new Set(currentMemberIds(next));
   const lost = state.owners.filter((row) => !row.some((node) => present.has(node))).length;
   if (lost > 0) warnings.push(`${lost} partitions will lose all their replicas`);
+  const majorities = findRemovedMajorities({ ...state, members: next.members });
+  const atRisk = new Set(majorities.map(({ partition }) => partition)).size;
+  if (atRisk > lost) {
+    const problem = `${atRisk} partitions will lose over half of their owners in a data centre`;
+    warnings.push(`${problem}, and the writes that only those have; make sure they have stopped`);
+  }
   for (const { kind, node } of changes) {
     if (kind !== "remove" || !isLive(node)) continue;
     warnings.push(`node ${node} is live; use "leave" instead of "remove" to transfer its data`);
   }
-  if (rebuildingReplicas > 0 && changes.some(({ kind }) => kind === "remove")) {
+  if (rebuildingReplicas > 0 && lostNodesOf(state, changes).length > 0) {
     warnings.push(
       `${rebuildingReplicas} replicas are still rebuilding; removing a node now may lose data`,
     );
   }
+  const delayed = findDelayedRemovals(next, isLive);
+  if (delayed.length > 0) {
+    const down = new Set(delayed.flatMap(({ remaining }) => remaining.filter((id) => !isLive(id))));
+    const count = new Set(delayed.map(({ partition }) => partition)).size;
+    warnings.push(
+      `${count} partitions of removed nodes will wait for ${listNodes([...down])} to be up`,
+    );
+  }
+  return warnings;
+}
+
+function collectWarnings(input: PlanInput, next: RingState, moves: PlannedMove[]): string[] {
+  const { isLive } = input;
+  const warnings = removalWarnings(input, next);
   for (const [node, copies] of countPartitionsByNode(moves.map(newOwnersOf))) {
     if (isLive(node)) continue;
     warnings.push(`node ${node} is down but must receive ${copies} replicas; start or remove it`);

@@ -21,6 +21,7 @@ import {
 import { diagnoseQuorumLoss, type Reports } from "./force.ts";
 import { type HealthIssue, issuesOf, type NodeHealth } from "./health-issues.ts";
 import { countClusterKeys, type KeyCount, unknownCount } from "./key-counts.ts";
+import { describeRemovals, type RemovalStatus } from "./removal-status.ts";
 import { type CertificateExpiry, estimateRebalanceTime, type StateReport } from "./report.ts";
 
 export interface NodeStatus extends CertificateExpiry {
@@ -92,6 +93,8 @@ export interface Status {
   readonly unmergedKeys?: readonly UnmergedKey[];
   /** Number of unfinished partition transfers. */
   readonly transfers: number;
+  /** Removed or replaced nodes whose partitions are still moving. Absent if there are none. */
+  readonly removals?: readonly RemovalStatus[];
   /** Estimated time until all transfers finish; null if there is no estimate yet. */
   readonly timeLeftMs: Millis | null;
   /** Why membership changes are blocked, and the remedy; null if the voters have a quorum. */
@@ -165,6 +168,7 @@ export function buildStatus(
     reports.get(node)?.health ?? { cause: deps.health.causeOf(node) };
   const running = present.filter(({ id }) => isLive(id) || deps.health.relayFor(id) !== undefined);
   const differing = findDifferingPartitions(state, reports, earlier);
+  const removals = describeRemovals(deps.ring(), isLive);
   return {
     clusterId: state.clusterId,
     epoch: state.epoch,
@@ -196,6 +200,7 @@ export function buildStatus(
     hintsUnmerged: [...reports.values()].reduce((sum, one) => sum + (one.hintsUnmerged ?? 0), 0),
     ...(withUsage && { unmergedKeys: unmergedKeysOf(reports) }),
     transfers: state.moves.length,
+    ...(removals.length > 0 && { removals }),
     timeLeftMs: estimateRebalanceTime(state, estimates),
     membershipLock: diagnoseQuorumLoss({ state, reports, isLive }),
     staged: state.staged.length,

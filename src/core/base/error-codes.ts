@@ -56,6 +56,11 @@ export const clusterCodes = {
     "no",
     "kvctl ring force, which drops lost nodes, was refused because a majority of members is live",
   ),
+  REMOVAL_UNSAFE: info(
+    4,
+    "no",
+    "removing or replacing the node would take over half of a partition's owners in a data centre, and could lose acknowledged writes",
+  ),
   CONFLICT: info(
     4,
     "no",

@@ -17,8 +17,8 @@ export function isInRemoteDc(ring: RingView, node: NodeId): boolean {
  * be removed from the ring at any time and its hints would be lost.
  */
 export function canStoreHints(ring: RingView): boolean {
-  if (ring.heldPartitions().length > 0) return true;
-  return ring.selfState !== "leaving" && ring.selfState !== "left";
+  if (ring.selfState === "left") return false;
+  return ring.selfState !== "leaving" || ring.heldPartitions().length > 0;
 }
 
 /**
@@ -52,16 +52,17 @@ export function hintFallbacksOf(ring: RingView, target: NodeId, key: Key): reado
 /**
  * Returns new targets for a hint after `target` stopped replicating the key. These are the key's
  * owners in the target's data centre or, if there are none, in all data centres. One owner
- * represents each remote data centre.
+ * represents each remote data centre. A removed owner is never a new target.
  */
 export function newOwnersOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   const partition = ring.partitionOf(key);
   const dc = ring.dcOf(target);
-  const inTargetDc = ring.replicas(partition).filter((node) => ring.dcOf(node) === dc);
+  const membersOf = (nodes: readonly NodeId[]) => nodes.filter((node) => ring.isMember(node));
+  const inTargetDc = membersOf(ring.replicas(partition)).filter((node) => ring.dcOf(node) === dc);
   if (inTargetDc.length > 0)
     return isInRemoteDc(ring, target) ? inTargetDc.slice(0, 1) : inTargetDc;
-  const remote = ring.remoteReplicas(partition).flatMap((replicas) => replicas.slice(0, 1));
-  return unionOf(quorumOwnersOf(ring, key), remote);
+  const remote = ring.remoteReplicas(partition).flatMap((nodes) => membersOf(nodes).slice(0, 1));
+  return unionOf(membersOf(quorumOwnersOf(ring, key)), remote);
 }
 
 /**

@@ -3,7 +3,8 @@
  * have synced (ring/move-rule.ts), it proposes an epoch that makes them owners and activates the next moves.
  * A duplicate proposal from another node has no effect. One epoch completes a batch of moves.
  *
- * If a leaving node's partition is moving to a node that stays down, the move gets another target.
+ * If the partition of a leaving or removed node is moving to a node that stays down, the move gets
+ * another target.
  * A leaving node is marked as left once it owns nothing and has handed over all its data.
  */
 

@@ -434,8 +434,9 @@ export class ReplicaState implements ReplicaStateView {
   }
 
   /**
-   * True if a move has synced with the group's live owners, and with enough complete ones. Consistent
-   * buckets need a majority: after a removal, a write may be on only half of the owners.
+   * True if a move has synced with the group's live owners, and with half of its owners while they were
+   * complete. Those overlap every majority. Consistent buckets need a majority of a group without
+   * a removed owner: after `--accept-loss` or `ring force`, a write may be on only half of the owners.
    */
   #hasSyncedWith(group: OwnerGroup, progress: RebuildProgress): boolean {
     const { self, peers, ring } = this.#deps;
@@ -444,7 +445,8 @@ export class ReplicaState implements ReplicaStateView {
     if (unsynced.some((peer) => peers.isUp(peer, "disk"))) return false;
     const complete = group.filter((one) => one === self || progress.syncedCompletePeers.has(one));
     const isConsistent = consistentBucketsOf(ring().state).size > 0;
-    return complete.length >= (isConsistent ? majorityOf(group) : group.length / 2);
+    const needsMajority = isConsistent && group.every((owner) => ring().isMember(owner));
+    return complete.length >= (needsMajority ? majorityOf(group) : group.length / 2);
   }
 
   /**

@@ -197,7 +197,8 @@ export class Transfers {
     inbound.stop();
     if (source === undefined) return;
     const { retryMs } = this.#deps.tuning;
-    const owners = this.#deps.ring().owners(partition);
+    const ring = this.#deps.ring();
+    const owners = ring.owners(partition).filter((node) => ring.isMember(node));
     const pause = retryMs / 2 + this.#deps.random.below(retryMs);
     switch (end) {
       case "streamed":

@@ -15,18 +15,19 @@ const activeMovesPerMember = 8;
 export function selectActiveMoves(state: RingState): readonly Move[] {
   const { owners, moves } = state;
   const ownersOf = (partition: number): readonly NodeId[] => owners[partition] ?? [];
+  const members = new Set(currentMemberIds(state));
   const newOwnersKey = ({ partition, to }: Move): string =>
     to.filter((node) => !ownersOf(partition).includes(node)).join();
   const countsByGroup = new Map(moves.map((move) => [newOwnersKey(move), 0]));
   // Group the moves by their new owners, and split the limit evenly between the groups. Moves to a
   // down node then cannot block the other moves.
-  const movesPerGroupMax = Math.ceil(
-    (activeMovesPerMember * currentMemberIds(state).length) / countsByGroup.size,
-  );
+  const movesPerGroupMax = Math.ceil((activeMovesPerMember * members.size) / countsByGroup.size);
   return moves.filter((move) => {
     const group = newOwnersKey(move);
     // The limit does not apply to moves that copy nothing or that restore missing replicas.
-    if (group === "" || move.to.length > ownersOf(move.partition).length) return true;
+    const row = ownersOf(move.partition);
+    const isReplicaMissing = move.to.length > row.length || row.some((node) => !members.has(node));
+    if (group === "" || isReplicaMissing) return true;
     const count = (countsByGroup.get(group) ?? 0) + 1;
     countsByGroup.set(group, count);
     return count <= movesPerGroupMax;

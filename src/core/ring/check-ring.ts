@@ -13,6 +13,8 @@ import {
   ttlMsMax,
 } from "../base/limits.ts";
 import { protocolVersionMax, protocolVersionMin } from "../base/protocol-version.ts";
+import { removalMoves, supports } from "./features.ts";
+import { findRemovedMajorities, removalGroupsOf, removedOwnersOf } from "./removals.ts";
 import { type Member, type RingState, storesData } from "./ring-state.ts";
 
 const partitionsMax = 1 << 12;
@@ -36,6 +38,7 @@ export function checkRing(state: RingState): string[] {
   }
   checkMembers(state, problems);
   checkOwners(state, problems);
+  checkRemovedOwners(state, problems);
   checkMoves(state, problems);
   checkBuckets(state, problems);
   checkStagedChanges(state, problems);
@@ -110,13 +113,25 @@ function checkMembers({ members, moves, staged }: RingState, problems: string[])
   if (addresses.size === 0) problems.push("the ring has no members");
 }
 
-function checkOwners({ members, n, owners }: RingState, problems: string[]): void {
+function checkOwners(ring: RingState, problems: string[]): void {
+  const { members, n, owners } = ring;
   const owning = members.filter(({ state }) => storesData(state));
-  const validate = ownersValidator(owning, n);
+  const removed = supports(ring, removalMoves) ? removedOwnersOf(ring) : [];
+  const validate = ownersValidator([...owning, ...removed], n);
   for (const [partition, row] of owners.entries()) {
     const problem = validate(row);
     if (problem !== undefined) problems.push(`partition ${partition} is owned by ${problem}`);
   }
+}
+
+function checkRemovedOwners(ring: RingState, problems: string[]): void {
+  const moving = new Set(ring.moves.map(({ partition }) => partition));
+  for (const { partition, removed } of removalGroupsOf(ring)) {
+    if (!moving.has(partition))
+      problems.push(`partition ${partition} has the removed owners [${removed}], but no move`);
+  }
+  for (const { partition, removed } of findRemovedMajorities(ring))
+    problems.push(`the removed nodes [${removed}] are a majority of partition ${partition}`);
 }
 
 function checkMoves({ members, n, owners, moves }: RingState, problems: string[]): void {

@@ -45,6 +45,9 @@ export const unmergedReads: Feature = { protocol: 7, release: "0.7.0" };
 /** A page of a snapshot omits a write that only a minority of the owners had (pages/merge-pages.ts). */
 export const majoritySnapshots: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A removed or replaced node stays an owner until its partitions have moved (removals.ts). */
+export const removalMoves: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

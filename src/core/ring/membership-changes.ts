@@ -10,19 +10,23 @@ import type { NodeId } from "../base/ids.ts";
 import { epochsPerGeneration, membersMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { checkMemberFields, highestNodeId, isSameSet } from "./check-ring.ts";
+import { removalMoves, supports } from "./features.ts";
 import { planOwners } from "./planner.ts";
 import {
   idleLeavingNodes,
+  moveToReplacement,
   normalizeRing,
   reassignOwners,
   replaceOwner,
   withLeftState,
 } from "./reassign.ts";
+import { checkRemovals, removedOwnersOf } from "./removals.ts";
+import { withReplicaEpochsAfterMoves } from "./replica-epochs.ts";
 import type { JoinCandidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 /**
- * Adds a node under a new ID. The node owns nothing until its moves complete, unless it replaces a
- * member, in which case it takes over that member's partitions immediately.
+ * Adds a node under a new ID. The node owns nothing until its moves complete. If it replaces a
+ * member, that member's partitions move to it.
  */
 export function admitNode(
   state: RingState,
@@ -78,7 +82,8 @@ export function finishMoves(state: RingState, finished: readonly Move[]): RingSt
   if (done.size === 0) return state;
   const owners = state.owners.map((row, partition) => done.get(partition) ?? row);
   const moves = state.moves.filter(({ partition }) => !done.has(partition));
-  return normalizeRing({ ...state, epoch: state.epoch + 1, owners, moves });
+  const next = normalizeRing({ ...state, epoch: state.epoch + 1, owners, moves });
+  return withReplicaEpochsAfterMoves(state, next);
 }
 
 /** Marks the given nodes as left if they are leaving and hold no partitions. */
@@ -94,7 +99,9 @@ export function finishLeaves(state: RingState, nodes: readonly NodeId[]): RingSt
  * further epochs, the survivors reject those epochs.
  */
 export function forceGeneration(state: RingState, lost: readonly NodeId[]): RingState | Failed {
-  const removals = [...new Set(lost)].map((node): StagedChange => ({ kind: "remove", node }));
+  const removals = [...new Set(lost)].map(
+    (node): StagedChange => ({ kind: "remove", node, acceptLoss: true }),
+  );
   // If every survivor is leaving, they stay. Without a quorum, their leaves could not be aborted.
   const isAnyStaying = state.members.some(
     (one) => one.state === "member" && !lost.includes(one.id),
@@ -135,9 +142,17 @@ export function applyChanges(
   // Other changes would finish later, and an abort could undo a weight whose own moves are done.
   const isOnlyJoining =
     changes.every(({ kind }) => kind === "join") && !isLeavingOrReweighting(next);
-  return shouldReplan
-    ? reassignOwners(next, next.members, mayRegroup && isOnlyJoining)
+  const planned = shouldReplan
+    ? reassignOwners(next, next.members, mayRegroup && isOnlyJoining, lostNodesOf(state, changes))
     : normalizeRing({ ...next, epoch: state.epoch + 1 });
+  return checkRemovals(state, planned) ?? planned;
+}
+
+/** Returns the nodes that `changes` remove without a move. */
+export function lostNodesOf(state: RingState, changes: readonly StagedChange[]): readonly NodeId[] {
+  const isLost = (change: StagedChange): boolean =>
+    change.kind === "remove" && (change.acceptLoss === true || !supports(state, removalMoves));
+  return changes.filter(isLost).map(({ node }) => node);
 }
 
 export function isLeavingOrReweighting({ members }: RingState): boolean {
@@ -153,7 +168,7 @@ function needsReplan({ members }: RingState, change: StagedChange): boolean {
   return change.replaces === undefined || stateOf(change.replaces) !== "member";
 }
 
-/** Updates the member list. Owners change only when a node replaces another. */
+/** Updates the member list. Owners or moves change only when a node replaces another. */
 function applyChange(state: RingState, change: StagedChange): RingState | Failed {
   const { node, kind } = change;
   const joiner = state.members.find((one) => one.id === node && one.state === "joining");
@@ -167,11 +182,17 @@ function applyChange(state: RingState, change: StagedChange): RingState | Failed
     const { weight, weightBefore } = replaced;
     const weights = weightBefore === undefined ? { weight } : { weight, weightBefore };
     const replacement: Member = { ...joiner, ...weights, state: "member" };
-    const next = replaceOwner(withMember(state, replacement), replaced.id, node);
+    const replace = supports(state, removalMoves) ? moveToReplacement : replaceOwner;
+    const next = replace(withMember(state, replacement), replaced.id, node);
     return withMember(next, withLeftState(replaced));
   }
   if (joiner !== undefined && kind === "remove") return withMember(state, asRemoved(joiner));
   if (joiner !== undefined && kind === "leave") return withMember(state, withLeftState(joiner));
+  const removed = removedOwnersOf(state).find(({ id }) => id === node);
+  if (removed !== undefined) {
+    if (kind === "remove" && change.acceptLoss) return withMember(state, asRemoved(removed));
+    return failed("NODE_UNKNOWN", `node ${node} is already being removed`);
+  }
   const member = owningMember(state, node);
   if ("kind" in member) return member;
   if (kind === "remove") return withMember(state, asRemoved(member));

@@ -5,8 +5,9 @@
  *
  * A move keeps the rule in two ways. Until it completes, a write needs a majority of the current
  * owners and of the pending owners (`quorumsOf`). It completes only after the pending owners have
- * synced the earlier writes (`moveSyncOf`). A removal has no move, so a replica that could break the
- * rule stops counting until it is rebuilt (`mustRebuildAfterRemoval`).
+ * synced the earlier writes (`moveSyncOf`). A removal is a move too (removals.ts), unless the operator
+ * accepts a loss. A replica that could then break the rule stops counting until it is rebuilt
+ * (`mustRebuildAfterRemoval`).
  */
 
 import type { NodeId, Partition } from "../base/ids.ts";
@@ -122,7 +123,7 @@ export function moveSyncOf(
 }
 
 /**
- * True if an owner was removed between two consecutive rings, and the node's replica could then
+ * True if an owner was dropped without a move between two consecutive rings, and the node's replica could then
  * form a majority without an acknowledged write. That is so if it became an owner without finishing
  * its move, or if half of the former owners would be a majority of the remaining ones.
  */

@@ -1,7 +1,8 @@
 /**
  * Derives owners and moves from a new member list. Current owners stay until the pending owners
- * have all the data. The exception is a removed node: its successor becomes an owner immediately
- * and rebuilds the data afterwards. Staged changes are kept if they still apply.
+ * have all the data, also a removed node (removals.ts). The exception is a node that the operator
+ * has declared lost: its successor becomes an owner immediately and rebuilds the data afterwards.
+ * Staged changes are kept if they still apply.
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
@@ -15,43 +16,51 @@ import {
   storesData,
 } from "./ring-state.ts";
 
-/** Returns the next ring for the given members. Members in state `left` lose their partitions. */
+/**
+ * Returns the next ring for the given members. The `lost` nodes lose their partitions at once. So do
+ * the removed owners in the same partition and data centre, whose moves may need a lost node.
+ */
 export function reassignOwners(
   state: RingState,
   members: readonly Member[],
   mayRegroup = false,
+  lost: readonly NodeId[] = [],
 ): RingState {
   const present = new Map(currentMembers({ members }).map(({ id, dc }) => [id, dc]));
   const dcByNode = new Map(members.map(({ id, dc }) => [id, dc]));
-  const survivors = state.owners.map((row) => row.filter((node) => present.has(node)));
-  const target = planOwners(members, state.n, survivors, state.moves, mayRegroup);
-  const owners = survivors.map((row, partition) => {
-    if (row.length === state.owners[partition]?.length) return row;
+  const target = planOwners(members, state.n, state.owners, state.moves, mayRegroup);
+  const owners = state.owners.map((row, partition) => {
+    const dcsOf = (nodes: readonly NodeId[]) => new Set(nodes.map((node) => dcByNode.get(node)));
+    const lostDcs = dcsOf(row.filter((node) => lost.includes(node)));
+    if (lostDcs.size === 0) return row;
+    const kept = row.filter((node) => present.has(node) || !lostDcs.has(dcByNode.get(node)));
     // A data centre gains its first owner only through a move, because it may take over buckets.
-    const dcs = new Set(state.owners[partition]?.map((node) => dcByNode.get(node)));
-    const isEligible = (node: NodeId): boolean => row.length === 0 || dcs.has(dcByNode.get(node));
+    // One with a removed owner gains none, because an empty owner cannot be a source of that move.
+    const dcs = dcsOf(row).difference(dcsOf(kept.filter((node) => !present.has(node))));
+    const isEligible = (node: NodeId): boolean => kept.length === 0 || dcs.has(dcByNode.get(node));
     const successors = target[partition]?.filter(isEligible) ?? [];
-    return addMissingOwners(row, successors, (node) => present.get(node));
+    return addMissingOwners(kept, successors, (node) => dcByNode.get(node));
   });
   return withMovesTo(target, { ...state, members, owners, epoch: state.epoch + 1 });
 }
 
-/** Returns only the moves that add owners to under-replicated partitions. */
+/** Returns only the moves that add owners to under-replicated partitions, or drop removed owners. */
 export function replicaRestoringMoves({ owners, members, n, moves }: RingState): readonly Move[] {
-  const present = new Map(members.map(({ id, dc }) => [id, dc]));
+  const present = new Map(currentMembers({ members }).map(({ id, dc }) => [id, dc]));
   const target = planOwners(members, n, owners, moves);
   return owners.flatMap((row, partition): Move[] => {
-    const to = addMissingOwners(row, target[partition] ?? [], (node) => present.get(node));
-    return to.length > row.length ? [{ partition, to }] : [];
+    const kept = row.filter((node) => present.has(node));
+    const to = addMissingOwners(kept, target[partition] ?? [], (node) => present.get(node));
+    return isSameSet(to, row) ? [] : [{ partition, to }];
   });
 }
 
 /**
- * Returns a function that lists the nodes that take over a partition from a leaving owner in a
- * given move. The list is empty if none of the partition's owners is leaving.
+ * Returns a function that lists the nodes that take over a partition from a leaving or removed owner
+ * in a given move. The list is empty if the partition has no such owner.
  */
 export function leaveTargetsFor({ members, owners }: RingState): (move: Move) => readonly NodeId[] {
-  const leaving = members.filter((one) => one.state === "leaving").map(({ id }) => id);
+  const leaving = members.filter((one) => one.state !== "member").map(({ id }) => id);
   return ({ partition, to }) => {
     const row = owners[partition] ?? [];
     const hasLeavingOwner = row.some((node) => leaving.includes(node));
@@ -60,7 +69,7 @@ export function leaveTargetsFor({ members, owners }: RingState): (move: Move) =>
 }
 
 /**
- * Finds new targets for moves that would transfer a leaving node's partition to a `down` node.
+ * Finds new targets for moves that would transfer a leaving or removed node's partition to a `down` node.
  * Replans as if the down nodes were leaving too. A move keeps its target if the alternative has
  * fewer replicas. Cancels the other moves to a bypassed node, which gets its share when it returns.
  */
@@ -87,7 +96,22 @@ export function redirectMoves(state: RingState, down: readonly NodeId[]): RingSt
   return normalizeRing({ ...state, epoch: state.epoch + 1, moves: moves.filter(isKept) });
 }
 
-/** Substitutes one node for another in all owner lists and moves. */
+/** Plans moves that give `replacement` each partition that `replaced` owns or would have received. */
+export function moveToReplacement(
+  state: RingState,
+  replaced: NodeId,
+  replacement: NodeId,
+): RingState {
+  const targets = new Map(state.moves.map(({ partition, to }) => [partition, to]));
+  const moves = state.owners.flatMap((row, partition): Move[] => {
+    const target = targets.get(partition) ?? row;
+    const to = target.map((node) => (node === replaced ? replacement : node));
+    return isSameSet(to, row) ? [] : [{ partition, to }];
+  });
+  return { ...state, moves };
+}
+
+/** Substitutes one node for another in all owner lists and moves, as a cluster without `removalMoves` does. */
 export function replaceOwner(state: RingState, replaced: NodeId, replacement: NodeId): RingState {
   const swap = (row: readonly NodeId[]): readonly NodeId[] =>
     row.map((node) => (node === replaced ? replacement : node));

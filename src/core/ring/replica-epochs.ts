@@ -8,13 +8,28 @@ import { mustRebuildAfterRemoval } from "./move-rule.ts";
 import { Ring, type RingView } from "./ring.ts";
 import type { RingState } from "./ring-state.ts";
 
-/** Returns `next`, the direct successor of `before`, with updated `replicaEpochs`. */
+/**
+ * Returns `next`, the direct successor of `before`, with updated `replicaEpochs`. If the change has
+ * updated them already, they stay.
+ */
 export function withReplicaEpochs(before: RingView, next: RingState): RingState {
+  const isUpdated = next.replicaEpochs && next.replicaEpochs !== before.state.replicaEpochs;
+  return isUpdated ? next : updateReplicaEpochs(before, next, consistentBucketsOf(next).size > 0);
+}
+
+/**
+ * For a change that only completes moves. A removed owner then goes without causing a rebuild. The two
+ * rings cannot show that, because `--accept-loss` may give the same owners without the move sync.
+ */
+export function withReplicaEpochsAfterMoves(before: RingState, next: RingState): RingState {
+  return updateReplicaEpochs(new Ring(before, 0), next, false);
+}
+
+function updateReplicaEpochs(before: RingView, next: RingState, mayBreakRule: boolean): RingState {
   const after = new Ring(next, before.self);
-  const isConsistent = consistentBucketsOf(next).size > 0;
   const epochOf = (partition: Partition, node: NodeId): number => {
     if (!before.replicas(partition).includes(node)) return next.epoch;
-    if (isConsistent && mustRebuildAfterRemoval(before, after, partition, node)) return next.epoch;
+    if (mayBreakRule && mustRebuildAfterRemoval(before, after, partition, node)) return next.epoch;
     // A cluster's first ring has no replica epochs, and all its replicas are new.
     return replicaEpochOf(before, partition, node) ?? before.state.epoch;
   };

@@ -17,7 +17,7 @@ export interface Member {
   /**
    * A `joining` member has a staged join, owns nothing and does not vote. A `leaving` member owns
    * partitions and votes until its moves complete. A `left` member is kept so that its ID is never
-   * accepted again.
+   * accepted again. If it was removed or replaced, it stays in `owners` until its partitions have moved.
    */
   readonly state: "member" | "leaving" | "left" | "joining";
   /** The certificate with which the member authenticates to peers, once it is recorded. */
@@ -94,7 +94,8 @@ export type StagedChange =
   /** Admits a `joining` node. If `replaces` is set, the node takes that member's partitions. */
   | { readonly kind: "join"; readonly node: NodeId; readonly replaces: NodeId | undefined }
   | { readonly kind: "leave"; readonly node: NodeId }
-  | { readonly kind: "remove"; readonly node: NodeId }
+  /** With `acceptLoss`, other nodes take the partitions without a move. Such a change is never staged. */
+  | { readonly kind: "remove"; readonly node: NodeId; readonly acceptLoss?: true }
   | { readonly kind: "weight"; readonly node: NodeId; readonly weight: number };
 
 export interface RingState {

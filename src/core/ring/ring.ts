@@ -23,7 +23,7 @@ interface FallbackCandidates {
   readonly staying: readonly NodeId[];
   /** Leaving nodes are the last choice. */
   readonly leaving: ReadonlySet<NodeId>;
-  /** Each partition's primary owner, or undefined if that node is leaving the cluster. */
+  /** Each partition's primary owner, or undefined if that node is leaving or was removed. */
   readonly primaries: readonly (NodeId | undefined)[];
   readonly distinctPrimaries: ReadonlySet<NodeId>;
 }
@@ -75,7 +75,7 @@ export class Ring {
     return partitionOf(key, this.partitions);
   }
 
-  /** Returns the current owners, grouped by data centre. */
+  /** Returns the current owners, grouped by data centre. They include removed owners (removals.ts). */
   owners(partition: Partition): readonly NodeId[] {
     return this.#owners[partition] ?? this.#findOwners(partition);
   }
@@ -227,7 +227,8 @@ export class Ring {
     const leaving = new Set(inState("leaving"));
     const primaries = this.state.owners.map((_owners, partition) => {
       const primary = this.localOwners(partition).find(isEligible);
-      return primary === undefined || leaving.has(primary) ? undefined : primary;
+      const isStaying = primary !== undefined && this.isMember(primary) && !leaving.has(primary);
+      return isStaying ? primary : undefined;
     });
     const distinctPrimaries = new Set(primaries.filter((primary) => primary !== undefined));
     return { staying: inState("member"), leaving, primaries, distinctPrimaries };

@@ -9,6 +9,7 @@ import { stagedChangesMax } from "../base/limits.ts";
 import { highestNodeId, isSameSet } from "./check-ring.ts";
 import { applyChanges, isLeavingOrReweighting, withCandidate } from "./membership-changes.ts";
 import { normalizeRing, reassignOwners, replicaRestoringMoves, withLeftState } from "./reassign.ts";
+import { removedOwnersOf } from "./removals.ts";
 import type { JoinCandidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 export function stageJoin(
@@ -55,18 +56,22 @@ export function commitStaged(state: RingState, mayRegroup = false): RingState | 
  * - A new member that owns nothing starts leaving, so that it first hands over any writes it holds.
  *   If only such joins are cancelled, the other members regain their balance.
  * - Weights are restored. Otherwise the next plan would redo the aborted moves.
- * - Removed nodes stay removed, and under-replicated partitions still gain owners.
+ * - Removed nodes stay removed, their partitions still move, and their replacements stay.
+ * - Under-replicated partitions still gain owners.
  */
 export function abortChanges(state: RingState): RingState {
   if (state.staged.length === 0 && state.moves.length === 0) return state;
   const owning = new Set(state.owners.flat());
   const moveTargets = new Set(state.moves.flatMap(({ to }) => to));
+  const replacedAddresses = new Set(removedOwnersOf(state).map(({ address }) => address));
   const members = state.members.map((present): Member => {
     const member = restoreWeight(present);
     if (member.state === "joining") return withLeftState(member);
     if (member.state === "leaving" && owning.has(member.id)) return { ...member, state: "member" };
     const isNew = member.state === "member" && moveTargets.has(member.id) && !owning.has(member.id);
-    return isNew ? { ...member, state: "leaving" } : member;
+    return isNew && !replacedAddresses.has(member.address)
+      ? { ...member, state: "leaving" }
+      : member;
   });
   const moves = replicaRestoringMoves({ ...state, members });
   const areMembersUnchanged = members.every((member, i) => member === state.members[i]);

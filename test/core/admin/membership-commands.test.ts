@@ -115,7 +115,10 @@ describe("join", () => {
     admin.down.add(3);
     expect(admin.execute("join", joinArgs(3))).toMatchObject({ id: 4 });
     expect([admin.roleOf(3), admin.roleOf(4)]).toEqual(["left", "member"]);
-    expect(admin.state.moves).toEqual([]);
+    expect(admin.state.moves.map(({ to }) => to.toSorted())).toEqual(Array(8).fill([1, 2, 4]));
+    // The address now means the replacement.
+    admin.execute("weight", { node: "n3:7400", weight: 2 });
+    expect(admin.state.members.at(-1)).toMatchObject({ id: 4, weight: 2 });
   });
 
   test("never replaces the node that handles the request", () => {
@@ -139,7 +142,7 @@ describe("join", () => {
     expect(admin.execute("join", joinArgs(3, { stage: true }))).toMatchObject({ id: 4 });
     admin.down.delete(4);
     expect(admin.execute("join", joinArgs(3))).toMatchObject({ code: "NODE_ID_IN_USE" });
-    expect(admin.execute("commit")).toMatchObject({ moves: 0, staged: 0 });
+    expect(admin.execute("commit")).toMatchObject({ moves: 8, staged: 0 });
     expect([admin.roleOf(3), admin.roleOf(4)]).toEqual(["left", "member"]);
   });
 
@@ -162,6 +165,21 @@ describe("join", () => {
 });
 
 describe("leave, remove and weight", () => {
+  test("acceptLoss must be a boolean, cannot be staged, and finds a removed node by address", () => {
+    const admin = createHarness(4);
+    for (const bad of [{ acceptLoss: "no" }, { acceptLoss: true, stage: true }])
+      expect(admin.execute("remove", { node: 3, ...bad })).toMatchObject({
+        code: "INVALID_ARGUMENT",
+      });
+    admin.execute("remove", { node: 3 });
+    for (const stage of [false, true]) {
+      const message = "node 3 is already being removed";
+      expect(admin.execute("remove", { node: 3, stage })).toMatchObject({ message });
+    }
+    admin.execute("remove", { node: "n3:7400", acceptLoss: true });
+    expect(admin.state.owners.flat()).not.toContain(3);
+  });
+
   test("accept node IDs and addresses, and reject unknown nodes", () => {
     const admin = createHarness(4);
     expect(admin.execute("leave", { node: "n4:7400" })).toMatchObject({ epoch: 2 });

@@ -54,12 +54,14 @@ export function leave(state: RingState, node: NodeId): RingState | Failed {
   return applyChanges(state, [{ kind: "leave", node }]);
 }
 
-/**
- * Removes a lost node. Other nodes immediately become owners of its partitions, and then rebuild
- * the data.
- */
+/** Removes a node. It remains an owner until its partitions have moved. */
 export function remove(state: RingState, node: NodeId): RingState | Failed {
   return applyChanges(state, [{ kind: "remove", node }]);
+}
+
+/** Removes a node. Other nodes immediately become owners of its partitions, and then rebuild the data. */
+export function removeWithLoss(state: RingState, node: NodeId): RingState | Failed {
+  return applyChanges(state, [{ kind: "remove", node, acceptLoss: true }]);
 }
 
 export function setWeight(state: RingState, node: NodeId, weight: number): RingState | Failed {

@@ -21,6 +21,7 @@ import {
   memberOf,
   membersOf,
   remove,
+  removeWithLoss,
   ringOf,
   setWeight,
   unwrap,
@@ -165,9 +166,9 @@ describe("a node that leaves", () => {
 });
 
 describe("a removed node", () => {
-  test("is replaced as an owner in the same epoch", () => {
+  test("is replaced as an owner in the same epoch if the loss is accepted", () => {
     const four = finishAllMoves(unwrap(admitNode(threeNodeRing(), candidateOf(4))));
-    const state = unwrap(remove(four, 2));
+    const state = unwrap(removeWithLoss(four, 2));
     expect(stateOf(state, 2)).toBe("left");
     expect(ownedBy(state, 2)).toBe(0);
     for (const [p, row] of state.owners.entries()) {

@@ -15,6 +15,7 @@ import {
   finishMoves,
   forceGeneration,
 } from "../../../src/core/ring/membership-changes.ts";
+import { removedOwnersOf } from "../../../src/core/ring/removals.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import {
   abortChanges,
@@ -24,7 +25,7 @@ import {
 } from "../../../src/core/ring/staging.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
-import { clusterId, memberOf } from "../harness/rings.ts";
+import { clusterId, memberOf, removeWithLoss } from "../harness/rings.ts";
 
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 3 }));
 const partitions = 32;
@@ -88,7 +89,7 @@ class History {
     const { id, address, dc } = this.randomMember();
     const weight = 1 + pick(random, 3);
     const hasRoom = this.present.length < membersMax;
-    switch (pick(random, 14)) {
+    switch (pick(random, 15)) {
       case 0:
       case 1:
         return hasRoom ? admitNode(state, this.candidate(), undefined, true) : state;
@@ -116,6 +117,10 @@ class History {
         return random() < 0.2
           ? forceGeneration(state, [id, this.randomMember().id])
           : finishLeaves(state, [id]);
+      case 13: {
+        const node = removedOwnersOf(state)[0]?.id;
+        return removeWithLoss(state, node === undefined || random() < 0.5 ? id : node);
+      }
       default:
         return this.finish(0.5);
     }

@@ -16,7 +16,14 @@ import {
   stageChange,
   stageJoin,
 } from "../../../src/core/ring/staging.ts";
-import { candidateOf, memberOf, membersOf, remove, ringOf } from "../harness/rings.ts";
+import {
+  candidateOf,
+  memberOf,
+  membersOf,
+  remove,
+  removeWithLoss,
+  ringOf,
+} from "../harness/rings.ts";
 
 const fourNodeRing = (): RingState => ringOf(membersOf(4));
 
@@ -31,11 +38,12 @@ function stateOf(state: RingState, node: number) {
 }
 
 describe("a replacement node", () => {
-  test("inherits the old node's partitions without any moves", () => {
+  test("receives exactly the old node's partitions", () => {
     const before = fourNodeRing();
     const after = unwrap(admitNode(before, candidateOf(3), 3));
-    expect(after.owners).toEqual(before.owners.map((row) => row.map((id) => (id === 3 ? 5 : id))));
-    expect(after.moves).toEqual([]);
+    expect(after.owners).toEqual(before.owners);
+    const swapped = before.owners.map((row) => row.map((id) => (id === 3 ? 5 : id)));
+    expect(finishMoves(after, after.moves).owners).toEqual(swapped);
     expect([stateOf(after, 3), stateOf(after, 5)]).toEqual(["left", "member"]);
     expect(after.epoch).toBe(before.epoch + 1);
     expect(checkSuccessor(before, after)).toEqual([]);
@@ -64,7 +72,10 @@ describe("a replacement node", () => {
     expect(leaving.moves.length).toBeGreaterThan(0);
     const after = unwrap(admitNode(leaving, candidateOf(3), 3));
     expect(stateOf(after, 5)).toBe("member");
-    expect(after.moves).toEqual([]);
+    const added = after.moves.flatMap(({ partition, to }) =>
+      to.filter((node) => !after.owners[partition]!.includes(node)),
+    );
+    expect(new Set(added)).toEqual(new Set([5]));
   });
 });
 
@@ -133,7 +144,7 @@ describe("a staged change", () => {
   test("is dropped if its node is removed, and a replacement becomes a plain join", () => {
     const one = unwrap(stageChange(fourNodeRing(), { kind: "weight", node: 2, weight: 2 }));
     const two = unwrap(stageJoin(one, candidateOf(3), 3));
-    const removed = unwrap(remove(unwrap(remove(two, 2)), 3));
+    const removed = unwrap(removeWithLoss(unwrap(remove(two, 2)), 3));
     expect(removed.staged).toEqual([{ kind: "join", node: 5, replaces: undefined }]);
     expect(stateOf(unwrap(commitStaged(removed)), 5)).toBe("member");
   });
@@ -304,7 +315,7 @@ describe("a plan", () => {
       ...input,
       rebuildingReplicas: 3,
       state,
-      changes: [{ kind: "remove", node: 1 }],
+      changes: [{ kind: "remove", node: 1, acceptLoss: true }],
     });
     if ("kind" in plan) throw new Error(plan.message);
     const warnings = plan.warnings.join("; ");

@@ -142,12 +142,12 @@ test("a pending owner syncs again if its bucket was about to move to another dat
   await expectValueAfterMoves(scenario, successor);
 });
 
-test("a leave after a removal keeps a write that one of two owners has", async () => {
+test("a leave after a removal without a move keeps a write that one of two owners has", async () => {
   const scenario = await start("aaa");
   const { cluster } = scenario;
   await writeWithout(scenario, [1]);
   cluster.destroy(3);
-  await cluster.admin(1, "remove", { node: 3 });
+  await cluster.admin(1, "remove", { node: 3, acceptLoss: true });
   await cluster.admin(1, "leave", { node: 2 });
   await expectValueAfterMoves(scenario, 1);
 });
@@ -160,13 +160,13 @@ test("the remaining owners finish their sync while the leaving one is down", asy
   await expectValueAfterMoves(scenario, 1);
 });
 
-test("two removals from five owners do not hide a write", async () => {
+test("two removals without a move from five owners do not hide a write", async () => {
   const scenario = await start("aaaaa", 5);
   const { cluster } = scenario;
   await writeWithout(scenario, [1, 2]);
   for (const node of [5, 4]) {
     cluster.destroy(node);
-    await cluster.admin(1, "remove", { node });
+    await cluster.admin(1, "remove", { node, acceptLoss: true });
   }
   scenario.bypass(3);
   expect(await scenario.call(1, get)).not.toMatchObject({ outcome: "ok", result: undefined });

@@ -39,7 +39,7 @@ test("a node that missed a removal rebuilds only the partitions that it gained",
   const before = owned();
   const rebuilds = await rebuildsAfter(cluster, async () => {
     cluster.destroy(5);
-    await cluster.admin(1, "remove", { node: 5 });
+    await cluster.admin(1, "remove", { node: 5, acceptLoss: true });
     await createBuckets(cluster, 3);
   });
   expect(rebuilds).not.toEqual([]);

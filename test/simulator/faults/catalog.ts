@@ -98,6 +98,7 @@ export function createCatalog(
       frameReplays,
       moveCuts(),
       membership.joinCrashes,
+      membership.removalsInPartition,
       fullDisks(0),
       failingDisks(0),
       slowDisks,

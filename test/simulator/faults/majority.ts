@@ -1,6 +1,7 @@
 /** Begins a run's steady phase: heals a majority of every key's owners, and keeps the other faults. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import { removedOwnersOf } from "../../../src/core/ring/removals.ts";
 import { healthyNetwork } from "../harness/network.ts";
 import { faultConditions, hasQuorums } from "../model/conditions.ts";
 import type { CatalogDeps } from "./deps.ts";
@@ -20,8 +21,9 @@ export async function healMajority(
     .filter(({ to }) => to === Infinity)
     .map(({ node }) => node)
     .filter((node) => node !== 0);
+  const removed = removedOwnersOf(cluster.newestRing).map(({ id }) => id);
   const isLost = (id: NodeId): boolean =>
-    !cluster.ids.includes(id) || operator.lossBudget.damaged.has(id);
+    !cluster.ids.includes(id) || operator.lossBudget.damaged.has(id) || removed.includes(id);
   const minority = new Set(faulty.filter(isLost));
   while (faulty.length > 0) {
     const [node] = faulty.splice(random.below(faulty.length), 1);

@@ -6,6 +6,9 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
+import { majorityOf } from "../../../src/core/ring/consistent-buckets.ts";
+import { removalMoves, supports } from "../../../src/core/ring/features.ts";
+import { removedOwnersOf } from "../../../src/core/ring/removals.ts";
 import type { ClientNetwork } from "../client/client-network.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import type { Operator } from "../harness/operator.ts";
@@ -18,6 +21,8 @@ const leaveMsMax = 5_000;
 const [syncMsMin, syncMsMax] = [50, 300];
 /** Longer than the start of a whole cluster, so that its first nodes leave in any order. */
 const startSpreadMs = 1_000;
+/** Some removals come before the nodes have detected the partition, and some after. */
+const removalDelayMsMax = 3_500;
 export const dataCentres = ["east", "north", "west"];
 
 export class MembershipFaults {
@@ -72,6 +77,41 @@ export class MembershipFaults {
       },
       { name: "staged", everyMs: 8_000, inject: (cluster, random) => this.#stage(cluster, random) },
     ];
+  }
+
+  /**
+   * Cuts some owners of a partition off from a majority of the voters, and tries to remove each while
+   * it runs and serves clients. The next event of this kind heals the cut.
+   */
+  get removalsInPartition(): SimFaultKind {
+    return {
+      name: "cut-remove",
+      everyMs: 6_000,
+      inject: async (cluster, random) => {
+        cluster.network.heal("cut-remove");
+        const cutOff = pickOwnersToCutOff(cluster, random);
+        const { lossBudget } = this.#operator;
+        if (!supports(cluster.newestRing, removalMoves) || cutOff.length === 0) return "";
+        // A removed node takes its hints and its copies of sloppy writes along.
+        if (!lossBudget.mayDestroy(cluster, cutOff[0]!)) return "";
+        lossBudget.recordLoss();
+        const others = cluster.ids.filter((id) => !cutOff.includes(id));
+        for (const [one, other] of cutOff.flatMap((id) => others.map((peer) => [id, peer]))) {
+          cluster.network.cut(one!, other!, "cut-remove");
+          cluster.network.cut(other!, one!, "cut-remove");
+        }
+        const done = [`${cutOff.join(" ")} are partitioned from ${others.join(" ")}`];
+        for (const node of cutOff) {
+          await cluster.run(random.below(removalDelayMsMax));
+          const via = pickNode(
+            cluster.serving.filter((id) => others.includes(id)),
+            random,
+          );
+          done.push(await this.#operator.command(cluster, via, "remove", { node }));
+        }
+        return done.filter(Boolean).join(", ");
+      },
+    };
   }
 
   /** Cuts a member's power just after a join through it, while its disk is slow. */
@@ -172,12 +212,15 @@ export class MembershipFaults {
     return this.#operator.command(cluster, via, "leave", { node });
   }
 
-  /** Removes a member that lost its disk and has not been replaced. */
+  /** Removes a node that lost its disk and is still an owner. One removal in three has no move. */
   async #remove(cluster: SimCluster, random: Random): Promise<string> {
-    const gone = membersOf(cluster).filter((id) => !cluster.ids.includes(id));
+    const removed = removedOwnersOf(cluster.newestRing).map(({ id }) => id);
+    const gone = [...membersOf(cluster), ...removed].filter((id) => !cluster.ids.includes(id));
     const [node, via] = [pickNode(gone, random), pickNode(cluster.serving, random)];
     if (node === undefined || membersOf(cluster).length <= this.#membersMin) return "";
-    return this.#operator.command(cluster, via, "remove", { node });
+    // Only a node that lost its disk may go without a move. Another one may have served a minority.
+    const acceptLoss = random.below(3) === 0 && cluster.monitor.lostDisks.includes(node);
+    return this.#operator.command(cluster, via, "remove", { node, acceptLoss });
   }
 
   async #changeWeight(cluster: SimCluster, random: Random): Promise<string> {
@@ -201,6 +244,25 @@ export class MembershipFaults {
 
 function membersOf(cluster: SimCluster): readonly NodeId[] {
   return cluster.newestRing.members.filter(({ state }) => state === "member").map(({ id }) => id);
+}
+
+/**
+ * Returns a majority of one partition's owners in one data centre, or as many as leave the other voters
+ * a quorum. The ring must refuse to remove all of a majority, so at most w − 1 nodes go. A move that
+ * ends meanwhile could make that removal safe, so a moving partition gives only one node.
+ */
+function pickOwnersToCutOff(cluster: SimCluster, random: Random): NodeId[] {
+  const { owners, moves } = cluster.newestRing;
+  const partition = random.below(owners.length);
+  const row = owners[partition]!;
+  const dc = dcOf(cluster, pickNode(row, random));
+  const group = row.filter((id) => dcOf(cluster, id) === dc);
+  const isMoving = moves.some((move) => move.partition === partition);
+  const votersMax = (votersOf(cluster.newestRing).length - 1) >> 1;
+  const first = random.below(group.length);
+  return [...group.slice(first), ...group.slice(0, first)]
+    .filter((id) => cluster.ids.includes(id))
+    .slice(0, Math.min(isMoving ? 1 : majorityOf(group), votersMax));
 }
 
 /** A node that started last is the most likely to lack writes, so the others leave before it. */

@@ -1,6 +1,8 @@
 /** A simulated operator: restarts crashed nodes, replaces lost ones and retries failed joins. */
+import type { Status } from "../../../src/core/admin/status.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
+import { removedOwnersOf } from "../../../src/core/ring/removals.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "./cluster.ts";
 import { DiskLossBudget } from "./disk-loss-budget.ts";
@@ -115,10 +117,7 @@ export class Operator {
     for (const { id, state } of cluster.ring.members) {
       if (state === "left" || cluster.ids.includes(id)) continue;
       try {
-        // Send the command to a voter. A leaving node that no longer votes may drop out of the ring
-        // before it can propose the removal.
-        const proposers = votersOf(cluster.ring).filter((voter) => cluster.serving.includes(voter));
-        await cluster.admin(proposers[0] ?? 1, "remove", { node: id });
+        await this.#remove(cluster, id);
       } catch (error) {
         // Fall back to `ring force`, because a run that allows data loss can lose its Paxos quorum
         // permanently. A node that lost its Paxos state cannot vote until all other voters reply,
@@ -132,10 +131,28 @@ export class Operator {
     await this.#retryPendingJoins(cluster);
     if (await this.#stabilize(cluster)) return true;
     if (!this.lossBudget.allowsDataLoss) return false;
-    // Voters that lost their votes at the same time wait for each other. With a quorum, this is refused.
-    await this.#forceRing(cluster);
+    // Voters that lost their votes at the same time wait for each other.
+    const { membershipLock } = (await cluster.admin(voterOf(cluster), "status", {})) as Status;
+    if (membershipLock !== null) await this.#forceRing(cluster);
+    // A removal waits for ever if another owner of a partition has lost its data too.
+    while (removedOwnersOf(cluster.ring).length > 0) {
+      const node = removedOwnersOf(cluster.ring)[0]!.id;
+      await cluster.admin(voterOf(cluster), "remove", { node, acceptLoss: true });
+      await cluster.run(1_000);
+    }
     await this.#retryPendingJoins(cluster);
     return this.#stabilize(cluster);
+  }
+
+  /** Accepts a loss only in a run that allows one, and only if the ring refuses a move. */
+  async #remove(cluster: SimCluster, node: NodeId): Promise<void> {
+    try {
+      await cluster.admin(voterOf(cluster), "remove", { node });
+    } catch (error) {
+      if (!this.lossBudget.allowsDataLoss || !reasonOf(error).includes("REMOVAL_UNSAFE"))
+        throw error;
+      await cluster.admin(voterOf(cluster), "remove", { node, acceptLoss: true });
+    }
   }
 
   async #stabilize(cluster: SimCluster): Promise<boolean> {
@@ -168,6 +185,11 @@ export class Operator {
     const lost = present.map(({ id }) => id).filter((id) => !cluster.ids.includes(id));
     await cluster.admin(cluster.serving[0] ?? 1, "ring-force", { lost });
   }
+}
+
+/** A leaving node that no longer votes may drop out of the ring before it can propose a change. */
+function voterOf({ ring, serving }: SimCluster): NodeId {
+  return votersOf(ring).find((voter) => serving.includes(voter)) ?? 1;
 }
 
 function reasonOf(error: unknown): string {

@@ -411,6 +411,11 @@ export class Conditions {
       if (state !== "member" || this.restarting.has(id)) report("unavailable", id);
       // Clients may use a node that has left until it stops.
       if (host !== undefined) this.#observeHost(host, report);
+      // A removed node counts as an owner that is down until its partitions have moved.
+      if (state === "left" && ring.owners.some((row) => row.includes(id))) {
+        report("down", id);
+        failed.add(id);
+      }
       if (state === "left") continue;
       dcs.add(dc);
       const isDown = host?.incarnation === undefined && !this.restarting.has(id);

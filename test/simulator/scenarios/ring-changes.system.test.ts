@@ -161,8 +161,8 @@ describe("a permanently lost node", () => {
     expect(id).toBe(5);
     expect(stateOf(cluster, 3)).toBe("left");
     const swapped = before.map((row) => row.map((node) => (node === 3 ? id : node)));
-    expect(cluster.ring.owners).toEqual(swapped);
     await cluster.run(60_000);
+    expect(cluster.ring.owners).toEqual(swapped);
     expect(cluster.isStable).toBe(true);
     expect(checkHistory(history, await readReplicas(cluster, keys))).toEqual([]);
     expect([...cluster.monitor.violations, ...client.violations]).toEqual([]);

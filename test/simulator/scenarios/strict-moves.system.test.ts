@@ -175,7 +175,7 @@ test("a rebuilding owner with an old version does not complete a strict read quo
   isolateGroup(cluster, [lost, fresh]);
   expect(await put(cluster, lost, "a", "new", strict)).toMatchObject({ kind: "stored" });
   cluster.destroy(lost);
-  await cluster.admin(stale, "remove", { node: lost });
+  await cluster.admin(stale, "remove", { node: lost, acceptLoss: true });
   await cluster.run(20_000);
   expect(await strictGet(cluster, stale, "a")).toBe("QUORUM_UNAVAILABLE");
   cluster.network.heal();

@@ -1,0 +1,46 @@
+/** Describes the unfinished removals (ring/removals.ts) for `kvctl status` and the console. */
+import type { NodeId, Partition } from "../base/ids.ts";
+import { plural } from "../base/quantities.ts";
+import { moveSyncOf } from "../ring/move-rule.ts";
+import { findDelayedRemovals, listNodes, removedOwnersOf } from "../ring/removals.ts";
+import type { RingView } from "../ring/ring.ts";
+
+/** A removed or replaced node whose partitions have not all moved to other nodes yet. */
+export interface RemovalStatus {
+  readonly node: NodeId;
+  readonly address: string;
+  /** Number of the node's partitions that have not moved yet. */
+  readonly partitions: number;
+  /** The down nodes without which some of those partitions cannot move. */
+  readonly waitsFor: readonly NodeId[];
+  /** The state of the removal, and what to do if it does not finish. */
+  readonly message: string;
+}
+
+export function describeRemovals(
+  ring: RingView,
+  isLive: (node: NodeId) => boolean,
+): RemovalStatus[] {
+  const { state } = ring;
+  const delayed = findDelayedRemovals(state, isLive);
+  const syncingNodesOf = (partition: Partition): readonly NodeId[] =>
+    (ring.pendingOwners(partition) ?? []).filter(
+      (node) => !ring.owners(partition).includes(node) || moveSyncOf(ring, partition, node),
+    );
+  return removedOwnersOf(state).map(({ id: node, address }) => {
+    const owned = [...state.owners.keys()].filter((one) => ring.owners(one).includes(node));
+    const partitions = owned.length;
+    const sources = delayed.flatMap(({ removed, remaining }) =>
+      removed.includes(node) ? remaining : [],
+    );
+    const waitsFor = [...new Set([...sources, ...owned.flatMap(syncingNodesOf)])]
+      .filter((other) => !isLive(other))
+      .sort((a, b) => a - b);
+    const progress = `node ${node} (${address}) is being removed, with ${plural(partitions, "partition")} left to move`;
+    const remedy =
+      waitsFor.length > 0
+        ? `the removal waits for ${listNodes(waitsFor)} to be up; if a node is lost for good, run "kvctl remove" for it too`
+        : `if that number stops falling, another owner may have lost data, and "kvctl remove ${node} --accept-loss" ends the wait`;
+    return { node, address, partitions, waitsFor, message: `${progress}; ${remedy}` };
+  });
+}
