@@ -153,6 +153,14 @@ export class ProcessCluster {
     );
   }
 
+  /** The client sends its requests to `node`, unless that node is unusable. */
+  async connectTo(node) {
+    const { connect } = await this.#build.import();
+    const client = await connect(node.address, { valueEncoding: "utf8", routing: "any" });
+    this.#clients.push(client);
+    return client;
+  }
+
   /** Freezes the nodes with SIGSTOP until `action` has finished. */
   async whileFrozen(nodes, action) {
     for (const node of nodes) node.process.child.kill("SIGSTOP");

@@ -5,7 +5,8 @@
  * Failover times depend on the machine's load, so they are only printed.
  *
  * With `--faults lasting`, it injects the lasting faults of `bench cluster faults` instead, which
- * needs Linux. `--faults PREFIX,…` selects some of them.
+ * needs Linux. `--faults PREFIX,…` selects some of them. With `--removals`, it removes running nodes
+ * during network partitions instead, which also needs Linux.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -19,12 +20,16 @@ import { HistoryLoad } from "./history.mjs";
 import { buildChecker, withStaleRead } from "./porcupine.mjs";
 import { ProxiedCluster, selectLastingFaults } from "./proxied-cluster.mjs";
 import { raceForNames, raceForNumbers } from "./races.mjs";
+import { removeMajority, removeMinority } from "./removals.mjs";
 
 const args = process.argv.slice(2);
 const lastingFaults =
   args.length === 2 && args[0] === "--faults" ? selectLastingFaults(args[1].split(",")) : [];
-if (args.length > 0 && lastingFaults.length === 0) {
-  console.error("usage: npm run campaign -- linearizability [--faults lasting|PREFIX,…]");
+const hasRemovals = args.length === 1 && args[0] === "--removals";
+if (args.length > 0 && lastingFaults.length === 0 && !hasRemovals) {
+  console.error(
+    "usage: npm run campaign -- linearizability [--faults lasting|PREFIX,…|--removals]",
+  );
   process.exit(2);
 }
 
@@ -39,7 +44,7 @@ const recoveryMs = 12_000;
 
 const build = new Build();
 const directory = begin("linearizability");
-const Cluster = lastingFaults.length > 0 ? ProxiedCluster : ProcessCluster;
+const Cluster = args.length > 0 ? ProxiedCluster : ProcessCluster;
 const cluster = new Cluster(build, directory, { env: { EVERWRITE_PARTITIONS: "16" } });
 /** Failed checks. The campaign continues after one, so that the history is still checked. */
 const problems = [];
@@ -53,9 +58,17 @@ async function run() {
   log("bootstrap three nodes");
   await cluster.add(3);
   const [admin] = await cluster.connect(1);
+  if (hasRemovals) for (let i = 0; i < 2; i++) await cluster.join(admin);
   await admin.createBucket("consistent", { consistent: true });
   const bucket = admin.bucket("consistent");
-  const load = new HistoryLoad(await connectClients(historyClients));
+  // With a client at each node, both sides of a partition get requests.
+  const localBuckets = new Map();
+  for (const node of hasRemovals ? cluster.nodes : [])
+    localBuckets.set(node, (await cluster.connectTo(node)).bucket("consistent"));
+  const load = new HistoryLoad([
+    ...(await connectClients(historyClients)),
+    ...localBuckets.values(),
+  ]);
   const step = async (name, action) => {
     log(name);
     await action().catch((error) => {
@@ -68,8 +81,15 @@ async function run() {
     log(`  ${failures.length} requests of the history failed`);
     return failures;
   };
-  if (lastingFaults.length === 0) await runProcessFaults(step, admin, bucket);
+  if (args.length === 0) await runProcessFaults(step, admin, bucket);
   else await waitFor("the first elections", () => load.history.length >= 100);
+  if (hasRemovals) {
+    const bucketAt = (node) => localBuckets.get(node);
+    await step("try to remove two owners that are cut off", () =>
+      removeMajority(cluster, bucketAt),
+    );
+    await step("remove one node that is cut off", () => removeMinority(cluster));
+  }
   for (const fault of lastingFaults) await step(fault.name, () => runLastingFault(fault, bucket));
   await load.stop(bucket);
   assert.deepEqual(load.failures, [], "requests failed after the last fault");

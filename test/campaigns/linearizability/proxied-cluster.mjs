@@ -1,5 +1,6 @@
-/** A cluster whose nodes run behind proxies and with a sync preload, for the lasting faults. */
+/** A cluster whose nodes run behind proxies and with a sync preload, for lasting faults and partitions. */
 
+import { linksBetween } from "../../../bench/cluster/injection/links.ts";
 import { LoopbackNetwork } from "../../../bench/cluster/injection/network.ts";
 import { SlowSyncs } from "../../../bench/cluster/injection/slow-syncs.ts";
 import { countPartitionsLed, ProcessCluster } from "../../support/process-cluster.mjs";
@@ -41,6 +42,22 @@ export class ProxiedCluster extends ProcessCluster {
       syncs: leader.syncs,
       writeLarge,
     });
+  }
+
+  /** Cuts the links between `nodes` and the other nodes, but not to clients. Returns a function that heals them. */
+  cutOff(nodes) {
+    const [inside, outside] = [true, false].map((side) =>
+      this.nodes.filter((node) => nodes.includes(node) === side).map(({ hostId }) => hostId),
+    );
+    const links = [...linksBetween(inside, outside), ...linksBetween(outside, inside)];
+    log(`  nodes ${inside.join(", ")} are cut off`);
+    this.#network.links.cut(links);
+    return () => this.#network.links.heal(links, { reset: true });
+  }
+
+  /** Runs kvctl against one node, and resolves with its exit code and output. */
+  kvctlAt(node, ...args) {
+    return node.build.kvctl(["-e", node.address, ...args]);
   }
 
   async close() {

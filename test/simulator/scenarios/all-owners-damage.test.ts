@@ -176,6 +176,34 @@ describe.each([
   { kind: "an ordinary", bucket: "" },
   { kind: "a consistent", bucket: "locks" },
 ])("in $kind bucket", ({ bucket }) => {
+  test("a removal waits while the other owners have a key that is damaged on all", async () => {
+    const scenario = await Scenario.start({ n: 3, nodes: 5, bucket });
+    const { owners, cluster } = scenario;
+    for (const node of owners) await scenario.stopAndDamage(node);
+    await scenario.restart(owners);
+    const node = owners.findLast((id) => id !== 1)!;
+    cluster.destroy(node);
+    await cluster.admin(1, "remove", { node });
+    await cluster.run(20_000);
+    expect(await scenario.read(1, damagedKey)).not.toMatch(/absent|intact/);
+    expect((await scenario.status()).removals).toMatchObject([{ node, waitsFor: [] }]);
+    await scenario.expectAcceptedLoss();
+  });
+
+  test("a removal waits for acceptLoss if one other owner is damaged, which is then repaired", async () => {
+    const scenario = await Scenario.start({ n: 3, nodes: 5, bucket });
+    const { owners, cluster } = scenario;
+    const [node, damaged] = owners.filter((id) => id !== 1) as [NodeId, NodeId];
+    cluster.destroy(node);
+    await scenario.stopAndDamage(damaged);
+    await scenario.restart([damaged], 10_000);
+    await cluster.admin(1, "remove", { node });
+    await cluster.run(20_000);
+    expect((await scenario.status()).removals).toMatchObject([{ node, waitsFor: [] }]);
+    await cluster.admin(1, "remove", { node, acceptLoss: true });
+    await scenario.expectRepaired();
+  });
+
   test.each([
     { n: 2, nodes: 2 },
     { n: 3, nodes: 3 },
