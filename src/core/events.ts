@@ -108,7 +108,7 @@ export type Effect =
   | { readonly kind: "schedule-flush" }
   /** The node has switched to a new ring: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
-  /** Lists unreachable members (`nodes`), and rebuilding or unhealthy ones. Clients query all last. */
+  /** Lists unreachable members and removed owners (`nodes`), and rebuilding or unhealthy members. Clients query all last. */
   | {
       readonly kind: "down";
       readonly nodes: readonly NodeId[];

@@ -68,6 +68,7 @@ import { withMergeRules } from "./requests/merge-rules.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { consistentBucketsOf, homeOwnersOf } from "./ring/consistent-buckets.ts";
+import { removedOwnersOf } from "./ring/removals.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { isSoleMember, type RingState } from "./ring/ring-state.ts";
 import type { LocalSnapshots } from "./snapshots/local-snapshots.ts";
@@ -781,8 +782,10 @@ export class Node implements EffectSink {
   }
 
   #publishDownNodes(): void {
-    const [nodes, rebuilding] = [this.#peers.liveness.suspects(), this.#peers.avoidedNodes()];
-    this.#effects.push({ kind: "down", nodes, rebuilding });
+    // A client counts the listed owners to find the nodes that reach a majority.
+    const removed = removedOwnersOf(this.#ring.state).map(({ id }) => id);
+    const nodes = [...this.#peers.liveness.suspects(), ...removed];
+    this.#effects.push({ kind: "down", nodes, rebuilding: this.#peers.avoidedNodes() });
   }
 
   #publishLocalRebuildStatus(): void {
@@ -828,6 +831,8 @@ export class Node implements EffectSink {
       if (!before.has(partition)) this.#renewActor(partition);
     }
     this.#effects.push({ kind: "ring", state });
+    if ([previous.state, state].some((ring) => removedOwnersOf(ring).length > 0))
+      this.#publishDownNodes();
     this.notice({ kind: "epoch", epoch: state.epoch });
     this.#discardReporter.onRingChanged(now, previous);
     this.#replicaState.ringChanged(now);

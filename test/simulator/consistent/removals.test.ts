@@ -213,6 +213,19 @@ describe("while a removal is unfinished", () => {
     }
   });
 
+  test("nodes tell their clients that the removed owner is down", async () => {
+    const scenario = await start(5, 3);
+    const { cluster } = scenario;
+    const reported = () => cluster.hostOf(1)!.incarnation!.downNodes;
+    holdMoves(scenario);
+    await remove(cluster, 1, 5);
+    await cluster.run(3_000);
+    expect(reported()).toContain(5);
+    scenario.drop(() => false);
+    await waitUntilStable(cluster);
+    expect(reported()).not.toContain(5);
+  });
+
   test("abort keeps a replacement", async () => {
     const scenario = await start(4, 3);
     const { cluster } = scenario;

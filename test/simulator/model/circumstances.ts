@@ -70,8 +70,17 @@ export class Circumstances {
       condition === "down" &&
       this.conditions
         .ringsDuring(from, from)
-        .some((ring) => !currentMemberIds(ring).includes(node));
-    const spans = recent.filter((span) => isFault(span) && !isJoin(span));
+        .some(({ members }) => !members.some(({ id }) => id === node));
+    // The removal of a node that has a fault continues that fault.
+    const isRemoval = (span: Span): boolean =>
+      span.condition === "down" &&
+      recent.some((other) => other.node === span.node && other.from < span.from) &&
+      this.conditions
+        .ringsDuring(span.from, span.from)
+        .some(({ members }) =>
+          members.some(({ id, state }) => id === span.node && state === "left"),
+        );
+    const spans = recent.filter((span) => isFault(span) && !isJoin(span) && !isRemoval(span));
     return spans.length > 1 && !isOneFault(spans);
   }
 
