@@ -2,12 +2,14 @@
  * `npm run campaign -- upgrade` tests three nodes of the previous release under load from its client,
  * the current client and a Redis client. It first kills one node to upgrade it, and again to roll it
  * back. It then runs the rolling upgrade of docs/upgrading.md, in which no call may fail. At the end
- * it verifies every acknowledged write.
+ * it verifies every acknowledged write, that the cluster has switched to the newest protocol, and that
+ * the values, totals and expiry times that the release had stored are unchanged.
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { Build, waitForConvergence } from "../compat/build.mjs";
 import { buildReleased, previousVersion, releases } from "../compat/released.mjs";
 import { checkTransactionsWork } from "../compat/transactions.mjs";
@@ -19,6 +21,7 @@ import { expiryTimes, UpgradeLoad } from "./checked-load.mjs";
 import { ConsistentLoad } from "./consistent-load.mjs";
 import { CounterLoad } from "./counter-load.mjs";
 import { RedisFailoverClient } from "./redis-failover-client.mjs";
+import { StoredBeforeUpgrade } from "./stored-before-upgrade.mjs";
 import { TransactionLoad } from "./transaction-load.mjs";
 import { explainFailures } from "./upgrade-failures.mjs";
 
@@ -33,7 +36,7 @@ class JoinedCluster extends ProcessCluster {
 const env = { EVERWRITE_PARTITIONS: "16", EVERWRITE_MEMTABLE_BYTES: "65536" };
 const builds = { old: new Build(buildReleased()), new: new Build() };
 /** The newest protocol version of each build. */
-const protocols = { old: releases[previousVersion].protocol };
+const protocols = { old: releases[previousVersion].protocol, new: protocolVersionMax };
 const clients = {};
 
 const directory = begin("upgrade");
@@ -52,10 +55,13 @@ async function run(secretFile) {
     await spawn(node, "old");
   }
   await cluster.waitUntilHealthy();
+  const stored = new StoredBeforeUpgrade();
+  await stored.write(cluster, await builds.old.import());
   const { addresses } = cluster;
   for (const [name, build] of Object.entries(builds)) {
     clients[name] = await (await build.import()).connect(addresses, { timeoutMs: 20_000 });
   }
+  await stored.check(clients);
   await createLoadBuckets();
   const load = new UpgradeLoad(clients);
   await load.start();
@@ -98,6 +104,7 @@ async function run(secretFile) {
     log(`  node ${id} has caught up`);
     await load.progress(20);
     await checkVersions();
+    await stored.check(clients);
     await checkBlobFiles();
     await checkUpdateKeepsTtl();
     await checkSharedCounter();
@@ -117,6 +124,10 @@ async function run(secretFile) {
   log(`verified ${await consistentLoad.verify()} consistent and Redis writes`);
   log(`verified ${await transactionLoad.verify()} transfers and both watches`);
   log(`verified ${await counterLoad.verify()}`);
+  log(`verified the totals and expiry times of ${await stored.check(clients)} unchanged keys`);
+  const { clusterProtocol } = await clients.new.admin("status");
+  assert.equal(clusterProtocol, protocols.new, "the cluster did not switch its protocol");
+  log(`the cluster uses protocol ${clusterProtocol}`);
   log("completed operations:", load.completed);
   assert.deepEqual(unexplained, [], "these calls failed, and were not in flight during a kill");
   await checkOldKvctl();
@@ -147,10 +158,6 @@ function isUpgraded() {
  * cluster protocol until all members are upgraded.
  */
 async function checkVersions() {
-  // Node 2 is upgraded first, and reports its own protocol version.
-  protocols.new ??= JSON.parse(
-    await builds.new.output(["-e", cluster.addresses[1], "status", "--wait", "2m", "--json"]),
-  ).nodes[1].protocol;
   const expected = cluster.nodes.map(({ build, version }, index) => ({
     id: index + 1,
     version: build.manifest.version,
