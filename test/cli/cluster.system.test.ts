@@ -221,7 +221,7 @@ describe("admin commands", () => {
         id: expect.any(Number),
         address: expect.any(String),
         version: expect.stringMatching(/^\d+\.\d+\.\d+/),
-        protocol: 6,
+        protocol: 7,
         dc: "dc1",
         rack: "rack1",
         weight: 1,

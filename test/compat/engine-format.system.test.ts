@@ -1,4 +1,4 @@
-/** Tests that the previous release opens the databases and node directories of this build. */
+/** Tests that the previous release opens the databases of this build, and refuses its new node directories. */
 import { createHash, randomBytes } from "node:crypto";
 import { readdirSync } from "node:fs";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
@@ -66,20 +66,23 @@ describe("the previous release", async () => {
     await expectReadable(directory, entries);
   });
 
-  test("opens a node's directory, also in offline commands", async () => {
-    const name = "same";
+  test("refuses the directory of a node that uses the newest protocol, and leaves it usable", async () => {
+    const name = "newer";
     const data = world.path(name);
-    const node = await world.start(name, { partitions: 2, n: 1 });
     const options = { timeoutMs: 30_000, valueEncoding: "utf8" } as const;
+    const node = await world.start(name, { partitions: 2, n: 1 });
     {
       await using client = await connect(node.address, options);
       await client.set("key", "value");
     }
     await node.close();
-    const exported = await build.output(["--db", data, "export"]);
-    expect(JSON.parse(exported)).toMatchObject({ key: "key", value: "value" });
-    const old = await owned(library.startNode({ data, listen: "127.0.0.1:0" }));
-    const client = await owned(connect(old.address, options));
+    expect((await build.kvctl(["--db", data, "export"])).stderr).toContain("FORMAT_TOO_NEW");
+    await expect(library.startNode({ data, listen: "127.0.0.1:0" })).rejects.toMatchObject({
+      code: "FORMAT_TOO_NEW",
+    });
+    const client = await owned(
+      connect((await world.start(name, { partitions: 2 })).address, options),
+    );
     expect((await client.get("key")).values).toEqual(["value"]);
   });
 

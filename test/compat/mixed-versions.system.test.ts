@@ -14,7 +14,8 @@ import { releasedCheckout, releases, previousVersion as version } from "./releas
 import { checkTransactionsWork } from "./transactions.mjs";
 import { checkWatchesWork } from "./watches.mjs";
 
-const library = await new Build(releasedCheckout()).import();
+const released = new Build(releasedCheckout());
+const library = await released.import();
 const world = new NodeFixture();
 afterAll(() => world.close());
 
@@ -219,7 +220,7 @@ test("counters stay exact beside a node of the previous release, and after its u
   await changeEachCounter(protocolVersionMax);
 });
 
-test("patches and idempotent writes work beside a node of the previous release, and after a rollback", async () => {
+test("patches and idempotent writes work beside a node of the previous release, after a rollback and after the switch", async () => {
   const settings = { partitions: 4, n: 2, r: 2, w: 2 };
   const old = await startReleased("protocol-6-1", settings);
   const current = await world.start("protocol-6-2", { ...settings, join: [old.address] });
@@ -231,10 +232,11 @@ test("patches and idempotent writes work beside a node of the previous release, 
   const expectedCart = {};
   let sales = 0;
   /** Sends each request to one node, and repeats it to the other. */
-  const check = async (step, versions) => {
+  const check = async (step, versions, clusterProtocol = protocolVersionMin) => {
     await expect
       .poll(() => newClient.admin("status"))
       .toMatchObject({
+        clusterProtocol,
         transfers: 0,
         missingLinks: [],
         nodes: versions.map((one) => ({ version: one, live: true })),
@@ -267,17 +269,56 @@ test("patches and idempotent writes work beside a node of the previous release, 
   };
   await check("mixed", [version, releaseVersion]);
 
+  await current.close();
+  const rolledBack = await startReleased("protocol-6-2", { ...settings, listen: current.address });
+  await check("rolled back", [version, version]);
+
+  await rolledBack.close();
+  await world.start("protocol-6-2", { ...settings, listen: current.address });
   await old.close();
   const upgraded = await world.start("protocol-6-1", { ...settings, listen: old.address });
-  await check("upgraded", [releaseVersion, releaseVersion]);
+  await check("upgraded", [releaseVersion, releaseVersion], protocolVersionMax);
 
   await upgraded.close();
-  await startReleased("protocol-6-1", { ...settings, listen: old.address });
-  await check("rolled back", [version, releaseVersion]);
+  const lateRollback = startReleased("protocol-6-1", { ...settings, listen: old.address });
+  await expect(lateRollback).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
 });
 
-test("open of the previous release reads a directory that the current build has written", async () => {
-  const directory = world.path("open-rollback");
+test("a cluster that has switched refuses a new node of the previous release", async () => {
+  const node = await world.start("switched", { partitions: 2 });
+  await expect(startReleased("too-old", { join: [node.address] })).rejects.toMatchObject({
+    code: "PROTOCOL_UNSUPPORTED",
+  });
+});
+
+const protocolOf = async (db) => (await db.client.admin("status")).clusterProtocol;
+
+test("a directory of open keeps its protocol while the previous release holds it, and switches under this build", async () => {
+  const directory = world.path("open-shared");
+  const oldHolder = await owned(library.open(directory));
+  await using current = await open(directory);
+  await oldHolder.increment("hits");
+  expect([await current.increment("hits"), await protocolOf(current)]).toEqual([
+    2,
+    protocolVersionMin,
+  ]);
+
+  await oldHolder.close();
+  await expect.poll(() => protocolOf(current)).toBe(protocolVersionMax);
+  const oldOpener = await owned(library.open(directory));
+  expect(await oldOpener.increment("hits")).toBe(3);
+
+  await current.close();
+  await expect(oldOpener.increment("hits")).rejects.toThrow(/the store has version 8/);
+  await expect(library.open(directory)).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
+  await using reopened = await open(directory);
+  expect(await reopened.getNumber("hits")).toBe(3);
+});
+
+test("a backup takes the writes of a switched directory of open back to the previous release", async () => {
+  const [directory, target, backup] = ["open-switched", "open-restored", "open.backup"].map(
+    (name) => world.path(name),
+  );
   const options = { valueEncoding: "structured" };
   const team = { name: "a", founded: new Date(0), members: new Set() };
   team.members.add({ team });
@@ -287,10 +328,14 @@ test("open of the previous release reads a directory that the current build has 
   }
   {
     await using db = await open(directory, options);
+    await expect.poll(() => protocolOf(db)).toBe(protocolVersionMax);
     await db.patch("cart", { pen: 2n });
     await db.set("team", team);
   }
-  await using db = await library.open(directory, options);
+  await new Build().output(["--db", directory, "backup", "create", backup]);
+  await (await library.open(target)).close();
+  await released.output(["--db", target, "backup", "restore", backup]);
+  await using db = await library.open(target, options);
   expect((await db.get("cart")).value).toEqual({ book: 1, pen: 2n });
   const { value } = await db.get("team");
   expect(value).toMatchObject({ name: "a", founded: new Date(0) });

@@ -279,7 +279,7 @@ describe("startup fails with a specific error", () => {
 });
 
 describe("a join request", () => {
-  const candidate = { dc: "dc1", rack: "rack1", weight: 1, protocol: 6 };
+  const candidate = { dc: "dc1", rack: "rack1", weight: 1, protocol: 7 };
   const joinCommand = (overrides: object) => ({
     name: "join",
     arguments: { ...candidate, attempt: "one", clock: Date.now(), ...overrides },

@@ -11,7 +11,7 @@ const candidate = { address: "somewhere:1", dc: "dc1", rack: "rack1", weight: 1,
 test("a staged node that is down does not block tombstone GC", async () => {
   const cluster = new SimCluster({ seed: 41, nodes: 3, gcTuning: fastGc });
   await cluster.start();
-  await cluster.admin(1, "join", { ...candidate, protocol: 6 });
+  await cluster.admin(1, "join", { ...candidate, protocol: 7 });
   expect(cluster.ringOf(1).staged).toHaveLength(1);
   for (const key of ["a", "b", "c"]) {
     await put(cluster, 1, key, "old");
