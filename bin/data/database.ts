@@ -23,7 +23,9 @@ export function writeDirectory<T>(
     const { isNodeDirectory } = await import("../../src/store/encoding/store-format.ts");
     if (!(await isNodeDirectory(engine))) return use(engine);
     throw new CommandError("NODE_DIRECTORY", "cannot write directly to a node's data directory", {
-      hint: 'start the node with "kvctl serve", and write with -e HOST:PORT',
+      hint:
+        'start the node with "kvctl serve", and write with -e HOST:PORT; ' +
+        "for an older release's directory of open(), first open it once with this release",
     });
   };
   return withDatabase(invocation, mode, useUnlessNode, options);

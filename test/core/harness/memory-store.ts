@@ -278,6 +278,8 @@ function fixedOutcomeOf(work: StoreWork): StoreOutcome {
     case "range":
     case "find-value":
       return { kind: "failed", code: "NOT_READY", message: "no key index", applied: "no" };
+    case "find-discarded":
+      return { kind: "discarded", report: { bucket: work.bucket, keys: 0, isComplete: true } };
     case "checkpoint":
       return { kind: "checkpointed", path: work.name, bytes: 1, keys: 1 };
     case "read-gc-states":
