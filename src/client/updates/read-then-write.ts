@@ -301,7 +301,10 @@ export class ReadThenWrite {
     const rank =
       expiry === undefined
         ? this.#rankOfChange(found)
-        : ({ role: roleOfSet(value, this.#deps.ring()), isOverwrite: true } as const);
+        : ({
+            role: roleOfSet(value, this.#deps.ring(), found.degraded === true),
+            isOverwrite: true,
+          } as const);
     const followsExpiry = (expiry === undefined && this.#followsExpiry(value)) || undefined;
     const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt, followsExpiry };
     return withDegraded(

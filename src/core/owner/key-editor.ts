@@ -167,8 +167,10 @@ export class KeyEditor {
     for (const { length } of values) this.#work.addParse(length);
     const sum = this.#context.add(values, update.by, replacedByAll(counted));
     if (sum.kind === "failed") return sum;
-    const starts = visible.filter(isStartValue);
-    const kept = starts.length === 0 || keepsContainedStart(visible) ? [] : starts;
+    // Omits the siblings that a degraded set hides, or that set if it has lost.
+    const shown = visible.filter((one) => counted.includes(one));
+    const starts = shown.filter(isStartValue);
+    const kept = starts.length === 0 || keepsContainedStart(shown) ? [] : starts;
     const value = kept.length === 0 ? sum.value : withoutStart([sum.value]);
     const expiry = this.#expiryAfter(view, update);
     const counter = this.#newSibling(view, value, undefined, expiry, {

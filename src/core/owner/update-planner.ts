@@ -40,6 +40,7 @@ import {
   withExpiredCounts,
 } from "../updates/counter-base.ts";
 import { CounterWriters } from "../updates/counter-writers.ts";
+import { mayHaveMissedCounter } from "../updates/degraded-sets.ts";
 import { readDigestOf } from "../updates/read-digest.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 import {
@@ -313,7 +314,7 @@ export class UpdatePlanner {
       keepsExpired,
       hasChanged: state !== read,
       counterBase,
-      role: last?.kind === "set" ? this.#roleOf(last.value, isModify) : undefined,
+      role: last?.kind === "set" ? this.#roleOf(last.value, isModify, stored) : undefined,
       isModify,
       followsExpiry: isModify && last?.kind === "set" && keepsExpiry(last, readExpiry, context.now),
     };
@@ -350,9 +351,9 @@ export class UpdatePlanner {
       : command;
   }
 
-  #roleOf(value: Uint8Array, isModify: boolean): PutRole | undefined {
+  #roleOf(value: Uint8Array, isModify: boolean, stored: StoredKey): PutRole | undefined {
     if (isModify) return isDecimal(value) ? "modify" : undefined;
-    return roleOfSet(value, this.#deps.ring().state);
+    return roleOfSet(value, this.#deps.ring().state, mayHaveMissedCounter(stored));
   }
 
   #adderFor(key: Key): EditorContext["add"] {

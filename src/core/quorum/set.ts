@@ -40,6 +40,7 @@ import type { QuorumCommand } from "../requests/validate.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { isDecimal, isPnCounter } from "../updates/counter.ts";
 import { baseOfOverwrite, isCounter, withExpiredCounts } from "../updates/counter-base.ts";
+import { mayHaveMissedCounter } from "../updates/degraded-sets.ts";
 import { isPatchOf } from "../updates/fields.ts";
 import { isStartValue } from "../updates/start-values.ts";
 import type { Condition } from "../updates/update.ts";
@@ -147,7 +148,8 @@ export function coordinateSet(
         put.counterBase = baseOfOverwrite(set.value, replaced, deps.wallTime());
         put.hasExactBase = true;
       }
-      if (!set.olderSiblings?.length) put.role = roleOfSet(set.value, deps.ring());
+      if (!set.olderSiblings?.length)
+        put.role = roleOfSet(set.value, deps.ring(), mayHaveMissedCounter(stored!));
       put.deadlineMs = remainingMs();
       deps.run(put, mayBeApplied ? (result) => onWritten(asUncertain(result)) : onWritten, caller);
     };

@@ -14,6 +14,7 @@ import {
   resetOfExpired,
   withExpiredResets,
 } from "../updates/counter-base.ts";
+import { resolveDegradedSets } from "../updates/degraded-sets.ts";
 import { withFieldsApplied } from "../updates/fields.ts";
 import { foldStartValues } from "../updates/start-values.ts";
 import { isBallot } from "../versions/ballots.ts";
@@ -40,7 +41,7 @@ export interface VisibilityOptions {
 export interface KeyView {
   /** The unexpired stored siblings, including those that hold no value. */
   readonly visible: readonly Sibling[];
-  /** The visible values that are no fields, and the expired resets (updates/counter-base.ts). */
+  /** The visible values that count and are no fields, and the expired resets (updates/counter-base.ts). */
   readonly counted: readonly CounterSibling[];
   /** What clients see, without the fields that only nodes know. */
   readonly values: readonly Sibling[];
@@ -66,9 +67,11 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
   // The plain values that follow an expired counter or object expire one by one.
   const sharedLifetime = lifetime && expiresAsWhole(current) ? lifetime : undefined;
   const visible = sharedLifetime ? current : visibleSiblings(current, options);
-  const plain = withoutFields(visible).filter(holdsValue);
   const ended = lifetimes?.ended.length ? [resetOfExpired(lifetimes.ended)] : [];
-  const resets = [...withoutFields(stored), ...ended];
+  const { plain, resets } = resolveDegradedSets({
+    plain: withoutFields(visible).filter(holdsValue),
+    resets: [...withoutFields(stored), ...ended],
+  });
   const rebased = rebasedValues(plain, resets).map((value, i) =>
     value === plain[i]!.value ? plain[i]! : { ...plain[i]!, value },
   );

@@ -27,6 +27,9 @@ export const watchChangeKinds: Feature = { protocol: 7, release: "0.7.0" };
 /** A `set` stores the role `overwrite`, and equal values of concurrent sets read as one. */
 export const overwriteRole: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A `set` of an integer that reached no owner stores the role `degraded-set`. */
+export const degradedSetRole: Feature = { protocol: 7, release: "0.7.0" };
+
 /** A write whose call gave no TTL is marked, and leaves the expiry time to concurrent writes. */
 export const expiryFollowers: Feature = { protocol: 7, release: "0.7.0" };
 

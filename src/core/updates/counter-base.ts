@@ -103,7 +103,19 @@ function isLiveCounter(sibling: CounterSibling): boolean {
 
 /** Returns the reset that the expiry of `siblings` amounts to. */
 export function resetOfExpired(siblings: readonly CounterSibling[]): CounterSibling {
-  return { value: noBytes, time: 0, counterBase: baseAbove(siblings, 0) };
+  return {
+    value: noBytes,
+    time: 0,
+    counterBase: baseAbove(
+      siblings.filter((one) => !isBareDegradedSet(one)),
+      0,
+    ),
+  };
+}
+
+/** Such a set has replaced nothing, so its expiry must not reset a counter that it never read. */
+function isBareDegradedSet(sibling: CounterSibling): boolean {
+  return sibling.role === "degraded-set" && !hasBase(sibling);
 }
 
 /** Returns a base that replaces all counts of `siblings`, and is later than their start values. */
@@ -176,7 +188,7 @@ export function withExpiredResets(
   if (visible.length === stored.length) return visible;
   const resets = stored
     .filter((one) => !visible.includes(one) && (hasBase(one) || isDecimal(one)))
-    .filter(({ role }) => role !== "degraded")
+    .filter((one) => one.role !== "degraded" && !isBareDegradedSet(one))
     .map(({ time, counterBase = { setAt: time, replaced: noBytes } }) => ({
       value: noBytes,
       time,
@@ -220,6 +232,15 @@ export function replacedByAll(siblings: readonly CounterSibling[]): PnCounter {
   return mergeAll(siblings.map(replacedBy));
 }
 
+/** Whether a base of `resets` has a writer that has also counted in `counters`. */
+export function replacesCountsOf(
+  resets: readonly CounterSibling[],
+  counters: readonly CounterSibling[],
+): boolean {
+  const writers = writersOf(totalsOfAll(counters));
+  return [...writersOf(replacedByAll(resets))].some((writer) => writers.has(writer));
+}
+
 /** Each writer's totals since the counter began: the counts in the values plus those in the bases. */
 function totalsOfAll(siblings: readonly CounterSibling[]): PnCounter {
   return mergeAll(siblings.map((one) => addCounts(countsOf(one), replacedBy(one))));
@@ -252,7 +273,7 @@ function isDecimal({ value }: CounterSibling): boolean {
   return parseDecimal(value) !== undefined;
 }
 
-function setAtOf(sibling: CounterSibling): Millis {
+export function setAtOf(sibling: CounterSibling): Millis {
   return sibling.counterBase?.setAt ?? (isDecimal(sibling) ? sibling.time : 0);
 }
 

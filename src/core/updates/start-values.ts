@@ -5,7 +5,8 @@
  *
  * A start value's role names the call that wrote it: `set` (or `overwrite`), `modify` or `put`. The role
  * `degraded` marks a `modify` whose read reached no owner, and so may have missed the key's value. Every
- * other start value is called informed. The rules are:
+ * other start value is called informed. A `set` that reached no owner is a `set` here, unless
+ * degraded-sets.ts has already removed it. The rules are:
  *
  * 1. The latest `set` wins, as if the other writes had come before it. A `modify` or `put` that read the
  *    result of a later `set` outranks it, and goes on to rule 2.

@@ -1,5 +1,5 @@
 /** Chooses the marks of a put by the cluster's protocol. The previous release cannot decode newer ones. */
-import { expiryFollowers, overwriteRole, supports } from "../ring/features.ts";
+import { degradedSetRole, expiryFollowers, overwriteRole, supports } from "../ring/features.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import type { PutRole } from "../versions/sibling.ts";
 import { isDecimal } from "./counter.ts";
@@ -8,9 +8,12 @@ import { isDecimal } from "./counter.ts";
 export function roleOfSet(
   value: Uint8Array | undefined,
   ring: RingState | undefined,
+  mayHaveMissedCounter: boolean,
 ): PutRole | undefined {
   if (value === undefined) return undefined;
-  if (ring !== undefined && supports(ring, overwriteRole)) return "overwrite";
+  if (mayHaveMissedCounter && isDecimal(value) && ring && supports(ring, degradedSetRole))
+    return "degraded-set";
+  if (ring && supports(ring, overwriteRole)) return "overwrite";
   return isDecimal(value) ? "set" : undefined;
 }
 
@@ -23,5 +26,6 @@ interface Marks {
 /** A client's ring can be newer than that of the node, and an HTTP request has none. */
 export function removeUnsupportedMarks(put: Marks, ring: RingState): void {
   if (put.followsExpiry && !supports(ring, expiryFollowers)) put.followsExpiry = undefined;
-  if (put.role === "overwrite") put.role = roleOfSet(put.value, ring);
+  if (put.role === "overwrite" || put.role === "degraded-set")
+    put.role = roleOfSet(put.value, ring, put.role === "degraded-set");
 }

@@ -44,7 +44,7 @@ export interface Sibling {
 export type SiblingRole = (typeof siblingRoles)[number];
 const startRoles = ["set", "modify", "degraded", "put"] as const;
 /** The roles that a put can ask for, in the order of their codes in that command. */
-export const putRoles = [...startRoles, "overwrite"] as const;
+export const putRoles = [...startRoles, "overwrite", "degraded-set"] as const;
 export type PutRole = (typeof putRoles)[number];
 export const siblingRoles = [
   ...startRoles,
@@ -114,7 +114,7 @@ export function isField({ field }: Sibling): boolean {
 
 /** Whether a `set` wrote the value, so that it does not depend on a read. */
 export function isSetRole(role: SiblingRole | undefined): boolean {
-  return role === "set" || role === "overwrite";
+  return role === "set" || role === "overwrite" || role === "degraded-set";
 }
 
 /** Returns the time of the `set` that a decimal integer comes from, or 0 if there is none. */

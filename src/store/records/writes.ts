@@ -13,6 +13,7 @@ import type {
   StoreOutcome,
   StoreWorkOf,
 } from "../../core/events.ts";
+import { roleAtFallback } from "../../core/updates/degraded-sets.ts";
 import { deriveCounterBase, isStaleNumberPut } from "../../core/updates/derived-base.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../../core/versions/ballots.ts";
 import { isSameHash } from "../../core/versions/digest.ts";
@@ -260,13 +261,15 @@ export class StoreWriter {
         dotAllocator.nextDot(partition, targets),
         counterBase ? { ...one, counterBase } : one,
       );
+    const role =
+      targets.length > 0 ? roleAtFallback(change, context, current.siblings) : change.role;
     let base = current;
     for (const older of olderChanges) base = apply(base, older).versions;
     const written = work.edit
       ? applyEdit(current, work.kept!, work.edit, change, () =>
           dotAllocator.nextDot(partition, targets),
         )
-      : apply(base, change);
+      : apply(base, role === change.role ? change : { ...change, role });
     if (work.derivesCounterBase && !written.isDuplicate && isStaleNumberPut(work, current))
       return { kind: "counter-changed" };
     let versions = withoutFutureOperations(written.versions, now, change);

@@ -206,6 +206,7 @@ class KeyRules {
     if (mustExist) return true;
     return !(
       this.#isExempt("later-set-wins", this.#mayLoseToSet(write, begun, read)) ||
+      this.#isExempt("degraded-set", this.#mayLoseBesideDegradedSet(write, begun)) ||
       this.#isExempt("degraded-modify", this.#mayLoseToUnread(write, begun, read))
     );
   }
@@ -327,6 +328,31 @@ class KeyRules {
       (isDegraded || outcome !== "ok" || (isLww && !this.#conditions.isHealthy(start, end)));
     return this.#startsWith(write, writes).some(
       (one) => mayMissValue(one) && writes.some((other) => this.#mayBeConcurrent(one, other)),
+    );
+  }
+
+  /**
+   * A `set` that reached no owner hides a counter's earlier writes, and loses to a later one, by the nodes'
+   * clocks. So does a `modify` of its number that reached no owner either.
+   */
+  #mayLoseBesideDegradedSet(write: KeyCall, writes: readonly KeyCall[]): boolean {
+    if (!this.#isCounter) return false;
+    const mayMissOwners = ({ isDegraded, outcome, start, end }: KeyCall): boolean =>
+      isDegraded === true ||
+      ((outcome !== "ok" || end - start >= hedgeDelayMsMin) &&
+        !this.#conditions.isHealthy(start, end));
+    const sets = writes.filter((one) => one.kind === "set" && mayMissOwners(one));
+    const continuesSet = (one: KeyCall): boolean =>
+      one.kind === "modify" &&
+      mayMissOwners(one) &&
+      sets.some(({ start }) => start <= this.#latestReadOf(one));
+    const mayBeLater = (a: KeyCall, b: KeyCall): boolean =>
+      this.#mayBeConcurrent(a, b) && this.#latestReadOf(a) + this.#skewMs >= b.start;
+    const starts = this.#startsWith(write, writes);
+    return [...sets, ...writes.filter(continuesSet)].some(
+      (set) =>
+        mayBeLater(set, write) ||
+        (starts.includes(set) && writes.some((one) => mayBeLater(one, set))),
     );
   }
 

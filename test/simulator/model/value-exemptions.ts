@@ -10,6 +10,7 @@ export const valueExemptions = {
   "unread-value": { promise: "Ordinary buckets", applies },
   "concurrent-modify": { knownLimit: "modify-undoes-delete", applies },
   "later-set-wins": { promise: "Counters and patches", applies },
+  "degraded-set": { promise: "Counters and patches", applies },
   "degraded-modify": { knownLimit: "degraded-modify", applies },
   "set-with-clock-error": { knownLimit: "retried-set", applies },
   "lww-clock-error": { knownLimit: "lww-clock", applies },

@@ -22,14 +22,64 @@ export type Total = number | undefined | "CONFLICT";
 
 type CounterWrite = Write<CounterChange>;
 
-/** Returns the permitted results of a read. There are several only beside a concurrent `modify`. */
+/**
+ * Returns the permitted results of a read. There are several only beside a concurrent `modify`, or a `set`
+ * that reached no owner.
+ */
 export function totalsOf(writes: readonly CounterWrite[]): Total[] {
+  const resets = writes.filter(({ change }) => change.kind !== "increment");
+  const set = unseenBy(resets, resets).find(isFromUnreadSet);
+  if (set === undefined) return totalsOfInformed(writes);
+  return [...new Set(outcomesOf(set, writes).flatMap(totalsOf))];
+}
+
+/** Whether the write is a `set` that reached no owner, or a number that was computed there from such a set. */
+function isFromUnreadSet({ change, missedOwners, saw }: CounterWrite): boolean {
+  if (missedOwners === undefined || !("value" in change)) return false;
+  const resets = [...saw].filter((one) => one.change.kind !== "increment");
+  return change.kind === "set" || unseenBy(resets, resets).some(isFromUnreadSet);
+}
+
+/**
+ * A set that reached no owner replaces the earlier writes that it missed. If it also missed a later one, it
+ * may instead lose its number. Returns `writes` with each permitted outcome in place of the set.
+ */
+function outcomesOf(set: CounterWrite, writes: readonly CounterWrite[]): CounterWrite[][] {
+  const missed = writes.filter((one) => one !== set && !set.saw.has(one) && !one.saw.has(set));
+  const earlier = missed.filter(({ from }) => from <= set.to);
+  const { value } = set.change as { value: number };
+  const outcomes: Partial<CounterWrite>[] = [
+    { change: { kind: "set", value }, saw: new Set([...set.saw, ...earlier]) },
+  ];
+  if (missed.some(({ to }) => to >= set.from)) outcomes.push({ change: { kind: "delete" } });
+  if (set.missedOwners === "possibly") outcomes.push({}, { change: { kind: "set", value } });
+  return outcomes.map((outcome) =>
+    withChanged(writes, set, { ...outcome, missedOwners: undefined }),
+  );
+}
+
+/** Copies the writes, with new fields in `changed`. A write that saw it also sees what it now sees. */
+function withChanged(
+  writes: readonly CounterWrite[],
+  changed: CounterWrite,
+  fields: Partial<CounterWrite>,
+): CounterWrite[] {
+  const copies = new Map(writes.map((one) => [one, { ...one, ...(one === changed && fields) }]));
+  for (const copy of copies.values()) {
+    const saw = copy.saw.has(changed) ? [...copy.saw, ...(fields.saw ?? [])] : [...copy.saw];
+    copy.saw = new Set(saw.map((one) => copies.get(one) ?? one));
+  }
+  return [...copies.values()];
+}
+
+function totalsOfInformed(writes: readonly CounterWrite[]): Total[] {
   // A `modify` that could not read a value may lose to it.
   const mayLose = (write: CounterWrite): boolean =>
     isDegraded(write) &&
     writes.some((other) => other !== write && !write.saw.has(other) && !other.saw.has(write));
   const rest = writes.filter((write) => !mayLose(write));
-  const lost = rest.length < writes.length ? totalsOf(rest).filter((one) => one !== undefined) : [];
+  const lost =
+    rest.length < writes.length ? totalsOfInformed(rest).filter((one) => one !== undefined) : [];
   return [...new Set([...evaluate(writes, "resets"), ...evaluate(writes, "adds"), ...lost])];
 }
 

@@ -44,8 +44,8 @@ export function isExplained<Change, Result, C extends ObservedCall<Change, Resul
         views = mustSee(call, other) ? larger : [...larger, ...views];
       }
       return views.some((view) => {
-        const { change, from, to, before, after } = call;
-        const write = { change, from, to, saw: new Set(view), expiresAt: Infinity };
+        const { change, from, to, missedOwners, before, after } = call;
+        const write = { change, from, to, saw: new Set(view), expiresAt: Infinity, missedOwners };
         if (!gives(view, before) || !gives([...view, write], after)) return false;
         return search(new Map(applied).set(call, write));
       });

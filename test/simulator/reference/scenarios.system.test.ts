@@ -213,14 +213,14 @@ describe("on a side without an owner", () => {
       expect(await totalOf(s, key)).toBeOneOf([100, 99]);
     }));
 
-  test("a set resets no count, and reports that", () =>
+  test("a set replaces the counter, and reports that it could not read it", () =>
     runOnTwoSides("siblings", fiveNodes, async (s) => {
       const key = s.findKey({ hasOwnerOnB: false });
       await s.call(s.a.bucket.increment(key, 100));
       await s.split();
       expect((await s.call(s.b.bucket.set(key, 7))).degraded).toBe(true);
       await s.heal();
-      expect(await totalOf(s, key)).toBe(107);
+      expect(await totalOf(s, key)).toBe(7);
     }));
 
   test("a patch adds its fields, removes none, and reports that", () =>

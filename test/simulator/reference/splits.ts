@@ -127,7 +127,8 @@ class Schedule<Change extends { kind: string }, Result> {
     }
     const { change } = call;
     const expiresAt = inherits && live.length > 0 ? expiryOf(live) : from + (ttlMs ?? Infinity);
-    const write = { change, from, to: from, saw: new Set(seen), expiresAt };
+    const missedOwners = hasOwner ? undefined : ("certainly" as const);
+    const write = { change, from, to: from, saw: new Set(seen), expiresAt, missedOwners };
     const results = this.#type.resultsOf([...live, write]);
     if (results.every((result) => result === this.#type.absent)) write.expiresAt = -Infinity;
     key.writes.push(write);

@@ -1,7 +1,7 @@
 /** Writes that could not read their key. Each result is one that some order of the calls explains. */
 import { describe, expect, test } from "vitest";
 import { protocolVersionMin } from "../../../src/core/base/protocol-version.ts";
-import { fromSiblings, gSet } from "../../../src/index.ts";
+import { fromSiblings, gSet, pnCounter } from "../../../src/index.ts";
 import { fiveNodes, runOnTwoSides, type TwoSides } from "./two-sides.ts";
 
 const hourMs = 3_600_000;
@@ -195,4 +195,125 @@ describe("equal values that both sides of a split have written", () => {
       expect(await modified(s, key)).toBe("CONFLICT");
     }),
   );
+});
+
+describe("a set of a counter that reaches no owner", () => {
+  const set = (value) => (bucket, key) => bucket.set(key, value);
+  const increment = (by) => (bucket, key) => bucket.increment(key, by);
+  const add = (by) => (bucket, key) => bucket.modify(key, (total) => total + by);
+  const putAfterRead = (value) => async (bucket, key) =>
+    bucket.put(key, value, { context: (await bucket.get(key)).context });
+  const totalOf = (s: TwoSides, key: string) => s.call(s.a.bucket.getNumber(key));
+  const counter = pnCounter.encode(
+    pnCounter.add(pnCounter.fromTotal(40), { by: 60, writer: "9.abcdef.0" }),
+  );
+  const restore = (bucket, key) => bucket.put(key, counter, { valueEncoding: "view" });
+
+  /** Runs the calls in order. Side A has the owners. */
+  const afterCalls = (topology, before, during, check) =>
+    runOnTwoSides("siblings", topology, async (s) => {
+      const key = s.findKey({ hasOwnerOnB: false });
+      for (const call of before) await s.call(call(s.a.bucket, key));
+      await s.split();
+      for (const [side, call] of during) await s.call(call(s[side].bucket, key));
+      await s.heal();
+      await s.cluster.switchProtocol();
+      await check(s, key);
+    });
+
+  describe.each([
+    ["increments", [increment(100)]],
+    ["a set and an increment", [set(40), increment(60)]],
+    ["a restore", [restore]],
+  ])("after %s brought it to 100", (_name, before) => {
+    test.each([
+      ["gives its number", 100, [["b", set(100)]]],
+      [
+        "hides an earlier increment",
+        7,
+        [
+          ["a", increment(1)],
+          ["b", set(7)],
+        ],
+      ],
+      [
+        "is continued on its side",
+        19,
+        [
+          ["b", increment(1)],
+          ["b", set(7)],
+          ["b", add(10)],
+          ["b", increment(2)],
+        ],
+      ],
+      [
+        "is replaced by a put on its side",
+        9,
+        [
+          ["b", set(7)],
+          ["b", putAfterRead(9)],
+        ],
+      ],
+      [
+        "loses to a later increment",
+        103,
+        [
+          ["b", set(7)],
+          ["b", increment(2)],
+          ["a", increment(1)],
+        ],
+      ],
+      [
+        "loses to a later modify",
+        110,
+        [
+          ["b", set(7)],
+          ["a", add(10)],
+        ],
+      ],
+      [
+        "loses to a later set",
+        5,
+        [
+          ["b", set(7)],
+          ["a", set(5)],
+        ],
+      ],
+    ])("%s", (_outcome, total, during) =>
+      afterCalls(fiveNodes, before, during, async (s, key) => {
+        expect((await s.call(s.b.bucket.get(key))).values).toEqual([total]);
+        expect(await totalOf(s, key)).toBe(total);
+        expect(await s.call(s.b.bucket.increment(key, 1_000))).toBe(total + 1_000);
+        expect(await totalOf(s, key)).toBe(total + 1_000);
+      }),
+    );
+  });
+
+  test("gives its number if a session runs it", () =>
+    runOnTwoSides("siblings", fiveNodes, async (s) => {
+      const [a, b] = await connectSides(s);
+      const keys = Array.from({ length: 16 }, (_, i) => `key ${i}`);
+      for (const key of keys) await s.call(a.increment(key, 100));
+      await s.split();
+      const results = await s.call(Promise.all(keys.map((key) => b.session().set(key, 100))));
+      expect(results.some(({ degraded }) => degraded)).toBe(true);
+      await s.heal();
+      for (const key of keys) expect(await s.call(a.getNumber(key))).toBe(100);
+    }));
+
+  test("still adds to the counts if the previous protocol stored it", () =>
+    afterCalls(previousProtocol, [increment(100)], [["b", set(100)]], async (s, key) => {
+      expect(await totalOf(s, key)).toBe(200);
+    }));
+
+  test("hides counts that the previous protocol stored", () =>
+    runOnTwoSides("siblings", previousProtocol, async (s) => {
+      const key = s.findKey({ hasOwnerOnB: false });
+      await s.call(s.a.bucket.increment(key, 100));
+      await s.cluster.switchProtocol();
+      await s.split();
+      await s.call(s.b.bucket.set(key, 100));
+      await s.heal();
+      expect(await totalOf(s, key)).toBe(100);
+    }));
 });

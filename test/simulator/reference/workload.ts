@@ -108,6 +108,7 @@ export class ModelWorkload<Change extends object, Result> implements Workload {
       ...call,
       from: call.start - errorMs,
       to: latestEffectOf(call) + errorMs,
+      missedOwners: conditions.isHealthy(call.start, call.end) ? undefined : ("possibly" as const),
     }));
     return isExplained<Change, Result, TimedCall<Change, Result>>({
       calls,

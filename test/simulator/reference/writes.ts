@@ -12,6 +12,8 @@ export interface Write<Change> {
   readonly saw: ReadonlySet<Write<Change>>;
   /** The key's expiry time after this write, where it was made. -Infinity if it left the key absent. */
   readonly expiresAt: number;
+  /** Set if the call reached no owner of the key, or if faults may have caused that. */
+  readonly missedOwners?: "certainly" | "possibly" | undefined;
 }
 
 /** Returns the writes that none of `removers` saw. */
