@@ -151,6 +151,9 @@ const ordinaryOnly = [
   "last-write",
   "counter-model",
   "map-model",
+  "crossed-patches",
+  "aborted-writes",
+  "long-runs",
 ];
 export const lastingNames = [...lastingFaultNames, "burst"];
 type Shape = { nodes?: number; n?: number; dcs?: number };

@@ -5,7 +5,7 @@
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import { valueBytesMax } from "../base/limits.ts";
+import { deadlineMsMax, valueBytesMax } from "../base/limits.ts";
 import { type PnCounter, pnCounter } from "../crdt/pn-counter.ts";
 import { lowIdRefusal } from "../requests/id-order.ts";
 import { type KeyView, viewOf } from "../requests/visible.ts";
@@ -191,7 +191,9 @@ export class KeyEditor {
     const higherAt = canTakeNewId
       ? fields.findHigherRemoved(patch, operation, this.#time)
       : undefined;
-    if (higherAt !== undefined) return lowIdRefusal(higherAt, this.#time);
+    // If this node's clock is far ahead, it must not move the new ID there.
+    if (higherAt !== undefined)
+      return lowIdRefusal(higherAt, Math.min(this.#time, higherAt + deadlineMsMax));
     const expirySetAt = expiry.version || undefined;
     const refusal = fields.patch(patch, operation, (field, value, role, after) =>
       this.#newSibling(view, value, operation, expiry, { expirySetAt, field, role }, after),

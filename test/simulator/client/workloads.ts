@@ -8,6 +8,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import { decodeUnverifiedContext } from "../../../src/core/protocol/signed-context.ts";
+import { orderedIds } from "../../../src/core/ring/features.ts";
 import { isClusterError, messageOf } from "../../../src/errors.ts";
 import { includesDot } from "../checkers/causality.ts";
 import type { SimCluster } from "../harness/cluster.ts";
@@ -15,6 +16,7 @@ import { counterType, mapType } from "../reference/calls.ts";
 import { ModelWorkload } from "../reference/workload.ts";
 import { CallBurst } from "./call-bursts.ts";
 import { Register, unlessFailed } from "./register.ts";
+import { AbortedWrites, CrossedPatches, LongRuns } from "./retry-workloads.ts";
 import { Snapshots } from "./snapshots.ts";
 import { UnawaitedCalls } from "./unawaited-calls.ts";
 import type { Workload, WorkloadDeps } from "./workload.ts";
@@ -35,6 +37,9 @@ export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   "equal-results": (deps) => new EqualResults(deps),
   "counter-model": (deps) => new ModelWorkload(deps, counterType),
   "map-model": (deps) => new ModelWorkload(deps, mapType),
+  "crossed-patches": (deps) => new CrossedPatches(deps),
+  "aborted-writes": (deps) => new AbortedWrites(deps),
+  "long-runs": (deps) => new LongRuns(deps),
   transfer: (deps) => new Transfers(deps),
   snapshot: (deps) => new Snapshots(deps),
 };
@@ -132,10 +137,15 @@ class CallOrder implements Workload {
     const resolve = (): string => "earlier, merged";
     const update = unlessFailed(this.#bucket.update(key, change, { ...strict, resolve }));
     await cluster.pause(random.below(10 * cluster.network.conditions.delayMsMax + 50));
-    // If a clock is far off, a hedged set adds a sibling instead of overwriting.
-    const isClockWrong = Math.abs(Date.now() - cluster.timeline.now) > 10_000;
+    // At protocol 6, a hedged set adds a sibling instead of overwriting if a clock is far off.
+    const isClockWrong =
+      Math.abs(Date.now() - cluster.timeline.now) > 10_000 ||
+      nodesWithWrongClocks(cluster, 10_000).length > 0;
+    const mayAddSibling =
+      isClockWrong &&
+      !this.#deps.conditions.hadFeature(orderedIds, startedAt, cluster.timeline.now);
     const later = await unlessFailed(
-      random.below(2) === 0 || isClockWrong || nodesWithWrongClocks(cluster, 10_000).length > 0
+      random.below(2) === 0 || mayAddSibling
         ? this.#bucket.delete(key, strict)
         : this.#bucket.set(key, "later", strict),
     );

@@ -25,6 +25,7 @@ import {
   requestDelays,
   slowReceivers,
   staggeredIsolations,
+  writerCuts,
 } from "./network.ts";
 import {
   blackouts,
@@ -93,6 +94,7 @@ export function createCatalog(
       bridgedPartitions,
       flappingLinks,
       staggeredIsolations,
+      writerCuts(network),
       lossBursts,
       slowReceivers,
       frameReplays,

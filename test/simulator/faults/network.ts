@@ -159,3 +159,34 @@ export function requestDelays(network: ClientNetwork): SimFaultKind {
     },
   };
 }
+
+/**
+ * Cuts off the next node that stores an ordinary write, before it replicates that write. The node also
+ * stops reading its clients' requests, so they retry the write on the other side.
+ */
+export function writerCuts(network: ClientNetwork): SimFaultKind {
+  return {
+    name: "writer-cut",
+    everyMs: 4_000,
+    inject: async (cluster, random) => {
+      if (cluster.ids.some((id) => network.isHolding(id))) return "";
+      const ms = 1_000 + random.below(6_000);
+      const previous = cluster.beforeEffect;
+      let writer: NodeId | undefined;
+      cluster.beforeEffect = (node, effect) => {
+        previous(node, effect);
+        if (writer !== undefined || effect.kind !== "store" || effect.work.kind !== "write-batch")
+          return;
+        writer = node;
+        isolate(cluster, node, "writer-cut");
+        network.holdRequests(node, ms);
+        cluster.timeline.after(ms, () => cluster.network.heal("writer-cut"));
+      };
+      await cluster.runUntil(() => writer !== undefined, 500);
+      cluster.beforeEffect = previous;
+      return writer === undefined
+        ? ""
+        : `node ${writer} is cut off for ${ms} ms as it stores a write`;
+    },
+  };
+}

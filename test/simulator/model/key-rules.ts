@@ -3,6 +3,7 @@
  * contain, and which it must not. A consistent key must also be linearizable.
  */
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
+import { orderedIds } from "../../../src/core/ring/features.ts";
 import type { StoredValue } from "../checkers/overwrite-observer.ts";
 import { checkGroupLinearizable, checkLinearizable } from "../consistent/linearizability.ts";
 import type { Call } from "../consistent/model.ts";
@@ -226,12 +227,14 @@ class KeyRules {
     const [conditions, until] = [this.#conditions, later.end + replicationMs];
     if (isListing(later)) return conditions.isHealthy(write.start, until);
     if (conditions.isHealthyFor(this.#storedKey, write.start, until)) return true;
-    // A retried set that finds a counter and a newer write overwrites nothing.
+    // At protocol 6, a retried set that finds a counter and a newer write overwrites nothing.
     const overlaps = (one: KeyCall): boolean =>
       one !== later &&
       one.start <= this.#latestEffectOf(later) &&
       this.#latestEffectOf(one) >= later.start;
-    if (later.kind === "put" || (this.#isCounter && this.#writes.some(overlaps))) return false;
+    const mayKeepCounts =
+      this.#isCounter && !conditions.hadFeature(orderedIds, later.start, later.end);
+    if (later.kind === "put" || (mayKeepCounts && this.#writes.some(overlaps))) return false;
     return this.#readsCopyOf(later, write);
   }
 
@@ -390,12 +393,14 @@ class KeyRules {
       later.replaced?.some((value) => countIn(value, write.amount!) > 0) ||
       (write.outcome === "ok" ? this.#hasRead(later, write) : this.#isLateWrite(write, later));
     const mayRestore = (one: KeyCall): boolean => one !== write && this.#mayUndo(one, later);
-    const clockError = later.kind === "put" ? "lww-clock-error" : "set-with-clock-error";
+    const isSetOrdered =
+      later.kind === "set" && this.#conditions.hadFeature(orderedIds, later.start, later.end);
+    const clockError = later.kind === "put" ? "lww-clock-error" : "retries-protocol-6";
     return !(
       this.#isExempt("stale-read", !isVisible) ||
       this.#isExempt("unread-value", !wasSeen) ||
       this.#isExempt("concurrent-modify", this.#writes.some(mayRestore)) ||
-      this.#isExempt(clockError, this.#mayBeMisordered(later, write))
+      this.#isExempt(clockError, !isSetOrdered && this.#mayBeMisordered(later, write))
     );
   }
 

@@ -111,7 +111,7 @@ export class Model {
       const { code, message, applied } = error;
       const end = this.#timeline.now;
       const isRefused = code === "PRECONDITION_FAILED";
-      const isAborted = code === "ABORTED" && attempt.operation === "aborted-atomic";
+      const isAborted = code === "ABORTED" && attempt.operation.startsWith("aborted-");
       Object.assign(record, { end, isOk: isRefused || isAborted || answers.includes(code) });
       const failure = record.isOk ? undefined : { code, message: `(${applied}) ${message}` };
       this.#finished.push({ ...attempt, timeoutMs, start, end, error: failure });

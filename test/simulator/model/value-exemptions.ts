@@ -12,7 +12,7 @@ export const valueExemptions = {
   "later-set-wins": { promise: "Counters and patches", applies },
   "degraded-set": { promise: "Counters and patches", applies },
   "degraded-modify": { knownLimit: "degraded-modify", applies },
-  "set-with-clock-error": { knownLimit: "retried-set", applies },
+  "retries-protocol-6": { promise: "Retries", applies },
   "lww-clock-error": { knownLimit: "lww-clock", applies },
   "strict-lost-copy": { promise: "Strict quorums", applies },
   "strict-several-dcs": { promise: "Strict quorums", applies },
