@@ -238,7 +238,19 @@ export class Router {
     const live = all.filter((one) => !down.includes(one));
     if (cutOff.length > 0)
       live.sort((a, b) => this.#rankOf(a) - this.#rankOf(b) || isCutOff(a) - isCutOff(b));
+    const [best] = live;
+    // A node that is only passed over may give a full answer, and one that is cut off cannot. It must
+    // reach `best`, because the reports do not show a partition between two passed-over nodes.
+    if (best !== undefined && live.every(isCutOff))
+      live.unshift(...down.filter((one) => !isCutOff(one) && this.#reachesLocally(one, best)));
     return pickPreferringLive(live, down, tried, now);
+  }
+
+  /** Whether `from` responds, is in the selected data centre, and does not list `to` in its report. */
+  #reachesLocally(from: Connection, to: Connection): boolean {
+    const node = this.#nodeByAddress.get(from.address);
+    if (node === undefined || from.isUnresponsive || !this.#dcSelector.isLocal(node)) return false;
+    return this.#reports.of(node)?.includes(this.#nodeByAddress.get(to.address) ?? 0) === false;
   }
 
   /**

@@ -584,3 +584,22 @@ test("a client does not prefer a passed-over owner on the smaller side of a part
     await s.settle(writer.set("k", 2));
     expect(await s.settle(bucket.get("k"))).toMatchObject({ values: [2] });
   }));
+
+test("a client prefers owners in their hold-down to a node that reaches one owner beside a removed one", () =>
+  runInBucket("siblings", { ...options, nodes: 4 }, async (s) => {
+    const { cluster } = s;
+    const [first, second, removed] = s.ownersOf("k");
+    const other = cluster.ids.find((id) => !s.ownersOf("k").includes(id));
+    const bucket = await s.via(cluster.ids, { routing: undefined });
+    for (const node of [first, second]) {
+      cluster.freeze(node);
+      await cluster.run(2_500);
+      cluster.thaw(node);
+    }
+    cluster.destroy(removed);
+    cluster.network.partition([second], [other]);
+    await cluster.admin(first, "remove", { node: removed });
+    await cluster.run(4_000);
+    expect(cluster.ring.moves).not.toEqual([]);
+    expect(await s.settle(bucket.get("k"))).toMatchObject({ degraded: false });
+  }));
