@@ -28,7 +28,7 @@ export const clientTopics = [
   [
     "Buckets and sessions",
     names(`Client BucketOptions NamedBucket Session BucketProperties NewBucketProperties BucketRecord
-      DroppedBucket ExportOptions SnapshotOptions ExportedEntry ExportedSibling`),
+      CreateBucketOptions CreatedBucket DroppedBucket ExportOptions SnapshotOptions ExportedEntry ExportedSibling`),
   ],
   ["Errors", names("ClusterError isClusterError Applied")],
   [
@@ -46,7 +46,7 @@ export const otherClientExports = [
   [
     "Replies of `Client.admin`",
     names(
-      "Status NodeStatus NodeUsage RemovalStatus HealthCause HealthIssue KeyCount DamagedTable UnmergedKey Plan RingState Member DescribedVersions",
+      "Status NodeStatus NodeUsage RemovalStatus HealthCause HealthIssue KeyCount DamagedTable UnmergedKey DiscardedValues Plan RingState Member DescribedVersions",
     ),
   ],
   ["States of CRDTs", names("PnCounter GSet OrSet")],
