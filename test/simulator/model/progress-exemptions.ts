@@ -61,7 +61,7 @@ function hasWaitedInClient({ call }: Circumstances): boolean {
 /** These apply to every promise. */
 export const faultExemptions = {
   "lossy-network": {
-    knownLimit: "lossy-network",
+    knownLimit: "several-faults",
     applies: ({ faults }) => faults.some(({ fault }) => fault === "lost-frames"),
   },
   "several-faults": {
@@ -73,7 +73,7 @@ export const faultExemptions = {
     applies: (at) => !at.hasMajority(unhealthyIn(at)),
   },
   "rollback-check": {
-    knownLimit: "rollback-check",
+    knownLimit: "replica-not-ready",
     applies: (at) => {
       const { call, conditions, faults } = at;
       if (call.bucket?.isConsistent === false || at.hasVoterMajority(faults)) return false;
@@ -124,7 +124,7 @@ export const faultExemptions = {
       (at.atOwnNodes(at.faults).length > 0 || at.meetsOwnerChange),
   },
   "new-backlog": {
-    knownLimit: "narrow-link",
+    knownLimit: "several-faults",
     // No node can measure a limit that its traffic does not reach.
     applies: (at) =>
       !at.isSloppy &&
@@ -151,13 +151,13 @@ export const failureExemptions = {
     },
   },
   "backup-needs-all": {
-    knownLimit: "degraded-backup",
+    knownLimit: "member-down",
     applies: (at) =>
       at.call.operation === "backup" &&
       unhealthyIn(at).length + at.spansOf("restarting", "rebuilding").length > 0,
   },
   "bucket-creation": {
-    knownLimit: "bucket-creation",
+    knownLimit: "member-down",
     applies: (at) => {
       if (!["create-bucket", "drop-bucket"].includes(at.call.operation)) return false;
       const silent = new Set(
@@ -177,7 +177,7 @@ export const failureExemptions = {
     },
   },
   "vote-recovery": {
-    knownLimit: "vote-recovery",
+    knownLimit: "replica-not-ready",
     applies: (at) => {
       const { error, end } = at.call;
       const [, nodes] = /nodes in vote recovery: ([\d, ]+)/.exec(error?.message ?? "") ?? [];
@@ -198,7 +198,7 @@ export const failureExemptions = {
     },
   },
   "script-holder": {
-    knownLimit: "redis-lost-script",
+    knownLimit: "member-down",
     // A node that is cut off still accepts a script, and then has its only copy.
     applies: (at) => {
       const isUnhealthy = (id: number): boolean =>
@@ -207,7 +207,7 @@ export const failureExemptions = {
     },
   },
   "short-gc-wait": {
-    knownLimit: "short-gc-wait",
+    knownLimit: "unknown-outcome",
     // A burst can make a leader unhealthy without a fault. Its writes are then resolved, but not cancelled.
     applies: (at) =>
       2 * at.call.timeoutMs > at.conditions.gcRestMs &&
@@ -228,7 +228,7 @@ export const failureExemptions = {
       ),
   },
   "lock-queue": {
-    knownLimit: "lock-queue",
+    knownLimit: "waiting-call",
     // During a move between data centres, each step needs a majority in both. An earlier
     // group then holds its primary for up to eight round trips, which is 1.7 s. The other commands
     // of a Redis pipeline wait in the same queue, or behind a command that does.
@@ -245,7 +245,7 @@ export const failureExemptions = {
 
 export const degradationExemptions = {
   "catching-up": {
-    knownLimit: "degraded-read",
+    knownLimit: "stale-read",
     applies: (at) => {
       const incomplete = at.conditions.during(["catching-up"], at.call.start, at.call.end);
       if (incomplete.length === 0) return false;
@@ -283,7 +283,7 @@ export const latencyExemptions = {
       ),
   },
   "behind-lost-frame": {
-    knownLimit: "lossy-network",
+    knownLimit: "several-faults",
     // A forward whose reply is lost on a live link waits for its timeout, which can be 15 s.
     applies: ({ call, conditions }) =>
       blockersOf(call).some(
@@ -318,7 +318,7 @@ export const progressExemptions = {
   ...latencyExemptions,
   /** The latency rule still judges such a call. */
   "short-timeout": {
-    knownLimit: "short-timeout",
+    knownLimit: "overload",
     applies: (at) => {
       const { timeoutMs, start, end, error } = at.call;
       if (timeoutMs >= deadlineMsDefault) return false;
@@ -334,7 +334,7 @@ export const progressExemptions = {
     },
   },
   siblings: {
-    knownLimit: "conflicting-siblings",
+    knownLimit: "concurrent-writes",
     applies: ({ call: { bucket, keys, kind, end, error }, conditions }) => {
       if (bucket?.isConsistent !== false || !["modify", "increment", "list"].includes(kind ?? ""))
         return false;
