@@ -70,6 +70,8 @@ test.each(["kept", "wiped"])("bootstrap resumes after crashes, with the disk %s"
   const nodes = await Promise.all([...others, start(2)]);
   expect(nodes.map(({ id }) => id)).toEqual([1, 2, disk === "wiped" ? 4 : 3]);
   expect(new Set(nodes.map(({ clusterId }) => clusterId)).size).toBe(1);
+  const client = await cluster.connect(nodes[0]!, "writer");
+  await expect.poll(() => client.admin("status")).toMatchObject({ transfers: 0, rebuilding: 0 });
 });
 
 test("a node without the peer secret does not count, and the others keep waiting", async () => {

@@ -101,6 +101,16 @@ class Scenario {
     await this.cluster.run(runMs);
   }
 
+  /** The replaced node has the only copy of the key, so its removal waits until the loss is accepted. */
+  async replaceIntactOwner(node: NodeId): Promise<void> {
+    await this.cluster.join(1, { address: `n${node}:7400` });
+    await this.cluster.run(20_000);
+    expect(await this.readAll()).not.toContain("absent");
+    expect((await this.status()).removals).toMatchObject([{ node }]);
+    await this.cluster.admin(1, "remove", { node, acceptLoss: true });
+    await this.cluster.run(40_000);
+  }
+
   async status(): Promise<Status> {
     return (await this.cluster.admin(1, "status", {})) as Status;
   }
@@ -257,8 +267,7 @@ describe.each([
     for (const node of [1, 3]) await scenario.stopAndDamage(node);
     scenario.cluster.destroy(2);
     await scenario.restart([1, 3], 10_000);
-    await scenario.cluster.join(1, { address: "n2:7400" });
-    await scenario.cluster.run(60_000);
+    await scenario.replaceIntactOwner(2);
     await scenario.expectReportedLoss();
     await scenario.expectAcceptedLoss();
   });
@@ -309,8 +318,7 @@ test("a damaged key fails after the replacement of its only intact owner is dama
   for (const node of [1, 3]) await scenario.stopAndDamage(node);
   cluster.destroy(2);
   await scenario.restart([1, 3], 10_000);
-  await cluster.join(1, { address: "n2:7400" });
-  await cluster.run(60_000);
+  await scenario.replaceIntactOwner(2);
   const replacement = cluster.live.find((node) => node !== 1 && node !== 3)!;
   await cluster.flush(replacement);
   await scenario.stopAndDamage(replacement, await scenario.findIntactKeyInDamagedPartition());
