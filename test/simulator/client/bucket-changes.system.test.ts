@@ -185,11 +185,16 @@ describe("ordinary values that a consistent bucket discards", () => {
   test("are reported if a leader overwrites them before the node has the ring", () =>
     runInBucket("siblings", {}, async (s) => {
       const { cluster } = s;
-      await cutOff(cluster, 3);
+      // Node 3 crashes before it has stored hints, which would keep a second copy of each value.
+      const unreplicated = (await clientOf(s, 3)).bucket("orders");
+      cluster.network.partition([1, 2], [3]);
+      await s.settle(Promise.all(keys.map((key) => unreplicated.put(key, "lone", { w: 1 }))));
+      cluster.crash(3, 1);
+      await cluster.run(10_000);
       await create(cluster);
-      await writeKeys(s, 3);
       cluster.intercept = (_from, to, { kind }) => to === 3 && kind === "ring";
       cluster.network.heal();
+      await cluster.restart(3);
       await cluster.run(15_000);
       await cluster.admin(1, "repair", {});
       const orders = (await clientOf(s, 1)).bucket("orders");
