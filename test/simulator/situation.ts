@@ -154,6 +154,7 @@ const ordinaryOnly = [
   "crossed-patches",
   "aborted-writes",
   "long-runs",
+  "watched-new-keys",
 ];
 export const lastingNames = [...lastingFaultNames, "burst"];
 type Shape = { nodes?: number; n?: number; dcs?: number };

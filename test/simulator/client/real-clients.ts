@@ -180,6 +180,7 @@ export class RealClients {
   /** Checks the views of the watches, ends them, and checks that the nodes forget them. */
   async verifyWatches(mayLose: Parameters<ModelWatcher["verify"]>[1]): Promise<void> {
     const { cluster } = this.#network;
+    for (const workload of this.#workloads.values()) await workload.endWatch?.();
     if (this.#model.watchers.length === 0) return;
     const { client } = await this.#newReader();
     for (const watcher of this.#model.watchers) await watcher.verify(client, mayLose);

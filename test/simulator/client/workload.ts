@@ -40,6 +40,8 @@ export interface Workload {
   step(): Promise<void>;
   /** Called after each membership change and fault. */
   onEvent?(): void;
+  /** Called once the replicas have converged. */
+  endWatch?(): Promise<void>;
   /** Checks the keys on a healthy, converged cluster, through a new client. */
   verify?(client: Client): Promise<void>;
 }

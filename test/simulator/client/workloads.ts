@@ -19,6 +19,7 @@ import { Register, unlessFailed } from "./register.ts";
 import { AbortedWrites, CrossedPatches, LongRuns } from "./retry-workloads.ts";
 import { Snapshots } from "./snapshots.ts";
 import { UnawaitedCalls } from "./unawaited-calls.ts";
+import { WatchedNewKeys } from "./watched-new-keys.ts";
 import type { Workload, WorkloadDeps } from "./workload.ts";
 
 const lwwBucket = "lww";
@@ -42,6 +43,7 @@ export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   "long-runs": (deps) => new LongRuns(deps),
   transfer: (deps) => new Transfers(deps),
   snapshot: (deps) => new Snapshots(deps),
+  "watched-new-keys": (deps) => new WatchedNewKeys(deps),
 };
 
 /** In an `lww` bucket, the last acknowledged write wins, provided that the nodes' clocks agree. */
