@@ -43,7 +43,7 @@ export interface KeyView {
   readonly visible: readonly Sibling[];
   /** The visible values that count and are no fields, and the expired resets (updates/counter-base.ts). */
   readonly counted: readonly CounterSibling[];
-  /** What clients see, without the fields that only nodes know. */
+  /** What clients see. Of the fields that only nodes know, a single value may keep its role. */
   readonly values: readonly Sibling[];
   readonly number: NumberVerdict | undefined;
   /** When the key was created, as far as the siblings show. Undefined if it is absent. */
@@ -57,7 +57,7 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
     return {
       visible: stored,
       counted: stored,
-      values: only?.role === undefined ? stored : [toValue(only, only.expiresAt)],
+      values: stored,
       number: undefined,
       since: only?.time,
     };
@@ -81,9 +81,10 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
     : { siblings: rebased, number: undefined };
   const fields = visible.filter(isField);
   const joined = fields.length === 0 ? siblings : withFieldsApplied([...siblings, ...fields]);
-  const values = withoutRepeatedSets(joined)
-    .map((one) => toValue(one, sharedLifetime?.expiresAt ?? one.expiresAt))
-    .sort((a, b) => compareDots(a.dot, b.dot));
+  const values = withoutRepeatedSets(joined).map((one) =>
+    toValue(one, sharedLifetime?.expiresAt ?? one.expiresAt),
+  );
+  if (lifetimes) values.sort((a, b) => compareDots(a.dot, b.dot));
   const counted = withExpiredResets(plain, resets);
   const since = sharedLifetime?.since ?? (plain[0] && Math.min(...plain.map(sinceOf)));
   return {
@@ -144,10 +145,12 @@ export function valuesOf(
 /** Returns the versions with the values of `view`. The other siblings are recorded as overwritten. */
 export function withoutHidden(versions: Versions, { values }: KeyView): Versions {
   const { vector, dots, operations, siblings } = versions;
-  if (values === siblings) return versions;
-  // Saves a key that `set` wrote the search for hidden siblings.
-  if (siblings.length === 1 && values.length === 1 && isSimple(siblings[0]!))
-    return { vector, dots, operations, siblings: values };
+  if (values === siblings) {
+    const [only] = siblings;
+    // A client of the previous release cannot decode the role of a `set`.
+    if (only?.role === undefined) return versions;
+    return { vector, dots, operations, siblings: [toValue(only, only.expiresAt)] };
+  }
   const shown = new Set(values.map(dotOf));
   const hiddenDots = siblings
     .map(dotOf)

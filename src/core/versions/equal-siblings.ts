@@ -18,17 +18,18 @@ export function areAllEqual(values: readonly Uint8Array[]): boolean {
 
 /**
  * Omits each value of a `set` that equals another value. That one gets the later write time and expiry
- * time. The result is in no particular order.
+ * time. The remaining values keep their order.
  */
 export function withoutRepeatedSets(siblings: readonly Sibling[]): readonly Sibling[] {
   if (siblings.length < 2 || !siblings.some(isMarkedSet)) return siblings;
-  const kept = siblings.filter((one) => !isMarkedSet(one));
-  for (const set of siblings.filter(isMarkedSet)) {
-    const index = kept.findIndex(({ value }) => isSameValue(value, set.value));
-    if (index < 0) kept.push(set);
-    else kept[index] = withLaterTimes(kept[index]!, set);
+  const kept = siblings.map((one) => (isMarkedSet(one) ? undefined : one));
+  for (const [at, set] of siblings.entries()) {
+    if (!isMarkedSet(set)) continue;
+    const equal = kept.findIndex((one) => one !== undefined && isSameValue(one.value, set.value));
+    if (equal < 0) kept[at] = set;
+    else kept[equal] = withLaterTimes(kept[equal]!, set);
   }
-  return kept;
+  return kept.filter((one) => one !== undefined);
 }
 
 /** The role `set` does not qualify, because a put without a context also gives it to an integer. */
