@@ -49,7 +49,8 @@ export function bindToGlobals(): () => void {
     ({ setTimeout, setInterval, clearTimeout, clearInterval, setImmediate, performance } = source);
     dateNow = now;
   };
-  bind(globalThis, () => Date.now());
+  // In the console's type check, the global `performance` has the browser's narrower type.
+  bind(globalThis as typeof globalThis & typeof saved, () => Date.now());
   return () => bind(saved, savedDateNow);
 }
 
