@@ -305,7 +305,7 @@ export class ReadThenWrite {
             role: roleOfSet(value, this.#deps.ring(), found.degraded === true),
             isOverwrite: true,
           } as const);
-    const followsExpiry = (expiry === undefined && this.#followsExpiry(value)) || undefined;
+    const followsExpiry = (expiry === undefined && this.#followsExpiry(value, found)) || undefined;
     const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt, followsExpiry };
     return withDegraded(
       await this.#bucketOrSession.put(this.#key, value, options, this.#call),
@@ -313,10 +313,10 @@ export class ReadThenWrite {
     );
   }
 
-  /** Whether the value merges with concurrent writes, and must leave the key's expiry time to them. */
-  #followsExpiry(value: Uint8Array | undefined): boolean {
+  /** Whether the write must leave the key's expiry time to the writes that it merges with, or missed. */
+  #followsExpiry(value: Uint8Array | undefined, found: Found): boolean {
     if (value === undefined || this.#setsExpiry || !this.#supports(expiryFollowers)) return false;
-    return hasCrdtPrefix(value) || isDecimal(value);
+    return found.degraded === true || hasCrdtPrefix(value) || isDecimal(value);
   }
 
   #supports(feature: Feature): boolean {

@@ -9,7 +9,6 @@ import { namedIdsOf } from "../requests/id-order.ts";
 import type { RequestDefaults } from "../requests/pending-request.ts";
 import type { WritePlacement } from "../requests/placement.ts";
 import { expiryFollowers, supports } from "../ring/features.ts";
-import type { RingState } from "../ring/ring-state.ts";
 import { isDecimal } from "../updates/counter.ts";
 import { type CounterSibling, type CountsRead, countsReadFrom } from "../updates/counter-base.ts";
 import { joinOperations, olderSiblingId } from "../versions/operations.ts";
@@ -67,7 +66,7 @@ export function toClientWrite(
     value,
     counterBase: mayHaveBase ? put.counterBase : undefined,
     role,
-    expirySource: expirySourceOf(put, role, placement.options.ring.state),
+    expirySource: isLww ? undefined : expirySourceOf(put, role, placement),
     isOwnerDown,
     replacesAll,
     dropsLosers,
@@ -121,10 +120,12 @@ function roleOf(value: Uint8Array | undefined, role: PutCommand["role"]): Siblin
 function expirySourceOf(
   put: PutCommand,
   role: SiblingRole | undefined,
-  ring: RingState,
+  { writes, options }: WritePlacement,
 ): Change["expirySource"] {
-  if (role !== "crdt" && role !== "modify" && role !== "degraded") return undefined;
-  if (!supports(ring, expiryFollowers)) return undefined;
+  const isUnread = put.followsExpiry && put.value !== undefined && writes[0]!.hintFor.length > 0;
+  if (!isUnread && role !== "crdt" && role !== "modify" && role !== "degraded") return undefined;
+  if (!supports(options.ring.state, expiryFollowers)) return undefined;
+  if (isUnread) return "fallback-read";
   return put.followsExpiry ? "read" : "call";
 }
 

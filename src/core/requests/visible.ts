@@ -20,7 +20,13 @@ import { foldStartValues } from "../updates/start-values.ts";
 import { isBallot } from "../versions/ballots.ts";
 import { withoutRepeatedSets } from "../versions/equal-siblings.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
-import { currentLifetime, expiresAsWhole, lifetimesOf, sinceOf } from "../versions/lifetimes.ts";
+import {
+  currentLifetime,
+  expiresAsWhole,
+  expiryAmong,
+  lifetimesOf,
+  sinceOf,
+} from "../versions/lifetimes.ts";
 import { withoutLock } from "../versions/locks.ts";
 import { holdsValue, isField, isSimple, withoutFields } from "../versions/sibling.ts";
 import { counterOf } from "../versions/vector.ts";
@@ -81,7 +87,8 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
     : { siblings: rebased, number: undefined };
   const fields = visible.filter(isField);
   const joined = fields.length === 0 ? siblings : withFieldsApplied([...siblings, ...fields]);
-  const values = withoutRepeatedSets(joined).map((one) =>
+  const timed = sharedLifetime ? joined : joined.map((one) => withExpiryAmong(one, current));
+  const values = withoutRepeatedSets(timed).map((one) =>
     toValue(one, sharedLifetime?.expiresAt ?? one.expiresAt),
   );
   if (lifetimes) values.sort((a, b) => compareDots(a.dot, b.dot));
@@ -94,6 +101,11 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
     since,
     number: joined.length > siblings.length ? undefined : number,
   };
+}
+
+function withExpiryAmong(sibling: Sibling, siblings: readonly Sibling[]): Sibling {
+  const expiresAt = expiryAmong(sibling, siblings);
+  return expiresAt === sibling.expiresAt ? sibling : { ...sibling, expiresAt };
 }
 
 function toValue({ dot, operation, time, value }: Sibling, expiresAt: Millis): Sibling {
@@ -183,7 +195,7 @@ function visibleSiblings(
   { now, resolver }: VisibilityOptions,
 ): readonly Sibling[] {
   const isUnexpired = (sibling: Sibling): boolean =>
-    holdsValue(sibling) && !isExpired(sibling, now);
+    holdsValue(sibling) && !isExpired(withExpiryAmong(sibling, siblings), now);
   if (siblings.every(isUnexpired)) return siblings;
   const visible = siblings.filter(isUnexpired);
   if (resolver !== "lww") return visible;

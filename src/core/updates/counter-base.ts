@@ -28,7 +28,10 @@ import type { CounterBase, Sibling } from "../versions/versions.ts";
 import { addCounts, isPnCounter, parseDecimal, startOf, withStart } from "./counter.ts";
 import { isNodeWriter } from "./counter-writers.ts";
 
-export type CounterSibling = Pick<Sibling, "value" | "time" | "counterBase" | "role"> & {
+export type CounterSibling = Pick<
+  Sibling,
+  "value" | "time" | "counterBase" | "role" | "followsExpiry"
+> & {
   readonly hasExpired?: true;
 };
 
@@ -189,9 +192,10 @@ export function withExpiredResets(
   const resets = stored
     .filter((one) => !visible.includes(one) && (hasBase(one) || isDecimal(one)))
     .filter((one) => one.role !== "degraded" && !isBareDegradedSet(one))
-    .map(({ time, counterBase = { setAt: time, replaced: noBytes } }) => ({
+    .map(({ time, role, counterBase = { setAt: time, replaced: noBytes } }) => ({
       value: noBytes,
       time,
+      role,
       counterBase: asEnded(counterBase),
     }));
   return [...visible, ...resets];
@@ -252,12 +256,30 @@ function latestStartOf(
 ): number {
   // Only a base says when a start value was set. Without one, an expired reset cannot outrank it.
   const rivals = counters.some(hasBase) ? expired : [];
-  const latest = Math.max(...[...counters, ...rivals].map(setAtOf));
+  // Only protocol 7 writes this mark. A total that protocol 6 stored must not change.
+  const checksReads = counters.some((one) => one.followsExpiry);
+  const isReplaced = (counter: CounterSibling): boolean =>
+    [...counters, ...rivals].some(
+      (one) => setAtOf(one) > setAtOf(counter) && !(checksReads && hasMissedStart(one, counter)),
+    );
   const starts = counters
-    .filter((one) => setAtOf(one) === latest)
-    .map(({ value }) => startOf(pnCounter.decode(value)!))
-    .filter((start) => start !== 0);
+    .filter((one) => containedStartOf(one) !== 0 && !isReplaced(one))
+    .map(containedStartOf);
   return starts.length === 0 ? 0 : Math.max(...starts);
+}
+
+/**
+ * Whether `later` comes from a reset that never read `counter`, as one that reached no owner. It has
+ * replaced none of that counter's counts, so it must leave the start value inside it too. A reset that
+ * replaced no counts at all may have read a start value alone.
+ */
+function hasMissedStart(later: CounterSibling, counter: CounterSibling): boolean {
+  if (containedStartOf(later) !== 0 || replacesCountsOf([later], [counter])) return false;
+  return later.role === "crdt" || writersOf(replacedBy(later)).size > 0;
+}
+
+function containedStartOf({ value }: CounterSibling): number {
+  return isPnCounter(value) ? startOf(pnCounter.decode(value)!) : 0;
 }
 
 /** Whether the sibling holds counts, or is a reset of them. */

@@ -152,8 +152,9 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
 
 /** Like `collectableAt`, but also for a key that expires as a whole, and linear in its siblings. */
 export function collectableTimesOf(siblings: readonly Sibling[]): (sibling: Sibling) => Millis {
-  if (!expiresAsWhole(siblings)) return (sibling) => collectableAt(sibling, siblings);
   const timed = withWholeExpiry(siblings);
+  if (!expiresAsWhole(siblings))
+    return (sibling) => collectableAt(timed[siblings.indexOf(sibling)]!, timed);
   // The counts of an ended lifetime, like a reset, may still be subtracted from a later counter.
   const counters = timed.filter(({ counterBase }) => counterBase !== undefined);
   const ends = counters.map(({ expiresAt }) => expiresAt);

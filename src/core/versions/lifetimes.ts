@@ -19,9 +19,13 @@
  * After the merge, the first patch expires with the object at 60 (rule 2). The second patch remains, as
  * a new object without an expiry time (rule 3).
  *
+ * The values of any other key expire one by one. There, only a `modify` or `update` that a fallback node
+ * stored is a follower, and it expires no later than the values that it missed (`expiryAmong`).
+ *
  * Protocol 6 stores no marks. Its writes extend the lifetime, except that its increments obey rule 1.
  */
 import type { Millis } from "../base/ids.ts";
+import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import { continuesCounter } from "./counter-end.ts";
 import { isSetRole, type Sibling, withoutFields } from "./sibling.ts";
 
@@ -125,10 +129,13 @@ function isValue({ role }: Sibling): boolean {
 
 /** Returns the siblings in the same order, each with the time at which it expires. Never store them. */
 export function withWholeExpiry(siblings: readonly Sibling[]): readonly Sibling[] {
-  if (!expiresAsWhole(siblings)) return siblings;
+  const isWhole = expiresAsWhole(siblings);
+  if (!isWhole && !siblings.some(hasInitialExpiry)) return siblings;
   const ends = new Map<Sibling, Millis>();
-  for (const { expiresAt, siblings: members } of lifetimesOf(siblings).all)
-    if (!expiresAsWhole(members)) for (const one of members) ends.set(one, one.expiresAt);
+  const lifetimes = isWhole ? lifetimesOf(siblings).all : [{ expiresAt: 0, siblings }];
+  for (const { expiresAt, siblings: members } of lifetimes)
+    if (!expiresAsWhole(members))
+      for (const one of members) ends.set(one, expiryAmong(one, members));
     else if (members.some(isValue)) for (const one of members) ends.set(one, expiresAt);
     // An `expire` that has taken effect still ends the counts that it saw.
     else for (const one of members) if (one.role === "expire") ends.set(one, expiresAt);
@@ -138,11 +145,24 @@ export function withWholeExpiry(siblings: readonly Sibling[]): readonly Sibling[
   });
 }
 
+/** Returns the expiry time of a value of a key that does not expire as a whole. 0 means never. */
+export function expiryAmong(sibling: Sibling, siblings: readonly Sibling[]): Millis {
+  if (!hasInitialExpiry(sibling)) return sibling.expiresAt;
+  const missedEnds = siblings
+    .filter((one) => !hasInitialExpiry(one) && one.time <= sinceOf(sibling))
+    .map(({ expiresAt }) => expiresAt || never)
+    .filter((end) => end > sibling.time);
+  if (missedEnds.length === 0) return sibling.expiresAt;
+  const end = Math.min(sibling.expiresAt || never, Math.max(...missedEnds));
+  return end === never ? 0 : end;
+}
+
 /** Orders the changes of a key's expiry time. A write that inherits the time keeps this number. */
-export function expiryVersionOf({ expirySetAt, role, field, time }: Sibling): Millis {
+export function expiryVersionOf(sibling: Sibling): Millis {
+  const { expirySetAt, role, field, time, followsExpiry } = sibling;
   const hasOwnExpiry =
     isSetRole(role) || role === "put" || (role === undefined && field === undefined);
-  return expirySetAt ?? (hasOwnExpiry ? time : 0);
+  return expirySetAt ?? (hasOwnExpiry && !followsExpiry ? time : 0);
 }
 
 export function latestExpiryVersionOf(siblings: readonly Sibling[]): Millis {
@@ -192,6 +212,7 @@ function applyChange(changed: readonly Sibling[], end: Millis, older: Iterable<S
   // A put with a context usually repeats the expiry time that its caller read.
   const isExplicit = changed.some((one) => one.expirySetAt !== undefined || isSetRole(one.role));
   const isExpire = changed.some(({ role }) => role === "expire");
+  const hidden = findHiddenCounter(changed, end, older);
   let isOutlived = false;
   for (const span of older) {
     const { sibling } = span;
@@ -200,11 +221,31 @@ function applyChange(changed: readonly Sibling[], end: Millis, older: Iterable<S
     if (sibling.time >= end) {
       startNewLifetime(span);
       isOutlived ||= sibling.role === "crdt";
-    } else if (sibling.followsExpiry) span.end = end;
+    } else if (sibling.followsExpiry || hidden.includes(sibling)) span.end = end;
     else if (isExplicit && isUnmarkedIncrementWithoutTtl(sibling)) span.end = end;
     else if (isExpire && sibling.role === "expire") span.end = end;
   }
   return isOutlived;
+}
+
+/**
+ * Returns the counts and the start value that a degraded set among `changed` hides, because they are all
+ * earlier (updates/degraded-sets.ts). They must not keep that set alive.
+ */
+function findHiddenCounter(
+  changed: readonly Sibling[],
+  end: Millis,
+  older: Iterable<Span>,
+): Sibling[] {
+  const set = changed.find(({ role }) => role === "degraded-set");
+  if (set === undefined) return [];
+  const missed = Array.from(older, ({ sibling }) => sibling).filter((one) => sinceOf(one) < end);
+  if (missed.some(({ time }) => time >= set.time)) return [];
+  const counts = missed.filter((one) => hasPnCounterPrefix(one.value) || continuesCounter(one));
+  const startTimes = counts.map(({ counterBase }) => counterBase?.setAt);
+  return missed.filter(
+    (one) => counts.includes(one) || startTimes.includes(one.counterBase?.setAt ?? one.time),
+  );
 }
 
 function isUnmarkedIncrementWithoutTtl({ role, expirySetAt, time }: Sibling): boolean {

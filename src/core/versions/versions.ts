@@ -84,8 +84,11 @@ export interface Change {
   /** A delete with a base leaves a sibling that holds it. */
   readonly counterBase?: CounterBase | undefined;
   readonly role?: SiblingRole | undefined;
-  /** Where `expiresAt` comes from. Set if the new sibling must store its version (lifetimes.ts). */
-  readonly expirySource?: "call" | "read" | undefined;
+  /**
+   * Where `expiresAt` comes from. Set if the new sibling must store its version (lifetimes.ts).
+   * `fallback-read` is a read whose write a fallback node stores, so it may have missed the key's TTL.
+   */
+  readonly expirySource?: "call" | "read" | "fallback-read" | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
   readonly isOwnerDown?: boolean;
   /** How many expired siblings stay, because an `expire` elsewhere may have extended them. */
@@ -360,10 +363,13 @@ function expiryFieldsOf(
   if (expirySource === undefined) return noOptionalFields;
   const live = stored.filter((one) => !isExpired(one, time));
   const repeated = live.filter((one) => one.expiresAt === expiresAt);
-  if (expirySource === "call" && live.length > 0 && repeated.length === 0)
+  // A creation with a TTL needs a version too, to outrank an earlier creation that gave none.
+  if (expirySource === "call" && repeated.length === 0 && (live.length > 0 || expiresAt !== 0))
     return { expirySetAt: Math.max(writtenAt, latestExpiryVersionOf(stored) + 1) };
-  // A number from `modify` does not store the key's creation time, which a follower needs.
-  const isFollower = expirySource === "read" && role !== "modify";
+  // A number from `modify` does not store the key's creation time, so a concurrent creation could
+  // seem earlier and expire it. That cannot happen at a fallback node: the owners keep the earlier write.
+  const isFollower =
+    expirySource === "fallback-read" || (expirySource === "read" && role !== "modify");
   return {
     expirySetAt: latestExpiryVersionOf(repeated) || undefined,
     followsExpiry: isFollower || undefined,

@@ -1,4 +1,5 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
+import { protocolVersionMax, protocolVersionMin } from "../../../src/core/base/protocol-version.ts";
 import { replicasOf, synchronize } from "../harness/key-replica.ts";
 
 /** Two owners have a counter of 100. A fallback node, which has nothing, sets it to 7. */
@@ -80,4 +81,48 @@ test("an expired degraded set leaves the start value of a counter that has a lat
   owner.increment(1);
   synchronize(replicas);
   expect(owner.number).toBe(41);
+});
+
+describe("a restored counter of 100, whose start value of 40 is inside its counts", () => {
+  function restore(protocol) {
+    const { replicas, clock } = replicasOf(2);
+    const [owner, fallback] = replicas;
+    clock.protocol = protocol;
+    owner.write('{"type":"pn-counter","up":{"9.abcdef.0":60,"initial":40},"down":{}}', "crdt");
+    return { owner, fallback, heal: () => synchronize(replicas) };
+  }
+
+  test("keeps it if more counts of a degraded set arrive after that set has lost", () => {
+    const { owner, fallback, heal } = restore(protocolVersionMax);
+    fallback.write("7", "degraded-set");
+    fallback.increment(2);
+    owner.increment(1);
+    owner.receive(fallback);
+    expect(owner.increment(1).count).toBe(104);
+    fallback.increment(4);
+    heal();
+    expect([owner.number, owner.increment(1).count, owner.number]).toEqual([108, 109, 109]);
+  });
+
+  test("loses it to a delete that has read the counter", () => {
+    const { owner, fallback, heal } = restore(protocolVersionMax);
+    fallback.receive(owner);
+    fallback.write(undefined);
+    fallback.increment(2);
+    owner.increment(1);
+    heal();
+    expect(owner.number).toBe(3);
+  });
+
+  test.each([
+    [protocolVersionMax, 101],
+    [protocolVersionMin, 61],
+  ])("beside a delete that missed it at protocol %i, totals %i", (protocol, total) => {
+    const { owner, fallback, heal } = restore(protocol);
+    owner.increment(1);
+    fallback.increment(2);
+    fallback.write(undefined);
+    heal();
+    expect(owner.number).toBe(total);
+  });
 });

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { protocolVersionMin } from "../../../src/core/base/protocol-version.ts";
 import { fromSiblings, gSet, pnCounter } from "../../../src/index.ts";
-import { fiveNodes, runOnTwoSides, type TwoSides } from "./two-sides.ts";
+import { detectionMs, fiveNodes, runOnTwoSides, type TwoSides } from "./two-sides.ts";
 
 const hourMs = 3_600_000;
 const previousProtocol = { ...fiveNodes, protocol: protocolVersionMin };
@@ -114,6 +114,68 @@ describe("a write without a TTL that reaches no owner", () => {
         }),
     ));
 
+  const createObject = (bucket, key) => bucket.patch(key, { book: 1 }, { initialTtlMs: hourMs });
+  const modifyObject = (bucket, key) => bucket.modify(key, (cart) => ({ ...cart, pen: 1 }));
+  const inOrder =
+    (...calls) =>
+    async (bucket, key) => {
+      for (const call of calls) await call(bucket, key);
+    };
+
+  test.each([
+    ["a modify of an object that set wrote", setObject, modifyObject],
+    ["two modify calls", setObject, inOrder(modifyObject, modifyObject)],
+    ["a modify of a patched object", createObject, modifyObject],
+    ["a modify and a patch", setObject, inOrder(modifyObject, patchObject)],
+    ["an update", setObject, (bucket, key) => bucket.update(key, () => ({ pen: 1 }))],
+    [
+      "an update of a counter",
+      openWindow,
+      inOrder(
+        (bucket, key) => bucket.increment(key),
+        (bucket, key) => bucket.update(key, () => 3),
+      ),
+    ],
+  ])("keeps the TTL if it is %s", (_name, onA, onB) => expectMinutes(60, fiveNodes, onA, onB));
+
+  test.each([
+    ["an object", { book: 1 }, { pen: 1 }],
+    ["a number", 5, 1],
+  ])("expires with %s that it missed, unless it came after that expiry", (_name, value, result) =>
+    runOnTwoSides("siblings", fiveNodes, async (s) => {
+      const [early, late] = Array.from({ length: 100 }, (_, i) => `key ${i}`).filter(
+        (key) => !s.hasOwner(s.b, key),
+      );
+      await s.call(s.a.bucket.set(early, value, { ttlMs: 60_000 }));
+      await s.call(s.a.bucket.set(late, value, { ttlMs: 1_000 }));
+      await s.split();
+      for (const key of [early, late]) await s.call(s.b.bucket.modify(key, () => result));
+      await s.heal();
+      expect((await s.call(s.a.bucket.get(early))).values).toContainEqual(value);
+      // The second read follows tombstone GC.
+      for (const waitMs of [60_000, 120_000]) {
+        await s.cluster.run(waitMs);
+        expect((await s.call(s.a.bucket.get(early))).values).toEqual([]);
+        expect((await s.call(s.a.bucket.get(late))).values).toEqual([result]);
+        expect(await s.call(s.a.bucket.count())).toBe(1);
+      }
+    }),
+  );
+
+  test("leaves the key permanent after a modify at the previous protocol", () =>
+    expectMinutes(Infinity, previousProtocol, setObject, modifyObject));
+
+  test("keeps the TTL with which its side created a G-Set, beside an earlier creation", () =>
+    expectMinutes(
+      60,
+      fiveNodes,
+      (bucket, key) => addItem(bucket, key, "book"),
+      inOrder(
+        (bucket, key) => addItem(bucket, key, "pen", { ttlMs: hourMs }),
+        (bucket, key) => addItem(bucket, key, "lamp"),
+      ),
+    ));
+
   test("leaves the key permanent at the previous protocol, and after the switch", () =>
     expectMinutes(Infinity, previousProtocol, setObject, patchObject));
 
@@ -203,6 +265,12 @@ describe("a set of a counter that reaches no owner", () => {
   const add = (by) => (bucket, key) => bucket.modify(key, (total) => total + by);
   const putAfterRead = (value) => async (bucket, key) =>
     bucket.put(key, value, { context: (await bucket.get(key)).context });
+  const remove = (bucket, key) => bucket.delete(key);
+  const setAndExpire = (value) => async (bucket, key, s) => {
+    await bucket.set(key, value, { ttlMs: 2_000 });
+    await bucket.increment(key, 2);
+    await new Promise((resolve) => s.cluster.timeline.after(2_500, resolve));
+  };
   const totalOf = (s: TwoSides, key: string) => s.call(s.a.bucket.getNumber(key));
   const counter = pnCounter.encode(
     pnCounter.add(pnCounter.fromTotal(40), { by: 60, writer: "9.abcdef.0" }),
@@ -215,7 +283,7 @@ describe("a set of a counter that reaches no owner", () => {
       const key = s.findKey({ hasOwnerOnB: false });
       for (const call of before) await s.call(call(s.a.bucket, key));
       await s.split();
-      for (const [side, call] of during) await s.call(call(s[side].bucket, key));
+      for (const [side, call] of during) await s.call(call(s[side].bucket, key, s));
       await s.heal();
       await s.cluster.switchProtocol();
       await check(s, key);
@@ -225,6 +293,7 @@ describe("a set of a counter that reaches no owner", () => {
     ["increments", [increment(100)]],
     ["a set and an increment", [set(40), increment(60)]],
     ["a restore", [restore]],
+    ["a restore and an increment", [restore, increment(1), increment(-1)]],
   ])("after %s brought it to 100", (_name, before) => {
     test.each([
       ["gives its number", 100, [["b", set(100)]]],
@@ -279,6 +348,32 @@ describe("a set of a counter that reaches no owner", () => {
           ["a", set(5)],
         ],
       ],
+      [
+        "expires with the counter that it hides",
+        4,
+        [
+          ["b", setAndExpire(7)],
+          ["b", increment(4)],
+        ],
+      ],
+      [
+        "loses to a later increment after it has expired",
+        105,
+        [
+          ["b", setAndExpire(7)],
+          ["b", increment(4)],
+          ["a", increment(1)],
+        ],
+      ],
+      [
+        "removes only its side's counts if it is a delete",
+        104,
+        [
+          ["b", increment(2)],
+          ["b", remove],
+          ["b", increment(4)],
+        ],
+      ],
     ])("%s", (_outcome, total, during) =>
       afterCalls(fiveNodes, before, during, async (s, key) => {
         expect((await s.call(s.b.bucket.get(key))).values).toEqual([total]);
@@ -288,6 +383,30 @@ describe("a set of a counter that reaches no owner", () => {
       }),
     );
   });
+
+  test.each([
+    ["put", putAfterRead(7)],
+    ["modify", (bucket, key) => bucket.modify(key, (total = 0) => total + 7)],
+  ])("is unlike a %s, which read an absent key and so comes before the increments", (_name, call) =>
+    afterCalls(fiveNodes, [increment(100)], [["b", call]], async (s, key) => {
+      expect(await totalOf(s, key)).toBe(107);
+    }),
+  );
+
+  test("comes before the increments that it missed if it read their start value in a hint", () =>
+    runOnTwoSides("siblings", fiveNodes, async (s) => {
+      const key = s.findKey({ hasOwnerOnB: false });
+      s.cluster.network.partition([3], [1, 2, 4, 5]);
+      await s.cluster.run(detectionMs);
+      await s.call((await s.scenario.via([1])).set(key, 40));
+      s.cluster.network.heal();
+      await s.split();
+      await s.call(s.a.bucket.increment(key, 60));
+      expect(await s.call(s.b.bucket.getNumber(key))).toBe(40);
+      await s.call(s.b.bucket.set(key, 7));
+      await s.heal();
+      expect(await totalOf(s, key)).toBe(67);
+    }));
 
   test("gives its number if a session runs it", () =>
     runOnTwoSides("siblings", fiveNodes, async (s) => {
