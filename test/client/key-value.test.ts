@@ -351,14 +351,14 @@ describe("round trips of set", () => {
     expect((await bucket.get("key", { r: 3 })).values).toEqual([19]);
   });
 
-  test("set reads separately after a write from a clock that is ahead", async () => {
+  test("set replaces a write from a clock that is far ahead in one request", async () => {
     const now = freezeClock(hourMs);
     const written = unhedged.put("skewed", "old");
     now.mockRestore();
     await written;
     const requests = spyOnRequests();
     await unhedged.set("skewed", "new");
-    expect(requests()).toEqual(["put", "get", "put"]);
+    expect(requests()).toEqual(["put"]);
     expect((await unhedged.get("skewed")).values).toEqual(["new"]);
   });
 });
