@@ -1,6 +1,7 @@
 /** repair: runs anti-entropy on all partitions. */
 
 import type { Client } from "../../src/client/api.ts";
+import { currentMemberIds } from "../../src/core/ring/ring-state.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
@@ -33,6 +34,8 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
   const { output } = invocation;
   const ring = await sendAdminRequest(invocation, client, "ring");
   const all = [...ring.owners.keys()];
+  // A removed node stays an owner until its partitions have moved, but no repair can include it.
+  const members = currentMemberIds(ring);
   const totals = new Map<number, NodeTotals>();
   const unfinished = new Set<number>();
   const progress = createProgress(output);
@@ -42,7 +45,8 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
       const reply = await sendAdminRequest(invocation, client, "repair", { partitions });
       for (const report of reply.nodes) addReport(totals, report);
       for (const owner of partitions.flatMap((partition) => ring.owners[partition] ?? [])) {
-        if (!reply.nodes.some(({ node }) => node === owner)) unfinished.add(owner);
+        const hasReplied = reply.nodes.some(({ node }) => node === owner);
+        if (!hasReplied && members.includes(owner)) unfinished.add(owner);
       }
       done += partitions.length;
       const bar = progressBar(done / all.length, 20);

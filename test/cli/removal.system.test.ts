@@ -35,6 +35,10 @@ test("a second owner of a partition goes only with --accept-loss", async () => {
   const response = await fetch(`http://${nodes[0]!.address}/v1/status`);
   expect(await response.json()).toMatchObject({ removals: [{ node: first, waitsFor: [second] }] });
 
+  const { stderr: repairWarnings } = await run("repair");
+  expect(repairWarnings).toContain(`node ${second} is down`);
+  expect(repairWarnings).not.toContain(`node ${first} is down`);
+
   const refused = await run("remove", `${second}`);
   expect(refused.code).toBe(4);
   expect(refused.stderr).toContain("REMOVAL_UNSAFE");

@@ -8,7 +8,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
 import type { Propose, RingChange } from "../node-context.ts";
 import { admitNode, applyChanges } from "../ring/membership-changes.ts";
-import { removedOwnersOf } from "../ring/removals.ts";
+import { listNodes, removedOwnersOf } from "../ring/removals.ts";
 import {
   currentMembers,
   type JoinCandidate,
@@ -74,11 +74,18 @@ export function handleAbort(deps: MembershipDeps, { now, deadlineMs, answer }: C
     return next;
   };
   const done = (outcome: RingState | Failed): void =>
-    answer(hasChanged || "kind" in outcome ? toReply(outcome) : nothingToAbort);
+    answer(hasChanged || "kind" in outcome ? toReply(outcome) : nothingToAbort(outcome));
   deps.propose(now, change, done, deadlineMs);
 }
 
-const nothingToAbort = failed("NOTHING_STAGED", "there are no staged changes or moves to abort");
+function nothingToAbort(state: RingState): Failed {
+  const removed = removedOwnersOf(state).map(({ id }) => id);
+  const message =
+    removed.length > 0
+      ? `there are no staged changes, and the removal of ${listNodes(removed)} cannot be aborted`
+      : "there are no staged changes or moves to abort";
+  return failed("NOTHING_STAGED", message);
+}
 
 /** Adds a node to the ring and plans the moves that give it its share of partitions. */
 export function handleJoin(

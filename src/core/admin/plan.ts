@@ -178,10 +178,12 @@ function removalWarnings(input: PlanInput, next: RingState): string[] {
     if (kind !== "remove" || !isLive(node)) continue;
     warnings.push(`node ${node} is live; use "leave" instead of "remove" to transfer its data`);
   }
-  if (rebuildingReplicas > 0 && lostNodesOf(state, changes).length > 0) {
-    warnings.push(
-      `${rebuildingReplicas} replicas are still rebuilding; removing a node now may lose data`,
-    );
+  if (rebuildingReplicas > 0 && changes.some(({ kind }) => kind === "remove")) {
+    const risk =
+      lostNodesOf(state, changes).length > 0
+        ? "removing a node now may lose data"
+        : "if they need data of the removed node, the removal will finish only with --accept-loss";
+    warnings.push(`${rebuildingReplicas} replicas are still rebuilding; ${risk}`);
   }
   const delayed = findDelayedRemovals(next, isLive);
   if (delayed.length > 0) {

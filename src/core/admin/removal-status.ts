@@ -40,7 +40,7 @@ export function describeRemovals(
     const remedy =
       waitsFor.length > 0
         ? `the removal waits for ${listNodes(waitsFor)} to be up; if a node is lost for good, run "kvctl remove" for it too`
-        : `if that number stops falling, another owner may have lost data, and "kvctl remove ${node} --accept-loss" ends the wait`;
+        : `if that number stops falling, another owner may have incomplete data, and "kvctl remove ${node} --accept-loss" ends the wait`;
     return { node, address, partitions, waitsFor, message: `${progress}; ${remedy}` };
   });
 }

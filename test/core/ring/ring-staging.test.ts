@@ -321,6 +321,21 @@ describe("a plan", () => {
     const warnings = plan.warnings.join("; ");
     expect(warnings).toMatch(/4 partitions will lose all their replicas/);
     expect(warnings).toMatch(/node 1 is live/);
-    expect(warnings).toMatch(/3 replicas are still rebuilding/);
+    expect(warnings).toMatch(/3 replicas are still rebuilding.*may lose data/);
+  });
+
+  test("warns that rebuilding replicas can keep a removal from finishing", () => {
+    const plan = buildPlan({
+      ...input,
+      rebuildingReplicas: 3,
+      state: fourNodeRing(),
+      changes: [{ kind: "remove", node: 1 }],
+    });
+    expect(plan).toHaveProperty(
+      "warnings",
+      expect.arrayContaining([
+        expect.stringMatching(/3 replicas are still rebuilding.*--accept-loss/),
+      ]),
+    );
   });
 });

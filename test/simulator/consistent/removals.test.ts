@@ -233,7 +233,9 @@ describe("while a removal is unfinished", () => {
     cluster.destroy(4);
     await cluster.run(4_000);
     const replacement = await replace(cluster, 1, 4);
-    await expect(cluster.admin(1, "abort", {})).rejects.toThrow("NOTHING_STAGED");
+    await expect(cluster.admin(1, "abort", {})).rejects.toThrow(
+      /NOTHING_STAGED.*the removal of node 4 cannot be aborted/,
+    );
     scenario.drop(() => false);
     await waitUntilStable(cluster);
     expect(cluster.ring.owners.flat()).toContain(replacement);
