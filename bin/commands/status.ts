@@ -74,7 +74,7 @@ function discardedValuesWarning(
   const remedy =
     exportPath === undefined
       ? "the node could not save them, and its log says why"
-      : `to recover ${isComplete ? "them" : `${count(keys)} of them`}, run "kvctl import" with that node's file ${exportPath}`;
+      : `to recover ${isComplete ? "them" : `${count(keys)} of them`}, run "kvctl import ${exportPath} --bucket NAME" on that node, with the name of an unused bucket`;
   return {
     code: "VALUES_DISCARDED",
     message: `${cause}, and ${loss}; ${remedy}`,

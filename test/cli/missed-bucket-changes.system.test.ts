@@ -72,7 +72,7 @@ test("a node that missed bucket changes says so, and saves the values that it mu
   expect([waited.code, waited.stderr]).toEqual([0, expect.stringContaining("VALUES_DISCARDED")]);
   const status = await kvctl(second, "status");
   expect([status.code, status.stderr]).toEqual([9, expect.stringMatching(/"orders".* 5 keys/)]);
-  expect(status.stderr).toContain(orders.exportPath);
+  expect(status.stderr).toContain(`kvctl import ${orders.exportPath} --bucket NAME`);
 
   if (process.platform !== "win32") expect(statSync(orders.exportPath).mode & 0o777).toBe(0o600);
   const imported = await kvctl(first, "import", orders.exportPath, "--bucket", "recovered");

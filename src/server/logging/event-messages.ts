@@ -10,7 +10,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "bootstrap.waiting": "waiting for other nodes before creating or joining a cluster",
   "bucket.values-discarded":
     "a bucket became consistent while this node was unreachable, so reads ignore the values that " +
-    'this node had in it; to recover them, run "kvctl import" with the file exportPath',
+    "this node had in it; to recover them, import the file exportPath into an unused bucket",
   "certificate.parent-trusted":
     "the CA file holds an intermediate CA and its issuer, so every CA under that issuer is " +
     "trusted; remove the issuer",
