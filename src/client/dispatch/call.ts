@@ -357,8 +357,10 @@ export function callTimeoutError(
   const { timeoutMs } = deadline;
   const applied = appliedStatusOf(call);
   if (call.attempts.length > 0) {
-    // The call reached the silent node only after another node reported a full disk, so report that.
-    if (call.lastFailure?.code === "DISK_FULL") return callFailedError(call, call.lastFailure);
+    // A full disk or damaged data that another node has reported tells the caller more than a timeout.
+    const { lastFailure } = call;
+    if (lastFailure?.code === "DISK_FULL" || lastFailure?.code === "CORRUPTION")
+      return callFailedError(call, lastFailure);
     const message = withSlowFailure(call, `the node did not reply within ${timeoutMs} ms`);
     return !isReadOnly(command) && isWrite(command)
       ? new ClusterError("WRITE_TIMEOUT", `${message}; the write may still be applied`)

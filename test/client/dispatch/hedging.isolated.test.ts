@@ -57,6 +57,15 @@ describe("hedging", () => {
     expect(outcome.error).toMatchObject({ code: "DISK_FULL", applied: "maybe" });
   });
 
+  test("a read of a damaged key fails with CORRUPTION if the next node does not answer in time", async () => {
+    const { calls, connections } = createDispatcher(2);
+    const outcome = trackOutcome(calls.run(requestFor(getCommand)));
+    connections[0].answer(failed("CORRUPTION", "damaged"));
+    await advanceTime(5_010);
+    expect(connections[1].sent).toHaveLength(1);
+    expect(outcome.error).toMatchObject({ code: "CORRUPTION", applied: "no" });
+  });
+
   test("the hedge delay grows with latency, and hedge: false disables hedging", async () => {
     const { calls, connections } = createDispatcher(2);
     connections[0].latencyMs = 20;
