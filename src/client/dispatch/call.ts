@@ -76,8 +76,11 @@ export interface ConnectionSource {
     tried: readonly NodeConnection[],
     now: number,
   ): NodeConnection | undefined;
-  /** Whether the connection's node is down or unhealthy, according to the nodes' reports. */
-  isPassedOver?(connection: NodeConnection): boolean;
+  /**
+   * Whether the connection's node is down or unhealthy, according to the nodes' reports. False if only its
+   * side of a network partition can serve the request.
+   */
+  isPassedOver?(connection: NodeConnection, request: CallRequest): boolean;
   /** True while the first connection to some node is still opening. */
   readonly isDialing?: boolean;
   /** Explains why no node is reachable. Returns undefined if any node is reachable. */

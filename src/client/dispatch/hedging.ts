@@ -102,9 +102,9 @@ export class Hedging {
     const last = call.attempts.at(-1);
     if (last === undefined || now - last.sentAt < unresponsiveMs) return false;
     const connections = this.#connections;
-    if (!connections.isPassedOver?.(last.connection)) return false;
+    if (!connections.isPassedOver?.(last.connection, call.request)) return false;
     const next = connections.choose(call.request, [last.connection], now);
-    return next !== undefined && !connections.isPassedOver(next);
+    return next !== undefined && !connections.isPassedOver(next, call.request);
   }
 }
 

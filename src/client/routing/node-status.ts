@@ -35,6 +35,20 @@ export function isPassedOver(node: NodeId, reports: Reports): boolean {
 }
 
 /**
+ * Whether most of `owners` are down for most nodes, but `node` reaches them. After a split of {1, 2, 3}
+ * from {4, 5}, only nodes 4 and 5 can serve a consistent key with the owners [4, 5, 3].
+ */
+export function reachesHiddenMajority(
+  node: NodeId,
+  owners: readonly NodeId[],
+  reports: Reports,
+): boolean {
+  const isReached = (owner: NodeId): boolean => reports.of(node)?.includes(owner) === false;
+  const hidden = owners.filter((owner) => statusOf(owner, reports) === "down" && isReached(owner));
+  return 2 * hidden.length > owners.length;
+}
+
+/**
  * Returns the nodes that a network partition has cut off from a connected majority of `owners`. After an
  * even split, such as {1, 2} from {3, 4}, no node is listed by more than half of the reports. For the
  * owners [1, 2, 3], only nodes 1 and 2 then reach a majority, so 3 and 4 are cut off.

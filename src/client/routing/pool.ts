@@ -130,8 +130,8 @@ export class ConnectionPool implements ConnectionSource {
     return this.#router.choose(request, tried, now);
   }
 
-  isPassedOver(connection: NodeConnection): boolean {
-    return this.#router.isPassedOver(connection);
+  isPassedOver(connection: NodeConnection, request: RoutedRequest): boolean {
+    return this.#router.isPassedOver(connection, request);
   }
 
   get isDialing(): boolean {

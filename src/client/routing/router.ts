@@ -28,7 +28,7 @@ import {
   pickPreferringLive,
   rankOwners,
 } from "./node-ranking.ts";
-import { cutOffNodes, isPassedOver, type Reports } from "./node-status.ts";
+import { cutOffNodes, isPassedOver, type Reports, reachesHiddenMajority } from "./node-status.ts";
 
 export type RoutedRequest = Pick<CallRequest, "position" | "preferred"> & Partial<CallRequest>;
 
@@ -101,8 +101,14 @@ export class Router {
     return this.#nodeByAddress.has(address);
   }
 
-  isPassedOver({ address }: NodeConnection): boolean {
-    return this.#passedOver.has(this.#nodeByAddress.get(address) ?? 0);
+  isPassedOver({ address }: NodeConnection, { position, bucket }: RoutedRequest): boolean {
+    const node = this.#nodeByAddress.get(address) ?? 0;
+    if (!this.#passedOver.has(node)) return false;
+    const ring = this.#ring;
+    if (ring === undefined || position === undefined || bucket?.home === undefined) return true;
+    const owners = ring.owners[partitionOf(position, ring.owners.length)] ?? [];
+    const homeOwners = owners.filter((owner) => this.#dcByNode.get(owner) === bucket.home);
+    return !reachesHiddenMajority(node, homeOwners, this.#reports);
   }
 
   /** Returns the connection to the node, or else to one that can forward a poll. Ignores load. */

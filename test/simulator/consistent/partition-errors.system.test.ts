@@ -99,6 +99,25 @@ test("calls that wait for a transaction whose primary key is unreachable name th
     expect((await scenario.settle(db.get(key))).value).toBe(1);
   }));
 
+test("a client of all nodes learns that a write to a locked key on the smaller side was not applied", () =>
+  runInBucket("consistent", { nodes: 5 }, async (scenario) => {
+    const key = keyOn(scenario, far, "a");
+    await interrupt(scenario, [key, keyOn(scenario, near, "b")], "unlock");
+    const client = await scenario.network.connect({}, [...near, ...far]);
+    const db = client.bucket("consistent", { valueEncoding: "json" });
+    await scenario.cluster.run(5_000);
+    const calls = {
+      set: () => db.set(key, 3),
+      increment: () => db.increment(key),
+      modify: () => db.modify(key, () => 3),
+    };
+    const message = expect.stringContaining("down: node 1, node 2, node 3");
+    for (const [name, call] of Object.entries(calls)) {
+      const error = await scenario.settle<unknown>(call()).catch((error: unknown) => error);
+      expect(error, name).toMatchObject({ applied: "no", message });
+    }
+  }));
+
 test("with eight callers of two-key transactions in a partition, every later error names the missing nodes", () =>
   runInBucket("consistent", { nodes: 5 }, async (scenario) => {
     const { cluster } = scenario;
