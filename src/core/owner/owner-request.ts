@@ -9,7 +9,7 @@
 import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import { retryMs } from "../base/timeouts.ts";
+import { lockReplyMarginMs, replyMarginMs, retryMs } from "../base/timeouts.ts";
 import {
   hasSmallResult,
   isReadOnly,
@@ -130,11 +130,27 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   onTimer(now: Millis): Millis {
-    if (this.deps.loop.hasExpired(now, this.deadlineAt))
-      this.#failWithTimeout(`within ${this.command.deadlineMs} ms`);
+    const marginMs = this.#lockMarginMs(now);
+    const timeoutAt = this.deadlineAt - marginMs;
+    if (this.deps.loop.hasExpired(now, timeoutAt))
+      this.#failWithTimeout(`within ${this.command.deadlineMs - marginMs} ms`);
     else if (this.#state === "waiting") this.#tryNextOwner(now);
     else this.#passOverSlowOwner(now, this.#state);
-    return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
+    return Math.min(now + timeoutCheckIntervalMs, timeoutAt);
+  }
+
+  /**
+   * How long before its deadline a request stops waiting for a lock. During an outage, that wait usually
+   * lasts until the timeout. If the refusal then arrived late, the sender would report `applied: "maybe"`.
+   * A transaction's steps already have this margin.
+   */
+  #lockMarginMs(now: Millis): Millis {
+    const { command, deps } = this;
+    if (!this.hasMetLock || this.mayBeApplied || isLockOrReadStep(command)) return 0;
+    // Saves most timer calls a pass over the ring.
+    if (this.deadlineAt - now > lockReplyMarginMs + timeoutCheckIntervalMs) return 0;
+    if (describeLockOutage(deps.ring(), deps.peers, command.key.bucket) === undefined) return 0;
+    return Math.min(lockReplyMarginMs - replyMarginMs, Math.floor(command.deadlineMs / 4));
   }
 
   /** A node that got the request from a peer tries the owners only as far as itself. */

@@ -118,6 +118,18 @@ test("a client of all nodes learns that a write to a locked key on the smaller s
     }
   }));
 
+test("a forwarded write to a locked key is not applied, although the leader's reply takes 40 ms", () =>
+  runInBucket("consistent", { nodes: 5 }, async (scenario) => {
+    const key = keyOn(scenario, near, "b");
+    await interrupt(scenario, [keyOn(scenario, far, "a"), key], "commit");
+    const leader = scenario.ownersOf(key).find((node) => near.includes(node))!;
+    const forwarder = near.find((node) => node !== leader)!;
+    for (const node of near)
+      for (const to of near) if (to !== node) scenario.cluster.network.setLinkDelay(node, to, 40);
+    const db = await scenario.via([forwarder]);
+    await expect(scenario.settle(db.increment(key))).rejects.toMatchObject(namesFarNodes);
+  }));
+
 test("with eight callers of two-key transactions in a partition, every later error names the missing nodes", () =>
   runInBucket("consistent", { nodes: 5 }, async (scenario) => {
     const { cluster } = scenario;
