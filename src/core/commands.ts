@@ -93,6 +93,8 @@ export type Command =
       readonly kept?: Versions | undefined;
       /** Changes some siblings of `kept`, in place of a value. Not sent. */
       readonly edit?: Edit | undefined;
+      /** The put also stands for other calls, so its context applies even if it is a duplicate. Not sent. */
+      readonly isCombined?: true | undefined;
       /** Makes this put a set: the node reads the context with quorum `r`. */
       readonly readFirst?: ReadFirst | undefined;
       /** Set by the node that received the request. Sent only in a forwarded write. */
@@ -459,6 +461,7 @@ export function copyPut(put: PutCommand): Mutable<PutCommand> {
     followsExpiry: put.followsExpiry,
     kept: put.kept,
     edit: put.edit,
+    isCombined: put.isCombined,
     readFirst: put.readFirst,
     sent: put.sent,
     clientClock: put.clientClock,

@@ -133,6 +133,8 @@ export interface ClientWrite {
   readonly kept?: Versions | undefined;
   /** Changes some siblings of `kept`. `change` then gives only the ID and the time. */
   readonly edit?: Edit | undefined;
+  /** Whether `context` supersedes stored writes even if `change` is a duplicate. */
+  readonly isCombined?: boolean | undefined;
   /** Whether a change without a counter base derives one from the siblings that it supersedes. */
   readonly derivesCounterBase?: boolean;
   /** If not empty, the write is stored as hints for these nodes. */

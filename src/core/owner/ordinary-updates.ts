@@ -104,7 +104,7 @@ export class OrdinaryUpdates {
       return;
     }
     // Later tasks wait for the next read, so that each sees the writes from before it began.
-    const taken = takeBatch(queue, this.#planner.mayEdit(queue.key));
+    const taken = takeBatch(queue);
     batch.tasks = taken;
     const { key, r, strict } = updateOf(taken[0]!);
     const deadlineMs = remainingMsOf(this.#deps.now(), taken);
@@ -114,7 +114,7 @@ export class OrdinaryUpdates {
         if (batch.isCancelled) return;
         this.#unwritten.delete(batch);
         const tasks = taken.filter(({ isAnswered }) => !isAnswered);
-        if (result.kind === "found") this.#write(queue, tasks, result);
+        if (result.kind === "found") this.#write(queue, this.#planner.order(tasks), result);
         else {
           assert(result.kind === "failed", "a get has no other result");
           const failure = { ...result, message: failedReadPrefix + result.message };
@@ -160,11 +160,11 @@ export class OrdinaryUpdates {
   }
 }
 
-/** Takes the leading updates that have the same quorums. With `separatesEdits`, all or none are edits. */
-function takeBatch({ tasks }: KeyQueue, separatesEdits: boolean): KeyTask[] {
+/** Takes the leading updates that have the same quorums. All or none are edits. */
+function takeBatch({ tasks }: KeyQueue): KeyTask[] {
   const first = updateOf(tasks[0]!);
   const differs = ({ update, r, w, strict, trace }: UpdateCommand): boolean =>
-    (separatesEdits && isEdit(update) !== isEdit(first.update)) ||
+    isEdit(update) !== isEdit(first.update) ||
     r !== first.r ||
     w !== first.w ||
     strict !== first.strict ||

@@ -62,6 +62,7 @@ import {
   asRepeated,
   containsOperation,
   isNewerThanAll,
+  isSameOperation,
   joinOperations,
   type Operation,
 } from "../versions/operations.ts";
@@ -74,6 +75,7 @@ import {
   isUninformedModify,
   KeyEditor,
 } from "./key-editor.ts";
+import { isPlainSet, refusalForRivals, SetRivals, withSortedSets } from "./set-order.ts";
 
 type Deps = CoordinatorDeps & { now(): Millis };
 type Found = ResultOf<"found">;
@@ -118,10 +120,16 @@ interface Replacement {
 export class UpdatePlanner {
   readonly #deps: Deps;
   readonly #counterWriters: CounterWriters;
+  readonly #setRivals = new SetRivals();
 
   constructor(deps: Deps) {
     this.#deps = deps;
     this.#counterWriters = new CounterWriters(deps.self, deps.started);
+  }
+
+  /** Returns the tasks of a batch in the order in which `plan` must get them. */
+  order(tasks: KeyTask[]): KeyTask[] {
+    return supports(this.#deps.ring().state, orderedIds) ? withSortedSets(tasks) : tasks;
   }
 
   plan(key: Key, tasks: readonly KeyTask[], found: Found): Plan {
@@ -131,7 +139,7 @@ export class UpdatePlanner {
   }
 
   /** Whether writes of the key may keep some of its siblings, and store their roles. */
-  mayEdit({ bucket }: Key): boolean {
+  #mayEdit({ bucket }: Key): boolean {
     const { resolver } = requestDefaultsOf(this.#deps, bucket);
     return resolver !== "lww";
   }
@@ -140,7 +148,7 @@ export class UpdatePlanner {
     const updates = tasks.map((task) => ordinaryUpdateOf(updateOf(task)));
     // The bucket's resolver can have changed since a patch was admitted.
     if (updates.some(({ kind }) => kind === "patch") && updates.every(isEdit)) return true;
-    if (updates.length === 0 || !this.mayEdit(key)) return false;
+    if (updates.length === 0 || !this.#mayEdit(key)) return false;
     const { visible, isFromOwner } = found.stored!;
     if (!updates.every(isEdit))
       return !isFromOwner && updates.every((update) => isUninformedModify(update, visible));
@@ -150,7 +158,7 @@ export class UpdatePlanner {
 
   /**
    * Calls `apply` for each update that is neither late nor a duplicate, until `work` is full. It returns
-   * whether to write.
+   * whether to write. Its last argument has the IDs that the earlier updates add to the key.
    */
   #applyEach(
     tasks: readonly KeyTask[],
@@ -160,6 +168,7 @@ export class UpdatePlanner {
       update: Update,
       operation: Operation,
       command: UpdateCommand,
+      batchIds: readonly Operation[],
     ) => (Edited & { isWrite: boolean }) | Failed,
   ): AppliedBatch {
     const check = new LateCheck(this.#deps, this.#deps.now());
@@ -188,7 +197,7 @@ export class UpdatePlanner {
         return check.refusal(sent);
       const outcome =
         checkRetriedSet(command, found, this.#deps.wallTime(check.now)) ??
-        apply(update, operation, command);
+        apply(update, operation, command, operations);
       if (outcome.kind === "failed") return outcome;
       // Marking every patch would keep 256 IDs, which is several times the size of a small object.
       if (isRemembered)
@@ -251,8 +260,14 @@ export class UpdatePlanner {
     return { outcomes, put };
   }
 
-  #planReplacement(key: Key, tasks: readonly KeyTask[], found: Found): Plan {
+  /**
+   * The write takes the ID of the set or `modify` whose value it stores (set-order.ts). If that set has a
+   * rival, the batch is planned again with `refusesRivals`. Otherwise the other sets need no check,
+   * because their values are not stored.
+   */
+  #planReplacement(key: Key, tasks: readonly KeyTask[], found: Found, refusesRivals = false): Plan {
     const { wallTime, now } = this.#deps;
+    const ordersById = supports(this.#deps.ring().state, orderedIds);
     const { ttlMs, resolver } = requestDefaultsOf(this.#deps, key.bucket);
     const stored = found.stored!;
     const add = this.#adderFor(key);
@@ -273,43 +288,64 @@ export class UpdatePlanner {
     let counterBase: CounterBase | undefined;
     let digest: string | undefined;
     let last: Update | undefined;
+    let writer: { readonly command: UpdateCommand; readonly priorIdCount: number } | undefined;
     let keepsExpired = !isLww;
     const work = new BatchWork(this.#deps.tuning?.batchWorkBytesMax);
-    const { outcomes, operations, mustWrite } = this.#applyEach(tasks, found, work, (update) => {
-      if (update.kind === "patch") return failed("NOT_READY", "the bucket has changed; retry");
-      // An expire compares the siblings, and an increment parses them.
-      if (isEdit(update) && state.values.length > 1)
-        for (const { length } of state.values) work.addCopy(length * state.values.length);
-      const outcome = applyUpdate(state, update, context);
-      if (outcome.kind === "failed") return outcome;
-      // An overwrite also replaces expired counts, which a concurrent write may have extended.
-      if (keepsExpired && isOverwrite(update))
-        siblings = withExpiredCounts(siblings, stored.versions.siblings);
-      keepsExpired &&= !isOverwrite(update);
-      state = outcome.state;
-      if (update.kind !== "expire") {
-        const [value] = state.values;
-        last = update;
-        if (value !== undefined && update.kind === "increment")
-          counterBase = baseOfIncrement(siblings);
-        else counterBase = baseOfReset(value, siblings, context.now);
-        const isKept = value !== undefined || (counterBase !== undefined && this.mayEdit(key));
-        siblings = isKept
-          ? [{ value: value ?? noBytes, time: Math.floor(context.now), counterBase }]
-          : [];
-      }
-      // A delete always leaves a tombstone, because the read may have missed a value.
-      const isWrite = state !== read || update.kind === "delete";
-      return { kind: "applied", count: outcome.count, isWrite };
-    });
+    const { outcomes, operations, mustWrite } = this.#applyEach(
+      tasks,
+      found,
+      work,
+      (update, id, command, batchIds) => {
+        if (update.kind === "patch") return failed("NOT_READY", "the bucket has changed; retry");
+        const refusal = refusesRivals ? this.#checkRivals(command, found, batchIds) : undefined;
+        if (refusal !== undefined) return refusal;
+        // An expire compares the siblings, and an increment parses them.
+        if (isEdit(update) && state.values.length > 1)
+          for (const { length } of state.values) work.addCopy(length * state.values.length);
+        const outcome = applyUpdate(state, update, context);
+        if (outcome.kind === "failed") return outcome;
+        // An overwrite also replaces expired counts, which a concurrent write may have extended.
+        if (keepsExpired && isOverwrite(update))
+          siblings = withExpiredCounts(siblings, stored.versions.siblings);
+        keepsExpired &&= !isOverwrite(update);
+        state = outcome.state;
+        writer = update.kind === "set" ? { command, priorIdCount: batchIds.length } : undefined;
+        if (conditionOf(update) !== undefined) this.#setRivals.addModify(id);
+        if (update.kind !== "expire") {
+          const [value] = state.values;
+          last = update;
+          if (value !== undefined && update.kind === "increment")
+            counterBase = baseOfIncrement(siblings);
+          else counterBase = baseOfReset(value, siblings, context.now);
+          const isKept = value !== undefined || (counterBase !== undefined && this.#mayEdit(key));
+          siblings = isKept
+            ? [{ value: value ?? noBytes, time: Math.floor(context.now), counterBase }]
+            : [];
+        }
+        // A delete always leaves a tombstone, because the read may have missed a value.
+        const isWrite = state !== read || update.kind === "delete";
+        return { kind: "applied", count: outcome.count, isWrite };
+      },
+    );
     if (!mustWrite) return { outcomes, put: undefined };
+    let source = outcomes.length === 1 ? updateOf(tasks[0]!) : undefined;
+    if (ordersById && writer === undefined) source = onlyAppliedOf(tasks, outcomes);
+    else if (ordersById && writer !== undefined) {
+      const { command, priorIdCount } = writer;
+      const batchIds = operations.slice(0, priorIdCount);
+      if (!refusesRivals && this.#checkRivals(command, found, batchIds) !== undefined)
+        return this.#planReplacement(key, tasks, found, true);
+      // A rival remains only if the sender is of release 0.6.0, or a clock is far ahead.
+      const hasRival = isPlainSet(command) && this.#rivalsOf(command, found, batchIds).length > 0;
+      source = hasRival ? undefined : command;
+    }
     // A condition holds only for the first change of a batch.
     const isModify = last !== undefined && conditionOf(last) !== undefined;
     const readExpiry = read.values.length > 0 ? read.expiresAt : undefined;
     const replacement: Replacement = {
       state,
       operations,
-      source: this.#sourceOf(tasks, outcomes, found, last !== undefined),
+      source,
       keepsValues: last === undefined,
       keepsExpired,
       hasChanged: state !== read,
@@ -328,27 +364,26 @@ export class UpdatePlanner {
     return { outcomes, put: keepsExpired && put.value ? keepingExpired(put, stored) : put };
   }
 
-  /**
-   * Several updates get an ID of their own, because the store would skip them all if one was a duplicate.
-   * So does the first attempt of a set that supersedes a higher ID (requests/id-order.ts): a retry of
-   * that other write may supersede the set's ID elsewhere.
-   */
-  #sourceOf(
-    tasks: readonly KeyTask[],
-    outcomes: Plan["outcomes"],
+  /** `batch` has the IDs that the earlier updates of the batch add to the key. */
+  #rivalsOf(set: UpdateCommand, found: Found, batch: readonly Operation[]): readonly Operation[] {
+    const { wallTime, now } = this.#deps;
+    // `checkRetriedSet` has compared a retry with the key's IDs.
+    const stored = set.operation.retried
+      ? []
+      : comparableOperations(found.context.operations, wallTime(now()));
+    return this.#setRivals.find(set.operation, [...stored, ...batch]);
+  }
+
+  /** Returns a refusal if the update is a set that has a rival, and its sender can take a new ID. */
+  #checkRivals(
+    command: UpdateCommand,
     found: Found,
-    replacesValues: boolean,
-  ): UpdateCommand | undefined {
-    const { ring, wallTime, now } = this.#deps;
-    if (!supports(ring().state, orderedIds))
-      return outcomes.length === 1 ? updateOf(tasks[0]!) : undefined;
-    const applied = tasks.filter((_, i) => outcomes[i]?.kind === "applied");
-    if (applied.length > 1) return undefined;
-    const command = updateOf(applied[0]!);
-    const isUnchecked = replacesValues && isPlainSet(command) && !command.operation.retried;
-    return isUnchecked && !isHighest(command.operation, found, wallTime(now()))
-      ? undefined
-      : command;
+    batch: readonly Operation[],
+  ): Failed | undefined {
+    if (!isPlainSet(command) || command.earlierIds === undefined) return undefined;
+    const { wallTime, now } = this.#deps;
+    const rivals = this.#rivalsOf(command, found, batch);
+    return refusalForRivals(command.operation, rivals, wallTime(now()));
   }
 
   #roleOf(value: Uint8Array, isModify: boolean, stored: StoredKey): PutRole | undefined {
@@ -383,16 +418,18 @@ export class UpdatePlanner {
     const { values, expiresAt } = plan.state;
     const { vector, dots, operations } = found.context;
     const at = Math.floor(wallTime(now()));
-    const id = plan.source
-      ? (plan.operations[0] ?? this.#idOf(plan.source, found))
+    const sourceId = plan.source && this.#idOf(plan.source, found);
+    const id = sourceId
+      ? (plan.operations.find((one) => isSameOperation(one, sourceId)) ?? sourceId)
       : { at, nonce: random.below(2 ** 32), retried: false };
-    const superseded = plan.source ? plan.operations.slice(1) : plan.operations;
+    const superseded = plan.operations.filter((one) => one !== id);
     return {
       ...this.#basicPut(tasks, id),
       context: { vector, dots, operations: joinOperations(operations, superseded) },
       value: values.at(-1),
       counterBase: plan.counterBase,
-      hasExactBase: this.mayEdit(key) || undefined,
+      isCombined: (plan.source && !plan.keepsValues && tasks.length > 1) || undefined,
+      hasExactBase: this.#mayEdit(key) || undefined,
       role: plan.role,
       followsExpiry: plan.followsExpiry || undefined,
       expiresAt,
@@ -502,8 +539,13 @@ function checkRetriedSet(command: UpdateCommand, found: Found, now: Millis): Fai
   return failed("CONFLICT", "the key may have been written after this set began");
 }
 
-function isPlainSet({ update }: UpdateCommand): boolean {
-  return update.kind === "set" && update.condition === undefined;
+/** Returns undefined if several updates were applied. */
+function onlyAppliedOf(
+  tasks: readonly KeyTask[],
+  outcomes: Plan["outcomes"],
+): UpdateCommand | undefined {
+  const applied = tasks.filter((_, i) => outcomes[i]?.kind === "applied");
+  return applied.length === 1 ? updateOf(applied[0]!) : undefined;
 }
 
 function isHighest(operation: Operation, { context }: Found, now: Millis): boolean {

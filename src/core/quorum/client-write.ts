@@ -79,6 +79,7 @@ export function toClientWrite(
     olderChanges: olderSiblings && olderSiblingChanges(change, olderSiblings, isLww),
     kept,
     edit,
+    isCombined: put.isCombined,
     derivesCounterBase: mayHaveBase && !put.hasExactBase,
     targets,
     siblingsMax: isLww ? Number.POSITIVE_INFINITY : siblingsMax,

@@ -155,21 +155,24 @@ export function coordinateSet(
     };
     const isOrdered = set.earlierIds !== undefined && !hasOperation(found, operation);
     const lowId = isOrdered ? checkOverwrite(set, found, deps.wallTime()) : undefined;
+    const isRecent = isReliableOperationAge(deps.wallTime() - operation.at);
     // After a first attempt, the client reads and puts instead, which no concurrent write can refuse.
-    if (lowId && (operation.retried || replacesCounter(set, found))) return answer(lowId);
+    // The owner of a counter checks the order of a first attempt itself, but not the age of its ID.
+    if (lowId && (operation.retried || (!isRecent && replacesCounter(set, found))))
+      return answer(lowId);
     if (replacesCounter(set, found) && isNew()) {
       const deadlineMs = Math.max(deadlineMsMin, Math.min(ownerMsMax, remainingMs() >> 1));
       return deps.runAtOwner(
         toUpdate(set, deadlineMs),
         (result) => {
-          if (result.kind !== "failed" || result.retry === "repeat") answer(result);
+          if (result.kind !== "failed" || needsNewAttempt(result)) answer(result);
+          else if (lowId) answer(result.applied === "no" ? lowId : asUncertain(lowId));
           else write(context, found, result.applied !== "no");
         },
         caller,
       );
     }
     if (set.readFirst?.isOnlyAttempt || (isOrdered && !lowId)) return write(context, found);
-    const isRecent = isReliableOperationAge(deps.wallTime() - operation.at);
     const known = comparableOperations(context.operations, deps.wallTime());
     if (isRecent && isNewerThanAll(operation, known)) write(context, found);
     else if (operation.retried) {
@@ -231,11 +234,16 @@ export function coordinateContendedSet(
   deps.runAtOwner(toUpdate(set, set.deadlineMs), (result) => {
     const deadlineMs = Math.floor(deadlineAt - deps.now());
     const isRefused =
-      result.kind === "failed" && result.applied === "no" && result.retry !== "repeat";
+      result.kind === "failed" && result.applied === "no" && !needsNewAttempt(result);
     if (isRefused && deadlineMs >= deadlineMsMin)
       coordinateSet(deps, { ...set, deadlineMs }, answer);
     else answer(result);
   });
+}
+
+/** Whether the owner asks the sender to repeat the set, under the same ID or a higher one. */
+function needsNewAttempt({ retry, lowId }: Failed): boolean {
+  return retry === "repeat" || lowId !== undefined;
 }
 
 /**

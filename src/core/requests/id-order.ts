@@ -7,6 +7,7 @@
  * - A patch that only removes fields needs no order, because it stores nothing that could be lost.
  * - A set, or a patch that writes one field and removes another, is refused if it would supersede a
  *   higher ID. Its sender repeats it under a new ID above that one (calls/operation-ids.ts).
+ * - At a key's first owner, a set may also supersede the higher ID of a `modify` (owner/set-order.ts).
  *
  * The request lists the call's earlier IDs under which an attempt may be stored. If the key has one of
  * them, the request is a duplicate. Otherwise the write records them as superseded. A request without

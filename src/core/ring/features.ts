@@ -73,7 +73,10 @@ export function checkSupport(
 /** A key keeps the IDs of repeated writes apart from the others (versions/operations.ts). */
 export const repeatedIds: Feature = { protocol: 7, release: "0.7.0" };
 
-/** A `set` or `patch` supersedes only writes with lower operation IDs (requests/id-order.ts). */
+/**
+ * A `set` or `patch` supersedes only writes with lower operation IDs (requests/id-order.ts), and an owner
+ * stores a value under the ID of the call that wrote it (owner/set-order.ts).
+ */
 export const orderedIds: Feature = { protocol: 7, release: "0.7.0" };
 
 /** A write names the uncertain writes that it supersedes (client/dispatch/uncertain-writes.ts). */

@@ -149,6 +149,6 @@ function evictOldest(sorted: readonly Operation[]): OperationList {
 }
 
 /** Sorts newest first. On a tie, the higher mark comes first, so deduplication keeps it. */
-function newestFirst(a: Operation, b: Operation): number {
+export function newestFirst(a: Operation, b: Operation): number {
   return b.at - a.at || b.nonce - a.nonce || markOf(b) - markOf(a);
 }

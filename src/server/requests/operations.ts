@@ -51,6 +51,7 @@ import type { RedisAtomic, RedisUpdate } from "../../core/updates/redis-update.t
 import type { Condition, Update } from "../../core/updates/update.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
+import { noOperations } from "../../core/versions/operations.ts";
 import type { Entry } from "../../core/versions/versions.ts";
 import { ClusterError, invalidArgument, isClusterCode, isClusterError } from "../../errors.ts";
 import type { Caller } from "../auth/authorization.ts";
@@ -324,8 +325,7 @@ export class Operations {
     const update: Update = { kind: "patch", fields: patch.fields, ...expiryOfChange(patch) };
     const sent = this.#sendTimeOf(patch, options);
     const command = updateCommand(patch.key, update, options, timeoutMsOf(options), sent);
-    const canTakeNewId = supports(this.#requests.node.ring(), orderedIds);
-    return this.#executeWrite(patch, { ...command, earlierIds: canTakeNewId ? [] : undefined });
+    return this.#executeWrite(patch, { ...command, earlierIds: this.#noEarlierIds });
   }
 
   /** Sets the key's TTL; Infinity removes the expiry. The result's `count` is 0 if the key is absent. */
@@ -454,6 +454,11 @@ export class Operations {
     const timeoutMs = timeoutMsOf(options);
     const sent = this.#sendTimeOf(write, options);
     const readFirst = { r, isOnlyAttempt: true } as const;
+    // `#executeWrite` takes a new ID only for a caller that still waits.
+    const earlierIds = () =>
+      sent.caller === "waiting" && write.hasCallerClosed?.() === false
+        ? this.#noEarlierIds
+        : undefined;
     const { stored, isSuperseded } = await this.#requests.overwriteRetries.run({
       group: `${r} ${w} ${strict} ${timeoutMs} ${toMapKey(key)}`,
       timeoutMs,
@@ -468,11 +473,16 @@ export class Operations {
                 deadlineMs,
                 sent,
               )
-            : putCommand(write, options, deadlineMs, sent, readFirst),
+            : putCommand(write, options, deadlineMs, sent, readFirst, earlierIds()),
         ),
     });
     // The other write's context would let this caller supersede a value that it has not read.
     return isSuperseded ? { result: stored.result, context: undefined } : stored;
+  }
+
+  /** The `earlierIds` of a set or a patch, which `#executeWrite` fills if the write needs a new ID. */
+  get #noEarlierIds(): PutCommand["earlierIds"] {
+    return supports(this.#requests.node.ring(), orderedIds) ? noOperations : undefined;
   }
 
   /** Sends an update to the key's owner, once. */
@@ -514,7 +524,7 @@ export class Operations {
   /**
    * An owner that has stalled refuses a forwarded write, because its caller may have given up. If the
    * caller's connection is still open, this node repeats the write, as a client would. It also repeats
-   * a patch that needs a higher operation ID (core/requests/id-order.ts).
+   * a set or a patch that needs a higher operation ID (core/requests/id-order.ts).
    */
   async #executeWrite<C extends WriteCommand>(
     { hasCallerClosed }: Target,
@@ -629,6 +639,7 @@ function putCommand(
   deadlineMs: number,
   sent?: SendTime,
   readFirst?: PutCommand["readFirst"],
+  earlierIds?: PutCommand["earlierIds"],
 ): PutCommand {
   const { key, value } = write;
   const expiry = wireExpiryOf(expiryOfWrite(write));
@@ -643,6 +654,7 @@ function putCommand(
     readFirst,
     sent,
     operation: newOperation(),
+    earlierIds,
     w,
     strict,
     deadlineMs,

@@ -272,7 +272,12 @@ export class StoreWriter {
       : apply(base, role === change.role ? change : { ...change, role });
     if (work.derivesCounterBase && !written.isDuplicate && isStaleNumberPut(work, current))
       return { kind: "counter-changed" };
-    let versions = withoutFutureOperations(written.versions, now, change);
+    // Another attempt of the change may have arrived since the owner's read, without the other calls.
+    const applied =
+      written.isDuplicate && work.isCombined
+        ? merge(written.versions, { ...noVersions, ...context })
+        : written.versions;
+    let versions = withoutFutureOperations(applied, now, change);
     const limited = withoutFields(versions.siblings);
     const siblings = limited.length;
     // Enforce the sibling limits only if the write adds to existing siblings. A write that replaces

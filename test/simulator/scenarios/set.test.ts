@@ -295,6 +295,64 @@ test("two sets that two owners apply in opposite orders leave a value", async ()
   expect(await convergedValues(cluster, ["a"])).toEqual({ a: ["lower"] });
 });
 
+test("a first attempt at the owner learns the ID that it must exceed", async () => {
+  const cluster = await startCluster();
+  const set = orderedSet(cluster, "set");
+  await cluster.run(1);
+  const newer = newSet(cluster, "newer");
+  await cluster.runRequest(1, newer);
+  const lowId = { highestAt: newer.operation.at };
+  expect(await cluster.runRequest(2, atOwner(set))).toMatchObject({ ...conflict, lowId });
+  expect((await get(cluster, 1, "a", 3)).values).toEqual(["newer"]);
+});
+
+/** Sends the sets to the owner at one instant, so that it combines them. */
+function sendTogether(cluster: SimCluster, sets: readonly PutCommand[]) {
+  const [owner = 0] = ownersOf(cluster, "a");
+  return sets.map((set) => new Promise((resolve) => cluster.submit(owner, atOwner(set), resolve)));
+}
+
+test("combined sets all succeed if the highest has no rival, and the key stores its ID", async () => {
+  const cluster = await startCluster();
+  const sets: PutCommand[] = [];
+  for (const value of ["lowest", "low", "high", "highest"]) {
+    sets.push(orderedSet(cluster, value));
+    await cluster.run(1);
+  }
+  const [lowest, low, high, highest] = sets;
+  const replies = sendTogether(cluster, [low, highest, lowest, high]);
+  expect(await cluster.settle(Promise.all(replies))).toMatchObject(sets.map(() => stored));
+  const read = { kind: "get", key: low.key, deadlineMs: 2_000, wantsStored: true } as const;
+  const found = await cluster.runRequest(ownersOf(cluster, "a")[0], read);
+  const { at, nonce } = highest.operation;
+  expect(found.stored.versions.siblings).toMatchObject([{ operation: { at, nonce } }]);
+  expect((await get(cluster, 1, "a", 3)).values).toEqual(["highest"]);
+});
+
+test("combined sets replace the old value, also if another attempt of the last one arrives first", async () => {
+  const cluster = await startCluster();
+  const [owner = 0, ...others] = ownersOf(cluster, "a");
+  await cluster.runRequest(owner, newSet(cluster, "old"));
+  const sets: PutCommand[] = [];
+  for (const value of ["first", "last"]) {
+    sets.push(orderedSet(cluster, value));
+    await cluster.run(1);
+  }
+  for (const node of others) cluster.network.nodeDelays.set(node, 10);
+  let hasRead = false;
+  cluster.beforeEffect = (node, effect) => {
+    hasRead ||= node === owner && effect.kind === "store" && effect.work.kind === "read-batch";
+  };
+  const combined = sendTogether(cluster, sets);
+  // The owner has read its own replica, and waits for a second one.
+  await cluster.runUntil(() => hasRead, 1_000);
+  await cluster.run(5);
+  const attempt = { ...retryOf(sets[1]), readFirst: undefined, context: emptyContext, w: 1 };
+  expect(await cluster.runRequest(owner, attempt)).toMatchObject(stored);
+  expect(await cluster.settle(Promise.all(combined))).toMatchObject([stored, stored]);
+  expect((await get(cluster, 1, "a", 3)).values).toEqual(["last"]);
+});
+
 const seeds = Array.from(
   { length: Number(process.env["SEEDS"] ?? sized({ short: 1, long: 10 })) },
   (_, i) => Number(process.env["SEED"] ?? 1) + i,
