@@ -122,6 +122,7 @@ const rareFaults: Readonly<Record<string, readonly string[]>> = {
   lose: [],
   remove: ["lose"],
   "cut-remove": [],
+  "writer-cut": [],
   storm: [],
   "slow-receiver": [],
   replay: ["crash"],
@@ -154,6 +155,7 @@ const ordinaryOnly = [
   "crossed-patches",
   "aborted-writes",
   "long-runs",
+  "owner-sets",
   "watched-new-keys",
 ];
 export const lastingNames = [...lastingFaultNames, "burst"];

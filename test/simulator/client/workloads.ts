@@ -16,7 +16,7 @@ import { counterType, mapType } from "../reference/calls.ts";
 import { ModelWorkload } from "../reference/workload.ts";
 import { CallBurst } from "./call-bursts.ts";
 import { Register, unlessFailed } from "./register.ts";
-import { AbortedWrites, CrossedPatches, LongRuns } from "./retry-workloads.ts";
+import { AbortedWrites, CrossedPatches, LongRuns, OwnerSets } from "./retry-workloads.ts";
 import { Snapshots } from "./snapshots.ts";
 import { UnawaitedCalls } from "./unawaited-calls.ts";
 import { WatchedNewKeys } from "./watched-new-keys.ts";
@@ -41,6 +41,7 @@ export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   "crossed-patches": (deps) => new CrossedPatches(deps),
   "aborted-writes": (deps) => new AbortedWrites(deps),
   "long-runs": (deps) => new LongRuns(deps),
+  "owner-sets": (deps) => new OwnerSets(deps),
   transfer: (deps) => new Transfers(deps),
   snapshot: (deps) => new Snapshots(deps),
   "watched-new-keys": (deps) => new WatchedNewKeys(deps),

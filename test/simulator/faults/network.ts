@@ -2,6 +2,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { ClientNetwork } from "../client/client-network.ts";
+import { cutTargets } from "../client/retry-workloads.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import { pickNode, type SimFaultKind } from "./schedule.ts";
 
@@ -162,7 +163,8 @@ export function requestDelays(network: ClientNetwork): SimFaultKind {
 
 /**
  * Cuts off the next node that stores an ordinary write, before it replicates that write. The node also
- * stops reading its clients' requests, so they retry the write on the other side.
+ * stops reading its clients' requests, so they retry the write on the other side. The fault first
+ * waits for a write of one of the retry workloads, and cuts at any write if none comes.
  */
 export function writerCuts(network: ClientNetwork): SimFaultKind {
   return {
@@ -170,19 +172,23 @@ export function writerCuts(network: ClientNetwork): SimFaultKind {
     everyMs: 4_000,
     inject: async (cluster, random) => {
       if (cluster.ids.some((id) => network.isHolding(id))) return "";
-      const ms = 1_000 + random.below(6_000);
+      const ms = 1_000 + random.below(9_000);
+      let isTarget = cutTargets[random.below(cutTargets.length)]!;
       const previous = cluster.beforeEffect;
       let writer: NodeId | undefined;
       cluster.beforeEffect = (node, effect) => {
         previous(node, effect);
         if (writer !== undefined || effect.kind !== "store" || effect.work.kind !== "write-batch")
           return;
+        if (!effect.work.writes.some(isTarget)) return;
         writer = node;
         isolate(cluster, node, "writer-cut");
         network.holdRequests(node, ms);
         cluster.timeline.after(ms, () => cluster.network.heal("writer-cut"));
       };
-      await cluster.runUntil(() => writer !== undefined, 500);
+      await cluster.runUntil(() => writer !== undefined, 700);
+      isTarget = () => true;
+      await cluster.runUntil(() => writer !== undefined, 300);
       cluster.beforeEffect = previous;
       return writer === undefined
         ? ""

@@ -1,0 +1,22 @@
+/**
+ * Random runs with only the fault `writer-cut` and one workload for retried writes. Each test is the killer
+ * of a mutant, which shows that the workload reaches the fault that it checks.
+ */
+import { test } from "vitest";
+import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
+import { expectRunToPass } from "../expect-run.ts";
+import { changeNames, faultNames } from "../faults/catalog.ts";
+import { operationNames } from "./operations.ts";
+
+const cluster = { nodes: 3, protocol: protocolVersionMax, consistent: false, seconds: 12 };
+
+test.each([
+  ["owner-sets", [14, 56, 61]],
+  ["crossed-patches", [16, 56, 65]],
+  ["long-runs", [16, 77]],
+])("the workload %s passes while writers are cut off", async (workload, seeds) => {
+  const enabled = ["writer-cut", workload];
+  const all = [...operationNames, ...changeNames, ...faultNames];
+  const without = all.filter((name) => !enabled.includes(name));
+  for (const seed of seeds) await expectRunToPass({ ...cluster, seed, with: enabled, without });
+});
