@@ -34,7 +34,9 @@ function versionsText(reply: AdminReply<"versions">): string {
       const ellipsis = bytes > head.length / 2 ? "…" : "";
       const when = new Date(time).toISOString();
       const name = field === undefined ? "" : `field ${escapeBytes(Buffer.from(field))}: `;
-      const content = `${name}${value}${ellipsis}${kind ? `  (${kind})` : ""}`;
+      // Every ordinary `set` stores the role "overwrite", so printing it would say nothing.
+      const note = kind === undefined || kind === "overwrite" ? "" : `  (${kind})`;
+      const content = `${name}${value}${ellipsis}${note}`;
       lines.push(`  ${formatDots([dot])}  ${when}  ${count(bytes)} B  ${content}${until}`);
     }
   }

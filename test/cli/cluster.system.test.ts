@@ -196,6 +196,7 @@ describe("admin commands", () => {
         "underReplicated",
         "rebuilding",
         "damagedTables",
+        "discardedValues",
         "singleRackPartitions",
         "hintsUnmerged",
         "unmergedKeys",

@@ -10,6 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createAuthority, issueCertificate, validFor } from "../../bin/certificates/authority.ts";
 import { makeCertificate } from "../../bin/certificates/certificate.ts";
 import { checkedTlsOptions } from "../../src/client/connection/tls.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseCertificateIdentity } from "../../src/server/auth/certificates.ts";
 import { ProofVerifier, parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
@@ -278,7 +279,7 @@ describe("a running node", () => {
       "Connection: Upgrade",
       "Sec-WebSocket-Version: 13",
       "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
-      "Sec-WebSocket-Protocol: everwrite.client.6",
+      `Sec-WebSocket-Protocol: everwrite.client.${protocolVersionMax}`,
       "Authorization: Bearer none",
       "",
       "",

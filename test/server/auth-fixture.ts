@@ -13,6 +13,7 @@ import {
 import type { CertificatePair } from "../../bin/certificates/certificate.ts";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { Role } from "../../src/server/auth/authorization.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
 import type { RunningNode } from "../../src/server/server.ts";
@@ -123,12 +124,12 @@ export class AuthFixture {
   tryUpgrade(
     { address }: Pick<RunningNode, "address">,
     options: {
-      readonly protocol?: "everwrite.client.6" | "everwrite.peer.7";
+      readonly protocol?: string;
       readonly headers?: Readonly<Record<string, string>>;
       readonly tls?: object | undefined;
     } = {},
   ): Promise<UpgradeOutcome> {
-    const { protocol = "everwrite.client.6", headers = {}, tls } = options;
+    const { protocol = `everwrite.client.${protocolVersionMax}`, headers = {}, tls } = options;
     const scheme = tls === undefined ? "ws" : "wss";
     const socket = new WebSocket(`${scheme}://${address}/`, protocol, { headers, ...tls });
     this.#closers.push(() => socket.terminate());

@@ -5,6 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import type { DialTls } from "../../src/transport/sockets.ts";
 
 export interface RawUpgradeOptions {
@@ -83,7 +84,7 @@ export async function rawUpgrade(
   options: RawUpgradeOptions = {},
 ): Promise<RawUpgradeResponse> {
   const {
-    protocol = "everwrite.client.6",
+    protocol = `everwrite.client.${protocolVersionMax}`,
     headers = {},
     earlyData,
     ignoresClose = false,
