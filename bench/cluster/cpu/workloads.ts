@@ -1,4 +1,4 @@
-/** The workloads of `bench cpu`. All but putMany use a fixed set of keys. */
+/** The workloads of `bench cpu`. All but put and putMany use a fixed set of keys. */
 
 import type { Client } from "../../../src/index.ts";
 import type { EverwriteBuild } from "../../lib/builds.ts";
@@ -57,7 +57,7 @@ export const cpuWorkloads: readonly CpuWorkload[] = [
       if (results.some(({ value }) => value === undefined)) throw new Error("a key was not found");
     },
   },
-  single("get", 1, ({ client }) => client.get(randomKey())),
+  ...[1, 64].map((callers) => single("get", callers, ({ client }) => client.get(randomKey()))),
   ...[1, 64].map((callers) =>
     single("set", callers, ({ client }) => client.set(randomKey(), randomValue())),
   ),
@@ -68,6 +68,9 @@ export const cpuWorkloads: readonly CpuWorkload[] = [
   ),
   single("increment", 64, ({ client }) =>
     client.increment(`count:${random.below(loadedKeyCount)}`),
+  ),
+  single("patch", 64, ({ client }) =>
+    client.patch(`object:${random.below(loadedKeyCount)}`, { [`f${random.below(8)}`]: redisValue }),
   ),
   // Of three nodes, the first leads every key, and the last forwards every command.
   ...["", "-forwarded"].flatMap((suffix, node) => [
@@ -83,6 +86,7 @@ export const cpuWorkloads: readonly CpuWorkload[] = [
 
 /** These run last: the faster build stores more keys, whose compactions would count towards later rows. */
 export const growingWorkloads: readonly CpuWorkload[] = [
+  single("put", 64, ({ client, nextNewIndex }) => client.put(keyAt(nextNewIndex()), randomValue())),
   putMany("putMany-100", smallValues),
   putMany("putMany-1000", new ValuePool(1000)),
 ];
