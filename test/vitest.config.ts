@@ -98,8 +98,6 @@ function project(name: string, tier: keyof typeof tierTimeouts, files: ProjectCo
     testTimeout: testMs,
     hookTimeout: testMs,
     expect: { poll: { timeout: waitMs } },
-    // Use the root's worker limit, which `--maxWorkers` can override.
-    maxWorkers: 0,
     ...files,
   };
   return { extends: true as const, test };
