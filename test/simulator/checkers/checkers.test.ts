@@ -361,6 +361,25 @@ describe("the reply checker", () => {
     },
   );
 
+  test.each([
+    { isCombined: true, isRecorded: true },
+    { isCombined: true, isRecorded: false },
+    { isCombined: false, isRecorded: true },
+  ])(
+    "a duplicate applies another call only if it is combined and records that call's ID: %o",
+    ({ isCombined, isRecorded }) => {
+      const monitor = createMonitor();
+      const put = putOf("milk");
+      const context = { ...emptyContext, operations: [put.operation] };
+      const change = { operation: putOf("eggs", 2).operation };
+      const versions = { ...noVersions, operations: isRecorded ? [put.operation] : [] };
+      const work = { kind: "write", key: cart, context, change, isCombined };
+      monitor.replies.onStoreResult(1, work, { kind: "written", versions, isDuplicate: true });
+      reportReply(monitor, put, storedWith(versions, 1));
+      expect(/never applied/.test(monitor.violations.join())).toBe(!(isCombined && isRecorded));
+    },
+  );
+
   test("detects a stale strict read, unless a disk was lost", () => {
     const [healthy, withDiskLoss] = [createMonitor(), createMonitor()];
     for (const monitor of [healthy, withDiskLoss]) {

@@ -11,6 +11,7 @@ import { requestsMax } from "../../../src/core/base/limits.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import { namedIdsOf } from "../../../src/core/requests/id-order.ts";
+import { containsOperation } from "../../../src/core/versions/operations.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import type { TestWork } from "../../core/harness/single-writes.ts";
 import { includesContext, includesDot } from "./causality.ts";
@@ -66,9 +67,12 @@ export class ReplyChecker {
       for (const id of work.context.operations) this.#attemptsOf(id).appliedBy ??= node;
     } else if (outcome.kind === "written") {
       // The node may have stopped before its store reported the attempt that this one has found.
-      const { siblings } = outcome.versions;
+      const { siblings, operations } = outcome.versions;
       if (siblings.some(({ operation }) => operation && this.#attemptsOf(operation) === attempts))
         attempts.appliedBy ??= node;
+      // A combined write records the IDs of its other calls even if its own value is a duplicate.
+      for (const id of work.isCombined ? work.context.operations : [])
+        if (containsOperation(operations, id)) this.#attemptsOf(id).appliedBy ??= node;
     } else if (outcome.kind === "failed" && outcome.applied === "no" && this.#written.has(work))
       attempts.rolledBack += 1;
   }
