@@ -62,6 +62,7 @@ import {
 import {
   countQuorumVotes,
   hasFullDiskReply,
+  isOverdueEarly,
   lastReadStep,
   nextReadStep,
   type ReadQuorum,
@@ -451,6 +452,11 @@ export class PendingGet extends PendingBatch {
         read.failure = "down";
       } else if (read.state !== "overdue" && now - read.sentAt >= overdueAfterMs) {
         peers.recordTimeout(read.node);
+        read.state = "overdue";
+      } else if (
+        read.state !== "overdue" &&
+        isOverdueEarly(read, this.reads, this.quorum, peers, now)
+      ) {
         read.state = "overdue";
       } else continue;
       this.trace?.add(now, read.node, read.failure ?? "is overdue");

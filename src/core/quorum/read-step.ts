@@ -1,6 +1,6 @@
 /** Chooses the next step of a read from the states of its replicas. */
 
-import type { NodeId } from "../base/ids.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
 import type { PeerView } from "../node-context.ts";
 import {
   countReplies,
@@ -30,6 +30,9 @@ export type ReadStep = "ask" | "wait" | "answer" | "answer-weakly" | "fail";
 
 type Peers = Pick<PeerView, "isWorthWaiting">;
 
+/** How long a read waits for a slow node whose reply would only confirm those of r other owners. */
+const slowReplicaTimeoutMs = 100;
+
 /** `mayAsk` is false once no candidate is left. */
 export function nextReadStep(
   reads: readonly ReplicaRead[],
@@ -50,6 +53,24 @@ export function nextReadStep(
       : read.state === "answered" || read.state === "failed";
   const maySkip = !quorum.isStrict && strong + weak >= quorum.size && reads.every(isHopeless);
   return waiting === 0 || maySkip ? lastReadStep(reads, quorum) : "wait";
+}
+
+/**
+ * Whether the reply of a node that is known to be slow is overdue before the replica timeout. An owner
+ * that is catching up casts a weak vote for an absent key, so the read asks the third owner. If that
+ * owner is slow, each read of an absent key would otherwise wait for the whole replica timeout.
+ */
+export function isOverdueEarly(
+  read: ReplicaRead,
+  reads: readonly ReplicaRead[],
+  quorum: ReadQuorum,
+  peers: Peers,
+  now: Millis,
+): boolean {
+  if (quorum.isStrict || now - read.sentAt < slowReplicaTimeoutMs) return false;
+  if (peers.isWorthWaiting(read.node, "memory", read.sentAt)) return false;
+  const { strong, weak } = countVotes(reads, (one) => (one.isOwner ? voteOf(one) : "none"));
+  return strong + weak >= quorum.size;
 }
 
 /** Ends a read that has too few up-to-date replies, and can wait no longer. */

@@ -182,17 +182,20 @@ test("a client reaches a majority of owners that most other nodes report as down
     expect(await s.settle(increment(bucket))).toBe(2);
   }));
 
-test("an update does not wait for a slow owner until its timeout while another catches up", () =>
+test("an update waits under 300 ms for a slow owner while another owner catches up", () =>
   runInBucket("siblings", options, async (s) => {
     const [first, second, third] = s.ownersOf("k");
     const bucket = await s.via([first]);
     distant(s, [third]);
-    await s.cluster.run(6_000);
+    // The latency bound applies from 10 s after the start of a fault.
+    await s.cluster.run(10_000);
     s.cluster.intercept = (from, to, message) => {
       if (from === second && message.kind === "read-reply") message.replicaState = "catching-up";
       return to === third && message.kind === "read";
     };
+    const start = s.cluster.timeline.now;
     expect(await s.settle(increment(bucket))).toBe(1);
+    expect(s.cluster.timeline.now - start).toBeLessThan(300);
   }));
 
 test("an update does not wait for a read that an owner lost just before it recovered", () =>
