@@ -22,7 +22,9 @@ import type { PeerTable } from "./peer-table.ts";
 import { rankOf } from "./questions.ts";
 import { SendDelay } from "./send-delay.ts";
 
-export interface HealthDeps extends LinkCongestionDeps, Pick<NodeContext, "self" | "loop"> {
+export interface HealthDeps
+  extends LinkCongestionDeps,
+    Pick<NodeContext, "self" | "loop" | "startedOf"> {
   readonly table: PeerTable;
   readonly liveness: Pick<Liveness, "version" | "expectReply" | "checkSilences" | "endSilence">;
   /** True while the node waits for the hints from before its start. */
@@ -291,7 +293,8 @@ export class Health implements LoadView {
 
   #onReport(now: Millis, peer: Peer, report: HealthReport): void {
     const previous = peer.reports.latest;
-    if (!peer.reports.accept(now, report, peer.health.hasContact)) return;
+    const gossipStarted = this.#deps.startedOf(peer.id);
+    if (!peer.reports.accept(now, report, peer.health.hasContact, gossipStarted)) return;
     if (report.fullForMs !== undefined) markFull(peer, now + report.fullForMs);
     peer.health.sendDelay.onConfirmed(now, report.probeClock);
     if (report.contactLosses !== (previous?.contactLosses ?? 0)) this.contactVersion += 1;

@@ -1,6 +1,7 @@
 /**
  * What a peer has said about itself in its pings, pongs and probes. Reports can arrive out of order,
- * so `latest` only moves to a higher sequence number of one process, or to a newer process.
+ * so `latest` only moves to a higher sequence number of one process, or to another process that has
+ * replaced it.
  */
 
 import type { HealthReport } from "../base/health.ts";
@@ -43,11 +44,13 @@ export class PeerReports {
     return this.#contacted !== undefined && this.#contacted !== this.#stopping;
   }
 
-  /** Returns false if the report is outdated. */
-  accept(now: Millis, report: HealthReport, hasContact: boolean): boolean {
+  /** Returns false if the report is outdated. `gossipStarted` is the peer's start time in its last heartbeat. */
+  accept(now: Millis, report: HealthReport, hasContact: boolean, gossipStarted?: Millis): boolean {
     const { started = 0, sequence = 0 } = this.#latest ?? {};
-    // A node that lost its directory can restart with an earlier time.
-    if (report.started < started && !this.#mayHaveRestarted) return false;
+    // A node that lost its directory can restart with an earlier time. A delayed report of its previous
+    // process can arrive after the link has changed, and then only gossip shows which process runs.
+    const mayBeRunning = this.#mayHaveRestarted || report.started === gossipStarted;
+    if (report.started < started && !mayBeRunning) return false;
     if (report.started === started && report.sequence <= sequence) return false;
     this.#mayHaveRestarted = false;
     this.#latest = report;

@@ -92,3 +92,23 @@ test.each([
   ping(0, 3, { reached });
   expect(health.relayFor(2)).toBe(relay);
 });
+
+test("a peer that restarts with an earlier time is heard after a delayed report of its previous process", () => {
+  const ring = new Ring(ringOf(["a:1", "b:1", "c:1"]), 1);
+  let gossipStarted = 20;
+  const { peers } = startPeers({ ring: () => ring, startedOf: () => gossipStarted });
+  const { health } = peers;
+  const healthy = health.reportFor(2)!;
+  const ping = (fields: Partial<HealthReport>): void => {
+    peers.onMessage(0, 2, { kind: "ping", sequence: 0, health: { ...healthy, ...fields } });
+    health.update();
+  };
+  ping({ started: 20, sequence: 1, cause: "slow-disk" });
+  peers.onLinkChanged(0, 2, true);
+  ping({ started: 20, sequence: 2, cause: "slow-disk" });
+  gossipStarted = 10;
+  ping({ started: 10, sequence: 1 });
+  expect(health.causeOf(2)).toBeUndefined();
+  ping({ started: 5, sequence: 9, cause: "slow-disk" });
+  expect(health.causeOf(2)).toBeUndefined();
+});
