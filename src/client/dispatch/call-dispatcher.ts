@@ -315,8 +315,11 @@ export class CallDispatcher {
     if (!call.mayBeApplied && (window.isFull || this.#waitingCalls[lane]!.size > 0))
       call.triedConnections = [];
     // A node asks for a long delay if it expects the call to time out. The default timeout can still
-    // restart, so limit that delay.
-    return deadline.isHard ? failed.retryAfterMs : Math.min(failed.retryAfterMs, backoffMsMax);
+    // restart, so limit that delay. Also limit it if an earlier attempt may be stored: the call would end
+    // with an unknown outcome, and only a retry can still succeed.
+    const isUncertain = call.mayBeApplied || (call.renewedIds?.earlierIds.length ?? 0) > 0;
+    if (deadline.isHard && !isUncertain) return failed.retryAfterMs;
+    return Math.min(failed.retryAfterMs, backoffMsMax);
   }
 
   #onFailure(call: Call, attempt: CallAttempt, failed: Failed, now: number): void {

@@ -215,6 +215,16 @@ describe("error replies", () => {
     expect(outcome.error).toMatchObject({ code: "OVERLOADED", message: "it is OVERLOADED" });
   });
 
+  test("a write that may be stored is retried even if retryAfterMs is past the deadline", async () => {
+    const { calls, connections } = createDispatcher(2);
+    const outcome = trackOutcome(calls.run(requestFor(putCommand, { timeoutMs: 2_000 })));
+    connections[0].answer(refusal("CLOSED", { applied: "maybe" }));
+    connections[1].answer(refusal("OVERLOADED", { retryAfterMs: 2_100 }));
+    await advanceTime(550);
+    expect(outcome.error).toBeUndefined();
+    expect(connections.flatMap(({ sent }) => sent)).toHaveLength(3);
+  });
+
   test("CLOSED is retried on another node immediately", async () => {
     const { calls, connections } = createDispatcher(2);
     const outcome = trackOutcome(calls.run(requestFor(putCommand)));
