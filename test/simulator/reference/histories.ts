@@ -20,12 +20,14 @@ export interface History<Change, Result, C extends ObservedCall<Change, Result>>
   resultsOf(writes: readonly Write<Change>[]): Result[];
   mustSee(call: C, other: C): boolean;
   maySee(call: C, other: C): boolean;
+  /** Whether `call` can supersede `other` by its operation ID, without the writes that `other` saw. */
+  mayReplace?(call: C, other: C): boolean;
 }
 
 export function isExplained<Change, Result, C extends ObservedCall<Change, Result>>(
   history: History<Change, Result, C>,
 ): boolean {
-  const { calls, final, resultsOf, mustSee, maySee } = history;
+  const { calls, final, resultsOf, mustSee, maySee, mayReplace } = history;
   const gives = (writes: Write<Change>[], observed: C["before"]): boolean =>
     observed === undefined || resultsOf(writes).includes(observed.result);
 
@@ -37,9 +39,10 @@ export function isExplained<Change, Result, C extends ObservedCall<Change, Resul
       if (rest.some((other) => other !== call && mustSee(call, other))) return false;
       let views: Write<Change>[][] = [[]];
       for (const [other, write] of applied) {
-        // Whoever sees a write also sees the effects of those that it saw.
+        // Whoever sees a write also sees the effects of those that it saw, unless it only names its ID.
+        const implied = mayReplace?.(call, other) ? [] : [...write.saw];
         const larger = views
-          .filter((view) => maySee(call, other) && [...write.saw].every((w) => view.includes(w)))
+          .filter((view) => maySee(call, other) && implied.every((w) => view.includes(w)))
           .map((view) => [...view, write]);
         views = mustSee(call, other) ? larger : [...larger, ...views];
       }

@@ -92,3 +92,23 @@ test("the search accepts only the totals that some causal order gives", () => {
   const put = call(2, set(101), { before: { result: 100 } });
   expect(finalsOf([...counts, put], false)).toEqual([102]);
 });
+
+test.each([true, false])(
+  "a set supersedes a patch without what that patch saw only if it names the patch's ID: %s",
+  (namesId) => {
+    const calls = [
+      { kind: "patch", fields: { book: 1, pen: 1 } },
+      { kind: "patch", fields: { cup: 2, pen: null } },
+      { kind: "set", value: { lamp: 3 } },
+    ].map((change, at) => ({ change, from: at, to: at, isAcknowledged: at !== 1 }));
+    const history = {
+      calls,
+      final: '{"book":1,"lamp":3}',
+      resultsOf: objectsOf,
+      mustSee: () => false,
+      maySee: (one, other) => other.from <= one.to,
+      mayReplace: (one, other) => namesId && one === calls[2] && other === calls[1],
+    };
+    expect(isExplained(history)).toBe(namesId);
+  },
+);

@@ -17,6 +17,8 @@ const timeoutMs = 2_000;
 const clockToleranceMs = 5;
 
 interface TimedCall<Change, Result> extends ObservedCall<Change, Result> {
+  /** The index of the client that made the call. */
+  readonly caller: number;
   readonly start: number;
   readonly end: number;
 }
@@ -26,6 +28,10 @@ interface Key<Change, Result> {
   readonly isStrict: boolean;
   readonly calls: Omit<TimedCall<Change, Result>, "from" | "to">[];
   callCount: number;
+}
+
+function hasKind(change: object, ...kinds: unknown[]): boolean {
+  return "kind" in change && kinds.includes(change.kind);
 }
 
 export class ModelWorkload<Change extends object, Result> implements Workload {
@@ -92,7 +98,8 @@ export class ModelWorkload<Change extends object, Result> implements Workload {
       isAcknowledged = false;
     }
     const { change, before, after } = call;
-    key.calls.push({ change, before, after, isAcknowledged, start, end: timeline.now });
+    const caller = this.#clients.indexOf(client);
+    key.calls.push({ caller, change, before, after, isAcknowledged, start, end: timeline.now });
   }
 
   #isExplained(key: Key<Change, Result>, final: Result): boolean {
@@ -115,6 +122,13 @@ export class ModelWorkload<Change extends object, Result> implements Workload {
       final,
       resultsOf: this.#type.resultsOf,
       maySee: (call, other) => other.start <= latestEffectOf(call),
+      // A set or delete names its client's uncertain patches, even if its read has missed them.
+      mayReplace: (call, other) =>
+        hasKind(call.change, "set", "delete") &&
+        hasKind(other.change, "patch") &&
+        !other.isAcknowledged &&
+        other.caller === call.caller &&
+        other.end <= call.start,
       mustSee: (call, other) => {
         if (!other.isAcknowledged || other.end >= call.start) return false;
         if (haveQuorumsOverlapped) return true;
