@@ -51,7 +51,10 @@ export function connect(
   if (node === undefined || requests === undefined) return undefined;
   const access = accessOf[kind] ?? "write";
   const attempt: Attempt = { operation, access, timeoutMs: deadlineMsDefault, via: [node] };
-  const { scriptCache } = cluster.hostOf(node)!.incarnation!;
+  const incarnation = cluster.hostOf(node)!.incarnation!;
+  const { scriptCache } = incarnation;
+  /** False once the node's process has ended. `send` does not reach the process that replaces it. */
+  const isOpen = (): boolean => cluster.hostOf(node)?.incarnation === incarnation;
   const send = async <T>(
     request: (requests: RequestService, scriptCache: ScriptCache) => Promise<T>,
   ): Promise<T> => {
@@ -85,7 +88,7 @@ export function connect(
           write,
         )
       : runHttp(write);
-  return { attempt, send, runHttp, writeHttp };
+  return { attempt, isOpen, send, runHttp, writeHttp };
 }
 
 /** Opens a connection. `run` returns the last command's reply, or throws the error that it holds. */

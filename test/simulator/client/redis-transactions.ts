@@ -267,6 +267,9 @@ export const redisTransactionOperations: Record<string, Operation> = {
     const pipeline = pickPipeline(caller, keys);
     if (pipeline.length > 1 && caller.chance(30))
       await reserve(connection, keyOf(bucket.name, Buffer.from(pipeline[0]!.parts[0]!.key.name)));
+    // If the node crashed during the reservation, that wait took 20 s. The commands would get no reply
+    // from the crashed process, and the model would count them as failures of the restarted node.
+    if (!connection.isOpen()) return;
     const start = cluster.timeline.now;
     const positions = pipeline.map((_, index) => ({ id, index, successors: [] as number[] }));
     const calls = pipeline.map((plan, index) => {
