@@ -8,6 +8,8 @@
  *
  * Fewer members than a write quorum may be unreachable, because every acknowledged write is then on
  * a member that answered. A data centre with fewer owners than w has a smaller quorum.
+ * A removed node counts as unreachable until its partitions have moved. It may still run, and can then
+ * acknowledge writes together with a member that has missed the removal.
  * Any voter can run steps 2 and 3, and does so if the creator has failed.
  *
  * Step 2 also raises the home's ballots above those of the other data centres. Their tombstones from
@@ -22,6 +24,7 @@ import type { BucketUpdate } from "../ring/bucket-changes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { beginCreation, endCreation } from "../ring/pending-buckets.ts";
+import { removedOwnersOf } from "../ring/removals.ts";
 import type { RingView } from "../ring/ring.ts";
 import { dataBearingMembers, type RingState } from "../ring/ring-state.ts";
 import { type Ballot, ballotAbove, highestBallot, noBallot } from "../versions/ballots.ts";
@@ -167,9 +170,10 @@ export class BucketCreations {
     const { state } = ring();
     const w = findBucket(state, bucket)?.w || this.#deps.w;
     const members = dataBearingMembers(state);
+    const removed = removedOwnersOf(state).map(({ id }) => id);
     const checkQuorum = (answers: Answers): Failed | undefined => {
-      const silent = members.filter((node) => !answers.has(node));
-      if (silent.length >= w) return unreachableError(bucket, silent, w);
+      const silent = [...members.filter((node) => !answers.has(node)), ...removed];
+      if (silent.length >= w) return unreachableError(bucket, silent, removed, w);
       const dc = findSilentDataCentre(ring(), silent, w);
       return dc === undefined ? undefined : silentDataCentreError(bucket, dc);
     };
@@ -240,9 +244,16 @@ function notEmptyError(bucket: string, node: NodeId, place: "hints" | "data"): F
   return failed("BUCKET_EXISTS", `${problem}, and ${rule}; drop it first, or use another name`);
 }
 
-function unreachableError(bucket: string, nodes: readonly NodeId[], w: number): Failed {
+function unreachableError(
+  bucket: string,
+  nodes: readonly NodeId[],
+  removed: readonly NodeId[],
+  w: number,
+): Failed {
   const problem = `cannot check that bucket ${JSON.stringify(bucket)} has no data`;
-  const cause = `no reply from ${nodes.map((node) => `node ${node}`).join(", ")}`;
+  const describe = (node: NodeId): string =>
+    removed.includes(node) ? `node ${node} (its removal has not finished)` : `node ${node}`;
+  const cause = `no reply from ${nodes.map(describe).join(", ")}`;
   const remedy = `with w=${w}, at most ${w - 1} may be down`;
   return failed("QUORUM_UNAVAILABLE", `${problem}: ${cause}; ${remedy}`);
 }

@@ -144,6 +144,31 @@ describe("creating a consistent bucket", () => {
     expect(cluster.ringOf(2).buckets.map(({ name }) => name)).toEqual(["locks"]);
   });
 
+  test("is refused while a removed owner and a member can form a write quorum", async () => {
+    const cluster = await startCluster({ nodes: 5, partitions: 8 });
+    const [removed, member, creator] = cluster.ring.owners[0] as [NodeId, NodeId, NodeId];
+    const others = cluster.ids.filter((id) => id !== removed && id !== member);
+    cluster.network.partition([removed, member], others);
+    await cluster.run(8_000);
+    await cluster.admin(creator, "remove", { node: removed });
+    const refusal = await cluster.admin(creator, "bucket-create", consistent).catch(String);
+    expect(await set(cluster, member, "acknowledged")).toMatchObject({ acks: 2 });
+    expect(refusal).toContain("QUORUM_UNAVAILABLE");
+    expect(refusal).toContain(`node ${member}, node ${removed} (its removal has not finished)`);
+    cluster.network.heal();
+    await cluster.run(10_000);
+    expect(await get(cluster, creator)).toEqual(["acknowledged"]);
+  });
+
+  test("succeeds during a removal if every member answers", async () => {
+    const cluster = await startCluster({ nodes: 5, partitions: 8 });
+    cluster.crash(5);
+    await cluster.run(8_000);
+    await cluster.admin(1, "remove", { node: 5 });
+    expect(cluster.ringOf(1).owners.flat()).toContain(5);
+    await cluster.admin(1, "bucket-create", consistent);
+  });
+
   test("succeeds for fifty concurrent requests in two data centres", async () => {
     const cluster = await startCluster({ nodes: 6, dcOf: (id) => (id <= 3 ? "east" : "west") });
     const { epoch } = cluster.ring;
