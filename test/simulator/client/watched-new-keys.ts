@@ -15,7 +15,8 @@ export class WatchedNewKeys implements Workload {
   readonly #deps: WorkloadDeps;
   readonly #writers: readonly Bucket<string>[];
   #watch: Watch<string, string> | undefined;
-  #keyCount = 0;
+  /** When the write of each key began. */
+  readonly #writtenAt = new Map<string, number>();
 
   constructor(deps: WorkloadDeps) {
     this.#deps = deps;
@@ -25,11 +26,13 @@ export class WatchedNewKeys implements Workload {
   }
 
   async step(): Promise<void> {
-    const { random } = this.#deps;
+    const { network, random } = this.#deps;
     if (this.#watch === undefined) void unlessFailed(this.#follow());
     const writer = this.#writers[random.below(this.#writers.length)]!;
     const options = { ttlMs: random.below(2) === 0 ? yearMs : undefined };
-    await unlessFailed(writer.put(`${prefix}${++this.#keyCount}`, "value", options));
+    const key = `${prefix}${this.#writtenAt.size + 1}`;
+    this.#writtenAt.set(key, network.cluster.timeline.now);
+    await unlessFailed(writer.put(key, "value", options));
   }
 
   async endWatch(): Promise<void> {
@@ -39,12 +42,12 @@ export class WatchedNewKeys implements Workload {
   async #follow(): Promise<void> {
     const { conditions, network, random, report } = this.#deps;
     const { timeline } = network.cluster;
-    const startedAt = timeline.now;
     const changesOnly = random.below(2) === 0;
     this.#watch = this.#writers[0]!.watch({ prefix, changesOnly, keyEncoding: "utf8" });
     for await (const event of this.#watch) {
       if (event.type !== "delete") continue;
-      const isExempt = !conditions.hadFeature(watchChangeKinds, startedAt, timeline.now);
+      const writtenAt = this.#writtenAt.get(event.key)!;
+      const isExempt = !conditions.hadFeature(watchChangeKinds, writtenAt, timeline.now);
       if (!conditions.exemptions.applies("watch-protocol-6", isExempt))
         report(
           bucketName,
