@@ -33,30 +33,20 @@ import {
 } from "../ring/features.ts";
 import { BatchWork } from "../updates/batch-work.ts";
 import { isDecimal } from "../updates/counter.ts";
-import {
-  baseOfIncrement,
-  baseOfReset,
-  replacedByAll,
-  withExpiredCounts,
-} from "../updates/counter-base.ts";
 import { CounterWriters } from "../updates/counter-writers.ts";
 import { mayHaveMissedCounter } from "../updates/degraded-sets.ts";
 import { readDigestOf } from "../updates/read-digest.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 import {
-  applyUpdate,
   checkCondition,
   conditionOf,
   isDeduplicated,
-  type KeyState,
   keepsExpiry,
   type Update,
-  type UpdateContext,
 } from "../updates/update.ts";
 import { roleOfSet } from "../updates/write-marks.ts";
 import { stampOf } from "../versions/ballots.ts";
 import { comparableOperations } from "../versions/future-operations.ts";
-import { isLaterWrite } from "../versions/last-write-wins.ts";
 import { expiresAsWhole } from "../versions/lifetimes.ts";
 import {
   asRepeated,
@@ -67,7 +57,7 @@ import {
   type Operation,
 } from "../versions/operations.ts";
 import type { PutRole } from "../versions/sibling.ts";
-import { type CounterBase, contextOf, noVersions, withExpiry } from "../versions/versions.ts";
+import { contextOf, noVersions, withExpiry } from "../versions/versions.ts";
 import {
   type Edited,
   type EditorContext,
@@ -75,12 +65,11 @@ import {
   isUninformedModify,
   KeyEditor,
 } from "./key-editor.ts";
+import { KeyReplacer } from "./key-replacer.ts";
 import { isPlainSet, refusalForRivals, SetRivals, withSortedSets } from "./set-order.ts";
 
 type Deps = CoordinatorDeps & { now(): Millis };
 type Found = ResultOf<"found">;
-
-const noBytes = new Uint8Array(0);
 
 /** The updates of one write, applied in order. */
 export interface Plan {
@@ -97,24 +86,13 @@ interface AppliedBatch {
   readonly mustWrite: boolean;
 }
 
-/** A write that replaces all the values that it read. */
-interface Replacement {
-  readonly state: KeyState;
-  readonly operations: readonly Operation[];
-  /** The update whose ID the write takes. Undefined if the write needs an ID of its own. */
-  readonly source: UpdateCommand | undefined;
-  /** True if the values are those that were read. */
-  readonly keepsValues: boolean;
-  /** False after a set or a delete, and under last-write-wins. */
-  readonly keepsExpired: boolean;
-  /** False if every update was a duplicate or had no effect. */
-  readonly hasChanged: boolean;
-  readonly counterBase: CounterBase | undefined;
-  readonly role: PutRole | undefined;
-  /** The last change is a `modify`, which must not outrank a value that it could not read. */
-  readonly isModify: boolean;
-  /** The last change is a `modify` whose call gave no TTL. */
-  readonly followsExpiry: boolean;
+/** A batch whose write replaces all the values that it read. */
+interface Replacement extends AppliedBatch {
+  readonly replacer: KeyReplacer;
+  /** The set or `modify` whose value the write stores, and the IDs that the batch added before it. */
+  readonly writer:
+    | { readonly command: UpdateCommand; readonly priorIds: readonly Operation[] }
+    | undefined;
 }
 
 export class UpdatePlanner {
@@ -260,108 +238,82 @@ export class UpdatePlanner {
     return { outcomes, put };
   }
 
-  /**
-   * The write takes the ID of the set or `modify` whose value it stores (set-order.ts). If that set has a
-   * rival, the batch is planned again with `refusesRivals`. Otherwise the other sets need no check,
-   * because their values are not stored.
-   */
-  #planReplacement(key: Key, tasks: readonly KeyTask[], found: Found, refusesRivals = false): Plan {
-    const { wallTime, now } = this.#deps;
-    const ordersById = supports(this.#deps.ring().state, orderedIds);
-    const { ttlMs, resolver } = requestDefaultsOf(this.#deps, key.bucket);
-    const stored = found.stored!;
-    const add = this.#adderFor(key);
-    const context: UpdateContext = {
-      now: wallTime(now()),
-      bucketTtlMs: ttlMs,
-      version: () => undefined,
-      digest: () => {
-        digest ??= readDigestOf(found);
-        return state === read ? digest : undefined;
-      },
-      add: (values, by) => add(values, by, replacedByAll(siblings)),
-    };
-    const isLww = resolver === "lww";
-    const read = stateOf(found, isLww);
-    let state = read;
-    let siblings = stored.counted;
-    let counterBase: CounterBase | undefined;
-    let digest: string | undefined;
-    let last: Update | undefined;
-    let writer: { readonly command: UpdateCommand; readonly priorIdCount: number } | undefined;
-    let keepsExpired = !isLww;
-    const work = new BatchWork(this.#deps.tuning?.batchWorkBytesMax);
-    const { outcomes, operations, mustWrite } = this.#applyEach(
-      tasks,
-      found,
-      work,
-      (update, id, command, batchIds) => {
-        if (update.kind === "patch") return failed("NOT_READY", "the bucket has changed; retry");
-        const refusal = refusesRivals ? this.#checkRivals(command, found, batchIds) : undefined;
-        if (refusal !== undefined) return refusal;
-        // An expire compares the siblings, and an increment parses them.
-        if (isEdit(update) && state.values.length > 1)
-          for (const { length } of state.values) work.addCopy(length * state.values.length);
-        const outcome = applyUpdate(state, update, context);
-        if (outcome.kind === "failed") return outcome;
-        // An overwrite also replaces expired counts, which a concurrent write may have extended.
-        if (keepsExpired && isOverwrite(update))
-          siblings = withExpiredCounts(siblings, stored.versions.siblings);
-        keepsExpired &&= !isOverwrite(update);
-        state = outcome.state;
-        writer = update.kind === "set" ? { command, priorIdCount: batchIds.length } : undefined;
-        if (conditionOf(update) !== undefined) this.#setRivals.addModify(id);
-        if (update.kind !== "expire") {
-          const [value] = state.values;
-          last = update;
-          if (value !== undefined && update.kind === "increment")
-            counterBase = baseOfIncrement(siblings);
-          else counterBase = baseOfReset(value, siblings, context.now);
-          const isKept = value !== undefined || (counterBase !== undefined && this.#mayEdit(key));
-          siblings = isKept
-            ? [{ value: value ?? noBytes, time: Math.floor(context.now), counterBase }]
-            : [];
-        }
-        // A delete always leaves a tombstone, because the read may have missed a value.
-        const isWrite = state !== read || update.kind === "delete";
-        return { kind: "applied", count: outcome.count, isWrite };
-      },
-    );
+  #planReplacement(key: Key, tasks: readonly KeyTask[], found: Found): Plan {
+    const { wallTime, now, ring } = this.#deps;
+    let batch = this.#applyReplacing(key, tasks, found, () => undefined);
+    // Only the set whose value is stored must have no rival (set-order.ts). If it is refused, an earlier
+    // set takes its place, so the batch runs again with a check of every set.
+    const { writer } = batch;
+    const isChecked = batch.mustWrite && writer !== undefined && supports(ring().state, orderedIds);
+    if (isChecked && this.#checkRivals(writer.command, found, writer.priorIds) !== undefined)
+      batch = this.#applyReplacing(key, tasks, found, (command, priorIds) =>
+        this.#checkRivals(command, found, priorIds),
+      );
+    const { outcomes, mustWrite, replacer } = batch;
     if (!mustWrite) return { outcomes, put: undefined };
-    let source = outcomes.length === 1 ? updateOf(tasks[0]!) : undefined;
-    if (ordersById && writer === undefined) source = onlyAppliedOf(tasks, outcomes);
-    else if (ordersById && writer !== undefined) {
-      const { command, priorIdCount } = writer;
-      const batchIds = operations.slice(0, priorIdCount);
-      if (!refusesRivals && this.#checkRivals(command, found, batchIds) !== undefined)
-        return this.#planReplacement(key, tasks, found, true);
-      // A rival remains only if the sender is of release 0.6.0, or a clock is far ahead.
-      const hasRival = isPlainSet(command) && this.#rivalsOf(command, found, batchIds).length > 0;
-      source = hasRival ? undefined : command;
-    }
-    // A condition holds only for the first change of a batch.
-    const isModify = last !== undefined && conditionOf(last) !== undefined;
-    const readExpiry = read.values.length > 0 ? read.expiresAt : undefined;
-    const replacement: Replacement = {
-      state,
-      operations,
-      source,
-      keepsValues: last === undefined,
-      keepsExpired,
-      hasChanged: state !== read,
-      counterBase,
-      role: last?.kind === "set" ? this.#roleOf(last.value, isModify, stored) : undefined,
-      isModify,
-      followsExpiry: isModify && last?.kind === "set" && keepsExpiry(last, readExpiry, context.now),
-    };
-    const put = this.#putFor(tasks.slice(0, outcomes.length), found, replacement);
+    const stored = found.stored!;
+    const put = this.#putFor(tasks.slice(0, outcomes.length), found, batch);
     // A duplicate stores the values that it read again, under their own dots. Under its operation ID,
     // replicas that know that ID as superseded would drop them. A deleted counter's base counts as a value.
     const isKept =
       put.value !== undefined || stored.versions.siblings.some(({ role }) => role === "delete");
-    if (last === undefined && isKept)
-      return { outcomes, put: keepingDots(put, stored, replacement, wallTime(now())) };
-    return { outcomes, put: keepsExpired && put.value ? keepingExpired(put, stored) : put };
+    if (replacer.last === undefined && isKept)
+      return { outcomes, put: keepingDots(put, stored, batch, wallTime(now())) };
+    const keepsExpired = replacer.keepsExpired && put.value !== undefined;
+    return { outcomes, put: keepsExpired ? keepingExpired(put, stored) : put };
+  }
+
+  /** Applies each update that `check` does not refuse. */
+  #applyReplacing(
+    key: Key,
+    tasks: readonly KeyTask[],
+    found: Found,
+    check: (command: UpdateCommand, priorIds: readonly Operation[]) => Failed | undefined,
+  ): Replacement {
+    const { wallTime, now, tuning } = this.#deps;
+    const context = {
+      now: wallTime(now()),
+      bucketTtlMs: requestDefaultsOf(this.#deps, key.bucket).ttlMs,
+      isLww: !this.#mayEdit(key),
+      add: this.#adderFor(key),
+    };
+    const work = new BatchWork(tuning?.batchWorkBytesMax);
+    const replacer = new KeyReplacer(found, context, work);
+    let lastSet: UpdateCommand | undefined;
+    let priorIdCount = 0;
+    const { outcomes, operations, mustWrite } = this.#applyEach(
+      tasks,
+      found,
+      work,
+      (update, id, command, priorIds) => {
+        if (update.kind === "patch") return failed("NOT_READY", "the bucket has changed; retry");
+        const outcome = check(command, priorIds) ?? replacer.apply(update);
+        if (outcome.kind === "failed") return outcome;
+        lastSet = update.kind === "set" ? command : undefined;
+        priorIdCount = priorIds.length;
+        if (conditionOf(update) !== undefined) this.#setRivals.addModify(id);
+        // A delete always leaves a tombstone, because the read may have missed a value.
+        const isWrite = replacer.hasChanged || update.kind === "delete";
+        return { kind: "applied", count: outcome.count, isWrite };
+      },
+    );
+    const writer = lastSet && { command: lastSet, priorIds: operations.slice(0, priorIdCount) };
+    return { outcomes, operations, mustWrite, replacer, writer };
+  }
+
+  /** Returns the update whose ID the write takes, or undefined if it needs an ID of its own. */
+  #sourceOf(
+    tasks: readonly KeyTask[],
+    found: Found,
+    { outcomes, writer }: Replacement,
+  ): UpdateCommand | undefined {
+    if (!supports(this.#deps.ring().state, orderedIds))
+      return outcomes.length === 1 ? updateOf(tasks[0]!) : undefined;
+    if (writer === undefined) return onlyAppliedOf(tasks, outcomes);
+    const { command, priorIds } = writer;
+    // A rival remains only if the sender is of release 0.6.0, or a clock is far ahead.
+    const hasRival = isPlainSet(command) && this.#rivalsOf(command, found, priorIds).length > 0;
+    return hasRival ? undefined : command;
   }
 
   /** `batch` has the IDs that the earlier updates of the batch add to the key. */
@@ -412,38 +364,45 @@ export class UpdatePlanner {
     );
   }
 
-  #putFor(tasks: readonly KeyTask[], found: Found, plan: Replacement): PutCommand {
+  #putFor(tasks: readonly KeyTask[], found: Found, batch: Replacement): PutCommand {
     const { wallTime, now, random } = this.#deps;
     const { key } = updateOf(tasks[0]!);
-    const { values, expiresAt } = plan.state;
+    const { read, state, last, counterBase } = batch.replacer;
+    const { values, expiresAt } = state;
     const { vector, dots, operations } = found.context;
-    const at = Math.floor(wallTime(now()));
-    const sourceId = plan.source && this.#idOf(plan.source, found);
+    const time = wallTime(now());
+    const source = this.#sourceOf(tasks, found, batch);
+    const sourceId = source && this.#idOf(source, found);
     const id = sourceId
-      ? (plan.operations.find((one) => isSameOperation(one, sourceId)) ?? sourceId)
-      : { at, nonce: random.below(2 ** 32), retried: false };
-    const superseded = plan.operations.filter((one) => one !== id);
+      ? (batch.operations.find((one) => isSameOperation(one, sourceId)) ?? sourceId)
+      : { at: Math.floor(time), nonce: random.below(2 ** 32), retried: false };
+    const superseded = batch.operations.filter((one) => one !== id);
+    const set = last?.kind === "set" ? last : undefined;
+    const readExpiry = read.values.length > 0 ? read.expiresAt : undefined;
     return {
       ...this.#basicPut(tasks, id),
       context: { vector, dots, operations: joinOperations(operations, superseded) },
       value: values.at(-1),
-      counterBase: plan.counterBase,
-      isCombined: (plan.source && !plan.keepsValues && tasks.length > 1) || undefined,
+      counterBase,
+      isCombined: (source && last && tasks.length > 1) || undefined,
       hasExactBase: this.#mayEdit(key) || undefined,
-      role: plan.role,
-      followsExpiry: plan.followsExpiry || undefined,
+      role: set && this.#roleOf(set.value, isModify(set), found.stored!),
+      followsExpiry: (set && isModify(set) && keepsExpiry(set, readExpiry, time)) || undefined,
       expiresAt,
       olderSiblings:
         values.length > 1 ? values.slice(0, -1).map((value) => ({ value, expiresAt })) : undefined,
-      writtenAt: this.#timestampFor(key, found, plan),
+      writtenAt: this.#timestampFor(key, found, last),
     };
   }
 
-  /** Under last-write-wins, a new timestamp would hide a value that the read did not return. */
-  #timestampFor(key: Key, found: Found, plan: Replacement): Millis | undefined {
+  /**
+   * Under last-write-wins, a new timestamp would hide a value that the read did not return. `last` is the
+   * last update that changed the values.
+   */
+  #timestampFor(key: Key, found: Found, last: Update | undefined): Millis | undefined {
     if (requestDefaultsOf(this.#deps, key.bucket).resolver !== "lww") return undefined;
-    if (plan.keepsValues) return Math.max(0, ...found.written.map(({ time }) => time));
-    const isBackdated = plan.isModify && this.#mayMissWrites(key, found);
+    if (last === undefined) return Math.max(0, ...found.written.map(({ time }) => time));
+    const isBackdated = isModify(last) && this.#mayMissWrites(key, found);
     return isBackdated ? latestWriteTimeOf(found) + 1 : undefined;
   }
 
@@ -466,16 +425,18 @@ export function remainingMsOf(now: Millis, tasks: readonly KeyTask[]): Millis {
 function keepingDots(
   put: PutCommand,
   stored: StoredKey,
-  plan: Replacement,
+  { replacer, operations: ids }: Replacement,
   now: Millis,
 ): PutCommand {
   const { versions, visible } = stored;
   const setAt = Math.max(Math.floor(now), ...visible.map(({ expirySetAt = 0 }) => expirySetAt + 1));
   const siblings = versions.siblings.map((one) =>
-    plan.hasChanged && visible.includes(one) ? withExpiry(one, put.expiresAt!, setAt) : one,
+    replacer.hasChanged && visible.includes(one) ? withExpiry(one, put.expiresAt!, setAt) : one,
   );
-  const hidden = plan.keepsExpired ? [] : versions.siblings.filter((one) => !visible.includes(one));
-  const operations = joinOperations(noVersions.operations, plan.operations);
+  const hidden = replacer.keepsExpired
+    ? []
+    : versions.siblings.filter((one) => !visible.includes(one));
+  const operations = joinOperations(noVersions.operations, ids);
   return {
     ...put,
     context: contextOf({ ...noVersions, operations, siblings: hidden }),
@@ -506,9 +467,9 @@ function keepingExpired(put: PutCommand, { versions, visible }: StoredKey): PutC
   return { ...put, context, kept: { ...versions, siblings } };
 }
 
-/** A `modify` is a set with a condition. */
-function isOverwrite(update: UpdateCommand["update"]): boolean {
-  return update.kind === "delete" || (update.kind === "set" && update.condition === undefined);
+/** A `modify` is a write with a condition, which holds only for the first change of a batch. */
+function isModify(update: Update): boolean {
+  return conditionOf(update) !== undefined;
 }
 
 export function updateOf({ command }: KeyTask): UpdateCommand {
@@ -550,14 +511,4 @@ function onlyAppliedOf(
 
 function isHighest(operation: Operation, { context }: Found, now: Millis): boolean {
   return isNewerThanAll(operation, comparableOperations(context.operations, now));
-}
-
-/** Under last-write-wins the winner's expiry counts, and otherwise the latest. */
-function stateOf({ values, written, expiries = [] }: Found, isLww: boolean): KeyState {
-  const siblings = values
-    .map((value, index) => ({ value, ...written[index]!, expiresAt: expiries[index] ?? 0 }))
-    .sort((a, b) => Number(isLaterWrite(a, b)) - Number(isLaterWrite(b, a)));
-  const times = (isLww ? siblings.slice(-1) : siblings).map(({ expiresAt }) => expiresAt);
-  const expiresAt = times.includes(0) ? 0 : Math.max(0, ...times);
-  return { values: siblings.map(({ value }) => value), expiresAt };
 }
