@@ -5,12 +5,11 @@ import type { Millis } from "../base/ids.ts";
 import { hasOwnToken, type Key } from "../base/key.ts";
 import type { PageEntry } from "../commands.ts";
 import { lockRecord } from "../protocol/transaction.ts";
-import { viewOf, withOneValue, withoutHidden } from "../requests/visible.ts";
+import { withOneValue } from "../requests/visible.ts";
 import type { BucketResolver, Consistency } from "../ring/ring-state.ts";
-import { countsReadFrom } from "../updates/counter-base.ts";
 import { isResponseKey } from "../updates/idempotency.ts";
 import { stampOf } from "../versions/ballots.ts";
-import { lockSiblingOf, storedValueOf, withoutLock } from "../versions/locks.ts";
+import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import {
   compareDots,
@@ -19,8 +18,8 @@ import {
   isSameDot,
   noVersions,
   type Versions,
-  withReceipts,
 } from "../versions/versions.ts";
+import { listedRecordOf, pageEntryOf } from "./listed-record.ts";
 
 export interface ReplicaPage {
   readonly entries: readonly Entry[];
@@ -111,17 +110,17 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       if (quorum.replyCount > quorum.majority) versions = copies.reduce(merge);
       lacksCopies ||= compareStamps(copies[0]!, copies.at(-1)!) !== 0;
     }
-    versions = withReceipts(versions, undefined);
     const consistency = options.consistentBuckets?.get(key.bucket);
     // A pending bucket may stay ordinary, or already be consistent in a later ring.
     if (options.ordinaryOnly && consistency && withOneValue(versions).siblings.length > 0) continue;
     const isConsistent = options.isSnapshot || (consistency !== undefined && !consistency.pending);
-    if (isConsistent) versions = withOneValue(versions);
-    const isLocked = isConsistent && lockSiblingOf(versions) !== undefined;
+    const rule = { now, resolver, isConsistent };
+    const record = listedRecordOf(versions, rule);
+    const { view, isLocked } = record;
+    versions = record.versions;
     const majority = (isConsistent && options.majorityOf?.(key)) || 1;
     const isUnconfirmed =
       isLocked || (majority > 1 && !hasCopies(versions, all.slice(from, at), majority));
-    const view = viewOf(withoutLock(versions).siblings, { now, resolver });
     const isListed = view.values.length > 0 || options.withDeleted === true || isUnconfirmed;
     if (!isListed) continue;
     if (options.withDeleted && view.values.length === 0 && isResponseKey(key)) continue;
@@ -135,11 +134,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       unconfirmedAt.push(merged.length);
       lacksCopies ||= !isLocked;
     }
-    if (options.keysOnly) merged.push({ key, versions: noVersions });
-    else {
-      const counts = isConsistent ? undefined : countsReadFrom(view.counted);
-      merged.push({ key, versions: withoutHidden(versions, view), number: view.number, counts });
-    }
+    merged.push(options.keysOnly ? { key, versions: noVersions } : pageEntryOf(key, record, rule));
   }
   return { entries: merged, next: endKey, unconfirmedAt, lacksCopies };
 }
