@@ -2,7 +2,7 @@
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
-import type { Fields } from "../../src/core/updates/patch.ts";
+import type { Fields } from "../../src/core/updates/json-object.ts";
 import { clusterCodes, messageOf } from "../../src/errors.ts";
 import { decodeSettings } from "../../src/settings/settings-text.ts";
 import { parseKeyArgument, parseTtls, readValue } from "../cli/arguments.ts";
@@ -75,8 +75,9 @@ async function readPatch(invocation: Invocation): Promise<{ text: Uint8Array; fi
   const bytes = await readValue({ ...invocation, valueSyntax: undefined }, valueBytesMax);
   const json = decodeText(bytes);
   const text = Buffer.from(json);
-  const { invalidPatch, splitObject } = await import("../../src/core/updates/patch.ts");
-  const fields = splitObject(text);
+  const { parseFields } = await import("../../src/core/updates/json-object.ts");
+  const { invalidPatch } = await import("../../src/core/updates/patch.ts");
+  const fields = parseFields(text);
   if (fields !== undefined) return { text, fields };
   const [problem, remedy] = invalidPatch(text).message.split(/; (?=send )/);
   const quoting = "if a Windows shell has changed the quotes, use --file";

@@ -12,7 +12,7 @@
 import { toMapKey } from "../../core/base/key.ts";
 import { repeatedOperationsMax } from "../../core/base/limits.ts";
 import { isRepeatable, type PutCommand, type UpdateCommand } from "../../core/commands.ts";
-import { splitObject } from "../../core/updates/patch.ts";
+import { parseFields } from "../../core/updates/json-object.ts";
 import { type Operation, olderSiblingId } from "../../core/versions/operations.ts";
 import type { Call, CallRequest } from "./call.ts";
 
@@ -99,6 +99,6 @@ function idsOf(command: PutCommand | UpdateCommand): Operation[] {
 /** Returns undefined unless the command is a patch that has a field. */
 function fieldNamesOf(command: PutCommand | UpdateCommand): string[] | undefined {
   if (command.kind !== "update" || command.update.kind !== "patch") return undefined;
-  const fields = splitObject(command.update.fields);
+  const fields = parseFields(command.update.fields);
   return fields?.size ? [...fields.keys()] : undefined;
 }

@@ -5,7 +5,8 @@ import { describeType } from "../../../native-free-engine/base/text.ts";
 import { describeKey, type ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
 import { exceededJsonLimit, valueJsonLimits } from "../../core/base/json-limits.ts";
 import { fieldsMax, valueBytesMax } from "../../core/base/limits.ts";
-import { type Fields, MutableObject, objectOf, splitObject } from "../../core/updates/patch.ts";
+import { type Fields, parseFields } from "../../core/updates/json-object.ts";
+import { MutableObject, objectOf } from "../../core/updates/patch.ts";
 import {
   ClusterError,
   invalidArgument,
@@ -205,12 +206,12 @@ async function findRefusals(
   const found = await update.readAtOwner().catch(() => undefined);
   // A degraded read may lack a removal that made room, so the key's owner then decides about each patch.
   if (found === undefined || found.degraded || found.values.length !== 1) return refusals;
-  const fields = objectOf(found.values[0]!);
-  if (fields === undefined) return refusals;
-  const [read, patched] = [new MutableObject(fields), new MutableObject(fields)];
+  const object = objectOf(found.values[0]!);
+  if (object === undefined) return refusals;
+  const [read, patched] = [new MutableObject(object), new MutableObject(object)];
   let error: ClusterError | undefined;
   for (const patch of patches) {
-    const change = splitObject(patch.bytes);
+    const change = parseFields(patch.bytes);
     if (change === undefined) continue;
     const refusal = patched.check(change);
     if (refusal === undefined) patched.apply(change);

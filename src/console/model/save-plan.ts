@@ -8,7 +8,8 @@
 import { fieldsMax } from "../../core/base/limits.ts";
 import type { BucketResolver } from "../../core/ring/ring-state.ts";
 import { isPnCounter } from "../../core/updates/counter.ts";
-import { type Fields, isNull, joinObject, objectOf } from "../../core/updates/patch.ts";
+import { type FieldChanges, JsonObject } from "../../core/updates/json-object.ts";
+import { isNull, objectOf } from "../../core/updates/patch.ts";
 import { valueTypeOf } from "../../core/updates/value-type.ts";
 import { type Bytes, encodeText, indentJson, isSameBytes, isSameValues } from "./bytes.ts";
 
@@ -41,9 +42,6 @@ export type SavePlan =
   /** Any write would lose the draft or another write. */
   | { readonly kind: "refuse" };
 
-/** The new JSON text of each changed field, or undefined for a removed one. */
-type Changes = ReadonlyMap<string, Uint8Array | undefined>;
-
 const jsonNull = encodeText("null");
 const decoder = new TextDecoder();
 
@@ -75,12 +73,12 @@ function planExactPatch(
   current: readonly Bytes[],
   bucket: BucketKind,
 ): SavePlan | undefined {
-  const [before, after] = [fieldsOf(current), objectOf(draft)];
+  const [before, after] = [onlyObjectOf(current), objectOf(draft)];
   if (before === undefined || after === undefined) return undefined;
   const changes = changesBetween([before], after);
-  const result = withChanges(before, changes);
+  const result = before.with(changes);
   const fields = patchOf(changes, result, bucket);
-  if (fields === undefined || !isSameBytes(joinObject(result), draft)) return undefined;
+  if (fields === undefined || !isSameBytes(result.bytes, draft)) return undefined;
   return { kind: "patch", fields, overwritten: [] };
 }
 
@@ -89,7 +87,7 @@ function planFieldMerge(
   current: readonly Bytes[],
   bucket: BucketKind,
 ): SavePlan | undefined {
-  const [before, now, after] = [fieldsOf(original), fieldsOf(current), objectOf(draft)];
+  const [before, now, after] = [onlyObjectOf(original), onlyObjectOf(current), objectOf(draft)];
   if (before === undefined || now === undefined || after === undefined) return undefined;
   // A field that the user has changed back since an uncertain save must be written too.
   const earlier = [before, ...uncertain.flatMap((one) => objectOf(one) ?? [])];
@@ -99,19 +97,19 @@ function planFieldMerge(
   const overwritten = [...changes.keys()].filter((name) =>
     [...earlier, after].every((fields) => !isSameJson(fields.get(name), now.get(name))),
   );
-  const shown = fieldsOf(displayed);
+  const shown = onlyObjectOf(displayed);
   const isUnseen = (name: string) => !shown || !isSameJson(shown.get(name), now.get(name));
   const keepsOneValue = bucket.isConsistent || bucket.resolver === "lww";
   if (keepsOneValue && overwritten.some(isUnseen)) return undefined;
-  const result = withChanges(now, changes);
+  const result = now.with(changes);
   const fields = patchOf(changes, result, bucket);
   if (fields !== undefined) return { kind: "patch", fields, overwritten };
-  const value = changes.size === 0 ? current[0]! : Uint8Array.from(joinObject(result));
+  const value = changes.size === 0 ? current[0]! : Uint8Array.from(result.bytes);
   return { kind: "merge", value, overwritten };
 }
 
 /** Returns undefined if a patch cannot make these changes. */
-function patchOf(changes: Changes, result: Fields, bucket: BucketKind): Bytes | undefined {
+function patchOf(changes: FieldChanges, result: JsonObject, bucket: BucketKind): Bytes | undefined {
   // A patch takes no condition, which a consistent bucket needs, and an lww bucket refuses it.
   if (bucket.isConsistent || bucket.resolver === "lww") return undefined;
   // A patch that removes the last field can leave the key absent.
@@ -120,7 +118,7 @@ function patchOf(changes: Changes, result: Fields, bucket: BucketKind): Bytes | 
   // In a patch, null removes a field.
   if ([...changes.values()].some((json) => json !== undefined && isNull(json))) return undefined;
   const fields = new Map(Array.from(changes, ([name, json]) => [name, json ?? jsonNull]));
-  return Uint8Array.from(joinObject(fields));
+  return Uint8Array.from(JsonObject.empty.with(fields).bytes);
 }
 
 /** An integer has become a counter, because it was incremented during the edit. */
@@ -148,26 +146,17 @@ function staysSibling(draft: Bytes, current: readonly Bytes[], { resolver }: Buc
   return resolver === "siblings" && !current.some(mayMerge);
 }
 
-function fieldsOf(values: readonly Bytes[]): Fields | undefined {
+function onlyObjectOf(values: readonly Bytes[]): JsonObject | undefined {
   return values.length === 1 ? objectOf(values[0]!) : undefined;
 }
 
 /** Returns the fields in which `after` differs from any of the earlier objects. */
-function changesBetween(earlier: readonly Fields[], after: Fields): Changes {
+function changesBetween(earlier: readonly JsonObject[], after: JsonObject): FieldChanges {
   const changes = new Map<string, Uint8Array | undefined>();
   for (const before of earlier)
-    for (const name of [...before.keys(), ...after.keys()])
+    for (const name of [...before.names, ...after.names])
       if (!isSameJson(before.get(name), after.get(name))) changes.set(name, after.get(name));
   return changes;
-}
-
-function withChanges(fields: Fields, changes: Changes): Fields {
-  const changed = new Map(fields);
-  for (const [name, json] of changes) {
-    if (json === undefined) changed.delete(name);
-    else changed.set(name, json);
-  }
-  return changed;
 }
 
 /** Ignores white space. It does not parse the texts, because that would round large numbers. */

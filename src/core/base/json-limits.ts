@@ -22,6 +22,7 @@ const quote = 0x22;
 const comma = 0x2c;
 const backslash = 0x5c;
 const space = 0x20;
+const shortStringBytesMax = 24;
 
 /**
  * Returns the first limit that the text or its UTF-8 bytes exceed, as a phrase that follows a
@@ -64,14 +65,18 @@ function codeAt(json: string | Uint8Array, at: number): number {
 
 /** Returns at least the length of `json` if the string is not closed. */
 export function closingQuoteAt(json: string | Uint8Array, openingAt: number): number {
-  // `indexOf` skips a long value faster than the loop below, which only escaped quotes need.
-  let at =
-    typeof json === "string"
-      ? json.indexOf('"', openingAt + 1)
-      : json.indexOf(quote, openingAt + 1);
-  if (at === -1) return json.length;
-  if (codeAt(json, at - 1) !== backslash) return at;
-  for (at = openingAt + 1; at < json.length && codeAt(json, at) !== quote;)
-    at += codeAt(json, at) === backslash ? 2 : 1;
+  // The loop is faster for a short string. `indexOf` skips a long one, but not its escaped quotes.
+  const at = skipString(json, openingAt + 1, openingAt + shortStringBytesMax);
+  if (at >= json.length || codeAt(json, at) === quote) return at;
+  const quoteAt = typeof json === "string" ? json.indexOf('"', at) : json.indexOf(quote, at);
+  if (quoteAt === -1) return json.length;
+  return codeAt(json, quoteAt - 1) === backslash ? skipString(json, at, json.length) : quoteAt;
+}
+
+/** Returns the position of the first quote that is not escaped, or else a position from `end` on. */
+function skipString(json: string | Uint8Array, from: number, end: number): number {
+  const limit = Math.min(end, json.length);
+  let at = from;
+  while (at < limit && codeAt(json, at) !== quote) at += codeAt(json, at) === backslash ? 2 : 1;
   return at;
 }

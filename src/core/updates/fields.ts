@@ -21,15 +21,8 @@ import { isNewerThanAll, type Operation } from "../versions/operations.ts";
 import { holdsValue, isField } from "../versions/sibling.ts";
 import { type Sibling, withOperation, withValue } from "../versions/versions.ts";
 import type { BatchWork } from "./batch-work.ts";
-import {
-  type Fields,
-  isNull,
-  joinObject,
-  MutableObject,
-  noFields,
-  notAnObject,
-  objectOf,
-} from "./patch.ts";
+import { type Fields, JsonObject } from "./json-object.ts";
+import { isNull, MutableObject, notAnObject, objectOf } from "./patch.ts";
 
 /** Creates the sibling of a field, with the patch's ID and expiry, and a time after `after`. */
 export type NewField = (
@@ -43,7 +36,7 @@ export type NewField = (
 interface Overlay {
   readonly sibling: Sibling;
   /** Undefined if the value is no object. */
-  readonly fields: Fields | undefined;
+  readonly object: MutableObject | undefined;
 }
 
 /** A removal takes about this much space, so a patch does not trim a shorter field at once. */
@@ -57,15 +50,15 @@ export function withFieldsApplied(siblings: readonly Sibling[]): Sibling[] {
     (time, one) => (isField(one) ? Math.max(time, one.time) : time),
     0,
   );
-  return overlaysOf(siblings).map(({ sibling, fields }) => {
-    if (fields === undefined) return sibling;
+  return overlaysOf(siblings).map(({ sibling, object }) => {
+    if (object === undefined) return sibling;
     const { dot, operation, time, expiresAt, role } = sibling;
     return {
       dot,
       operation,
       time: Math.max(time, latest),
       expiresAt,
-      value: joinObject(fields),
+      value: object.toObject().bytes,
       role,
     };
   });
@@ -90,12 +83,10 @@ export class FieldEditor {
     this.#mustKeep = ordersById ? isBelow : mayBeSupersededBy;
     this.#trims = trims;
     const overlays = overlaysOf(siblings);
-    const objects = overlays.flatMap(({ fields }) => fields ?? []);
+    const objects = overlays.flatMap(({ object }) => object ?? []);
     for (const { size } of objects) work.addCopy(0, size);
     this.#plain = siblings.filter(isPlain);
-    this.#objects = (objects.length > 0 ? objects : [noFields]).map(
-      (one) => new MutableObject(one),
-    );
+    this.#objects = objects.length > 0 ? objects : [new MutableObject(JsonObject.empty)];
     this.#hasPlainObject = this.#plain.some(({ value }) => objectOf(value) !== undefined);
     this.#hasWrongType = objects.length === 0 && overlays.length > 0;
     for (const one of siblings)
@@ -111,7 +102,7 @@ export class FieldEditor {
 
   /** False once the object has no sibling left. The next patch then needs a new editor. */
   get hasObject(): boolean {
-    return this.#hasPlainObject || this.#objects[0]!.fields.size > 0;
+    return this.#hasPlainObject || this.#objects[0]!.size > 0;
   }
 
   /**
@@ -216,12 +207,10 @@ function isPermanentRemoval({ role, operation }: Sibling): boolean {
 }
 
 function withoutRemovedFields(plain: Sibling, removals: readonly Sibling[]): Sibling {
-  const object = objectOf(plain.value) ?? noFields;
+  const object = objectOf(plain.value) ?? JsonObject.empty;
   const removed = removals.filter((one) => object.has(one.field!) && hides(one, plain));
   if (removed.length === 0) return plain;
-  const fields = new Map(object);
-  for (const { field } of removed) fields.delete(field!);
-  const value = joinObject(fields);
+  const value = object.with(new Map(removed.map(({ field }) => [field!, undefined]))).bytes;
   // The remaining fields could have the form of a counter, which no patch may change.
   return objectOf(value) === undefined ? plain : withValue(plain, value);
 }
@@ -240,18 +229,18 @@ function overlaysOf(siblings: readonly Sibling[]): Overlay[] {
     if (rival === undefined || isLaterField(one, rival)) winners.set(one.field, one);
     if (latest === undefined || isLaterField(one, latest)) latest = one;
   }
-  const layOver = (object: Fields, plain: Sibling | undefined): Fields => {
-    const fields = new Map(object);
-    for (const one of removals) if (plain && hides(one, plain)) fields.delete(one.field!);
-    for (const [name, { value }] of winners) fields.set(name, value);
-    return fields;
+  const layOver = (original: JsonObject, plain: Sibling | undefined): MutableObject => {
+    const object = new MutableObject(original);
+    for (const one of removals) if (plain && hides(one, plain)) object.set(one.field!, undefined);
+    for (const [name, { value }] of winners) object.set(name, value);
+    return object;
   };
   const overlays = siblings.filter(isPlain).map((sibling): Overlay => {
-    const object = objectOf(sibling.value);
-    return { sibling, fields: object && layOver(object, sibling) };
+    const original = objectOf(sibling.value);
+    return { sibling, object: original && layOver(original, sibling) };
   });
-  if (latest === undefined || overlays.some(({ fields }) => fields !== undefined)) return overlays;
-  return [...overlays, { sibling: latest, fields: layOver(noFields, undefined) }];
+  if (latest === undefined || overlays.some(({ object }) => object !== undefined)) return overlays;
+  return [...overlays, { sibling: latest, object: layOver(JsonObject.empty, undefined) }];
 }
 
 /** One node can write a field twice in a millisecond. */

@@ -4,7 +4,8 @@ import { z } from "zod";
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import type { Key } from "../../core/base/key.ts";
 import type { ResultOf } from "../../core/commands.ts";
-import { type Fields, invalidPatch, splitObject } from "../../core/updates/patch.ts";
+import { type Fields, parseFields } from "../../core/updates/json-object.ts";
+import { invalidPatch } from "../../core/updates/patch.ts";
 import { readDigestOf } from "../../core/updates/read-digest.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";
@@ -145,7 +146,7 @@ export async function patchKey(request: AuthenticatedRequest, query: Query): Pro
   const isMergePatch = /^application\/merge-patch/i.test(message.headers["content-type"] ?? "");
   // The key's owner also validates the patch, but its refusal would use up an idempotency key.
   if (isMergePatch || hasIdempotencyKey(message)) {
-    const patch = splitObject(fields);
+    const patch = parseFields(fields);
     if (patch === undefined) throw invalidArgument(invalidPatch(fields).message);
     const refusal = isMergePatch ? refuseNestedMergePatch(patch) : undefined;
     if (refusal !== undefined) return refusal;

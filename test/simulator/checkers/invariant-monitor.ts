@@ -13,7 +13,7 @@ import { lockRecord } from "../../../src/core/protocol/transaction.ts";
 import { storedReply } from "../../../src/core/quorum/write-replies.ts";
 import { consistentBucketsOf } from "../../../src/core/ring/consistent-buckets.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { splitObject } from "../../../src/core/updates/patch.ts";
+import { parseFields } from "../../../src/core/updates/json-object.ts";
 import { lockSiblingOf } from "../../../src/core/versions/locks.ts";
 import type { Dot, Versions } from "../../../src/core/versions/versions.ts";
 import { forEachOutcome, type TestWork } from "../../core/harness/single-writes.ts";
@@ -262,7 +262,7 @@ export class InvariantMonitor {
 function differsInRemovedFields(known: string, text: string, key: Key, record: Versions): boolean {
   const prefix = `${toMapKey(key)}=`;
   const [whole, trimmed] = [known, text].map((one) =>
-    one.startsWith(prefix) ? splitObject(Buffer.from(one.slice(prefix.length))) : undefined,
+    one.startsWith(prefix) ? parseFields(Buffer.from(one.slice(prefix.length))) : undefined,
   );
   if (whole === undefined || trimmed === undefined) return false;
   const isRemoved = (name: string): boolean =>
