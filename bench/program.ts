@@ -1,4 +1,5 @@
 /** The commands of `npm run bench`. The package contains only those of run.ts. */
+import { bulkBenchmark } from "./bulk/suite.ts";
 import { cpuBenchmark } from "./cluster/cpu/suite.ts";
 import { ycsbCommand } from "./cluster/endpoints.ts";
 import { faultsBenchmark } from "./cluster/faults/suite.ts";
@@ -25,6 +26,7 @@ export const checkoutProgram: BenchProgram = {
     ...scenarioBenchmarks,
     microBenchmark,
     openBenchmark,
+    bulkBenchmark,
     speedBenchmark,
     faultsBenchmark,
     overloadBenchmark,

@@ -32,7 +32,7 @@ const entries = [
   ...["bench/main", "bench/engine/peer-engines"],
   ...["bench/engine/engine-child", "bench/engine/scenario-child", "bench/engine/micro/micro-child"],
   ...["bench/open/store-child", "bench/cluster/client-child", "bench/cluster/watch/watch-child"],
-  "bench/cluster/overload/overload-child",
+  ...["bench/cluster/overload/overload-child", "bench/bulk/bulk-child"],
 ];
 
 /**

@@ -8,19 +8,20 @@ import { optional } from "./options.ts";
 
 export interface EverwriteBuild {
   readonly kvctlPath: string;
+  /** URL of the module `everwrite`. */
+  readonly clientUrl: string;
   readonly connect: typeof connect;
 }
 
 export interface OtherBuild extends EverwriteBuild {
   readonly version: string;
-  /** URL of the module `everwrite`. */
-  readonly clientUrl: string;
   /** URL of the module `everwrite/engine`. */
   readonly engineUrl: string;
 }
 
 export const currentBuild: EverwriteBuild = {
   kvctlPath: fileURLToPath(new URL("../bin/kvctl.js", import.meta.url)),
+  clientUrl: new URL("../src/index.js", import.meta.url).href,
   connect,
 };
 

@@ -1,5 +1,6 @@
 /** The stores of `bench open`. Each keeps JSON values, and syncs a write before it acknowledges it. */
 import type { open } from "../../src/index.ts";
+import { currentBuild } from "../lib/builds.ts";
 import { loadPeer, peerUrl } from "../runner/peers.ts";
 
 export interface LocalStore {
@@ -26,7 +27,7 @@ export interface StoreKind {
 
 /** `baselineUrl` is the entry module of another build. */
 export function storeKinds(baselineUrl: string | undefined): StoreKind[] {
-  const current = everwrite("everwrite", new URL("../src/index.js", import.meta.url).href);
+  const current = everwrite("everwrite", currentBuild.clientUrl);
   const baseline = baselineUrl === undefined ? [] : [everwrite("baseline", baselineUrl)];
   return [current, ...baseline, sqlite, lmdb, denoKv];
 }

@@ -9,9 +9,10 @@ import { type CallableChild, forkCallable } from "../lib/child-calls.ts";
 import { Cleanup } from "../lib/cleanup.ts";
 import { roundsOption, secondsOption, toggle } from "../lib/options.ts";
 import { median } from "../lib/statistics.ts";
-import { alignColumns, formatFigure } from "../report/table.ts";
+import { alignColumns } from "../report/table.ts";
 import { defineBenchmark } from "../runner/benchmark.ts";
 import { installPeers } from "../runner/peers.ts";
+import { alternate, medianCells } from "../runner/rounds.ts";
 import type { Figure, StoreCalls, StoreTask, Workload } from "./store-child.ts";
 import { type StoreKind, storeKinds } from "./stores.ts";
 
@@ -126,16 +127,8 @@ async function compare<Side>(
   rounds: number,
   measure: (side: Side) => Promise<Figure>,
 ): Promise<string[][]> {
-  const results = new Map(sides.map((side) => [side, [] as Figure[]]));
-  for (let round = 0; round <= rounds; round++)
-    for (const side of round % 2 === 0 ? sides : sides.toReversed())
-      results.get(side)!.push(await measure(side));
-  const measured = [...results.values()].map((figures) => figures.slice(1));
-  const cells = measured
-    .map((figures) => median(figures.map(({ value }) => value)))
-    .map(
-      (value, i, [own]) => formatFigure(value) + (i > 0 ? ` (${(own! / value).toFixed(2)})` : ""),
-    );
+  const measured = (await alternate(sides, rounds + 1, measure)).map((figures) => figures.slice(1));
+  const cells = medianCells(measured.map((figures) => figures.map(({ value }) => value)));
   const syncs = measured
     .map((figures) => figures.flatMap(({ syncsPerCall }) => syncsPerCall ?? []))
     .map((counts) => (counts.length > 0 ? median(counts).toFixed(2) : ""));

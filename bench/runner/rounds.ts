@@ -12,6 +12,7 @@ import {
   rowLabel,
   unsupportedReason,
 } from "../lib/measurement.ts";
+import { median } from "../lib/statistics.ts";
 import { formatFigure, isEverwrite } from "../report/table.ts";
 import type { Run } from "./benchmark.ts";
 
@@ -67,6 +68,29 @@ export async function compareEngines<Engine extends { readonly name: string }, R
     ...row,
     engines: [...outcomes].map(([{ name }, outcomesByRow]) => engineRow(name, outcomesByRow[i]!)),
   }));
+}
+
+/** Measures the sides in turns, in reverse order in every second round. Returns the results of each side. */
+export async function alternate<Side, Result>(
+  sides: readonly Side[],
+  rounds: number,
+  measure: (side: Side) => Promise<Result>,
+): Promise<Result[][]> {
+  const results = new Map(sides.map((side) => [side, [] as Result[]]));
+  for (let round = 0; round < rounds; round++)
+    for (const side of round % 2 === 0 ? sides : sides.toReversed())
+      results.get(side)!.push(await measure(side));
+  return [...results.values()];
+}
+
+/** Formats the median of each side's figures. From the second side on, adds the first median divided by it. */
+export function medianCells(figures: readonly (readonly number[])[]): string[] {
+  return figures.map((own, side) => {
+    if (own.length === 0) return "—";
+    const ratio = median(figures[0]!) / median(own);
+    const ratioText = ratio < 0.1 ? ratio.toPrecision(2) : ratio.toFixed(2);
+    return formatFigure(median(own)) + (side > 0 ? ` (${ratioText})` : "");
+  });
 }
 
 /** Only a failure of Everwrite changes the exit code. */

@@ -37,6 +37,8 @@ test.runIf(isLongRun).for([
   ["recovery --rounds 1 --n 1000", /^1,000 keys after a kill: open, ms +[\d.]+$/m],
   ["cold --rounds 1 --n 1000", /^gets ×128, \/s +[1-9]/m],
   [`open ${short} --no-peers`, /^scan of 20, 1 at once \(calls\/s\) +[1-9]/m],
+  [`bulk ${short} --n 2000`, /^restore \(keys\) +[1-9]/m],
+  [`bulk count pop-short ${short} --n 2000 --cluster --no-peers`, /^pop-short \(calls\) +[1-9]/m],
   ["key-size --n 1000", /^4096 B values: [\d.]+ B a key on disk/m],
   [`redis pipelines ${warm}`, /^5 nodes, 4 × SET +[1-9]/m],
   [`scale-out get ${warm} --nodes 3 --age 0`, /^3 nodes( +[\d.,]+){11}$/m],
@@ -50,7 +52,7 @@ test.runIf(isLongRun).for([
 );
 
 test.runIf(isLongRun)("bench cpu compares two builds", () =>
-  expectOutput(`cpu set-64 ${warm}`, /^set-64 +1( +[\d.,]+){8}$/m, "--baseline", root),
+  expectOutput(`cpu set-64 ${warm}`, /^set-64 +1( +[\d.,]+){10}$/m, "--baseline", root),
 );
 
 test.runIf(isLongRun)("bench cluster speed saves the messages of each operation", async () => {

@@ -1,4 +1,4 @@
-/** `bench cpu`: compares the server CPU time of two builds, in alternating rounds on warm clusters. */
+/** `bench cpu`: compares the CPU time of two builds, in alternating rounds on warm clusters. */
 
 import { join } from "node:path";
 import type { EverwriteBuild } from "../../lib/builds.ts";
@@ -81,6 +81,8 @@ type Options = OptionsOf<typeof parameters>;
 interface Sample {
   readonly cpuUs: number;
   readonly busiestUs: number;
+  /** The CPU time of this process, which runs the client of each build. */
+  readonly clientUs: number;
   readonly keysPerSecond: number;
   readonly p999Ms: number;
   /** Replicated writes per call, or 0 if the workload does not count them. */
@@ -89,7 +91,7 @@ interface Sample {
 
 export const cpuBenchmark = defineBenchmark({
   name: "cpu",
-  summary: "compare the servers' CPU time per key with that of another build",
+  summary: "compare the CPU time per key of the servers and the client with that of another build",
   parameters,
   needsLinux: true,
   measure: compareBuilds,
@@ -230,28 +232,34 @@ async function measureRound(
     cluster,
     before: readCpuMs(cluster),
     loads: [] as LoadResult[],
+    clientUs: [] as number[],
   }));
   const slices = workload.beginRound === undefined ? seconds / sliceSeconds : 1;
   for (let slice = 0; slice < slices; slice++) {
-    for (const { cluster, loads } of (round + slice) % 2 === 0 ? sides : sides.toReversed()) {
+    for (const { cluster, loads, clientUs } of (round + slice) % 2 === 0
+      ? sides
+      : sides.toReversed()) {
       const endRound = await workload.beginRound?.(cluster);
+      const usageBefore = process.cpuUsage();
       const load = await closedLoop({
         callers: workload.callers,
         seconds: seconds / slices,
         operate: (caller) => workload.operate(cluster, caller),
       });
+      clientUs.push(sum(Object.values(process.cpuUsage(usageBefore))));
       await endRound?.();
       if (load.failures > 0) throw new Error(`${workload.name} failed: ${load.errorMessages[0]}`);
       loads.push(load);
     }
   }
   const writesAfter = await countWrites();
-  return sides.map(({ cluster, before, loads }, side) => {
+  return sides.map(({ cluster, before, loads, clientUs }, side) => {
     const keys = sum(loads.map(({ operations }) => operations)) * workload.keysPerCall;
     const costs = readCpuMs(cluster).map((cpuMs, i) => (1000 * (cpuMs - before[i]!)) / keys);
     return {
       cpuUs: sum(costs),
       busiestUs: Math.max(...costs),
+      clientUs: sum(clientUs) / keys,
       keysPerSecond: keys / sum(loads.map((load) => load.seconds)),
       p999Ms: sum(loads.map(({ latency }) => latency.p999Ms)) / slices,
       writes: (writesAfter[side]! - writesBefore[side]!) / keys,
@@ -260,7 +268,7 @@ async function measureRound(
 }
 
 function headingsPer(unit: string): string[] {
-  const figures = [`µs a ${unit}`, "busiest node", `${unit}s/s`, "p99.9 ms"];
+  const figures = [`µs a ${unit}`, "busiest node", "client", `${unit}s/s`, "p99.9 ms"];
   return ["", "rounds", ...figures.flatMap((figure) => [figure, "ratio"])];
 }
 
@@ -274,8 +282,10 @@ function ratiosOf(rounds: readonly (readonly Sample[])[], field: keyof Sample): 
 }
 
 function summarize(rounds: readonly (readonly Sample[])[]): string[] {
-  return (["cpuUs", "busiestUs", "keysPerSecond", "p999Ms"] as const).flatMap((field) => {
-    const figure = median(rounds.map(([current]) => current![field]));
-    return [formatFigure(figure), formatRatios(ratiosOf(rounds, field))];
-  });
+  return (["cpuUs", "busiestUs", "clientUs", "keysPerSecond", "p999Ms"] as const).flatMap(
+    (field) => {
+      const figure = median(rounds.map(([current]) => current![field]));
+      return [formatFigure(figure), formatRatios(ratiosOf(rounds, field))];
+    },
+  );
 }

@@ -18,13 +18,22 @@ export interface EtcdClient {
   get(key: string): { buffer(): Promise<Buffer | null> };
   delete(): { key(key: string): Promise<unknown> };
   watch(): { prefix(prefix: string): { create(): Promise<NodeJS.EventEmitter> } };
-  readonly kv: { txn(request: { success: object[] }): Promise<TxnResult> };
+  readonly kv: {
+    txn(request: { success: object[] }): Promise<TxnResult>;
+    range(request: object): Promise<RangeResult>;
+  };
   close(): void;
+}
+
+interface RangeResult {
+  readonly kvs: readonly { readonly key: Buffer; readonly value: Buffer }[];
+  /** A decimal integer. */
+  readonly count: string;
 }
 
 interface TxnResult {
   readonly responses: readonly {
-    readonly response_range?: { readonly kvs: readonly { readonly value: Buffer }[] };
+    readonly response_range?: RangeResult;
   }[];
 }
 
