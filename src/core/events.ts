@@ -171,7 +171,12 @@ export type StoreWork =
       readonly isRange?: true;
     } & MergeRules)
   /** Like `merge`, but each write has its own GC round and result. Outcome: `replicated`. */
-  | ({ readonly kind: "replicate"; readonly writes: readonly ReplicatedWrite[] } & MergeRules)
+  | ({
+      readonly kind: "replicate";
+      readonly writes: readonly ReplicatedWrite[];
+      /** Stores all writes or none, even across a crash. No later `save-meta` overtakes them. */
+      readonly isAtomic?: true;
+    } & MergeRules)
   /** Stores the entry as a hint for each target node. Outcome: `durable`. */
   | ({
       readonly kind: "store-hints";
@@ -336,11 +341,6 @@ export interface ReplicatedWrite extends Entry {
   readonly round: number;
   /** Set by the leader of a consistent key. The write is rejected if GC has seen a higher ballot. */
   readonly ballot?: Actor;
-  /**
-   * Completes the write once it is in the WAL. The sync of any later write makes it durable. The store
-   * ignores this once it has begun to save a ring with another member.
-   */
-  readonly skipsSync?: boolean;
 }
 
 /** A write of a `replicate` operation that must not be acknowledged. */

@@ -196,8 +196,6 @@ export type BallotRequest = {
       readonly key: Key;
       readonly versions: Versions;
       readonly round: number;
-      /** Set by a sole member for its own store. Never sent over the network. */
-      readonly skipsSync?: boolean;
     }
 );
 

@@ -280,6 +280,8 @@ export class Node implements EffectSink {
         clockLagMs: () => this.#peers.pings.clockSkew.lagMs(),
       },
       isRingOutdated: () => this.#epochs.isRingOutdated,
+      hasUnsavedRing: () => this.#epochs.unsavedRing !== undefined,
+      isReserved: (key) => this.#coordinator.isReserved(key),
       isWatermarkInstalled: (partition) => watermarks.isInstalled(partition),
       onGcRoundMismatch: (now, peer, partition, round) =>
         watermarks.reconcile(now, peer, { partition, round }),
@@ -324,6 +326,7 @@ export class Node implements EffectSink {
     this.#transactions = new Transactions({
       now: () => this.#loop.now,
       forwarder: this.#coordinator.forwarder,
+      latches: this.#consistentKeys.latches,
       evaluateRedis: redisTransactionEvaluator(random, runInThread),
       request: (now, command, answer) => this.#coordinator.request(now, command, answer),
       ...context,
@@ -573,8 +576,7 @@ export class Node implements EffectSink {
     if (writingWorkKinds.has(work.kind)) this.#antiEntropy.markActive();
     const ticket = ++this.#lastTicket;
     this.#storeCallbacks.add(ticket, this.#markers.track(work, callback));
-    const skipsSync = work.kind === "replicate" && work.writes.every((one) => one.skipsSync);
-    if (timedWorkKinds.has(work.kind) && !skipsSync) this.#peers.health.onWriteStarted(ticket);
+    if (timedWorkKinds.has(work.kind)) this.#peers.health.onWriteStarted(ticket);
     const withRules = this.#discardReporter.withDiscardRule(withMergeRules(work, this.#ring.state));
     this.#effects.push({ kind: "store", ticket, work: withRules });
   }

@@ -10,13 +10,11 @@ import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
 import { changeLogBytesDefault } from "../../native-free-engine/base/change-log.ts";
 import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
-import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
+import type { Engine } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
-import { decodeRing } from "../core/protocol/ring.ts";
-import { isSoleMember } from "../core/ring/ring-state.ts";
 import { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -135,10 +133,6 @@ export class Store {
     const { engine, partitions } = options;
     const actors = await ActorTable.load(engine);
     const store = new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
-    // The healer reopens the store of a running node, which must survive an unreadable ring.
-    store.#records.maySkipSyncs = hasOneMember(
-      await engine.get(metaKey("ring")).catch(() => undefined),
-    );
     await store.#indexStarted;
     return store;
   }
@@ -499,22 +493,16 @@ export class Store {
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
       const options = { sync: true, useReservedSpace: true };
-      if (name === "ring") await this.#saveRing(bytes, options);
+      // A new ring or promise lets a joining node copy the records, so an atomic write must be whole by then.
+      const earlierWrites = this.#writer.waitForAtomicBatches();
+      if (earlierWrites !== undefined) await earlierWrites;
+      if (name === "ring") await this.#context.engine.batch(ringWrites(bytes), options);
       else await this.#context.engine.put(metaKey(name), bytes, options);
     } catch (error) {
       this.#reportIfFatal(error);
       throw error;
     }
     return { kind: "durable" };
-  }
-
-  /**
-   * The ring's sync covers the writes that have skipped theirs. If the ring adds a member, no later
-   * write may skip it: that member could get a commit whose locks a power failure then loses here.
-   */
-  async #saveRing(bytes: Uint8Array, options: WriteOptions): Promise<void> {
-    this.#records.maySkipSyncs = hasOneMember(bytes);
-    await this.#context.engine.batch(ringWrites(bytes), options);
   }
 
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */
@@ -555,9 +543,4 @@ export class Store {
     this.#hasFailed = true;
     this.#onFatal(error);
   }
-}
-
-function hasOneMember(savedRing: Uint8Array | undefined): boolean {
-  const ring = savedRing && decodeRing(savedRing);
-  return ring?.members.some(({ id }) => isSoleMember(ring, id)) === true;
 }

@@ -2,9 +2,10 @@
  * Tests that the store acknowledges an operation only when the affected data is durable, even if
  * the operation changed nothing.
  */
-import { expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { encodeRing } from "../../src/core/protocol/ring.ts";
+import { ClusterError } from "../../src/errors.ts";
 import { Store } from "../../src/store/store.ts";
 import { membersOf, ringOf } from "../core/harness/rings.ts";
 import {
@@ -65,29 +66,49 @@ test("a write that is being committed at a watch's first poll is reported", asyn
   await engine.close();
 });
 
-test.each([
-  { members: 1, reopens: false, survivors: [] },
-  { members: 1, reopens: true, survivors: [] },
-  { members: 2, reopens: false, survivors: ["lock"] },
-  { members: 2, reopens: true, survivors: ["lock"] },
-])(
-  "a write skips its sync only in a ring of one member (members: $members, store reopened: $reopens)",
-  async ({ members, reopens, survivors }) => {
-    let { disk, engine, store } = await openStore();
-    const key = keyFrom("cart");
-    const bytes = encodeRing(ringOf(membersOf(members), partitions));
-    const writes = [{ key, versions: remoteWrite("lock"), round: 0, skipsSync: true }];
+describe("an atomic write", () => {
+  const keys = ["a", "b", "c"].map((name) => keyFrom(name));
+  const writesOf = (value: string) =>
+    keys.map((key) => ({ key, versions: remoteWrite(value), round: 0 }));
+  const readAll = async (store: Store) =>
+    (await Promise.all(keys.map((key) => readVersions(store, key)))).flatMap(valuesIn);
+
+  test("stores no record if one of them fails", async () => {
+    const opened = await openStore();
+    const writes = writesOf("small").with(1, writesOf("x".repeat(17 << 20))[1]!);
+    const outcome = await runWork(opened.store, { kind: "replicate", writes, isAtomic: true });
+    expect(outcome).toMatchObject({ rejected: keys.map(() => ({ reason: { applied: "no" } })) });
+    expect(await readAll(opened.store)).toEqual([]);
+    await closeStore(opened);
+  });
+
+  test("that fails leaves no part in a later write of one of its keys", async () => {
+    const opened = await openStore();
+    const { engine, store } = opened;
+    vi.spyOn(engine, "batch").mockRejectedValueOnce(new ClusterError("DISK_FULL", "no space"));
+    const later = [{ key: keys[0]!, versions: remoteWrite("later"), round: 0 }];
+    await Promise.all([
+      runWork(store, { kind: "replicate", writes: writesOf("atomic"), isAtomic: true }),
+      runWork(store, { kind: "replicate", writes: later }),
+    ]);
+    expect(await readAll(store)).toEqual(["later"]);
+    await closeStore(opened);
+  });
+
+  test("reaches the engine before a later ring, even if it must wait for another write", async () => {
+    const opened = await openStore();
+    const { disk, store } = opened;
+    const bytes = encodeRing(ringOf(membersOf(2), partitions));
+    const writes = [writesOf("first"), writesOf("second")].map((one) =>
+      runWork(store, { kind: "replicate", writes: one, isAtomic: true }),
+    );
     await runWork(store, { kind: "save-meta", name: "ring", bytes });
-    if (reopens) {
-      await store.close();
-      store = await Store.open({ engine, partitions, newActor });
-    }
-    await runWork(store, { kind: "replicate", writes });
     const recovered = await openStore(disk.crash({ survival: 0 }));
-    expect(valuesIn(await readVersions(recovered.store, key))).toEqual(survivors);
-    for (const one of [{ disk, engine, store }, recovered]) await closeStore(one);
-  },
-);
+    expect((await readAll(recovered.store)).filter((one) => one === "second")).toHaveLength(3);
+    await Promise.all(writes);
+    for (const one of [opened, recovered]) await closeStore(one);
+  });
+});
 
 /** Wraps an engine so that writes wait for `gate.open()`. */
 function withBlockedWrites(

@@ -21,6 +21,8 @@ export interface ConsistentDeps
     Pick<
       LeaderDeps,
       | "isRingOutdated"
+      | "hasUnsavedRing"
+      | "isReserved"
       | "onGcRoundMismatch"
       | "scheduleFlush"
       | "evaluatorOf"
@@ -72,7 +74,10 @@ export class ConsistentKeys {
     this.#elections = new Elections({
       rounds,
       promises,
-      onElected: () => this.#leader.retryParked(),
+      onElected: () => {
+        this.#leader.retryParked();
+        this.#leader.latches.onElected();
+      },
       ...deps,
     });
     this.#remoteCopies = new RemoteCopies(deps);
@@ -118,6 +123,10 @@ export class ConsistentKeys {
 
   readonly readDirectly: Leader["readDirectly"] = (now, key, store) =>
     this.#leader.readDirectly(now, key, store);
+
+  get latches(): Leader["latches"] {
+    return this.#leader.latches;
+  }
 
   get dueExpiries(): Leader["dueExpiries"] {
     return this.#leader.dueExpiries;

@@ -8,7 +8,7 @@
  *    the ballot, because another leader may have written the key.
  *
  * A sole member's record is the majority. It skips the majority read, the restamp and the confirmation,
- * and needs a term only to write.
+ * and needs a term only to write. Its transactions take the queues of their keys directly (latches.ts).
  *
  * While a transaction has locked the key, only steps that pass the lock run (lock-steps.ts). A batch
  * with a pipelined Redis write waits between steps 2 and 3 for the rest of its group (write-groups.ts).
@@ -30,6 +30,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
   deferTasks,
+  endWrite,
   handOverTasks,
   type KeyQueue,
   KeyQueues,
@@ -57,6 +58,7 @@ import {
   uncertainWriteFailureOf,
   writeFailureOf,
 } from "./failed-writes.ts";
+import { Latches, type LatchesDeps } from "./latches.ts";
 import { applySteps, isStale, type Lock, lockOf, passesLock, stepOf } from "./lock-steps.ts";
 import type { Promises } from "./promises.ts";
 import { type ReceiptLimits, Receipts } from "./receipts.ts";
@@ -76,7 +78,9 @@ import { hasJointMajority, type Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
 import { WriteGroups } from "./write-groups.ts";
 
-export interface LeaderDeps extends NodeContext {
+export interface LeaderDeps
+  extends NodeContext,
+    Pick<LatchesDeps, "hasUnsavedRing" | "isReserved"> {
   readonly rounds: Rounds;
   readonly remoteCopies: RemoteCopies;
   readonly elections: Elections;
@@ -132,6 +136,7 @@ const staleKeysMax = 256;
 
 export class Leader {
   readonly dueExpiries = new DueExpiries();
+  readonly latches: Latches;
   readonly #deps: LeaderDeps;
   readonly #queues = new KeyQueues();
   readonly #groups = new WriteGroups({
@@ -152,6 +157,13 @@ export class Leader {
 
   constructor(deps: LeaderDeps) {
     this.#deps = deps;
+    this.latches = new Latches({
+      queues: this.#queues,
+      dueExpiries: this.dueExpiries,
+      mayWaitFor: ({ key }) => this.#groups.isEmpty && !this.#blocked.has(toMapKey(key)),
+      resume: (queue) => this.#continue(queue),
+      ...deps,
+    });
   }
 
   submit(task: KeyTask): void {
@@ -246,6 +258,7 @@ export class Leader {
   /** Starts a batch for each waiting key. Their local reads share one store operation. */
   startBatches(now: Millis): void {
     this.#groups.advance(now);
+    this.latches.advance(now);
     const batches: Batch[] = [];
     for (const queue of this.#ready.splice(0)) {
       const batch = this.#takeBatch(now, queue);
@@ -652,8 +665,6 @@ export class Leader {
     for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
     elections.onWriteStarted(partition);
     queue.uncommitted = { versions, waiters: undefined };
-    // One WAL orders a sole member's locks before the sync of their commit.
-    const skipsSync = batch.isSole && outcome.isRecoverable === true && !batch.isResumed;
     let isCommitted = false;
     // Owners that accept in the first ring do so before a later move fences them, so it copies the write.
     const firstRing = ring();
@@ -668,7 +679,6 @@ export class Leader {
         key: queue.key,
         versions,
         round: gcRound,
-        ...(skipsSync && { skipsSync }),
       },
       home: batch.home,
       // A write that times out ends the term, so one short timeout must not cause an election.
@@ -750,7 +760,8 @@ export class Leader {
   }
 
   #continue(queue: KeyQueue): void {
-    if (!this.#queues.release(queue)) this.#schedule(queue);
+    if (queue.latch !== undefined) queue.latch.take(queue);
+    else if (!this.#queues.release(queue)) this.#schedule(queue);
   }
 
   /** Fails the tasks that needed the write, and retries the others. */
@@ -805,12 +816,6 @@ export class Leader {
   #schedule(queue: KeyQueue): void {
     if (this.#ready.push(queue) === 1) this.#deps.scheduleFlush();
   }
-}
-
-function endWrite(queue: KeyQueue, isCommitted: boolean): void {
-  const waiters = queue.uncommitted?.waiters;
-  queue.uncommitted = undefined;
-  if (waiters !== undefined) for (const done of waiters) done(isCommitted);
 }
 
 function isStep({ command }: KeyTask): boolean {

@@ -7,6 +7,7 @@ import { type LockContent, lockRecord } from "../protocol/transaction.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import {
   isTransactionStep,
+  type KeyChange,
   type KeyWrite,
   type LockedKey,
   type TransactionStep,
@@ -16,7 +17,7 @@ import { formatKeyVersion, stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
 import { isSameOperation } from "../versions/operations.ts";
 import { type Dot, isExpired, type Sibling, type Versions } from "../versions/versions.ts";
-import { Receipts } from "./receipts.ts";
+import { type ReceiptOptions, Receipts } from "./receipts.ts";
 import {
   type BatchOptions,
   type BatchOutcome,
@@ -36,6 +37,7 @@ export interface Lock extends LockContent {
 
 type StepResult = ResultOf<"step">;
 type Task = Pick<KeyTask, "command" | "deadlineAt" | "hasMetLock">;
+type KeyOptions = ReceiptOptions & Pick<BatchOptions, "term" | "wallTime" | "leader">;
 type StepOf<K> = Extract<TransactionStep, { readonly kind: K }>;
 
 /** A request that meets an older lock recovers it. The time affects only progress. */
@@ -130,11 +132,7 @@ export function applySteps(
   });
   // A decision is revealed only after this leader has written it, as a value is.
   const mustRestamp = needsRestamp(stored, options);
-  if (hasChanged.includes(true)) {
-    const hasDecided = indices.some((at, i) => hasChanged[i] && steps[at]!.kind === "decide");
-    const isRecoverable = !hasDecided && !key.hasExpired;
-    return { indices, results, hasChanged, record: key.toRecord(), isRecoverable };
-  }
+  if (hasChanged.includes(true)) return { indices, results, hasChanged, record: key.toRecord() };
   // A restamp keeps the lock's dot, so it may use the reserved space of a full disk.
   const record = mustRestamp && indices.length > 0 ? restamp(stored, options) : undefined;
   return { indices, results, hasChanged, record };
@@ -168,20 +166,22 @@ function arrivalOf({ command, deadlineAt }: Task): Millis {
   return deadlineAt - command.deadlineMs;
 }
 
-class LockableKey {
+export class LockableKey {
   lock: Lock | undefined;
-  /** A lock has removed an expired value. */
-  hasExpired = false;
+  /** `reserve` has removed an expired value. */
+  #hasExpired = false;
+  /** The last of the versions that `reserve` has issued. */
+  #reserved: Dot | undefined;
   #value: Sibling | undefined;
   /** The revision of the key if it is absent. */
   #stamp: Dot | undefined;
   #writtenAt: Millis;
   readonly #stored: Versions;
   readonly #receipts: Receipts;
-  readonly #options: BatchOptions;
+  readonly #options: KeyOptions;
   readonly #time: Millis;
 
-  constructor(stored: Versions, lock: Lock | undefined, options: BatchOptions) {
+  constructor(stored: Versions, lock: Lock | undefined, options: KeyOptions) {
     this.lock = lock;
     this.#value = storedValueOf(stored);
     this.#stamp = options.term.absentRevisions.get(stampOf(stored));
@@ -205,31 +205,48 @@ class LockableKey {
     const { lock } = this;
     if (lock?.writes === undefined || !isStale(lock, this.#time)) return undefined;
     const { written } = lock.writes[0]!;
-    const value = written === undefined ? this.#value : writtenValueOf(lock, written, lock.time);
+    const value =
+      written === undefined ? this.#value : writtenValueOf(lock.reserved, written, lock.time);
     const hasExpired = value !== undefined && isExpired(value, this.#time);
     return hasExpired ? undefined : foundResult(value, this.#options.leader);
   }
 
-  acquire({ attempt, primary }: StepOf<"lock">, hasWaited: boolean): StepResult {
-    const { term, bucketEpoch } = this.#options;
+  /** Returns the key's state for a transaction, and reserves `versionCount` versions for its writes. */
+  reserve(versionCount: number, hasWaited: boolean): LockedKey {
+    const { term } = this.#options;
     if (this.#value !== undefined && isExpired(this.#value, this.#time)) {
       this.#value = undefined;
-      this.hasExpired = true;
+      this.#hasExpired = true;
       this.#stamp = term.nextDot();
     }
-    const [value, time, reserved] = [this.#value, this.#time, term.nextDot(versionsPerLock)];
-    this.lock = { bucketEpoch, primary, reserved, writes: undefined, attempt, time };
+    const value = this.#value;
     const { fences, response } = this.#receipts;
-    return resultOf("locked", {
+    this.#reserved = term.nextDot(versionCount);
+    return {
       state: value ? { values: [value.value], expiresAt: value.expiresAt } : absentKey,
       revision: revisionOf(value?.dot ?? this.#stamp),
-      nextVersion: formatKeyVersion(reserved),
+      nextVersion: formatKeyVersion(this.#reserved),
       writtenAt: this.#writtenAt,
-      lockedAt: time,
+      lockedAt: this.#time,
       hasWaited,
       fences: fences.length > 0 ? fences : undefined,
       response,
-    });
+    };
+  }
+
+  /** Follows `reserve` in a one-phase commit. Returns the new record, or undefined if none is needed. */
+  commit(change: KeyChange): Versions | undefined {
+    const { written, receipts, response } = change;
+    if (!written && !receipts && !response && !this.#hasExpired) return undefined;
+    this.#applyChange(change, this.#reserved!);
+    return this.toRecord(written && this.#reserved);
+  }
+
+  acquire({ attempt, primary }: StepOf<"lock">, hasWaited: boolean): StepResult {
+    const locked = this.reserve(versionsPerLock, hasWaited);
+    const [{ bucketEpoch }, reserved] = [this.#options, this.#reserved!];
+    this.lock = { bucketEpoch, primary, reserved, writes: undefined, attempt, time: this.#time };
+    return resultOf("locked", locked);
   }
 
   decide(step: StepOf<"decide">): StepResult {
@@ -251,23 +268,25 @@ class LockableKey {
     const lock = this.#lockOf(step);
     if (lock === undefined) return resultOf("unlocked");
     this.lock = undefined;
-    for (const { id, outcome } of step.receipts ?? []) this.#receipts.add(id, outcome);
-    if (step.response !== undefined) this.#receipts.storeResponse(step.response, this.#time);
-    if (step.written !== undefined) {
-      this.#value = writtenValueOf(lock, step.written, this.#time);
-      this.#stamp = lock.reserved;
-      this.#writtenAt = this.#time;
-    }
+    this.#applyChange(step, lock.reserved);
     return resultOf("unlocked");
   }
 
+  #applyChange({ written, receipts, response }: KeyChange, reserved: Dot): void {
+    for (const { id, outcome } of receipts ?? []) this.#receipts.add(id, outcome);
+    if (response !== undefined) this.#receipts.storeResponse(response, this.#time);
+    if (written === undefined) return;
+    this.#value = writtenValueOf(reserved, written, this.#time);
+    this.#stamp = reserved;
+    this.#writtenAt = this.#time;
+  }
+
   /** A lock gets a new dot whenever it changes, so that a dot identifies its content. */
-  toRecord(): Versions {
+  toRecord(dot: Dot = this.#options.term.nextDot()): Versions {
     const { lock } = this;
-    const dot = this.#options.term.nextDot();
     const { absentRevisions } = this.#options.term;
     absentRevisions.delete(stampOf(this.#stored));
-    if (this.#value === undefined) absentRevisions.set(dot, this.#stamp);
+    if (this.#value === undefined && dot !== this.#stamp) absentRevisions.set(dot, this.#stamp);
     const siblings = this.#value === undefined ? [] : [this.#value];
     if (lock !== undefined) {
       const value = lockRecord.encode(lock);
@@ -282,11 +301,7 @@ class LockableKey {
 }
 
 /** Returns undefined for a delete. */
-function writtenValueOf(
-  { reserved: dot }: Lock,
-  written: KeyState,
-  time: Millis,
-): Sibling | undefined {
+function writtenValueOf(dot: Dot, written: KeyState, time: Millis): Sibling | undefined {
   const { values, expiresAt } = written;
   return values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
 }

@@ -53,8 +53,6 @@ export interface BatchOutcome {
   readonly hasChanged: readonly boolean[];
   /** The record that a majority must store before any result is revealed. */
   readonly record: Versions | undefined;
-  /** Recovery would repeat or abort this write if a crash lost it with all later ones. */
-  readonly isRecoverable?: boolean;
 }
 
 /** A write with this context requires that the key is still absent. */

@@ -44,6 +44,11 @@ export class WriteGroups {
     this.#deps = deps;
   }
 
+  /** True if no group has yet to start, or was refused recently. */
+  get isEmpty(): boolean {
+    return this.#groups.size === 0;
+  }
+
   /** Returns false if the task belongs to no group. */
   add(task: KeyTask): boolean {
     const id = writeGroupOf(task.command);

@@ -9,6 +9,7 @@ import { unknownCaller } from "../base/caller-counts.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
 import {
@@ -403,6 +404,10 @@ export class Coordinator {
       if (refusal !== undefined) answer(refusal);
       else this.#route(now, command, release, origin, admission);
     }
+  }
+
+  isReserved(key: Key): boolean {
+    return this.#reservations.has(key);
   }
 
   #shedderOf({ key }: Admission): LoadShedder {

@@ -42,7 +42,11 @@ export class Reservations {
   /** False if `submit` would run the command at once. Saves most requests a closure and a lookup. */
   affects(command: KeyRequest["command"]): boolean {
     if (command.kind === "get") return command.reservation !== undefined;
-    return this.#keys.size > 0 && !isReadOnly(command) && this.#keys.has(toMapKey(command.key));
+    return this.has(command.key) && !isReadOnly(command);
+  }
+
+  has(key: Key): boolean {
+    return this.#keys.size > 0 && this.#keys.has(toMapKey(key));
   }
 
   /** Calls `run` now or later, or else finishes the request. Requires `affects`. */

@@ -32,6 +32,8 @@ export interface KeyQueue {
   tasks: KeyTask[];
   /** The write for which a leader awaits a majority. */
   uncommitted: UncommittedWrite | undefined;
+  /** The transaction that has the queue, or gets it after the running batch (consistent/latches.ts). */
+  latch: { take(queue: KeyQueue): void } | undefined;
 }
 
 interface UncommittedWrite {
@@ -47,8 +49,12 @@ export class KeyQueues {
     const { key } = task.command;
     const known = this.#queues.get(key);
     known?.tasks.push(task);
-    if (known !== undefined) return undefined;
-    const queue = { key, tasks: [task], uncommitted: undefined };
+    return known === undefined ? this.create(key, [task]) : undefined;
+  }
+
+  /** The key must have no queue. */
+  create(key: Key, tasks: KeyTask[] = []): KeyQueue {
+    const queue = { key, tasks, uncommitted: undefined, latch: undefined };
     this.#queues.set(key, queue);
     return queue;
   }
@@ -57,11 +63,20 @@ export class KeyQueues {
     return this.#queues.get(key);
   }
 
-  /** Removes the queue and returns true, unless a task is waiting in it. */
+  /** Removes the queue, or passes it to its latch, and returns true, unless a task is waiting in it. */
   release(queue: KeyQueue): boolean {
     if (queue.tasks.length > 0) queue.tasks = queue.tasks.filter(({ isAnswered }) => !isAnswered);
-    return queue.tasks.length === 0 && this.#queues.delete(queue.key);
+    if (queue.tasks.length > 0) return false;
+    queue.latch?.take(queue);
+    return queue.latch !== undefined || this.#queues.delete(queue.key);
   }
+}
+
+/** Reports the outcome of the queue's uncommitted write to those that wait for it. */
+export function endWrite(queue: KeyQueue, isCommitted: boolean): void {
+  const waiters = queue.uncommitted?.waiters;
+  queue.uncommitted = undefined;
+  if (waiters !== undefined) for (const done of waiters) done(isCommitted);
 }
 
 /**

@@ -3,6 +3,7 @@
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
+import type { Latch } from "../consistent/latches.ts";
 import type { AttemptId, LockedKey } from "../updates/transaction-step.ts";
 import type { Transaction } from "./transaction.ts";
 
@@ -16,6 +17,8 @@ export class Attempt {
   readonly arrivedAt: Millis;
   /** The member whose deadlines are those of the steps. */
   readonly latest: Transaction;
+  /** Set if the attempt commits in one phase. `locked` then has the keys as the latch has read them. */
+  latch: Latch | undefined;
   readonly locked = new Map<string, LockedKey>();
   /** The keys that have refused their locks, and that the attempt continues without. */
   readonly skipped: string[] = [];
@@ -44,6 +47,11 @@ export class Attempt {
     this.keys = this.names.map((name) => keys.get(name)!);
     this.arrivedAt = members[0]!.arrivedAt;
     this.latest = members.reduce((a, b) => (b.deadlineAt > a.deadlineAt ? b : a));
+  }
+
+  addLocked(index: number, key: LockedKey): void {
+    this.locked.set(this.names[index]!, key);
+    this.oldValueBytes += key.state.values[0]?.length ?? 0;
   }
 
   /** The time to allow for the commit. On a busy node, it can take longer than the last lock. */

@@ -17,6 +17,9 @@
  * then unlocks b with 10, and a with 90. If this node fails after the commit, the lock of b names a
  * as its primary, so another node can read the outcome there and finish the commit. That is why the
  * primary is unlocked last.
+ *
+ * A sole member first tries a one-phase commit (consistent/latches.ts). It latches the keys in memory
+ * instead of step 1, and stores the new records in one atomic write instead of steps 3 and 4.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -25,6 +28,7 @@ import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { concurrentValueBytesMax, deadlineMsMin, transactionLimits } from "../base/limits.ts";
 import { peerTimeoutMs, stepRetryMs } from "../base/timeouts.ts";
+import type { CommitOutcome, Latches } from "../consistent/latches.ts";
 import { staleLockMs, versionsPerLock } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
@@ -50,6 +54,9 @@ export interface GroupDeps extends NodeContext, StepSender {
   /** The time of the current event. */
   now(): Millis;
   readonly evaluate: Evaluate;
+  readonly latches: Pick<Latches, "acquire">;
+  /** Runs the callback at the end of the current event. */
+  defer(callback: () => void): void;
   /** A group with these keys has met another group's lock. */
   onContention(names: readonly string[]): void;
   /** Returns true if another node now runs the member. */
@@ -82,6 +89,8 @@ export class Group {
   readonly #lockOrder = new LockOrder();
   #attempt: Attempt | undefined;
   #hasMetLock = false;
+  /** False for scripts, which would keep a latch for long, and once a latch has been refused. */
+  #mayLatch: boolean;
   #retry: { readonly at: Millis; run(): void } | undefined;
 
   constructor(deps: GroupDeps, scheduler: GroupScheduler, members: readonly Transaction[]) {
@@ -90,6 +99,7 @@ export class Group {
     this.#scheduler = scheduler;
     this.#bucket = members[0]!.command.key.bucket;
     this.#members = new Set(members);
+    this.#mayLatch = !members.some(({ needsThread }) => needsThread);
   }
 
   /** Starts an attempt. */
@@ -108,7 +118,31 @@ export class Group {
     const attempt = new Attempt(id, this.#deps.now(), [...this.#members]);
     if (this.#attempt !== undefined) this.#scheduler.release(this, attempt.names);
     this.#attempt = attempt;
-    this.#lockNextKeys(attempt);
+    attempt.latch = !this.#mayLatch
+      ? undefined
+      : this.#deps.latches.acquire(this.#deps.now(), {
+          keys: attempt.keys,
+          versionCount: partCountOf([...this.#members]),
+          onRead: (locked) => this.#deps.defer(() => this.#onLatched(attempt, locked)),
+        });
+    if (attempt.latch === undefined) this.#lockNextKeys(attempt);
+  }
+
+  #onLatched(attempt: Attempt, keys: readonly LockedKey[] | undefined): void {
+    if (keys === undefined) {
+      this.#restartWithLocks(attempt);
+      return;
+    }
+    for (const [index, key] of keys.entries()) attempt.addLocked(index, key);
+    const refusal = checkValueBytes("old", attempt.oldValueBytes);
+    if (refusal !== undefined) this.#onTooLarge(attempt, refusal);
+    else this.#evaluate(attempt);
+  }
+
+  #restartWithLocks(attempt: Attempt): void {
+    attempt.phase = "aborted";
+    this.#mayLatch = false;
+    this.start();
   }
 
   tick(now: Millis): void {
@@ -133,13 +167,13 @@ export class Group {
     }
   }
 
-  /** Fails the members whose timeouts are shorter than those of the steps. */
+  /** Fails the members whose timeouts are shorter than those of the steps. A latch has no timeout. */
   #checkTimeouts(now: Millis, attempt: Attempt): void {
     const isCommitting = attempt.phase === "committing";
     const isOutage = attempt.stallsAt === Infinity && !this.#hasMetLock;
     for (const member of this.#members) {
       if (
-        member === attempt.latest ||
+        (member === attempt.latest && attempt.latch === undefined) ||
         (isCommitting
           ? !this.#deps.loop.hasExpired(now, member.deadlineAt)
           : now < member.lockDeadlineAt)
@@ -326,8 +360,7 @@ export class Group {
     const { names, locked } = attempt;
     assert(!locked.has(names[index]!), "an attempt locks each key once");
     assert(index === 0 || locked.has(names[0]!), "the primary is locked first");
-    locked.set(names[index]!, key);
-    attempt.oldValueBytes += key.state.values[0]?.length ?? 0;
+    attempt.addLocked(index, key);
     if (index === 0) attempt.renewAt = this.#deps.now() + renewIntervalMs;
     const refusal = checkValueBytes("old", attempt.oldValueBytes);
     if (refusal !== undefined) this.#onTooLarge(attempt, refusal);
@@ -372,7 +405,7 @@ export class Group {
       if (this.#members.size === 0) return this.#abort(attempt);
       attempt.writers = new Set([...this.#members].filter((one) => evaluation.hasWritten(one)));
       // The next script can lock its own primary during this commit.
-      if (attempt.latest.groupSizeMax === 1)
+      if (attempt.latest.groupSizeMax === 1 && attempt.latch === undefined)
         this.#scheduler.release(this, attempt.names.slice(0, 1));
       this.#commit(attempt, evaluation);
     });
@@ -393,6 +426,12 @@ export class Group {
     assert(attempt.phase !== "aborted", "an aborted attempt never commits");
     assert(attempt.locked.size === keys.length, "a commit holds every lock");
     attempt.phase = "committing";
+    if (attempt.latch !== undefined) {
+      attempt.latch.commit(writes, (outcome) =>
+        this.#deps.defer(() => this.#onOnePhaseCommit(attempt, evaluation, outcome)),
+      );
+      return;
+    }
     const timeoutMs = latest.deadlineAt - this.#deps.now();
     this.#decide(attempt, "commit", writes, (decided) => {
       const failure = decided.kind === "failed" ? decided : undefined;
@@ -413,6 +452,15 @@ export class Group {
     });
   }
 
+  #onOnePhaseCommit(attempt: Attempt, evaluation: GroupEvaluation, outcome: CommitOutcome): void {
+    if (outcome === "refused") this.#restartWithLocks(attempt);
+    else if (outcome !== "committed") this.#onUncertainCommit(attempt, uncertainCommit(outcome));
+    else {
+      for (const member of this.#members) member.answer(evaluation.resultOf(member));
+      this.#scheduler.onEnd(this);
+    }
+  }
+
   /** The next group starts as the primary's unlock is sent, so that its lock shares that write. */
   #onCommitted(attempt: Attempt, evaluation: GroupEvaluation, writes: readonly KeyWrite[]): void {
     const scheduler = this.#scheduler;
@@ -430,9 +478,9 @@ export class Group {
   }
 
   /** The result of a member without writes may depend on the uncertain ones, so it runs again. */
-  #onUncertainCommit({ id, keys, writers }: Attempt, failure: Failed): void {
+  #onUncertainCommit({ id, keys, writers, latch }: Attempt, failure: Failed): void {
     // Otherwise a commit that outlasts a short timeout would block its keys until the locks are stale.
-    this.#deps.recover(keys[0]!, id);
+    if (latch === undefined) this.#deps.recover(keys[0]!, id);
     for (const member of this.#members) {
       if (writers!.has(member)) this.#exclude(member, failure);
       else
@@ -458,8 +506,11 @@ export class Group {
   #abort(attempt: Attempt, delayMs: Millis = 0): void {
     assert(!attempt.mayBeCommitted, "an attempt that may be committed never aborts");
     attempt.phase = "aborted";
-    for (const [index, key] of attempt.keys.entries())
-      if (attempt.locked.has(attempt.names[index]!)) unlock(this.#deps, key, attempt.id, undefined);
+    if (attempt.latch !== undefined) attempt.latch.release();
+    else
+      for (const [index, key] of attempt.keys.entries())
+        if (attempt.locked.has(attempt.names[index]!))
+          unlock(this.#deps, key, attempt.id, undefined);
     for (const member of this.#members)
       if (!this.#hasTime(member.lockDeadlineAt)) this.#exclude(member, keysHeldFailure(member));
     if (delayMs > 0 && this.#members.size > 0) this.#retryLater(() => this.start(), delayMs);

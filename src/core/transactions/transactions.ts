@@ -14,8 +14,8 @@ import {
   shiftSendTime,
   type UpdateCommand,
 } from "../commands.ts";
+import type { Latches } from "../consistent/latches.ts";
 import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
-import { needsThread } from "../redis/run.ts";
 import { describeLockOutage } from "../requests/outages.ts";
 import { validateCommand } from "../requests/validate.ts";
 import { applyOperations, type TransactionInput } from "../updates/atomic.ts";
@@ -36,6 +36,7 @@ export interface TransactionsDeps extends ForwardingDeps {
   /** Passes a step to its key's leader. May call `answer` synchronously. */
   request(now: Millis, command: UpdateCommand, answer: ResultCallback): void;
   readonly evaluateRedis: Evaluate;
+  readonly latches: Latches;
 }
 
 export class Transactions {
@@ -46,7 +47,7 @@ export class Transactions {
   readonly #forwarding: Forwarding;
   #lastSequence = 0;
   #runningStepCount = 0;
-  /** The callbacks of steps that have ended. */
+  /** The callbacks of the steps and latch operations that have ended. */
   #ended: (() => void)[] = [];
   /** When each lock may be recovered again. Infinity while its recovery runs. */
   readonly #recoveries = new Map<string, Millis>();
@@ -55,6 +56,7 @@ export class Transactions {
     this.#deps = deps;
     this.#transactionDeps = {
       send: (key, step, timeoutMs, done) => this.#send(key, step, timeoutMs, done),
+      defer: (callback) => void this.#ended.push(callback),
       evaluate: (command, input, done) => {
         if (command.redis !== undefined) deps.evaluateRedis(command, input, done);
         else done(evaluateOperations(command, input));
@@ -148,9 +150,7 @@ export class Transactions {
   ): Transaction {
     const transaction = new Transaction(arrivedAt, ++this.#lastSequence, command, answer);
     transaction.caller = caller;
-    const update = command.redis?.update;
-    const mayBeSlow =
-      update?.transactions.length === 1 && needsThread({ updates: [update], keys: [] });
+    const mayBeSlow = transaction.needsThread && command.redis!.update.transactions.length === 1;
     if (!mayBeSlow) transaction.groupSizeMax = versionsPerLock;
     return transaction;
   }

@@ -8,10 +8,13 @@ export type CommitCallback = (failure: unknown) => void;
 
 export class PendingCommit {
   readonly promise: Promise<void>;
+  /** True if the commit is one `AtomicWrite`. */
+  readonly isAtomic: boolean;
   #callbacks: CommitCallback[] | undefined = [];
   #failure: unknown;
 
-  constructor(promise: Promise<void>) {
+  constructor(promise: Promise<void>, isAtomic: boolean) {
+    this.isAtomic = isAtomic;
     this.promise = promise;
     promise.then(
       () => this.#complete(undefined),

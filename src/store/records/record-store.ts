@@ -46,6 +46,7 @@ import { readRecord } from "../engine/read-record.ts";
 import { isFatal } from "../outcomes.ts";
 import { headerRecordBytesMin } from "../state/key-index.ts";
 import type { StoreContext } from "../store-context.ts";
+import { AtomicWrite } from "./atomic-write.ts";
 import { PendingCommit } from "./pending-writes.ts";
 import {
   type CachedRecord,
@@ -81,11 +82,11 @@ const stalledWriteOverheadBytes = 2 << 10;
 export class RecordStore {
   readonly cache: RecordCache;
   readonly unmerged = new UnmergedRecords();
-  /** True while this node is the cluster's only member. Otherwise `write` ignores `skipsSync`. */
-  maySkipSyncs = false;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
   #hasFailedCommit = false;
+  /** Takes the place of the engine during `writeAtomically`. */
+  #atomicWrite: AtomicWrite | undefined;
 
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
@@ -147,12 +148,7 @@ export class RecordStore {
   }
 
   /** Stores `next`, or deletes the record if it is empty. Call only from `WriteBatch.apply`. */
-  write(
-    cached: CachedRecord,
-    next: Versions,
-    cause: WriteCause = "update",
-    skipsSync = false,
-  ): void {
+  write(cached: CachedRecord, next: Versions, cause: WriteCause = "update"): void {
     const { key, state: before, lastWrite: previous } = cached;
     const versions = this.#strip(key, cached.target, next);
     const isRemoval = isEmpty(versions);
@@ -165,10 +161,7 @@ export class RecordStore {
     const header = this.#headerOf(key, cached, versions, record);
     const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
     const indexKey = changesIndex ? encodeIndexKey(key) : undefined;
-    const options =
-      skipsSync && this.maySkipSyncs
-        ? { sync: false, useReservedSpace: usesReserve }
-        : writeOptionsFor(versions, usesReserve);
+    const options = writeOptionsFor(versions, usesReserve);
     const commit = isRemoval
       ? this.#delete(engineKey, indexKey)
       : this.#put(engineKey, record, indexKey, header, options);
@@ -194,6 +187,16 @@ export class RecordStore {
     const { hints } = this.#deps;
     hints.adjustPendingWrites(cached.target, 1);
     commit.onComplete(() => hints.adjustPendingWrites(cached.target, -1));
+  }
+
+  /** Stores the writes of `run` together. If it returns an error, they all fail with that instead. */
+  writeAtomically(run: () => Error | undefined): void {
+    const write = new AtomicWrite();
+    this.#atomicWrite = write;
+    const error = run();
+    this.#atomicWrite = undefined;
+    if (error === undefined) write.send(this.#deps.engine);
+    else write.abort(error);
   }
 
   /** Call when a write's commit completes. A failed write is undone once all later writes have failed. */
@@ -311,7 +314,7 @@ export class RecordStore {
   }
 
   #delete(key: Uint8Array, indexKey: Uint8Array | undefined): PendingCommit {
-    const { engine } = this.#deps;
+    const engine = this.#atomicWrite ?? this.#deps.engine;
     if (indexKey === undefined) return this.#trackCommit(engine.delete(key));
     const deletes = [key, indexKey].map((one): BatchOperation => ({ type: "del", key: one }));
     return this.#trackCommit(engine.batch(deletes));
@@ -324,7 +327,8 @@ export class RecordStore {
     header: Uint8Array,
     options: WriteOptions | undefined,
   ): PendingCommit {
-    const { engine, actors } = this.#deps;
+    const { actors } = this.#deps;
+    const engine = this.#atomicWrite ?? this.#deps.engine;
     const unsavedActors = actors.takeUnsavedIndices();
     if (unsavedActors.length === 0 && indexKey === undefined)
       return this.#trackCommit(engine.put(key, value, options));
@@ -342,7 +346,7 @@ export class RecordStore {
   /** Returns the `PendingCommit` of the group commit that contains an engine write. */
   #trackCommit(promise: Promise<void>): PendingCommit {
     if (this.#lastCommit?.promise !== promise) {
-      this.#lastCommit = new PendingCommit(promise);
+      this.#lastCommit = new PendingCommit(promise, this.#atomicWrite !== undefined);
       this.#lastCommit.onComplete((failure) => {
         if (failure === undefined) return;
         this.#hasFailedCommit ||= isFatal(failure);

@@ -22,6 +22,8 @@ export interface WriteBatch {
   readonly items: readonly BatchItem[];
   /** True for each item whose data record the engine is known to lack. */
   readonly isAbsent?: readonly boolean[] | undefined;
+  /** If true, the items are stored together, and the failure of one fails all. */
+  readonly isAtomic?: boolean | undefined;
   /**
    * Changes an item's records with `RecordStore.write`, and may throw. Returns whether the item
    * depends on the records' latest writes, as it does if they already hold its change.
@@ -77,10 +79,23 @@ export class WriteBatches {
         ? [cache.pin(key, selfTarget, batch.isAbsent?.[index] === true)]
         : targets.map((target) => cache.pin(key, target, false)),
     );
+    this.#enqueue(batch, records);
+  }
+
+  #enqueue(batch: WriteBatch, records: RunningBatch["records"]): void {
     this.#unfinishedCount += 1;
     this.#queuedItemCount += records.length;
     this.#queue.push({ batch, records, failed: undefined, waitCount: 1 });
     if (this.#queue.length === 1) this.#runQueued();
+  }
+
+  /** Returns a promise while an atomic batch has yet to reach the engine, as behind a slow read. */
+  waitForAtomicBatches(): Promise<void> | undefined {
+    if (!this.#queue.some(({ batch }) => batch.isAtomic)) return undefined;
+    return new Promise((resolve) => {
+      const batch = { items: [], apply: () => false, onFailure: () => {}, onDone: () => resolve() };
+      this.#enqueue(batch, []);
+    });
   }
 
   /** Resolves when no batch is queued or waits for a commit. */
@@ -91,12 +106,18 @@ export class WriteBatches {
 
   #runQueued(): void {
     for (let first = this.#queue[0]; first !== undefined; first = this.#queue[0]) {
-      const reads = pendingReadsOf(first);
-      if (reads !== undefined) {
-        void Promise.all(reads).then(() => this.#runQueued());
+      const waits = waitsOf(first);
+      if (waits !== undefined) {
+        void Promise.allSettled(waits).then(() => this.#runQueued());
         return;
       }
-      this.#apply(first);
+      const running = first;
+      if (!running.batch.isAtomic) this.#apply(running);
+      else
+        this.#store.writeAtomically(() => {
+          this.#apply(running);
+          return running.failed && new ClusterError("CONFLICT", "a write of the batch has failed");
+        });
       this.#queue.shift();
       this.#queuedItemCount -= first.records.length;
     }
@@ -152,16 +173,21 @@ export class WriteBatches {
   }
 }
 
-function pendingReadsOf(running: RunningBatch): Promise<void>[] | undefined {
-  let reads: Promise<void>[] | undefined;
+/**
+ * Returns the pending reads and atomic writes of the batch's records. A write that built on an atomic one
+ * could succeed although that one fails, and would then store a part of it.
+ */
+function waitsOf(running: RunningBatch): Promise<void>[] | undefined {
+  let waits: Promise<void>[] | undefined;
   for (const records of running.records) {
-    for (const { load } of records) {
-      if (load === undefined || "error" in load) continue;
-      reads ??= [];
-      reads.push(load);
+    for (const { load, lastWrite } of records) {
+      const wait = lastWrite?.commit.isAtomic ? lastWrite.commit.promise : load;
+      if (wait === undefined || "error" in wait) continue;
+      waits ??= [];
+      waits.push(wait);
     }
   }
-  return reads;
+  return waits;
 }
 
 function fail(running: RunningBatch, index: number, error: unknown, write?: RecordWrite): void {

@@ -74,6 +74,10 @@ export class StoreWriter {
     return this.#batches.idle();
   }
 
+  waitForAtomicBatches(): Promise<void> | undefined {
+    return this.#batches.waitForAtomicBatches();
+  }
+
   /** A write that fails does not affect the others. */
   writeBatch({ writes }: StoreWorkOf<"write-batch">, done: OutcomeCallback): void {
     const { outcomes, dotAllocator, partitions } = this.#deps;
@@ -114,9 +118,9 @@ export class StoreWriter {
     this.replicate({ ...rules, kind: "replicate", writes }, done, toMerged, isAbsent);
   }
 
-  /** Merges a batch of replica writes. A write that fails does not affect the others. */
+  /** Merges a batch of replica writes. Unless it is atomic, a write that fails does not affect the others. */
   replicate(
-    { writes, lwwBuckets, keepsDiscardedExceptIn }: StoreWorkOf<"replicate">,
+    { writes, lwwBuckets, keepsDiscardedExceptIn, isAtomic }: StoreWorkOf<"replicate">,
     done: OutcomeCallback,
     toOutcome: (rejected: RejectedWrite[], changed: number) => StoreOutcome = toReplicated,
     isAbsent?: readonly boolean[],
@@ -130,22 +134,25 @@ export class StoreWriter {
     this.#batches.run({
       items: writes,
       isAbsent,
+      isAtomic,
       apply: (index, records) => {
-        const { key, versions, round, ballot, skipsSync } = writes[index]!;
+        const { key, versions, round, ballot } = writes[index]!;
         // GC may have removed a tombstone of the higher ballot, which this write would undo.
         const collected = ballot && this.#highestCollectedBallot(key);
-        if (collected && ballot < collected) {
+        const isFenced = collected && ballot < collected;
+        const accepted = this.#dropStaleVersions(records[0]!, versions, round);
+        if (isAtomic && (isFenced || accepted !== versions))
+          throw new ClusterError("CONFLICT", "tombstone GC has overtaken the write; retry");
+        if (isFenced) {
           rejected.set(index, { index, reason: { kind: "fenced", ballot: collected } });
           return false;
         }
-        const accepted = this.#dropStaleVersions(records[0]!, versions, round);
         if (accepted !== versions) rejected.set(index, { index, reason: { kind: "stale-round" } });
-        const isRestamp = ballot !== undefined && isRestamped(versions);
+        const isRestamp = !isAtomic && ballot !== undefined && isRestamped(versions);
         now ??= clock.now();
         if (keepsDiscardedExceptIn?.has(key.bucket) === false)
           this.#deps.discarded.beforeMerge(key, records[0]!.state.versions, accepted);
-        if (this.#mergeRecord(now, records[0]!, accepted, lwwBuckets, isRestamp, skipsSync))
-          changed += 1;
+        if (this.#mergeRecord(now, records[0]!, accepted, lwwBuckets, isRestamp)) changed += 1;
         return true;
       },
       onFailure: (index, error) => {
@@ -323,7 +330,6 @@ export class StoreWriter {
     versions: Versions,
     lwwBuckets: MergeRules["lwwBuckets"],
     isRestamp = false,
-    skipsSync = false,
   ): boolean {
     const { key, target, state } = record;
     let merged = lwwBuckets?.has(key.bucket)
@@ -337,7 +343,7 @@ export class StoreWriter {
     }
     if (isNoOpMerge(state.versions, merged)) return false;
     const cause = isDeleted(versions) ? "delete" : "update";
-    this.#deps.records.write(record, merged, isRestamp ? "restamp" : cause, skipsSync);
+    this.#deps.records.write(record, merged, isRestamp ? "restamp" : cause);
     return true;
   }
 

@@ -24,6 +24,7 @@ test.each([
     evaluate: (_command, _input, done) => done({ result: {}, written: new Map() }),
     onContention: () => {},
     forward: () => false,
+    latches: { acquire: () => undefined },
   };
   const scheduler = { release: () => {}, setStalled: () => {}, onEnd: () => {} };
   const command = { key: keys[0], operations: keys.map((key) => ({ key })), deadlineMs: 5_000 };

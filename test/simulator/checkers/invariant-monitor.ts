@@ -177,11 +177,6 @@ export class InvariantMonitor {
     }
   }
 
-  onSendBeforeSync(from: NodeId, to: NodeId): void {
-    const violation = `node ${from} sends node ${to} a record before its earlier writes are synced`;
-    if (!this.#violations.includes(violation)) this.#violations.push(violation);
-  }
-
   onNotice(node: NodeId, notice: Notice): void {
     if (notice.kind !== "standing") return;
     const rebuilding = this.#rebuilding.get(node) ?? new Set();

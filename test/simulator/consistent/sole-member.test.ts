@@ -1,12 +1,14 @@
 /** A cluster of one member with n = 3, as `open` creates it. */
 import { describe, expect, test, vi } from "vitest";
 import { WalWriter } from "../../../native-free-engine/wal/writer.ts";
-import type { Result } from "../../../src/core/commands.ts";
+import { atomicCommand, type Result } from "../../../src/core/commands.ts";
 import type { Effect } from "../../../src/core/events.ts";
+import { lockSiblingOf } from "../../../src/core/versions/locks.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import { textOf } from "../harness/workload.ts";
 import { keyNamed } from "./recorder.ts";
 import { fill, get, increment, Scenario, set } from "./scenario.ts";
+import { disableLatches } from "./without-latches.ts";
 
 const names = ["locks/a", "locks/b", "locks/c"];
 
@@ -182,14 +184,18 @@ describe("an expiry", () => {
     expect(await callAll(2, get)).toMatchObject(absent);
   });
 
-  test("is synced if a lock removes the value", async () => {
+  test("is written by a transaction that changes nothing else", async () => {
     const scenario = await startSole();
     const { cluster } = scenario;
     await scenario.settle(scenario.recorder.send(1, names[0]!, set(1, 1_000)));
     await cluster.run(2_000);
-    // The second write locks the other keys.
-    atWrite(scenario, 2, () => cluster.crash(1, 0));
-    await transact(scenario);
+    const operations = names.map((name) => ({
+      key: keyNamed(name),
+      update: { kind: "delete", condition: undefined } as const,
+      condition: undefined,
+    }));
+    const command = atomicCommand(operations, { at: 1, nonce: 1, retried: false }, 4_000);
+    expect(await cluster.runRequest(1, command)).toMatchObject({ kind: "atomic" });
     cluster.clockOf(1).jump(-60_000);
     await restart(scenario);
     expect(await readAll(scenario)).toEqual([undefined, undefined, undefined]);
@@ -217,10 +223,67 @@ describe("a transaction of 3 keys", () => {
     }
   });
 
+  test("is one write of the store, also as the first after a start", async () => {
+    const scenario = await startSole();
+    await restart(scenario);
+    const writes = recordWrites(scenario);
+    await transact(scenario);
+    expect(writes).toEqual(["promises", "record"]);
+  });
+
+  test("stores no lock while other requests keep its keys busy", async () => {
+    const scenario = await startSole();
+    const { cluster, recorder } = scenario;
+    let [isDone, lockCount] = [false, 0];
+    cluster.beforeEffect = (_, effect) => {
+      if (effect.kind === "store" && effect.work.kind === "replicate")
+        lockCount += effect.work.writes.filter(({ versions }) => lockSiblingOf(versions)).length;
+    };
+    const counts = [...names, ...names].map(async (name) => {
+      let count = 0;
+      for (; !isDone; count++) await recorder.send(1, name, increment);
+      return count;
+    });
+    for (let i = 0; i < 10; i++) expect(await transact(scenario)).toMatchObject({ kind: "atomic" });
+    isDone = true;
+    const added = await scenario.settle(Promise.all(counts));
+    expect(Math.min(...added)).toBeGreaterThan(4);
+    expect(await readAll(scenario)).toEqual(names.map((_, i) => 10 + added[i]! + added[i + 3]!));
+    expect(lockCount).toBe(0);
+  });
+
+  test("is atomic if power fails after any append to the WAL, across memtable switches", async () => {
+    const scenario = await startSole({ memtableBytes: 8 << 10, diskMsMax: 4 });
+    const { cluster, recorder } = scenario;
+    const keys = Array.from({ length: 100 }, (_, i) => `locks/${"k".repeat(100)}${i}`);
+    for (let cutAtMs = 0; cutAtMs < 10; cutAtMs += 1) {
+      await scenario.settle(recorder.transact(1, keys, increment, 4_000));
+      atWrite(scenario, 1, () => cluster.timeline.after(cutAtMs, () => cluster.crash(1, 1)));
+      void recorder.transact(1, keys, increment, 4_000);
+      await cluster.run(200);
+      await restart(scenario);
+      const reads = keys.map((key) => recorder.send(1, key, get, 8_000));
+      const calls = await scenario.settle(Promise.all(reads));
+      expect(new Set(calls.map(({ result }) => result)).size, `at ${cutAtMs} ms`).toBe(1);
+    }
+  });
+
+  test("is refused whole by a full disk", async () => {
+    const scenario = await startSole();
+    await transact(scenario, set(1));
+    await fill(scenario, 1);
+    expect(await transact(scenario, set(1_000))).toMatchObject({
+      code: "DISK_FULL",
+      applied: "no",
+    });
+    expect(await readAll(scenario)).toEqual([1, 1, 1]);
+  });
+
   test.each([0, 0.5, 1])(
-    "is atomic if power fails at any write, and %f of the unsynced data survives",
+    "with locks is atomic if power fails at any write, and %f of the unsynced data survives",
     async (survival) => {
       const scenario = await startSole();
+      disableLatches();
       for (let write = 1; write <= 5; write++) {
         await transact(scenario);
         await scenario.cluster.run(100);
@@ -235,22 +298,57 @@ describe("a transaction of 3 keys", () => {
     },
   );
 
-  test.each([1, 2, 3, 4])("is atomic if a join begins at its write %i", async (write) => {
+  test("finishes the commit whose locks a crash has left on its keys", async () => {
+    const scenario = await startSole();
+    await transact(scenario);
+    const enableLatches = disableLatches();
+    // The fourth write unlocks the keys other than the primary.
+    atWrite(scenario, 4, () => scenario.cluster.crash(1, 1));
+    await transact(scenario);
+    await scenario.cluster.run(100);
+    enableLatches();
+    await restart(scenario);
+    expect(await transact(scenario)).toMatchObject({ kind: "atomic" });
+    expect(await readAll(scenario)).toEqual([3, 3, 3]);
+  });
+
+  test.each(["read-batch", "replicate"])("is atomic if a join begins at its %s", async (kind) => {
     const scenario = await startSole();
     const { cluster } = scenario;
     await transact(scenario);
     await cluster.run(100);
-    let isAtWrite = false;
-    atWrite(scenario, write, () => {
-      isAtWrite = true;
-    });
+    let isAtWork = false;
+    cluster.beforeEffect = (_, effect) => {
+      isAtWork ||= effect.kind === "store" && effect.work.kind === kind;
+    };
     const running = scenario.recorder.transact(1, names, increment, 8_000);
-    await cluster.runUntil(() => isAtWrite);
+    await cluster.runUntil(() => isAtWork);
     await cluster.join(1);
     expect(await scenario.settle(running)).toMatchObject({ kind: "atomic" });
     await restart(scenario);
     expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
     expect(await readAll(scenario, 2)).toEqual([2, 2, 2]);
+  });
+
+  test("takes locks if a join begins between its read and its write", async () => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    await transact(scenario);
+    const store = cluster.storeOf(1);
+    const run = store.run.bind(store);
+    let [resume, atomicCount] = [undefined as (() => void) | undefined, 0];
+    store.run = (work, done) => {
+      if (work.kind === "replicate" && work.isAtomic) atomicCount += 1;
+      if (work.kind === "read-batch" && resume === undefined) resume = () => run(work, done);
+      else run(work, done);
+      if (work.kind === "save-meta" && work.name === "ring") resume?.();
+    };
+    const running = scenario.recorder.transact(1, names, increment, 8_000);
+    await cluster.runUntil(() => resume !== undefined);
+    await cluster.join(1);
+    expect(await scenario.settle(running)).toMatchObject({ kind: "atomic" });
+    expect(atomicCount).toBe(0);
+    expect(await readAll(scenario)).toEqual([2, 2, 2]);
   });
 
   test("is atomic if it begins while a join's ring is saved, and power then fails", async () => {
@@ -296,6 +394,7 @@ describe("a transaction of 3 keys", () => {
 
   test("is whole in a scan that meets its locks", async () => {
     const scenario = await startSole();
+    disableLatches();
     await transact(scenario);
     await scenario.cluster.run(100);
     // The fifth write unlocks the primary.

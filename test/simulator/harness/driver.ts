@@ -126,7 +126,7 @@ export class SimDriver {
         }),
       beforeEffect: (effect) => {
         this.#deps.beforeEffect(host.id, effect);
-        if (host.incarnation === incarnation) this.#observe(host.id, incarnation, effect);
+        if (host.incarnation === incarnation) this.#observe(host.id, effect);
       },
     });
     timeline.markAsyncWork();
@@ -156,13 +156,9 @@ export class SimDriver {
     });
   }
 
-  #observe(node: NodeId, { skippedSyncs }: SimIncarnation, effect: Effect): void {
+  #observe(node: NodeId, effect: Effect): void {
     const { timeline, trace, monitor } = this.#deps;
-    if (effect.kind === "send") {
-      monitor.onSend(node, effect.to, effect.message);
-      if (effect.to !== node && skippedSyncs.isUnsafeToSend(effect.message))
-        monitor.onSendBeforeSync(node, effect.to);
-    }
+    if (effect.kind === "send") monitor.onSend(node, effect.to, effect.message);
     if (effect.kind !== "notice") return;
     trace.recordNotice(timeline.now, node, effect.notice);
     monitor.onNotice(node, effect.notice);

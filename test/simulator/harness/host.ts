@@ -27,7 +27,6 @@ import { Store } from "../../../src/store/store.ts";
 import { abandon } from "../../support/leaks.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import type { Schedule } from "../../support/memory-disk/file.ts";
-import { SkippedSyncs } from "../checkers/skipped-syncs.ts";
 import { EngineClock, MachineClock } from "./clocks.ts";
 import { EventLoop } from "./event-loop.ts";
 import type { Timeline } from "./timeline.ts";
@@ -88,7 +87,6 @@ export interface SimIncarnation {
   readonly node: Node;
   readonly store: Store | Healer;
   readonly engine: Engine;
-  readonly skippedSyncs: SkippedSyncs;
   readonly engineClock: EngineClock;
   readonly eventLoop: EventLoop;
   /** The clock that timestamps the core's events. */
@@ -293,7 +291,6 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     node,
     store,
     engine,
-    skippedSyncs: new SkippedSyncs(engine),
     engineClock,
     eventLoop,
     clock,
