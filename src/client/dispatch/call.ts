@@ -209,7 +209,7 @@ export class Call {
 }
 
 function withItem<T>(items: readonly T[], item: T): readonly T[] {
-  return items.toSpliced(items.length, 0, item);
+  return items.length === 0 ? [item] : items.toSpliced(items.length, 0, item);
 }
 
 /** `later`: retry with backoff. `elsewhere`: retry on another node. `none`: fail the call. */

@@ -14,7 +14,8 @@
  * A nested call would deadlock if it queued behind the call whose function awaits it. So if the
  * function of modify(k) calls get(k), that entry is inserted ahead of the modify's.
  */
-import { KeyEntry, KeyQueue, type QueuedCall } from "./queued-call.ts";
+import { QueueTable } from "./queue-table.ts";
+import { KeyEntry, type KeyQueue, type QueuedCall } from "./queued-call.ts";
 
 /**
  * `functionAhead` looks past at most this many reads, so that checking all waiting reads of a key
@@ -23,8 +24,7 @@ import { KeyEntry, KeyQueue, type QueuedCall } from "./queued-call.ts";
 const skippedReadsMax = 64;
 
 export class KeyOrder {
-  /** Oldest first. */
-  readonly #queues = new Map<string, KeyQueue>();
+  readonly #queues = new QueueTable();
   readonly #onUnblocked: (call: QueuedCall) => void;
   #writeCount = 0;
 
@@ -33,16 +33,12 @@ export class KeyOrder {
   }
 
   has(name: string): boolean {
-    return this.#queues.size > 0 && this.#queues.has(name);
+    return this.#queues.has(name);
   }
 
   /** Raises `call.blockedCount` if the call must wait for the key. */
   add(call: QueuedCall, name: string, isWrite: boolean): void {
-    let queue = this.#queues.get(name);
-    if (queue === undefined) {
-      queue = new KeyQueue(name, call.sequence);
-      this.#queues.set(name, queue);
-    }
+    const queue = this.#queues.findOrAdd(name, call.sequence);
     const entry = new KeyEntry(call, queue, isWrite);
     call.entry = entry;
     if (isWrite) this.#writeCount += 1;
@@ -60,7 +56,7 @@ export class KeyOrder {
       const { queue, next } = entry;
       unlink(entry);
       if (entry.isWrite) this.#writeCount -= 1;
-      if (queue.first === undefined) this.#queues.delete(queue.name);
+      if (queue.first === undefined) this.#queues.delete(queue);
       else if (next?.isGranted === false) this.#grantFrom(next, progressAt());
     }
     call.entry = undefined;
@@ -75,9 +71,15 @@ export class KeyOrder {
 
   /** Yields the matching keys that a call before `sequence` has yet to write. The queues may change meanwhile. */
   *writtenBefore(sequence: number, matches: (name: string) => boolean): Generator<string> {
-    for (const queue of this.#queues.values()) {
-      if (this.#writeCount === 0 || queue.sequence >= sequence) return;
-      if (!matches(queue.name)) continue;
+    if (this.#writeCount === 0) return;
+    const queues: KeyQueue[] = [];
+    for (
+      let one = this.#queues.oldest;
+      one !== undefined && one.sequence < sequence;
+      one = one.newer
+    )
+      if (matches(one.name)) queues.push(one);
+    for (const queue of queues) {
       let entry = queue.first;
       while (entry !== undefined && !(entry.isWrite && entry.call.sequence < sequence))
         entry = entry.next;

@@ -92,9 +92,15 @@ export class KeyQueue {
   readonly sequence: number;
   first: KeyEntry | undefined;
   last: KeyEntry | undefined;
+  /** These belong to the `QueueTable`. */
+  readonly hash: number;
+  nextInSlot: KeyQueue | undefined;
+  older: KeyQueue | undefined;
+  newer: KeyQueue | undefined;
 
-  constructor(name: string, sequence: number) {
+  constructor(name: string, hash: number, sequence: number) {
     this.name = name;
+    this.hash = hash;
     this.sequence = sequence;
   }
 }

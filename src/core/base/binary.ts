@@ -1,7 +1,10 @@
 /** Converts between bytes and binary strings, which have one character per byte. */
 
 export function toBinary(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
+  const buffer = Buffer.isBuffer(bytes)
+    ? bytes
+    : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  return buffer.toString("latin1");
 }
 
 export function toBytes(binary: string): Uint8Array {
