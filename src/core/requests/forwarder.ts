@@ -4,12 +4,13 @@
  */
 
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
-import { deadlineMsMin } from "../base/limits.ts";
+import { deadlineMsDefault, deadlineMsMin } from "../base/limits.ts";
 import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
 import { type Command, isKeyCommand, isReadOnly, isWrite, type Result } from "../commands.ts";
 import type { ForwardPath } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
+import { isTransactionStep } from "../updates/transaction-step.ts";
 import { LateCheck } from "./late-writes.ts";
 
 export interface ForwarderDeps extends NodeContext {
@@ -47,7 +48,7 @@ export interface Forward {
   readonly via: NodeId;
   /** The start time of the process that was sent the command. Undefined until then. */
   receiver: Millis | undefined;
-  /** When a write with an ID counts as lost, because its node has been unresponsive since it was sent. */
+  /** When a transaction's step, or a write with an ID whose node has been unresponsive, counts as lost. */
   lostAt: Millis;
 }
 
@@ -101,11 +102,14 @@ export class Forwarder {
 
   /**
    * The old connection may have lost a message. A write waits on while the link is down, because its
-   * reply can still arrive. Once the link is up again, the sender of a write with an ID can resolve it.
+   * reply can still arrive. Once the link is up again, the sender of a write with an ID can resolve it,
+   * and a transaction can repeat its step.
    */
   onLinkChanged(now: Millis, peer: NodeId, isUp: boolean): void {
     const isLost = ({ spec: { command }, receiver }: Forward): boolean =>
-      isUp ? receiver !== undefined && hasWriteId(command) : isReadOnly(command);
+      isUp
+        ? receiver !== undefined && (hasWriteId(command) || isStep(command))
+        : isReadOnly(command);
     for (const forward of [...this.#pending.values()])
       if (forward.via === peer && isLost(forward)) this.#giveUp(now, forward);
   }
@@ -150,6 +154,9 @@ export class Forwarder {
     const timed = { ...spec.command, deadlineMs };
     const command = isKeyCommand(timed) ? new LateCheck(this.#deps, now).withoutWait(timed) : timed;
     forward.receiver = receiver;
+    // A lost reply causes no link event here, and the transaction blocks its keys while it waits. A
+    // leader refuses a waiting lock after 1 s, so a step never needs a transaction's longer timeout.
+    if (isStep(command)) forward.lostAt = now + deadlineMsDefault;
     spec.onSent?.(now);
     effects.send(via, {
       kind: "forward",
@@ -176,6 +183,10 @@ export function isLockOrReadStep(command: Command): boolean {
   return (
     command.kind === "update" && (command.update.kind === "lock" || command.update.kind === "read")
   );
+}
+
+function isStep(command: Command): boolean {
+  return command.kind === "update" && isTransactionStep(command.update);
 }
 
 function hasWriteId(command: Command): boolean {

@@ -88,6 +88,35 @@ describe.each(["killed", "paused"])("if a node is %s at any step", (fault) => {
   );
 });
 
+describe.each(["lock", "commit"])("if a %s is lost while its leader stays healthy", (step) => {
+  /** Returns the time until a transaction with a 15 s timeout has committed, once. */
+  async function timeToCommit(scenario: TransactionScenario, afterLoss = () => {}) {
+    const { cluster } = scenario;
+    const start = cluster.timeline.now;
+    cluster.intercept = steps(step, [1]);
+    const reply = scenario.incrementAll(coordinator, 15_000);
+    await cluster.run(100);
+    cluster.intercept = () => false;
+    afterLoss();
+    expect(await cluster.settle(reply)).toMatchObject({ kind: "atomic" });
+    const ms = cluster.timeline.now - start;
+    expect(await scenario.getEach()).toEqual([1, 1, 1]);
+    return ms;
+  }
+
+  test("the transaction continues as soon as the connection is replaced", () =>
+    runTransactions(async (scenario) => {
+      const reconnect = () =>
+        scenario.cluster.inject(coordinator, { kind: "link", peer: 1, up: true });
+      expect(await timeToCommit(scenario, reconnect)).toBeLessThan(500);
+    }));
+
+  test("the transaction continues after 5 s without a new connection", () =>
+    runTransactions(async (scenario) => {
+      expect(await timeToCommit(scenario)).toBeLessThan(5_500);
+    }));
+});
+
 describe.each([
   { state: "committed", values: [2, 2, 2] },
   { state: "uncommitted", values: [1, 1, 1] },
