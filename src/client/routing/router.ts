@@ -181,7 +181,7 @@ export class Router {
       (connection) => !liveOwners.includes(connection) && !downOwners.includes(connection),
     );
     const all = [...liveOwners, ...downOwners, ...nonOwners];
-    return this.#pickLiveFirst(all, tried, now, live.length > 0 ? undefined : cutOff);
+    return this.#pickLiveFirst(all, tried, now, cutOff);
   }
 
   #isSuspect(connection: Connection): boolean {
@@ -240,15 +240,18 @@ export class Router {
     cutOff: readonly NodeId[] = [],
   ): Connection | undefined {
     const down = all.filter((one) => this.#isSuspect(one));
-    const isCutOff = (one: Connection): number => Number(this.#isAmong(cutOff, one));
     const live = all.filter((one) => !down.includes(one));
-    if (cutOff.length > 0)
-      live.sort((a, b) => this.#rankOf(a) - this.#rankOf(b) || isCutOff(a) - isCutOff(b));
-    const [best] = live;
-    // A node that is only passed over may give a full answer, and one that is cut off cannot. It must
-    // reach `best`, because the reports do not show a partition between two passed-over nodes.
-    if (best !== undefined && live.every(isCutOff))
-      live.unshift(...down.filter((one) => !isCutOff(one) && this.#reachesLocally(one, best)));
+    if (cutOff.length === 0 || live.length === 0) return pickPreferringLive(live, down, tried, now);
+    const isCutOff = (one: Connection): number => Number(this.#isAmong(cutOff, one));
+    live.sort((a, b) => this.#rankOf(a) - this.#rankOf(b) || isCutOff(a) - isCutOff(b));
+    const best = live[0]!;
+    // A node that is slow or passed over may give a full answer, and one that is cut off cannot. A
+    // passed-over node must reach `best`, because the reports do not show a partition between two such nodes.
+    const connected = [
+      live.filter((one) => !isCutOff(one) && this.#rankOf(one) === this.#rankOf(best)),
+      down.filter((one) => !isCutOff(one) && this.#reachesLocally(one, best)),
+    ].find((group) => group.some((one) => !tried.includes(one)));
+    if (connected !== undefined) return pickCandidate(connected, tried, now);
     return pickPreferringLive(live, down, tried, now);
   }
 

@@ -606,3 +606,26 @@ test("a client prefers owners in their hold-down to a node that reaches one owne
     expect(cluster.ring.moves).not.toEqual([]);
     expect(await s.settle(bucket.get("k"))).toMatchObject({ degraded: false });
   }));
+
+test.each(["aware", "any"] as const)(
+  'with routing "%s", reads leave a slow owner for one in its hold-down, and not for a node that is cut off',
+  (routing) =>
+    runInBucket("siblings", { ...options, nodes: 4 }, async (s) => {
+      const { cluster } = s;
+      const [first, second, removed] = s.ownersOf("k");
+      const other = cluster.ids.find((id) => !s.ownersOf("k").includes(id));
+      const bucket = await s.via(cluster.ids, { routing });
+      cluster.freeze(second);
+      await cluster.run(2_500);
+      cluster.thaw(second);
+      cluster.destroy(removed);
+      cluster.network.partition([second], [other]);
+      await cluster.admin(first, "remove", { node: removed });
+      await cluster.run(4_000);
+      expect(cluster.ring.moves).not.toEqual([]);
+      s.network.holdRequests(first, 200);
+      // The first read is hedged, and the second one avoids the slow node.
+      for (let i = 0; i < 2; i++)
+        expect(await s.settle(bucket.get("k"))).toMatchObject({ degraded: false });
+    }),
+);
