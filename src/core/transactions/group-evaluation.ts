@@ -216,8 +216,10 @@ export class GroupEvaluation {
         newBytes += bytesOf(state);
         groupBytes += bytesOf(state) - bytesOf(this.written.get(name));
       }
-      const late = isWriting(evaluation) ? this.#checkLate(member) : undefined;
-      const failure = checkValueBytes("new", newBytes) ?? late ?? checkTimeToCommit(member);
+      const late = isWriting(evaluation)
+        ? (this.#checkLate(member) ?? checkTimeToCommit(member))
+        : undefined;
+      const failure = checkValueBytes("new", newBytes) ?? late;
       if (failure !== undefined || groupBytes > transactionLimits.valueBytes)
         exclude(member, failure);
       else {

@@ -271,3 +271,20 @@ test.each([
     cluster.intercept = () => false;
   }),
 );
+
+test("a read-only transaction with locks commits, although a writer would have too little time left", () =>
+  runTransactions(async (scenario) => {
+    const { cluster, recorder, names } = scenario;
+    const { reply } = await scenario.startReadWithLocks(5_000);
+    const release = scenario.hold(steps("commit"));
+    const earlier = recorder.transact(coordinator, names.slice(1), increment, 5_000);
+    await cluster.run(2_400);
+    release();
+    cluster.intercept = (from, to, message, send) => {
+      const isLock = steps("lock")(from, to, message);
+      if (isLock) cluster.timeline.after(700, send);
+      return isLock;
+    };
+    expect(await cluster.settle(earlier)).toMatchObject({ kind: "atomic" });
+    expect(await cluster.settle(reply)).toMatchObject({ kind: "atomic" });
+  }));
