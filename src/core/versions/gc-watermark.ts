@@ -12,7 +12,7 @@
 import type { Actor, Millis } from "../base/ids.ts";
 import { highestBallotIn, isBallot, stampOf } from "./ballots.ts";
 import { collectableAt } from "./last-write-wins.ts";
-import { expiresAsWhole, withWholeExpiry } from "./lifetimes.ts";
+import { expiresAsWhole, withEffectiveExpiry } from "./lifetimes.ts";
 import { lockSiblingOf } from "./locks.ts";
 import { containsOperation } from "./operations.ts";
 import { responseExpiryOf } from "./response-expiry.ts";
@@ -152,7 +152,7 @@ export function applyWatermark(versions: Versions, watermark: GcWatermark): Vers
 
 /** Like `collectableAt`, but also for a key that expires as a whole, and linear in its siblings. */
 export function collectableTimesOf(siblings: readonly Sibling[]): (sibling: Sibling) => Millis {
-  const timed = withWholeExpiry(siblings);
+  const timed = withEffectiveExpiry(siblings);
   if (!expiresAsWhole(siblings))
     return (sibling) => collectableAt(timed[siblings.indexOf(sibling)]!, timed);
   // The counts of an ended lifetime, like a reset, may still be subtracted from a later counter.

@@ -128,7 +128,7 @@ function isValue({ role }: Sibling): boolean {
 }
 
 /** Returns the siblings in the same order, each with the time at which it expires. Never store them. */
-export function withWholeExpiry(siblings: readonly Sibling[]): readonly Sibling[] {
+export function withEffectiveExpiry(siblings: readonly Sibling[]): readonly Sibling[] {
   const isWhole = expiresAsWhole(siblings);
   if (!isWhole && !siblings.some(hasInitialExpiry)) return siblings;
   const ends = new Map<Sibling, Millis>();

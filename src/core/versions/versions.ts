@@ -15,7 +15,7 @@ import {
   latestExpiryVersionOf,
   lifetimesOf,
   sinceFor,
-  withWholeExpiry,
+  withEffectiveExpiry,
 } from "./lifetimes.ts";
 import {
   containsAllRetriedOperations,
@@ -281,7 +281,7 @@ export function applyWrite(
   if (compareStamps(current, clientContext) < 0)
     return applyWrite(withoutBallots(current), clientContext, dot, change);
   const keepFrom = change.dropsLosers ? oldestTimeToKeep(current.siblings, value) : 0;
-  const timed = withWholeExpiry(current.siblings);
+  const timed = withEffectiveExpiry(current.siblings);
   const implicitlySuperseded = timed.filter(
     (sibling) =>
       replacesAll ||
@@ -346,14 +346,14 @@ function sinceOfWrite(
 ): Millis | undefined {
   if (role === "crdt") return sinceFor(writtenAt, currentLifetime(lifetimesOf(stored), now)?.since);
   if (role !== "modify" && role !== "put") return undefined;
-  const read = withWholeExpiry(stored).filter(
+  const read = withEffectiveExpiry(stored).filter(
     (one) => coversDot(context, one.dot) && !isExpired(one, now),
   );
   const setAt = Math.max(0, ...withoutFields(read).map(setTimeOf));
   return setAt === 0 ? undefined : Math.min(setAt, writtenAt);
 }
 
-/** Returns the version of a new sibling's expiry time, and its mark. `stored` has whole expiry times. */
+/** Returns the version of a new sibling's expiry time, and its mark. `stored` has effective expiry times. */
 function expiryFieldsOf(
   change: Change,
   writtenAt: Millis,

@@ -2,7 +2,7 @@
 import { prefixEnd } from "../../../native-free-engine/base/bytes.ts";
 import { keyOf, partitionOf } from "../../core/base/key.ts";
 import type { StoreWorkOf } from "../../core/events.ts";
-import { withWholeExpiry } from "../../core/versions/lifetimes.ts";
+import { withEffectiveExpiry } from "../../core/versions/lifetimes.ts";
 import { withoutLock } from "../../core/versions/locks.ts";
 import { holdsValue } from "../../core/versions/sibling.ts";
 import { isExpired } from "../../core/versions/versions.ts";
@@ -26,7 +26,7 @@ export async function hasValue(context: StoreContext, query: Query): Promise<boo
   const { engine, decode } = context;
   for await (const engineKey of recordKeysOf(context, query)) {
     const record = await engine.get(engineKey);
-    const siblings = record ? withWholeExpiry(withoutLock(decode(record)).siblings) : [];
+    const siblings = record ? withEffectiveExpiry(withoutLock(decode(record)).siblings) : [];
     if (siblings.some((one) => holdsValue(one) && !isExpired(one, query.now))) return true;
   }
   return false;
