@@ -16,7 +16,8 @@ import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { decodeRing } from "../core/protocol/ring.ts";
-import { isSoleMember } from "../core/ring/ring-state.ts";
+import { omittedExpirySetAt, supports } from "../core/ring/features.ts";
+import { isSoleMember, type RingState } from "../core/ring/ring-state.ts";
 import { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -136,9 +137,10 @@ export class Store {
     const actors = await ActorTable.load(engine);
     const store = new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
     // The healer reopens the store of a running node, which must survive an unreadable ring.
-    store.#records.maySkipSyncs = hasOneMember(
-      await engine.get(metaKey("ring")).catch(() => undefined),
-    );
+    const saved = await engine.get(metaKey("ring")).catch(() => undefined);
+    const ring = saved && decodeRing(saved);
+    store.#records.maySkipSyncs = hasOneMember(ring);
+    store.#records.omitsExpirySetAt = ring !== undefined && supports(ring, omittedExpirySetAt);
     await store.#indexStarted;
     return store;
   }
@@ -513,8 +515,10 @@ export class Store {
    * write may skip it: that member could get a commit whose locks a power failure then loses here.
    */
   async #saveRing(bytes: Uint8Array, options: WriteOptions): Promise<void> {
-    this.#records.maySkipSyncs = hasOneMember(bytes);
+    const ring = decodeRing(bytes);
+    this.#records.maySkipSyncs = hasOneMember(ring);
     await this.#context.engine.batch(ringWrites(bytes), options);
+    this.#records.omitsExpirySetAt = ring !== undefined && supports(ring, omittedExpirySetAt);
   }
 
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */
@@ -557,7 +561,6 @@ export class Store {
   }
 }
 
-function hasOneMember(savedRing: Uint8Array | undefined): boolean {
-  const ring = savedRing && decodeRing(savedRing);
+function hasOneMember(ring: RingState | undefined): boolean {
   return ring?.members.some(({ id }) => isSoleMember(ring, id)) === true;
 }

@@ -33,6 +33,9 @@ export const degradedSetRole: Feature = { protocol: 7, release: "0.7.0" };
 /** A write whose call gave no TTL is marked, and leaves the expiry time to concurrent writes. */
 export const expiryFollowers: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A record omits a sibling's `expirySetAt` if it equals the write time (store/encoding/record.ts). */
+export const omittedExpirySetAt: Feature = { protocol: 7, release: "0.7.0" };
+
 /** A node confirms its ring with a majority of the voters before it answers that a bucket exists. */
 export const confirmedBucketCreation: Feature = { protocol: 7, release: "0.7.0" };
 

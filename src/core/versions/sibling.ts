@@ -99,8 +99,17 @@ export function isSimple(one: OptionalFields): boolean {
 }
 
 function hasOptionalFieldsBesidesRole(one: OptionalFields): boolean {
-  const { expirySetAt, counterBase, field, since, followsExpiry } = one;
-  return (expirySetAt ?? counterBase ?? field ?? since ?? followsExpiry) !== undefined;
+  return one.followsExpiry !== undefined || hasOptionalData(one);
+}
+
+/** Whether the sibling has an optional field other than its role and the mark `followsExpiry`. */
+export function hasOptionalData({
+  expirySetAt,
+  counterBase,
+  field,
+  since,
+}: OptionalFields): boolean {
+  return (expirySetAt ?? counterBase ?? field ?? since) !== undefined;
 }
 
 /** Returns the siblings that count towards the sibling limits. */

@@ -27,7 +27,7 @@ import {
   repeatedTimeOffset,
 } from "../../core/versions/operations.ts";
 import {
-  isSimple,
+  hasOptionalData,
   type OptionalFields,
   type SiblingRole,
   siblingRoles,
@@ -49,9 +49,13 @@ export type DecodedRecord =
 
 interface EncodeOptions {
   readonly keepTimes: boolean;
+  /** Whether to use `roleExpirySetAtWrite`. Release 0.6.0 cannot decode it. */
+  readonly omitsExpirySetAt?: boolean;
 }
 
 const headerTagMask = 0xc0;
+/** The only sibling has the mark `followsExpiry`. With the tag, the mark takes no space. */
+const followerTag = 0x00;
 const plainTag = 0x40;
 /** The only sibling has the role `overwrite`. With the tag, the role takes no space. */
 const overwriteTag = 0x80;
@@ -65,6 +69,7 @@ const isSingleSibling = 8;
 const singleFlagsShift = 4;
 const siblingHasOperation = 1;
 const siblingExpires = 2;
+const singleFlagsMask = siblingHasOperation | siblingExpires;
 /** These do not fit in the header, so their record uses the layout for several siblings. */
 const siblingHasExpirySetAt = 4;
 const siblingHasCounterBase = 8;
@@ -72,6 +77,11 @@ const siblingHasField = 16;
 const siblingHasRole = 32;
 const siblingHasSince = 64;
 const siblingFollowsExpiry = 128;
+/**
+ * Added to the role if `expirySetAt` equals the write time, as in a write whose call gave a TTL. The
+ * sibling then omits that field, which saves 6 bytes.
+ */
+const roleExpirySetAtWrite = 128;
 
 const recordWriter = new RecordWriter();
 /** Headers have their own buffer, because one batch holds a record and its header. */
@@ -82,6 +92,7 @@ const noBytes = new Uint8Array(0);
 const reader = new WireReader(noBytes);
 const noDots: readonly Dot[] = [];
 const overwriteFields: OptionalFields = { role: "overwrite" };
+const followerFields: OptionalFields = { followsExpiry: true };
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -112,12 +123,13 @@ function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions):
   const { vector, dots, operations, siblings, receipts } = versions;
   const single = singleSiblingOf(versions);
   let header = single?.role === undefined ? plainTag : overwriteTag;
+  if (single?.followsExpiry) header = followerTag;
   if (receipts !== undefined) header = receiptsTag;
   if (vector.length > 0) header |= hasVector;
   if (dots.length > 0) header |= hasDots;
   if (operations.length > 0) header |= hasOperations;
   if (single !== undefined)
-    header |= isSingleSibling | ((flagsOf(single) & ~siblingHasRole) << singleFlagsShift);
+    header |= isSingleSibling | ((flagsOf(single) & singleFlagsMask) << singleFlagsShift);
   writer.reset(encodedBytesMax(versions) + (receipts?.length ?? 0));
   writer.byte(header);
   if (receipts !== undefined) writeBlock(receipts);
@@ -127,7 +139,7 @@ function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions):
     for (const dot of dots) writeDot(dot, actors);
   }
   if (operations.length > 0) writeOperations(operations);
-  if (single === undefined) writeSiblings(siblings, actors);
+  if (single === undefined) writeSiblings(siblings, actors, options);
   else {
     writeBasicFields(single, actors);
     writer.bytes(single.value);
@@ -138,8 +150,12 @@ function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions):
 /** Returns the only sibling, if the header byte can describe it. */
 function singleSiblingOf({ siblings, receipts }: Versions): Sibling | undefined {
   const only = siblings.length === 1 ? siblings[0] : undefined;
-  if (only === undefined || !isSimple(only)) return undefined;
-  return only.role === undefined || receipts === undefined ? only : undefined;
+  if (only === undefined || hasOptionalData(only)) return undefined;
+  // A header has one tag.
+  const { role, followsExpiry } = only;
+  if (role === undefined && !followsExpiry) return only;
+  if (receipts !== undefined) return undefined;
+  return role === (followsExpiry ? undefined : "overwrite") ? only : undefined;
 }
 
 /** Decodes a key's versions. The values are views of `bytes` and keep its buffer alive. */
@@ -159,7 +175,7 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedReco
 function readRecord(actors: ActorIndex): Versions {
   const header = reader.u8();
   const tag = header & headerTagMask;
-  if (tag === 0 || (tag === overwriteTag && (header & isSingleSibling) === 0))
+  if ((tag === followerTag || tag === overwriteTag) && (header & isSingleSibling) === 0)
     reader.fail(`unknown header byte ${header}`, 0);
   const receipts = tag === receiptsTag ? reader.view(reader.varint()) : undefined;
   const vector = (header & hasVector) === 0 ? emptyVector : readVector(actors);
@@ -231,12 +247,18 @@ function writeOperation({ at, nonce, retried, repeated }: Operation, previousAt:
   writer.u32(nonce);
 }
 
-function writeSiblings(siblings: readonly Sibling[], actors: ActorIndex): void {
+function writeSiblings(
+  siblings: readonly Sibling[],
+  actors: ActorIndex,
+  { omitsExpirySetAt = false }: EncodeOptions,
+): void {
   writer.varint(siblings.length);
   for (const sibling of siblings) {
-    writer.byte(flagsOf(sibling));
+    const { role, time, expirySetAt } = sibling;
+    const isSetAtWrite = omitsExpirySetAt && role !== undefined && expirySetAt === time;
+    writer.byte(flagsOf(sibling) & ~(isSetAtWrite ? siblingHasExpirySetAt : 0));
     writeBasicFields(sibling, actors);
-    writeOptionalFields(sibling);
+    writeOptionalFields(sibling, isSetAtWrite);
     writeBlock(sibling.value);
   }
 }
@@ -263,15 +285,16 @@ function writeBasicFields(sibling: Sibling, actors: ActorIndex): void {
   if (expiresAt > 0) writer.varint(expiresAt);
 }
 
-function writeOptionalFields(sibling: Sibling): void {
+function writeOptionalFields(sibling: Sibling, isSetAtWrite: boolean): void {
   const { time, expirySetAt, counterBase, field, role, since } = sibling;
-  if (expirySetAt !== undefined) writer.varint(expirySetAt);
+  if (expirySetAt !== undefined && !isSetAtWrite) writer.varint(expirySetAt);
   if (counterBase !== undefined) {
     writer.varint(counterBase.setAt);
     writeBlock(counterBase.replaced);
   }
   if (field !== undefined) writeBlock(encoder.encode(field));
-  if (role !== undefined) writer.byte(siblingRoles.indexOf(role));
+  if (role !== undefined)
+    writer.byte(siblingRoles.indexOf(role) | (isSetAtWrite ? roleExpirySetAtWrite : 0));
   if (since !== undefined) writer.varint(time - since);
 }
 
@@ -321,8 +344,9 @@ function readSiblings(actors: ActorIndex): readonly Sibling[] {
 
 function readSingleSibling(actors: ActorIndex, header: number): Sibling {
   const sibling = readSibling(actors, (header & ~headerTagMask) >> singleFlagsShift, true);
-  const isOverwrite = (header & headerTagMask) === overwriteTag;
-  return isOverwrite ? withOptionalFields(sibling, overwriteFields) : sibling;
+  const tag = header & headerTagMask;
+  if (tag === overwriteTag) return withOptionalFields(sibling, overwriteFields);
+  return tag === followerTag ? withOptionalFields(sibling, followerFields) : sibling;
 }
 
 function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibling {
@@ -337,7 +361,9 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
       : undefined;
   const field =
     (flags & siblingHasField) !== 0 ? decoder.decode(reader.view(reader.varint())) : undefined;
-  const role = (flags & siblingHasRole) !== 0 ? readRole() : undefined;
+  const roleByte = (flags & siblingHasRole) !== 0 ? reader.u8() : undefined;
+  const role = roleByte === undefined ? undefined : roleOf(roleByte);
+  const isSetAtWrite = roleByte !== undefined && roleByte >= roleExpirySetAtWrite;
   const since = (flags & siblingHasSince) !== 0 ? time - reader.varint() : undefined;
   if (since !== undefined && since < 0) reader.fail("key was created before time 0");
   const value = reader.view(isSingle ? reader.end - reader.at : reader.varint());
@@ -345,7 +371,7 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
   if (flags < siblingHasExpirySetAt) return sibling;
   const followsExpiry = (flags & siblingFollowsExpiry) !== 0 ? true : undefined;
   return withOptionalFields(sibling, {
-    expirySetAt,
+    expirySetAt: isSetAtWrite ? time : expirySetAt,
     counterBase,
     field,
     role,
@@ -354,9 +380,8 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
   });
 }
 
-function readRole(): SiblingRole {
-  const code = reader.u8();
-  return siblingRoles[code] ?? reader.fail(`unknown sibling role ${code}`);
+function roleOf(byte: number): SiblingRole {
+  return siblingRoles[byte & ~roleExpirySetAtWrite] ?? reader.fail(`unknown sibling role ${byte}`);
 }
 
 function readDot(actors: ActorIndex): Dot {

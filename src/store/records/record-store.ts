@@ -83,6 +83,8 @@ export class RecordStore {
   readonly unmerged = new UnmergedRecords();
   /** True while this node is the cluster's only member. Otherwise `write` ignores `skipsSync`. */
   maySkipSyncs = false;
+  /** True once the saved ring supports `omittedExpirySetAt`, so that older releases refuse the directory. */
+  omitsExpirySetAt = false;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
   #hasFailedCommit = false;
@@ -277,12 +279,13 @@ export class RecordStore {
 
   #encode(versions: Versions): Uint8Array {
     const { actors } = this.#deps;
+    const { omitsExpirySetAt } = this;
     // Two kinds of record need the times of their version vector. Under last-write-wins, a tombstone's
     // time decides whether it supersedes a value that the delete did not see. On a one-node cluster,
     // GC uses the time of a consistent key's last write to decide when its receipts can go.
     const keepTimes =
       this.#deps.keepTimes || versions.siblings.length === 0 || versions.receipts !== undefined;
-    const record = encodeRecord(versions, actors, { keepTimes });
+    const record = encodeRecord(versions, actors, { keepTimes, omitsExpirySetAt });
     if (record.length <= valueBytesMax) return record;
     throw new ClusterError(
       "VALUE_TOO_LARGE",
@@ -296,7 +299,7 @@ export class RecordStore {
     if (record.length < headerRecordBytesMin || cached.target !== selfTarget) return noBytes;
     if (versions.siblings.length === 0) return noBytes;
     if (!hasOwnToken(key)) return noBytes;
-    return encodeHeader(versions, actors, { keepTimes });
+    return encodeHeader(versions, actors, { keepTimes, omitsExpirySetAt: this.omitsExpirySetAt });
   }
 
   /** Whether a write whose record has no header must still write or delete the key index entry. */

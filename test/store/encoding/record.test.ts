@@ -11,7 +11,9 @@ const withFields = (fields) => ({
   ...written,
   siblings: [withOptionalFields(written.siblings[0], fields)],
 });
-const encode = (versions) => encodeRecord(versions, actors, { keepTimes: true }).slice();
+const encode = (versions) =>
+  encodeRecord(versions, actors, { keepTimes: true, omitsExpirySetAt: true }).slice();
+const { time } = written.siblings[0];
 
 test.each([
   ["the role of a set", {}, { role: "overwrite" }],
@@ -21,6 +23,8 @@ test.each([
     { field: "a", followsExpiry: true },
   ],
   ["the same mark of an increment", { role: "crdt" }, { role: "crdt", followsExpiry: true }],
+  ["the same mark of a plain value", {}, { followsExpiry: true }],
+  ["the time of a TTL that the write gave", { role: "crdt" }, { role: "crdt", expirySetAt: time }],
 ])("%s is stored, and takes no space", (_name, unmarked, marked) => {
   const record = encode(withFields(marked));
   expect(decodeRecord(record, actors).versions).toEqual(withFields(marked));
@@ -34,6 +38,14 @@ test.each([
   expect(decodeRecord(encode(versions), actors).versions).toEqual(versions);
 });
 
-test.each([0x00, 0x08, 0x80])("a record with the header byte %i is invalid", (header) => {
+test.each([
+  ["receipts", { ...withFields({ followsExpiry: true }), receipts: Uint8Array.of(1) }],
+  ["the role of a set", withFields({ role: "overwrite", followsExpiry: true })],
+  ["a creation time", withFields({ since: time - 1, followsExpiry: true })],
+])("a record with %s keeps the mark of a write without a TTL", (_name, versions) => {
+  expect(decodeRecord(encode(versions), actors).versions).toEqual(versions);
+});
+
+test.each([0x00, 0x01, 0x80])("a record with the header byte %i is invalid", (header) => {
   expect(decodeRecord(Uint8Array.of(header, 0), actors).why).toContain("unknown header byte");
 });
