@@ -26,10 +26,9 @@ import { deadlineMsMin } from "../../core/base/limits.ts";
 import type { Reservation } from "../../core/commands.ts";
 import { type Crdt, fromSiblings } from "../../core/crdt/crdt.ts";
 import { pnCounter } from "../../core/crdt/pn-counter.ts";
-import { hasCrdtPrefix } from "../../core/crdt/prefixes.ts";
 import { decodeUnverifiedContext } from "../../core/protocol/signed-context.ts";
 import { expiryFollowers, type Feature, supports } from "../../core/ring/features.ts";
-import { isDecimal, isPnCounter, parseDecimal } from "../../core/updates/counter.ts";
+import { isPnCounter, parseDecimal } from "../../core/updates/counter.ts";
 import { roleOfSet } from "../../core/updates/write-marks.ts";
 import {
   formatKeyVersion,
@@ -305,18 +304,13 @@ export class ReadThenWrite {
             role: roleOfSet(value, this.#deps.ring(), found.degraded === true),
             isOverwrite: true,
           } as const);
-    const followsExpiry = (expiry === undefined && this.#followsExpiry(value, found)) || undefined;
+    const keepsExpiry = value !== undefined && expiry === undefined && !this.#setsExpiry;
+    const followsExpiry = (keepsExpiry && this.#supports(expiryFollowers)) || undefined;
     const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt, followsExpiry };
     return withDegraded(
       await this.#bucketOrSession.put(this.#key, value, options, this.#call),
       found,
     );
-  }
-
-  /** Whether the write must leave the key's expiry time to the writes that it merges with, or missed. */
-  #followsExpiry(value: Uint8Array | undefined, found: Found): boolean {
-    if (value === undefined || this.#setsExpiry || !this.#supports(expiryFollowers)) return false;
-    return found.degraded === true || hasCrdtPrefix(value) || isDecimal(value);
   }
 
   #supports(feature: Feature): boolean {

@@ -9,6 +9,7 @@ import { namedIdsOf } from "../requests/id-order.ts";
 import type { RequestDefaults } from "../requests/pending-request.ts";
 import type { WritePlacement } from "../requests/placement.ts";
 import { expiryFollowers, supports } from "../ring/features.ts";
+import type { RingState } from "../ring/ring-state.ts";
 import { isDecimal } from "../updates/counter.ts";
 import { type CounterSibling, type CountsRead, countsReadFrom } from "../updates/counter-base.ts";
 import { joinOperations, olderSiblingId } from "../versions/operations.ts";
@@ -66,7 +67,7 @@ export function toClientWrite(
     value,
     counterBase: mayHaveBase ? put.counterBase : undefined,
     role,
-    expirySource: isLww ? undefined : expirySourceOf(put, role, placement),
+    expirySource: isLww ? undefined : expirySourceOf(put, role, placement.options.ring.state),
     isOwnerDown,
     replacesAll,
     dropsLosers,
@@ -117,17 +118,15 @@ function roleOf(value: Uint8Array | undefined, role: PutCommand["role"]): Siblin
   return isDecimal(value) ? (role ?? "put") : undefined;
 }
 
-/** Other values have their write time as the version of their expiry time (versions/lifetimes.ts). */
+/** Without a source, a value's write time is the version of its expiry time (versions/lifetimes.ts). */
 function expirySourceOf(
   put: PutCommand,
   role: SiblingRole | undefined,
-  { writes, options }: WritePlacement,
+  ring: RingState,
 ): Change["expirySource"] {
-  const isUnread = put.followsExpiry && put.value !== undefined && writes[0]!.hintFor.length > 0;
-  if (!isUnread && role !== "crdt" && role !== "modify" && role !== "degraded") return undefined;
-  if (!supports(options.ring.state, expiryFollowers)) return undefined;
-  if (isUnread) return "fallback-read";
-  return put.followsExpiry ? "read" : "call";
+  if (!supports(ring, expiryFollowers)) return undefined;
+  if (put.followsExpiry) return "read";
+  return role === "crdt" || role === "modify" || role === "degraded" ? "call" : undefined;
 }
 
 /**

@@ -59,13 +59,13 @@ export interface KeyView {
 export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): KeyView {
   // Saves most reads the steps below.
   const only = stored.length === 1 ? stored[0] : undefined;
-  if (stored.length === 0 || (only && isSimple(only) && !isExpired(only, options.now)))
+  if (stored.length === 0 || (only && isWholeValue(only) && !isExpired(only, options.now)))
     return {
       visible: stored,
       counted: stored,
-      values: stored,
+      values: only === undefined || isSimple(only) ? stored : [toValue(only, only.expiresAt)],
       number: undefined,
-      since: only?.time,
+      since: only && sinceOf(only),
     };
   const lifetimes = expiresAsWhole(stored) ? lifetimesOf(stored) : undefined;
   const lifetime = lifetimes && currentLifetime(lifetimes, options.now);
@@ -101,6 +101,11 @@ export function viewOf(stored: readonly Sibling[], options: VisibilityOptions): 
     since,
     number: joined.length > siblings.length ? undefined : number,
   };
+}
+
+/** Whether the sibling is a value that is no part of a patched object, a counter or a CRDT. */
+function isWholeValue({ role = "overwrite", field, counterBase }: Sibling): boolean {
+  return role === "overwrite" && field === undefined && counterBase === undefined;
 }
 
 function withExpiryAmong(sibling: Sibling, siblings: readonly Sibling[]): Sibling {

@@ -8,7 +8,7 @@
  * value. That read is the same as if the set had run after the other write.
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
-import { isSetRole, type Sibling } from "./sibling.ts";
+import { isMarkedSet, type Sibling } from "./sibling.ts";
 
 /** Also true for no values and for one. */
 export function areAllEqual(values: readonly Uint8Array[]): boolean {
@@ -30,11 +30,6 @@ export function withoutRepeatedSets(siblings: readonly Sibling[]): readonly Sibl
     else kept[equal] = withLaterTimes(kept[equal]!, set);
   }
   return kept.filter((one) => one !== undefined);
-}
-
-/** The role `set` does not qualify, because a put without a context also gives it to an integer. */
-function isMarkedSet({ role }: Sibling): boolean {
-  return role !== "set" && isSetRole(role);
 }
 
 function withLaterTimes(sibling: Sibling, { time, expiresAt }: Sibling): Sibling {

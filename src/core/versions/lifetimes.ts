@@ -19,15 +19,21 @@
  * After the merge, the first patch expires with the object at 60 (rule 2). The second patch remains, as
  * a new object without an expiry time (rule 3).
  *
- * The values of any other key expire one by one. There, only a `modify` or `update` that a fallback node
- * stored is a follower, and it expires no later than the values that it missed (`expiryAmong`).
+ * The values of any other key expire one by one. There, a `modify` or `update` without a TTL is a follower
+ * too, and it expires no later than the values that it missed (`expiryAmong`).
  *
  * Protocol 6 stores no marks. Its writes extend the lifetime, except that its increments obey rule 1.
  */
 import type { Millis } from "../base/ids.ts";
 import { hasPnCounterPrefix } from "../crdt/prefixes.ts";
 import { continuesCounter } from "./counter-end.ts";
-import { isSetRole, type Sibling, withoutFields } from "./sibling.ts";
+import {
+  hasInitialExpiry,
+  isMarkedSet,
+  isSetRole,
+  type Sibling,
+  withoutFields,
+} from "./sibling.ts";
 
 export interface Lifetime {
   readonly since: Millis;
@@ -52,11 +58,6 @@ interface Span {
 }
 
 const never = Number.POSITIVE_INFINITY;
-/**
- * A change of the expiry time has its timestamp as its version. An initial TTL has version 0, plus 1 for
- * each merge of different initial TTLs, which stays far below this number.
- */
-const initialVersionMax = 1_000_000;
 
 export function expiresAsWhole(siblings: readonly Sibling[]): boolean {
   for (const { field, role } of siblings)
@@ -130,7 +131,8 @@ function isValue({ role }: Sibling): boolean {
 /** Returns the siblings in the same order, each with the time at which it expires. Never store them. */
 export function withEffectiveExpiry(siblings: readonly Sibling[]): readonly Sibling[] {
   const isWhole = expiresAsWhole(siblings);
-  if (!isWhole && !siblings.some(hasInitialExpiry)) return siblings;
+  if (!isWhole && (siblings.length < 2 || !siblings.some((one) => one.followsExpiry)))
+    return siblings;
   const ends = new Map<Sibling, Millis>();
   const lifetimes = isWhole ? lifetimesOf(siblings).all : [{ expiresAt: 0, siblings }];
   for (const { expiresAt, siblings: members } of lifetimes)
@@ -147,14 +149,23 @@ export function withEffectiveExpiry(siblings: readonly Sibling[]): readonly Sibl
 
 /** Returns the expiry time of a value of a key that does not expire as a whole. 0 means never. */
 export function expiryAmong(sibling: Sibling, siblings: readonly Sibling[]): Millis {
-  if (!hasInitialExpiry(sibling)) return sibling.expiresAt;
+  if (!sibling.followsExpiry) return sibling.expiresAt;
   const missedEnds = siblings
-    .filter((one) => !hasInitialExpiry(one) && one.time <= sinceOf(sibling))
+    .filter((one) => hasMissedExpiryOf(sibling, one))
     .map(({ expiresAt }) => expiresAt || never)
     .filter((end) => end > sibling.time);
   if (missedEnds.length === 0) return sibling.expiresAt;
   const end = Math.min(sibling.expiresAt || never, Math.max(...missedEnds));
   return end === never ? 0 : end;
+}
+
+/** Whether the expiry time of a concurrent value outranks the one that `follower` has read. */
+function hasMissedExpiryOf(follower: Sibling, other: Sibling): boolean {
+  const isInitial = hasInitialExpiry(follower);
+  if (hasInitialExpiry(other)) return isInitial && sinceOf(other) < sinceOf(follower);
+  if (!isInitial && expiryVersionOf(other) <= expiryVersionOf(follower)) return false;
+  // A later put may be meant to add a sibling. Its TTL then applies only to its own value.
+  return other.time <= follower.time || isMarkedSet(other) || other.expirySetAt !== undefined;
 }
 
 /** Orders the changes of a key's expiry time. A write that inherits the time keeps this number. */
@@ -167,11 +178,6 @@ export function expiryVersionOf(sibling: Sibling): Millis {
 
 export function latestExpiryVersionOf(siblings: readonly Sibling[]): Millis {
   return siblings.reduce((latest, one) => Math.max(latest, expiryVersionOf(one)), 0);
-}
-
-/** Whether the sibling is a follower that knows of no expiry time but that of a creation. */
-function hasInitialExpiry(sibling: Sibling): boolean {
-  return sibling.followsExpiry === true && expiryVersionOf(sibling) <= initialVersionMax;
 }
 
 /** An `expire` applies to the counts that were added to its counter, unless that was reset. */

@@ -24,7 +24,7 @@ export interface Sibling {
   /** The name of a patched object's field, as JSON text without the quotes (updates/fields.ts). */
   readonly field?: string | undefined;
   readonly role?: SiblingRole | undefined;
-  /** When the key that this write continues was created (lifetimes.ts), or last set. Default: `time`. */
+  /** When the key that this write continues was created (lifetimes.ts), or last set (`setTimeOf`). Default: `time`. */
   readonly since?: Millis | undefined;
   /** The call gave no TTL, so a concurrent write decides when the key expires (lifetimes.ts). */
   readonly followsExpiry?: true | undefined;
@@ -126,10 +126,28 @@ export function isSetRole(role: SiblingRole | undefined): boolean {
   return role === "set" || role === "overwrite" || role === "degraded-set";
 }
 
+/** The role `set` does not qualify, because a put without a context also gives it to an integer. */
+export function isMarkedSet({ role }: Sibling): boolean {
+  return role !== "set" && isSetRole(role);
+}
+
 /** Returns the time of the `set` that a decimal integer comes from, or 0 if there is none. */
-export function setTimeOf({ role, time, since = 0 }: Sibling): Millis {
+export function setTimeOf(sibling: Sibling): Millis {
+  const { role, time, since = 0 } = sibling;
   if (isSetRole(role)) return time;
-  return role === "modify" || role === "put" ? since : 0;
+  // A set changes the expiry time. Without such a change, `since` is the time of the key's creation.
+  return (role === "modify" || role === "put") && !hasInitialExpiry(sibling) ? since : 0;
+}
+
+/**
+ * A change of the expiry time has its timestamp as its version. An initial TTL has version 0, plus 1 for
+ * each merge of different initial TTLs, which stays far below this number.
+ */
+const initialVersionMax = 1_000_000;
+
+/** Whether the sibling is a follower that knows of no expiry time but that of a creation (lifetimes.ts). */
+export function hasInitialExpiry({ followsExpiry, expirySetAt = 0 }: OptionalFields): boolean {
+  return followsExpiry === true && expirySetAt <= initialVersionMax;
 }
 
 /** False for the siblings that only record a delete, an `expire` or the removal of a field. */

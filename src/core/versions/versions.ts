@@ -32,6 +32,7 @@ import {
 import {
   type CounterBase,
   type Dot,
+  hasInitialExpiry,
   holdsValue,
   isField,
   type OptionalFields,
@@ -84,11 +85,8 @@ export interface Change {
   /** A delete with a base leaves a sibling that holds it. */
   readonly counterBase?: CounterBase | undefined;
   readonly role?: SiblingRole | undefined;
-  /**
-   * Where `expiresAt` comes from. Set if the new sibling must store its version (lifetimes.ts).
-   * `fallback-read` is a read whose write a fallback node stores, so it may have missed the key's TTL.
-   */
-  readonly expirySource?: "call" | "read" | "fallback-read" | undefined;
+  /** Where `expiresAt` comes from. Set if the new sibling must store its version (lifetimes.ts). */
+  readonly expirySource?: "call" | "read" | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
   readonly isOwnerDown?: boolean;
   /** How many expired siblings stay, because an `expire` elsewhere may have extended them. */
@@ -309,8 +307,12 @@ export function applyWrite(
   if (value !== undefined) {
     const sibling = { dot, operation, time: writeTimeOf(change, kept), expiresAt, value };
     const { counterBase, role } = change;
-    const since = sinceOfWrite(role, sibling.time, current.siblings, context, time);
-    const { expirySetAt, followsExpiry } = expiryFieldsOf(change, sibling.time, timed);
+    const expiry = expiryFieldsOf(change, sibling.time, timed);
+    const { expirySetAt, followsExpiry } = expiry;
+    const since =
+      role === "crdt" || hasInitialExpiry(expiry)
+        ? sinceFor(sibling.time, currentLifetime(lifetimesOf(current.siblings), time)?.since)
+        : setTimeOfWrite(change, sibling.time, timed, context);
     kept.push(
       withOptionalFields(sibling, { expirySetAt, counterBase, role, since, followsExpiry }),
     );
@@ -334,21 +336,17 @@ export function applyWrite(
 }
 
 /**
- * A CRDT continues the key's lifetime. A number that was computed from the result of a `set` continues
- * that set, and keeps its rank among concurrent ones (updates/start-values.ts).
+ * A number that was computed from the result of a `set` continues that set, and keeps its rank among
+ * concurrent ones (updates/start-values.ts). `stored` has effective expiry times.
  */
-function sinceOfWrite(
-  role: SiblingRole | undefined,
+function setTimeOfWrite(
+  { role, time }: Change,
   writtenAt: Millis,
   stored: readonly Sibling[],
   context: CausalContext,
-  now: Millis,
 ): Millis | undefined {
-  if (role === "crdt") return sinceFor(writtenAt, currentLifetime(lifetimesOf(stored), now)?.since);
   if (role !== "modify" && role !== "put") return undefined;
-  const read = withEffectiveExpiry(stored).filter(
-    (one) => coversDot(context, one.dot) && !isExpired(one, now),
-  );
+  const read = stored.filter((one) => coversDot(context, one.dot) && !isExpired(one, time));
   const setAt = Math.max(0, ...withoutFields(read).map(setTimeOf));
   return setAt === 0 ? undefined : Math.min(setAt, writtenAt);
 }
@@ -359,20 +357,16 @@ function expiryFieldsOf(
   writtenAt: Millis,
   stored: readonly Sibling[],
 ): OptionalFields {
-  const { expirySource, expiresAt, role, time } = change;
+  const { expirySource, expiresAt, time } = change;
   if (expirySource === undefined) return noOptionalFields;
   const live = stored.filter((one) => !isExpired(one, time));
   const repeated = live.filter((one) => one.expiresAt === expiresAt);
   // A creation with a TTL needs a version too, to outrank an earlier creation that gave none.
   if (expirySource === "call" && repeated.length === 0 && (live.length > 0 || expiresAt !== 0))
     return { expirySetAt: Math.max(writtenAt, latestExpiryVersionOf(stored) + 1) };
-  // A number from `modify` does not store the key's creation time, so a concurrent creation could
-  // seem earlier and expire it. That cannot happen at a fallback node: the owners keep the earlier write.
-  const isFollower =
-    expirySource === "fallback-read" || (expirySource === "read" && role !== "modify");
   return {
     expirySetAt: latestExpiryVersionOf(repeated) || undefined,
-    followsExpiry: isFollower || undefined,
+    followsExpiry: expirySource === "read" || undefined,
   };
 }
 
@@ -691,7 +685,9 @@ export function withExpiry(
 ): Sibling {
   const { dot, operation, time, value, counterBase, field, role, since, followsExpiry } = sibling;
   const optional = { expirySetAt: setAt, counterBase, field, role, since, followsExpiry };
-  return withOptionalFields({ dot, operation, time, expiresAt, value }, optional);
+  const changed = withOptionalFields({ dot, operation, time, expiresAt, value }, optional);
+  // A number that loses its initial expiry must drop its creation time, or that would rank it as a set.
+  return setTimeOf(changed) === setTimeOf(sibling) ? changed : { ...changed, since: undefined };
 }
 
 /** Avoids a spread: a second V8 hidden class would deoptimize all code that handles siblings. */

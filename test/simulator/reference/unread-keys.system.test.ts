@@ -191,6 +191,138 @@ describe("a write without a TTL that reaches no owner", () => {
     }));
 });
 
+describe("a modify without a TTL that reaches an owner", () => {
+  const withTtl = { ttlMs: hourMs };
+  const set = (value, options?) => (bucket, key) => bucket.set(key, value, options);
+  const put = (value, options?) => (bucket, key) => bucket.put(key, value, options);
+  const patch = (options?) => (bucket, key) => bucket.patch(key, { book: 1 }, options);
+  const increment = (options?) => (bucket, key) => bucket.increment(key, 1, options);
+  const expire = (bucket, key) => bucket.expire(key, hourMs);
+  const add = (bucket, key) => bucket.modify(key, (total = 0) => total + 10);
+  const addPen = (bucket, key) => bucket.modify(key, (cart) => ({ ...cart, pen: 1 }));
+  const updateCart = (bucket, key) => bucket.update(key, ([cart]) => ({ ...cart, pen: 1 }));
+
+  /** Runs the calls in order. Side A has two owners of the key, or all of them. */
+  const afterCalls = (topology, hasOwnerOnB, before, during, check) =>
+    runOnTwoSides("siblings", topology, async (s) => {
+      const key = s.findKey({ hasOwnerOnB });
+      for (const call of before) await s.call(call(s.a.bucket, key));
+      await s.split();
+      for (const [side, call] of during) await s.call(call(s[side].bucket, key));
+      await s.heal();
+      await s.cluster.switchProtocol();
+      await check(s, key);
+    });
+  const hasMinutes = (minutes) => async (s, key) => expect(await minutesLeft(s, key)).toBe(minutes);
+
+  test.each([
+    ["an increment gave a counter", [increment()], increment(withTtl), add],
+    ["an increment gave a number", [set(5)], increment(withTtl), add],
+    ["an increment gave an absent key", [], increment(withTtl), add],
+    ["a set gave a counter", [increment()], set(5, withTtl), add],
+    ["a patch gave a patched object", [patch()], patch(withTtl), addPen],
+    ["a patch gave an object that set wrote", [set({})], patch(withTtl), addPen],
+    ["a patch gave, if it is an update", [set({})], patch(withTtl), updateCart],
+    ["a set gave an object", [set({})], set({ book: 1 }, withTtl), addPen],
+    ["a set gave an object that modify wrote", [addPen], set({ book: 1 }, withTtl), addPen],
+  ])("keeps the TTL that %s on the other side", (_name, before, giveTtl, modify) =>
+    afterCalls(
+      fiveNodes,
+      true,
+      before,
+      [
+        ["b", modify],
+        ["a", giveTtl],
+        ["b", modify],
+      ],
+      hasMinutes(60),
+    ),
+  );
+
+  test.each([
+    [
+      "keeps the initial TTL of a counter",
+      increment({ initialTtlMs: hourMs }),
+      increment(),
+      add,
+      60,
+    ],
+    ["keeps a counter permanent", increment(), increment({ initialTtlMs: hourMs }), add, Infinity],
+    ["keeps the initial TTL of an object", patch({ initialTtlMs: hourMs }), patch(), addPen, 60],
+    ["keeps an object permanent", patch(), patch({ initialTtlMs: hourMs }), addPen, Infinity],
+  ])("%s that a fallback node creates again", (_name, create, createAgain, modify, minutes) =>
+    afterCalls(
+      fiveNodes,
+      false,
+      [create],
+      [
+        ["b", createAgain],
+        ["a", modify],
+        ["a", modify],
+      ],
+      hasMinutes(minutes),
+    ),
+  );
+
+  test("does not take the TTL of a put that adds a sibling", () =>
+    afterCalls(fiveNodes, true, [addPen, put({ book: 1 }, withTtl)], [], hasMinutes(Infinity)));
+
+  test("does not take a TTL that its own side's later set has replaced", () =>
+    afterCalls(
+      fiveNodes,
+      true,
+      [],
+      [
+        ["a", set({ book: 1 }, withTtl)],
+        ["b", set({})],
+        ["b", addPen],
+      ],
+      hasMinutes(Infinity),
+    ));
+
+  test.each([
+    ["without a later expire", []],
+    ["also after an expire", [["b", expire]]],
+  ])("loses to a set that preceded its counter's creation, %s", (_name, later) =>
+    afterCalls(
+      fiveNodes,
+      true,
+      [],
+      [["a", set(50)], ["b", increment()], ["b", add], ["b", add], ...later],
+      async (s, key) => expect(await s.call(s.a.bucket.getNumber(key))).toBe(50),
+    ),
+  );
+
+  test("expires with a later set on the other side", () =>
+    runOnTwoSides("siblings", fiveNodes, async (s) => {
+      const key = s.findKey({ hasOwnerOnB: true });
+      await s.call(s.a.bucket.set(key, { book: 1 }));
+      await s.split();
+      await s.call(addPen(s.b.bucket, key));
+      await s.call(s.a.bucket.set(key, { lamp: 1 }, { ttlMs: 60_000 }));
+      await s.heal();
+      expect((await s.call(s.a.bucket.get(key))).values).toHaveLength(2);
+      // The second read follows tombstone GC.
+      for (const waitMs of [60_000, 120_000]) {
+        await s.cluster.run(waitMs);
+        expect((await s.call(s.a.bucket.get(key))).values).toEqual([]);
+        expect(await s.call(s.a.bucket.count())).toBe(0);
+      }
+    }));
+
+  test("still undoes the TTL if the previous protocol stored it", () =>
+    afterCalls(
+      previousProtocol,
+      true,
+      [increment()],
+      [
+        ["a", increment(withTtl)],
+        ["b", add],
+      ],
+      hasMinutes(Infinity),
+    ));
+});
+
 describe("equal values that both sides of a split have written", () => {
   /** Writes on each side, and passes the merged key to `check`. */
   const afterWrites = (topology, onA, onB, check) =>
@@ -392,6 +524,16 @@ describe("a set of a counter that reaches no owner", () => {
       expect(await totalOf(s, key)).toBe(107);
     }),
   );
+
+  test("is unlike a put without a context, which comes between a set and its increments", () =>
+    afterCalls(
+      fiveNodes,
+      [set(40), increment(60), (bucket, key) => bucket.put(key, 7)],
+      [],
+      async (s, key) => {
+        expect(await totalOf(s, key)).toBe(67);
+      },
+    ));
 
   test("comes before the increments that it missed if it read their start value in a hint", () =>
     runOnTwoSides("siblings", fiveNodes, async (s) => {
