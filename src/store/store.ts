@@ -15,6 +15,8 @@ import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage
 import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
+import { decodeRing } from "../core/protocol/ring.ts";
+import { omittedExpirySetAt, supports } from "../core/ring/features.ts";
 import { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -133,6 +135,10 @@ export class Store {
     const { engine, partitions } = options;
     const actors = await ActorTable.load(engine);
     const store = new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
+    // The healer reopens the store of a running node, which must survive an unreadable ring.
+    const saved = await engine.get(metaKey("ring")).catch(() => undefined);
+    const ring = saved && decodeRing(saved);
+    store.#records.omitsExpirySetAt = ring !== undefined && supports(ring, omittedExpirySetAt);
     await store.#indexStarted;
     return store;
   }
@@ -496,13 +502,19 @@ export class Store {
       // A new ring or promise lets a joining node copy the records, so an atomic write must be whole by then.
       const earlierWrites = this.#writer.waitForAtomicBatches();
       if (earlierWrites !== undefined) await earlierWrites;
-      if (name === "ring") await this.#context.engine.batch(ringWrites(bytes), options);
+      if (name === "ring") await this.#saveRing(bytes, options);
       else await this.#context.engine.put(metaKey(name), bytes, options);
     } catch (error) {
       this.#reportIfFatal(error);
       throw error;
     }
     return { kind: "durable" };
+  }
+
+  async #saveRing(bytes: Uint8Array, options: WriteOptions): Promise<void> {
+    const ring = decodeRing(bytes);
+    await this.#context.engine.batch(ringWrites(bytes), options);
+    this.#records.omitsExpirySetAt = ring !== undefined && supports(ring, omittedExpirySetAt);
   }
 
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */
