@@ -273,8 +273,12 @@ export type StoreWork =
       /** The handle of the engine snapshot to read. Default: the current data. */
       readonly snapshot?: number | undefined;
       readonly partitions: readonly Partition[];
+      /** Reads these keys instead of the key index. Each gets an entry, even if it has no record. */
+      readonly keys?: readonly Key[] | undefined;
       readonly bytes: number;
     }
+  /** Removes each key from the key index if its record is still this committed tombstone. Outcome: `durable`. */
+  | { readonly kind: "unindex"; readonly tombstones: readonly Entry[] }
   /** Takes an engine snapshot, which has every durable write. Outcome: `snapshot`. */
   | { readonly kind: "open-snapshot"; readonly handle: number }
   /** Fails if the snapshot is closed, or should be to free disk space. Outcome: `durable`. */

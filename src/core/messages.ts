@@ -102,7 +102,11 @@ type ReplicaBody =
       /** The handle of the engine snapshot to read. */
       readonly snapshot?: number | undefined;
       readonly partitions: readonly Partition[];
+      /** Makes the request a lookup: the replica reads these keys, in this order, instead of its key index. */
+      readonly keys?: readonly Key[] | undefined;
     }
+  /** A majority has each of these tombstones of consistent keys, so the keys may leave the key index. */
+  | { readonly kind: "committed-deletes"; readonly tombstones: readonly Entry[] }
   | {
       readonly kind: "range-reply";
       readonly entries: readonly Entry[];
@@ -110,6 +114,12 @@ type ReplicaBody =
       readonly scannedTo: Key | undefined;
       /** The requested partitions of which the replica may lack keys. */
       readonly excluded: readonly Partition[];
+      /** True if the replica may have tombstones that the page lacks. */
+      readonly omitsDeletes?: boolean | undefined;
+      /** With `omitsDeletes`, the sum of the partitions' GC rounds before a page, or after a lookup. */
+      readonly gcRounds?: number | undefined;
+      /** True if the request had `keys`. */
+      readonly isLookup?: boolean | undefined;
       /** True if a later request may succeed, or exclude fewer partitions. */
       readonly isStarting: boolean;
       readonly failure: string | undefined;

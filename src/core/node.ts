@@ -634,6 +634,7 @@ export class Node implements EffectSink {
       case "read-batch":
       case "list":
       case "range":
+      case "committed-deletes":
         this.#replicaHandler.receive(now, from, message);
         return;
       case "write":

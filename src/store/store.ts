@@ -10,7 +10,7 @@ import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
 import { changeLogBytesDefault } from "../../native-free-engine/base/change-log.ts";
 import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
-import type { Engine } from "../../native-free-engine/index.ts";
+import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
@@ -43,7 +43,7 @@ import { DotAllocator } from "./state/dot-allocator.ts";
 import { GcStatistics } from "./state/gc-statistics.ts";
 import { GcWatermarks } from "./state/gc-watermarks.ts";
 import { HintCounts } from "./state/hint-counts.ts";
-import { KeyIndex } from "./state/key-index.ts";
+import { KeyIndex, unindexedDeletesOf } from "./state/key-index.ts";
 import { MerkleTrees } from "./state/merkle-trees.ts";
 import { SweptWatermarks } from "./state/swept-watermarks.ts";
 import type { StoreClock, StoreContext, UnrefilledKeysView } from "./store-context.ts";
@@ -139,6 +139,7 @@ export class Store {
     const saved = await engine.get(metaKey("ring")).catch(() => undefined);
     const ring = saved && decodeRing(saved);
     store.#records.omitsExpirySetAt = ring !== undefined && supports(ring, omittedExpirySetAt);
+    store.#records.unindexedDeletes = unindexedDeletesOf(ring);
     await store.#indexStarted;
     return store;
   }
@@ -424,6 +425,9 @@ export class Store {
       case "range":
         if (work.snapshot !== undefined) return this.#snapshots.read(work.snapshot, work);
         return this.#whenSynced(await readRangePage(this.#context, work));
+      case "unindex":
+        await this.#writer.unindex(work);
+        return { kind: "durable" };
       case "open-snapshot":
         return this.#snapshots.open(work.handle);
       case "check-snapshot":
@@ -515,6 +519,7 @@ export class Store {
     const ring = decodeRing(bytes);
     await this.#context.engine.batch(ringWrites(bytes), options);
     this.#records.omitsExpirySetAt = ring !== undefined && supports(ring, omittedExpirySetAt);
+    this.#records.unindexedDeletes = unindexedDeletesOf(ring);
   }
 
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */

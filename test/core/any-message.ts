@@ -530,6 +530,7 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     isStarting: fc.boolean(),
     failure,
   },
+  "committed-deletes": { request: safeInteger, tombstones: entries },
   hints: {
     request: safeInteger,
     entries,

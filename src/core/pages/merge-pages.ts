@@ -29,6 +29,9 @@ export interface ReplicaPage {
   readonly scannedTo?: Key | undefined;
 }
 
+/** The order of the entries in each page. */
+export type KeyOrder = (a: Key, b: Key) => number;
+
 export interface SnapshotQuorum {
   /** The number of pages that cover the key's partition. */
   readonly replyCount: number;
@@ -36,8 +39,7 @@ export interface SnapshotQuorum {
 }
 
 export interface MergePagesOptions {
-  /** The order of the entries in each page. */
-  order(a: Key, b: Key): number;
+  readonly order: KeyOrder;
   resolverOf(bucket: string): BucketResolver;
   /** Default: none. */
   readonly consistentBuckets?: ReadonlyMap<string, Consistency>;
@@ -66,6 +68,8 @@ export interface MergedPage {
   readonly unconfirmedAt: readonly number[];
   /** True if one of them is not locked, or if snapshots differ, so that another owner's page may decide. */
   readonly lacksCopies: boolean;
+  /** The tombstones of consistent keys that a majority has. Empty without the option `majorityOf`. */
+  readonly committedDeletes: readonly Entry[];
 }
 
 /** A page ends at this many unconfirmed keys. Their reads run at once, and each returns a whole value. */
@@ -77,17 +81,14 @@ export const unconfirmedKeysMax = 64;
  */
 export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOptions): MergedPage {
   const { order, now } = options;
-  const [endKey] = pages
-    .flatMap(({ entries, isEnd, scannedTo }) =>
-      isEnd ? [] : (scannedTo ?? entries.at(-1)?.key ?? []),
-    )
-    .sort(order);
+  const endKey = endKeyOf(pages, order);
   const all =
     pages.length === 1
       ? pages[0]!.entries
       : pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
   const merged: PageEntry[] = [];
   const unconfirmedAt: number[] = [];
+  const committedDeletes: Entry[] = [];
   let lacksCopies = false;
   let at = 0;
   let last: Key | undefined;
@@ -95,7 +96,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const { key } = all[at]!;
     if (endKey !== undefined && order(key, endKey) > 0) break;
     if (merged.length === options.limit || unconfirmedAt.length === unconfirmedKeysMax)
-      return { entries: merged, next: last, unconfirmedAt, lacksCopies };
+      return { entries: merged, next: last, unconfirmedAt, lacksCopies, committedDeletes };
     const resolver = options.resolverOf(key.bucket);
     const merge = mergerFor(resolver === "lww", now);
     const from = at;
@@ -121,6 +122,9 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const majority = (isConsistent && options.majorityOf?.(key)) || 1;
     const isUnconfirmed =
       isLocked || (majority > 1 && !hasCopies(versions, all.slice(from, at), majority));
+    const isTombstone = versions.siblings.length === 0 && stampOf(versions) !== undefined;
+    if (isTombstone && isConsistent && options.majorityOf && !isUnconfirmed)
+      committedDeletes.push({ key, versions });
     const isListed = view.values.length > 0 || options.withDeleted === true || isUnconfirmed;
     if (!isListed) continue;
     if (options.withDeleted && view.values.length === 0 && isResponseKey(key)) continue;
@@ -136,7 +140,16 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     }
     merged.push(options.keysOnly ? { key, versions: noVersions } : pageEntryOf(key, record, rule));
   }
-  return { entries: merged, next: endKey, unconfirmedAt, lacksCopies };
+  return { entries: merged, next: endKey, unconfirmedAt, lacksCopies, committedDeletes };
+}
+
+/** Returns the last key that all pages cover, or undefined if all reach the end of the listing. */
+export function endKeyOf(pages: readonly ReplicaPage[], order: KeyOrder): Key | undefined {
+  return pages
+    .flatMap(({ entries, isEnd, scannedTo }) =>
+      isEnd ? [] : (scannedTo ?? entries.at(-1)?.key ?? []),
+    )
+    .sort(order)[0];
 }
 
 /**

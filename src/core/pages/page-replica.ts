@@ -5,10 +5,14 @@ import { pageKeysMax, scanPageBytesTarget } from "../base/limits.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
+import { supports, unindexedDeletes } from "../ring/features.ts";
 
 export interface ReplicaDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
-  readonly watermarks: { isCurrent(partition: Partition): boolean };
+  readonly watermarks: {
+    isCurrent(partition: Partition): boolean;
+    latestRoundOf(partition: Partition): number;
+  };
 }
 
 type Page = Extract<StoreOutcome, { kind: "entries" }>;
@@ -42,7 +46,7 @@ export function servePartitionPage(
 export function serveRangePage(
   { effects, ring, replicaState, watermarks }: ReplicaDeps,
   from: NodeId,
-  { request, query, partitions: requested, snapshot }: MessageOf<"range">,
+  { request, query, partitions: requested, snapshot, keys }: MessageOf<"range">,
 ): void {
   // The partitions of a snapshot were checked when it was taken.
   const isSnapshot = snapshot !== undefined;
@@ -65,9 +69,15 @@ export function serveRangePage(
     query: clamped,
     partitions,
     snapshot,
+    keys,
     bytes: scanPageBytesTarget,
   } as const;
+  const sumGcRounds = (): number =>
+    isSnapshot ? 0 : requested.reduce((sum, one) => sum + watermarks.latestRoundOf(one), 0);
+  const gcRoundsBeforePage = keys === undefined ? sumGcRounds() : undefined;
   effects.store(work, (outcome) => {
+    // The store removes index entries only once it has saved the ring that this node has now.
+    const omitsDeletes = supports(ring().state, unindexedDeletes);
     const page = outcome.kind === "entries" ? outcome : undefined;
     const failure = page === undefined ? errorCodeOf(outcome) : undefined;
     effects.send(from, {
@@ -76,6 +86,9 @@ export function serveRangePage(
       entries: page?.entries ?? [],
       scannedTo: page?.scannedTo,
       excluded: requested.filter((one) => !wasComplete[one] || !isComplete(one)),
+      omitsDeletes,
+      gcRounds: omitsDeletes ? (gcRoundsBeforePage ?? sumGcRounds()) : undefined,
+      isLookup: keys !== undefined,
       isStarting: isStarting || failure === "INDEX_BUILDING" || failure === "NOT_READY",
       failure,
     });

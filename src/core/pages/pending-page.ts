@@ -11,6 +11,7 @@ import { damagedOwners } from "../base/damage.ts";
 import type { ClusterCode } from "../base/error-codes.ts";
 import { type Failed, failed, storageReasonOf } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { notReadyRetryMs } from "../base/timeouts.ts";
 import type { CommandOf, Result } from "../commands.ts";
@@ -74,9 +75,16 @@ export interface PageReply {
   readonly excluded: readonly Partition[];
   /** True if the replica is starting, so that a later reply may count for more partitions. */
   readonly isStarting: boolean;
+  /** True if the replica may have tombstones that the page lacks (unindexed-deletes.ts). */
+  readonly omitsDeletes?: boolean | undefined;
+  /** Rises when the replica removes tombstones. */
+  readonly gcRounds?: number | undefined;
 }
 
-interface Query extends PageSource {
+/** A request to one owner. */
+export interface PageQuery extends PageSource {
+  /** Set while the owner is asked for keys that its earlier reply lacks. The request then has no reply. */
+  lookup: { readonly keys: readonly Key[]; readonly earlier: PageReply } | undefined;
   sentAt: Millis;
   isUnresponsive: boolean;
   reply: PageReply | undefined;
@@ -86,7 +94,7 @@ interface Query extends PageSource {
 const requestsPerReplicaMax = 3;
 
 export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends PendingCommand<C> {
-  readonly #queries: Query[] = [];
+  readonly #queries: PageQuery[] = [];
   readonly #repliedNodes = new Set<NodeId>();
   #plan: PagePlan = { sources: [], quorums: [] };
   /** The pending owners of each of the plan's partitions that moves. */
@@ -97,10 +105,14 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   /** False if the command's `r` does not decide the quorums of ordinary buckets. */
   protected abstract readonly takesQuorum: boolean;
   protected abstract plan(): PagePlan;
-  protected abstract requestFor(source: PageSource): ReplicaMessage;
+  protected abstract requestFor(query: PageQuery): ReplicaMessage;
   /** Returns undefined if the message is not a reply to `requestFor`. */
-  protected abstract replyOf(message: ReplicaMessage, source: PageSource): PageReply | undefined;
+  protected abstract replyOf(message: ReplicaMessage, query: PageQuery): PageReply | undefined;
   protected abstract merge(pages: readonly ReplicaPage[], wallTime: Millis): MergedPage;
+  /** Returns, for each answered query, the keys whose records the merge still needs from that owner. */
+  protected keysToLookUp?(queries: readonly PageQuery[]): readonly (readonly Key[])[];
+  /** Called with the merged page that decides the result, and with the live owners. */
+  protected onMerged?(page: MergedPage, sources: readonly PageSource[]): void;
   /** May end a request that still lacks a quorum, before its deadline. */
   protected earlyFailure?(replies: readonly PageReply[], waitedMs: Millis): Failed | undefined;
 
@@ -124,8 +136,16 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     if (this.isDone || query === undefined || query.reply !== undefined) return;
     // At its deadline, a page of an outdated ring is not restarted, and must not complete either.
     if (this.isStrict && (this.#restartIfMoved(now) || this.#ring !== this.deps.ring())) return;
-    query.reply = this.replyOf(message, query);
-    if (query.reply !== undefined) this.#repliedNodes.add(from);
+    const reply = this.replyOf(message, query);
+    if (reply === undefined) return;
+    // GC may have removed the tombstone of a value that another replica's older page still has.
+    if (query.lookup !== undefined && query.lookup.earlier.gcRounds !== reply.gcRounds) {
+      this.#restart(now);
+      return;
+    }
+    query.reply = reply;
+    query.lookup = undefined;
+    this.#repliedNodes.add(from);
     this.#checkQuorum(now);
   }
 
@@ -166,8 +186,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
 
   #restartIfMoved(now: Millis): boolean {
     const [before, ring] = [this.#ring, this.deps.ring()];
-    const deadlineMs = Math.floor(this.startedAt + this.command.deadlineMs - now);
-    if (before === ring || deadlineMs <= 0) return false;
+    if (before === ring) return false;
     const isSame = (owners: readonly NodeId[], partition: Partition): boolean =>
       isSameSet(owners, ring.owners(partition)) &&
       (!this.isStrict ||
@@ -176,13 +195,19 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       this.#ring = ring;
       return false;
     }
-    this.replaceWith(now, { ...this.command, deadlineMs }, this.answer);
-    return true;
+    return this.#restart(now);
+  }
+
+  /** Returns false if the deadline has passed. The timer then fails the request. */
+  #restart(now: Millis): boolean {
+    const deadlineMs = Math.floor(this.startedAt + this.command.deadlineMs - now);
+    if (deadlineMs > 0) this.replaceWith(now, { ...this.command, deadlineMs }, this.answer);
+    return deadlineMs > 0;
   }
 
   /** True if an owner refused a partition that it may have given up in a ring that is on its way. */
   get #mayHaveMoved(): boolean {
-    const hasRefused = ({ reply }: Query): boolean => (reply?.excluded.length ?? 0) > 0;
+    const hasRefused = ({ reply }: PageQuery): boolean => (reply?.excluded.length ?? 0) > 0;
     return (
       this.#ring !== undefined &&
       this.#ring.activeMoves.length > 0 &&
@@ -190,7 +215,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     );
   }
 
-  #checkTimeout(now: Millis, query: Query): void {
+  #checkTimeout(now: Millis, query: PageQuery): void {
     const { deadlineMs } = this.command;
     const { peers, markers } = this.deps;
     const waitedMs = now - query.sentAt;
@@ -214,8 +239,11 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     this.#queryMoreOwners(now, missing.slice());
     if (!missing.some(isPositive)) {
       if (this.#unconfirmedMove !== undefined) return;
-      const owners = this.#queries.filter(({ partitions }) => partitions.length > 0);
-      const pages = owners.flatMap(({ reply }) => reply?.page ?? []);
+      const owners = this.#queries.filter(
+        ({ partitions, reply }) => partitions.length > 0 && reply?.page,
+      );
+      if (this.#startLookups(now, owners)) return;
+      const pages = owners.map(({ reply }) => reply!.page!);
       const page = this.mergeReplies(now, pages);
       // Unlike a read of each key, another page confirms a write without needing disk space.
       if (!page.lacksCopies || !this.#queryAllOwners(now)) this.#finish(now, page);
@@ -230,7 +258,21 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       this.#failQuorum("QUORUM_UNAVAILABLE", "answered", missing);
   }
 
+  /** Returns true if an owner was asked again. The new request has the timeouts and retries of a first one. */
+  #startLookups(now: Millis, owners: readonly PageQuery[]): boolean {
+    const missing = this.keysToLookUp?.(owners) ?? [];
+    for (const [at, keys] of missing.entries()) {
+      if (keys.length === 0) continue;
+      const query = owners[at]!;
+      query.lookup = { keys, earlier: query.reply! };
+      query.isUnresponsive = false;
+      this.#send(now, query);
+    }
+    return missing.some((keys) => keys.length > 0);
+  }
+
   #finish(now: Millis, page: MergedPage): void {
+    this.onMerged?.(page, this.#plan.sources);
     if (page.unconfirmedAt.length === 0) {
       this.reply({ kind: "page", entries: page.entries, next: page.next });
       return;
@@ -249,7 +291,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     return node === self ? load.hasSlowDisk : !peers.isWorthWaiting(node, "disk");
   }
 
-  #isAwaited({ node, reply, isUnresponsive }: Query): boolean {
+  #isAwaited({ node, reply, isUnresponsive }: PageQuery): boolean {
     return reply === undefined && !isUnresponsive && !this.#isLate(node);
   }
 
@@ -278,7 +320,14 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   }
 
   #addQuery(now: Millis, node: NodeId, partitions: readonly Partition[] = []): void {
-    const query = { node, partitions, sentAt: now, isUnresponsive: false, reply: undefined };
+    const query = {
+      node,
+      partitions,
+      sentAt: now,
+      isUnresponsive: false,
+      reply: undefined,
+      lookup: undefined,
+    };
     this.#queries.push(query);
     this.#send(now, query);
   }
@@ -303,7 +352,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     return missing;
   }
 
-  #send(now: Millis, query: Query): void {
+  #send(now: Millis, query: PageQuery): void {
     query.sentAt = now;
     query.reply = undefined;
     this.deps.effects.send(query.node, this.requestFor(query));

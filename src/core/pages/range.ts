@@ -14,9 +14,10 @@ import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { majoritySnapshots, supports } from "../ring/features.ts";
+import { majoritySnapshots, supports, unindexedDeletes } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import {
+  type KeyOrder,
   type MergedPage,
   type MergePagesOptions,
   mergePages,
@@ -26,13 +27,18 @@ import {
   type ListingQuorum,
   listingQuorumOf,
   type PagePlan,
+  type PageQuery,
   type PageReply,
   type PageSource,
   PendingPage,
 } from "./pending-page.ts";
+import { keysMissingFrom, listedKeysOf, mayLeaveIndex, withLookup } from "./unindexed-deletes.ts";
 
 /** How long a listing waits for the first build of the key index, which is short on a small node. */
 const indexWaitMsMax = 1_000;
+
+const ascending: KeyOrder = (a, b) => compare(a.bytes, b.bytes);
+const descending: KeyOrder = (a, b) => compare(b.bytes, a.bytes);
 
 interface Ownership {
   readonly quorums: readonly ListingQuorum[];
@@ -83,14 +89,20 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     };
   }
 
-  protected requestFor({ node, partitions }: PageSource): ReplicaMessage {
+  protected requestFor({ node, partitions, lookup }: PageQuery): ReplicaMessage {
     const wanted = Math.min(this.command.limit, pageKeysMax);
     // An owner has its share of the page's keys. The margin covers their uneven distribution.
     const expected = (wanted * partitions.length) / this.deps.ring().partitions;
     const limit = Math.min(wanted, Math.ceil(expected + 3 * Math.sqrt(expected) + 1));
     const query = this.queryFor(limit);
     const source = this.command.snapshot?.sources.find((one) => one.node === node);
-    const request = { kind: "range", request: this.id, query, partitions } as const;
+    const request = {
+      kind: "range",
+      request: this.id,
+      query,
+      partitions,
+      keys: lookup?.keys,
+    } as const;
     return source === undefined ? request : { ...request, snapshot: source.handle };
   }
 
@@ -99,18 +111,66 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     return { bucket, range, reverse, keysOnly, limit };
   }
 
-  protected replyOf(message: ReplicaMessage): PageReply | undefined {
+  protected replyOf(message: ReplicaMessage, { lookup }: PageQuery): PageReply | undefined {
     if (message.kind !== "range-reply") return undefined;
-    const { entries, scannedTo, failure, excluded, isStarting } = message;
+    // A request that was sent twice can get its second reply after the next request was sent.
+    if ((message.isLookup === true) !== (lookup !== undefined)) return undefined;
+    const { entries, scannedTo, failure, excluded, isStarting, omitsDeletes, gcRounds } = message;
     const isEnd = scannedTo === undefined;
     const page = failure === undefined ? { entries, isEnd, scannedTo } : undefined;
-    return { page, failure, excluded, isStarting };
+    const reply = { page, failure, excluded, isStarting, omitsDeletes, gcRounds };
+    if (lookup === undefined) return reply;
+    const { earlier } = lookup;
+    return {
+      ...reply,
+      page: page && withLookup(earlier.page!, page, this.#order),
+      excluded: [...new Set([...earlier.excluded, ...excluded])],
+      isStarting: earlier.isStarting || isStarting,
+    };
+  }
+
+  protected override keysToLookUp(queries: readonly PageQuery[]): Key[][] {
+    if (queries.length === 1) return [];
+    const ring = this.deps.ring();
+    const listed = listedKeysOf(
+      queries.map(({ reply }) => reply!.page!),
+      this.#order,
+    );
+    return queries.map(({ partitions, reply }) => {
+      const { page, excluded, omitsDeletes } = reply!;
+      if (!omitsDeletes) return [];
+      // An excluded partition counts towards no quorum, so the merge does not need its tombstones.
+      const counted = new Set(partitions).difference(new Set(excluded));
+      const covered = listed.filter((key) => counted.has(ring.partitionOf(key)));
+      return keysMissingFrom(page!, covered, this.#order);
+    });
+  }
+
+  /** Tells the owners of each committed delete that its key may leave their key indexes. */
+  protected override onMerged(
+    { committedDeletes }: MergedPage,
+    sources: readonly PageSource[],
+  ): void {
+    const ring = this.deps.ring();
+    if (committedDeletes.length === 0 || !supports(ring.state, unindexedDeletes)) return;
+    for (const { node, partitions } of sources) {
+      // While a partition moves, a commit also needs a majority of its future owners.
+      const settled = new Set(partitions.filter((one) => !ring.pendingOwners(one)?.length));
+      const tombstones = committedDeletes.filter(
+        ({ key, versions }) => settled.has(ring.partitionOf(key)) && mayLeaveIndex(key, versions),
+      );
+      if (tombstones.length > 0)
+        this.deps.effects.send(node, { kind: "committed-deletes", request: this.id, tombstones });
+    }
+  }
+
+  get #order(): KeyOrder {
+    return this.command.reverse ? descending : ascending;
   }
 
   protected merge(pages: readonly ReplicaPage[], now: Millis): MergedPage {
-    const { bucket, limit, keysOnly, reverse, snapshot } = this.command;
+    const { bucket, limit, keysOnly, snapshot } = this.command;
     const { resolver } = requestDefaultsOf(this.deps, bucket);
-    const order = (a: Key, b: Key): number => compare(a.bytes, b.bytes) * (reverse ? -1 : 1);
     const ring = this.deps.ring();
     const consistentBuckets = consistentBucketsOf(ring.state);
     const resolverOf = () => resolver;
@@ -120,7 +180,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const quorums = home === undefined ? undefined : ownershipIn(ring, "majority", home).quorums;
     return mergePages(pages, {
       majorityOf: quorums && ((key) => quorums[ring.partitionOf(key)]!.size),
-      order,
+      order: this.#order,
       limit,
       keysOnly,
       withDeleted,

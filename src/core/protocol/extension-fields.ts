@@ -3,7 +3,8 @@
 import { changeKinds } from "../../../native-free-engine/base/change-log.ts";
 import type { HealthReport } from "../base/health.ts";
 import type { Actor } from "../base/ids.ts";
-import { bucketsMax, repeatedOperationsMax, siblingSetMax } from "../base/limits.ts";
+import type { Key } from "../base/key.ts";
+import { bucketsMax, pageKeysMax, repeatedOperationsMax, siblingSetMax } from "../base/limits.ts";
 import type { ScanFilter } from "../base/scan-filter.ts";
 import {
   type Command,
@@ -22,7 +23,7 @@ import { putRoles } from "../versions/sibling.ts";
 import { partFailures, partSizes } from "./atomic.ts";
 import { hash, varints } from "./background-messages.ts";
 import { healthReport } from "./health.ts";
-import { readBucket, readKey, writeKey } from "./key.ts";
+import { encodedKeyBytesMin, readBucket, readKey, writeKey } from "./key.ts";
 import type { MessageKind } from "./kinds.ts";
 import { block, type Codec, list, oneOf, optional, struct, text, varint } from "./layout.ts";
 import { snapshotPlan } from "./range.ts";
@@ -79,6 +80,7 @@ const time: FieldCodec<number> = {
 const forwardPath = struct({ isRelayed: oneOf([false, true], "relay flag"), refusedBy: varints });
 const unmergedEntry = struct({ index: varint, isTooLarge: oneOf([false, true], "size flag") });
 const changeKind = oneOf(Object.values(changeKinds), "change kind");
+const peerKey: Codec<Key> = { write: writeKey, read: readKey };
 const actor: Codec<Actor> = { write: (w, id) => w.hex(id, 8), read: (r) => r.actor() };
 const reservation = struct({ id: varint, durationMs: varint, ageMs: varint });
 const olderSibling = struct({ expiresAt: varint, value: block });
@@ -169,7 +171,7 @@ export const extensionFields: readonly Field[] = [
       return { bucket, prefix: r.block(), keysOnly: (flags & 1) !== 0 };
     },
   }),
-  property(19, message("list-reply"), "scannedTo", { write: writeKey, read: (r) => readKey(r) }),
+  property(19, message("list-reply"), "scannedTo", peerKey),
   property(25, message("transfer-ask"), "leafHashes", list(hash, 8, leavesMax)),
   property(25, message("transfer-close"), "equalLeaves", block),
   field(27, ring, ({ buckets }) => buckets.some(({ consistency }) => consistency), {
@@ -212,6 +214,10 @@ export const extensionFields: readonly Field[] = [
   property(63, result("page"), "count", varint),
   property(64, message("hints-reply", "tree-close"), "unmerged", list(unmergedEntry, 2)),
   property(64, message("loose"), "unmergedActors", list(actor, 8)),
+  property(66, message("range"), "keys", list(peerKey, encodedKeyBytesMin, pageKeysMax)),
+  property(66, message("range-reply"), "isLookup", flag),
+  property(67, message("range-reply"), "gcRounds", varint),
+  property(68, message("range-reply"), "omitsDeletes", flag),
   property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),

@@ -76,6 +76,9 @@ export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage)
     case "range-reply":
       writeRangeReply(writer, message);
       break;
+    case "committed-deletes":
+      writeEntries(writer, message.tombstones);
+      break;
     default:
       unreachable(message);
   }
@@ -139,6 +142,8 @@ export function readReplicaMessage(
       return { kind, request, query: readRangeQuery(reader), partitions: readPartitions(reader) };
     case "range-reply":
       return readRangeReply(reader, request);
+    case "committed-deletes":
+      return { kind, request, tombstones: readEntries(reader) };
   }
 }
 

@@ -77,6 +77,8 @@ export class ReplicaHandler {
       this.#write(from, [message]);
     } else if (message.kind === "list") servePartitionPage(this.#deps, from, message);
     else if (message.kind === "range") serveRangePage(this.#deps, from, message);
+    else if (message.kind === "committed-deletes")
+      this.#deps.effects.store({ kind: "unindex", tombstones: message.tombstones }, () => {});
   }
 
   /** Serves a batch of reads: from data for this node's partitions, and otherwise from hints. */

@@ -54,6 +54,9 @@ export const majoritySnapshots: Feature = { protocol: 7, release: "0.7.0" };
 /** A removed or replaced node stays an owner until its partitions have moved (removals.ts). */
 export const removalMoves: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A deleted key leaves the key index, and a scan looks up the keys that a page lacks (pages/unindexed-deletes.ts). */
+export const unindexedDeletes: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

@@ -66,6 +66,11 @@ export class WatermarkSync {
     return this.#installedRounds.get(partition) ?? 0;
   }
 
+  /** Like `roundOf`, but counts a watermark from the start of its write to the store. */
+  latestRoundOf(partition: Partition): number {
+    return Math.max(this.roundOf(partition), this.#installingRounds.get(partition) ?? 0);
+  }
+
   /** True if this node missed a GC round of the partition and is still rebuilding as a result. */
   hasMissedRound(partition: Partition): boolean {
     return this.#partitionsWithMissedRound.has(partition);
@@ -126,7 +131,7 @@ export class WatermarkSync {
 
   install(partition: Partition, watermark: WatermarkUpdate): void {
     const { effects } = this.#deps;
-    const known = Math.max(this.roundOf(partition), this.#installingRounds.get(partition) ?? 0);
+    const known = this.latestRoundOf(partition);
     if (watermark.round <= known || partition >= this.#deps.ring().partitions) return;
     this.#installingRounds.set(partition, watermark.round);
     effects.store({ kind: "read-watermark", partition }, (outcome, later) => {

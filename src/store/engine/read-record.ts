@@ -1,4 +1,4 @@
-/** Reads a record's bytes from the engine, and tells a lost key from one that never existed. */
+/** Reads a record's bytes from the engine, and tells a lost key from an absent one. */
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { getDirect, LostKeysError } from "../../../native-free-engine/online-repair.ts";
 import type { NodeId } from "../../core/base/ids.ts";
@@ -20,7 +20,7 @@ export function readRecord(engine: Engine, key: Key, target: NodeId): ReturnType
 
 /**
  * The engine fails every miss in a lost range, also that of a new key. A lost record still has its
- * index entry, or the read of that entry fails too (healing/sole-copies.ts).
+ * index entry unless the key was deleted, or the read of that entry fails too (healing/sole-copies.ts).
  */
 async function confirmAbsent(engine: Engine, key: Key, error: unknown): Promise<undefined> {
   if (!(error instanceof LostKeysError) || (await engine.has(encodeIndexKey(key)))) throw error;

@@ -2,9 +2,9 @@
  * Decides which keys of a quarantined file must keep failing their reads, because this node has
  * their only copy. The engine lists them in its manifest (manifest/lost-keys.ts).
  *
- * While any data record is listed, every lost record either has its entry in the key index, or that
- * entry is listed too. Listings therefore fail instead of omitting a lost key, and a key without an
- * index entry is known to be absent (read-record.ts).
+ * While any data record is listed, every lost record of an undeleted key either has its entry in the key
+ * index, or that entry is listed too. Listings therefore fail instead of omitting a lost key, and a key
+ * without an index entry is known to be absent (read-record.ts).
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type {

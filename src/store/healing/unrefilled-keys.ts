@@ -9,7 +9,7 @@
  * - The operator accepts the loss.
  *
  * Until then, a read that finds no record in a logged token range fails with CORRUPTION, unless the
- * key index shows that the key never existed.
+ * key index shows that the key was deleted or never existed.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { getDirect } from "../../../native-free-engine/online-repair.ts";

@@ -11,7 +11,7 @@ import { pageKeysMax } from "../../core/base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../../core/base/scan-filter.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
 import { applyWatermark, type GcWatermark } from "../../core/versions/gc-watermark.ts";
-import { type Entry, isEmpty, isExpired } from "../../core/versions/versions.ts";
+import { type Entry, isEmpty, isExpired, noVersions } from "../../core/versions/versions.ts";
 import { ClusterError } from "../../errors.ts";
 import {
   encodeIndexKey,
@@ -63,10 +63,12 @@ export function checkIndexComplete(context: StoreContext): void {
 /** Reads one page of a key range from the key index. */
 export async function readRangePage(
   context: StoreContext,
-  { query, partitions, bytes }: StoreWorkOf<"range">,
+  work: StoreWorkOf<"range">,
   past?: PastState,
 ): Promise<Extract<StoreOutcome, { kind: "entries" }>> {
   if (past === undefined) checkIndexComplete(context);
+  if (work.keys !== undefined) return lookUpKeys(context, work, past);
+  const { query, partitions, bytes } = work;
   const { bucket, range, reverse, keysOnly, limit } = query;
   const prefix = indexPrefixOf(bucket);
   const gte = Buffer.concat([prefix, range.gte]);
@@ -93,6 +95,34 @@ export async function readRangePage(
     bytes,
   });
   return { kind: "entries", round: 0, ...page };
+}
+
+/**
+ * Reads the keys that another replica's page lists (core/pages/unindexed-deletes.ts). Returns an entry for
+ * each key of the wanted partitions. A key without a record has no versions.
+ */
+async function lookUpKeys(
+  { engine, decode, watermarks, partitions, clock, unrefilledKeys }: StoreContext,
+  { query, keys = [], partitions: wanted, bytes }: StoreWorkOf<"range">,
+  past: PastState | undefined,
+): Promise<Extract<StoreOutcome, { kind: "entries" }>> {
+  const isWanted = new Set(wanted);
+  const entries: Entry[] = [];
+  let readBytes = 0;
+  for (const key of keys) {
+    const partition = partitionOf(key, partitions);
+    if (!isWanted.has(partition)) continue;
+    if (readBytes >= bytes)
+      return { kind: "entries", round: 0, entries, isEnd: false, scannedTo: entries.at(-1)!.key };
+    const record = await engine.get(encodeRecordKey(key, selfTarget), { snapshot: past?.snapshot });
+    if (record === undefined && unrefilledKeys?.lacksSource(partition))
+      await unrefilledKeys.checkMiss(key);
+    const watermark = past?.watermarks[partition] ?? watermarks.effectiveAt(partition, clock.now());
+    const versions = record === undefined ? noVersions : applyWatermark(decode(record), watermark);
+    entries.push({ key, versions: query.keysOnly ? withoutValues(versions) : versions });
+    readBytes += record?.length ?? 0;
+  }
+  return { kind: "entries", round: 0, entries, isEnd: true };
 }
 
 /** Reads one page of the keys of a partition that match the filter, in token order. */

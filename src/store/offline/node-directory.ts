@@ -100,7 +100,7 @@ export class NodeDirectory {
     return record === undefined ? undefined : this.#decodeEntry(key, record);
   }
 
-  /** True if the bucket certainly has no value and no tombstone. */
+  /** True if the bucket certainly has no value. */
   isUnused(bucket: string): Promise<boolean> {
     return isBucketUnused(this.#engine, bucket);
   }

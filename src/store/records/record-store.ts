@@ -24,9 +24,14 @@ import {
   valueBytesMax,
   type WriteOptions,
 } from "../../../native-free-engine/index.ts";
-import { checkSpaceForPut, stallQueueOf } from "../../../native-free-engine/online-repair.ts";
+import {
+  checkSpaceForPut,
+  lacksSpaceForPut,
+  stallQueueOf,
+} from "../../../native-free-engine/online-repair.ts";
 import type { NodeId, Partition } from "../../core/base/ids.ts";
 import { hasOwnToken, type Key, partitionOf } from "../../core/base/key.ts";
+import { mayLeaveIndex } from "../../core/pages/unindexed-deletes.ts";
 import { stampOf } from "../../core/versions/ballots.ts";
 import { digestOf } from "../../core/versions/digest.ts";
 import { withoutLock } from "../../core/versions/locks.ts";
@@ -35,6 +40,7 @@ import {
   type Entry,
   isDeleted,
   isEmpty,
+  isSameDot,
   noVersions,
   type Versions,
 } from "../../core/versions/versions.ts";
@@ -44,7 +50,7 @@ import { encodeIndexKey, encodeRecordKey, selfTarget } from "../encoding/keyspac
 import { decodeRecord, encodeHeader, encodeRecord, valueBytesOf } from "../encoding/record.ts";
 import { readRecord } from "../engine/read-record.ts";
 import { isFatal } from "../outcomes.ts";
-import { headerRecordBytesMin } from "../state/key-index.ts";
+import { headerRecordBytesMin, type UnindexedDeletes } from "../state/key-index.ts";
 import type { StoreContext } from "../store-context.ts";
 import { AtomicWrite } from "./atomic-write.ts";
 import { PendingCommit } from "./pending-writes.ts";
@@ -84,11 +90,15 @@ export class RecordStore {
   readonly unmerged = new UnmergedRecords();
   /** True once the saved ring supports `omittedExpirySetAt`, so that older releases refuse the directory. */
   omitsExpirySetAt = false;
+  /** Follows the saved ring. */
+  unindexedDeletes: UnindexedDeletes = "none";
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
   #hasFailedCommit = false;
   /** Takes the place of the engine during `writeAtomically`. */
   #atomicWrite: AtomicWrite | undefined;
+  /** The commits that remove a consistent key from the key index, until they are durable. */
+  readonly #unsyncedDeletes = new Set<PendingCommit>();
 
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
@@ -129,9 +139,12 @@ export class RecordStore {
     return this.#hasFailedCommit || this.cache.mayHave(key);
   }
 
-  /** Waits for the pending writes of the consistent keys among `entries`. Rejects if a sync fails. */
+  /**
+   * Waits for the pending writes of the consistent keys among `entries`, and for the pending deletes that
+   * may have removed a consistent key from the listing. Rejects if a sync fails.
+   */
   async waitForSyncs(entries: readonly Entry[]): Promise<void> {
-    const commits = new Set<PendingCommit>();
+    const commits = new Set(this.#unsyncedDeletes);
     for (const { key, versions } of entries) {
       const write = stampOf(versions) && this.cache.find(key, selfTarget)?.lastWrite;
       if (write) commits.add(write.commit);
@@ -160,14 +173,16 @@ export class RecordStore {
     // the cached record, and could store that value in the space that is reserved for deletes.
     if (!usesReserve && !isRemoval) checkSpaceForPut(this.#deps.engine);
     const engineKey = encodeRecordKey(key, cached.target);
-    const header = this.#headerOf(key, cached, versions, record);
-    const changesIndex = header.length > 0 || this.#changesIndex(key, cached, isRemoval);
+    const isIndexed = !isRemoval && !this.#leavesIndex(key, versions);
+    const header = isIndexed ? this.#headerOf(key, cached, versions, record) : undefined;
+    const changesIndex = this.#changesIndex(key, cached, header);
     const indexKey = changesIndex ? encodeIndexKey(key) : undefined;
     const options = writeOptionsFor(versions, usesReserve);
     const commit = isRemoval
       ? this.#delete(engineKey, indexKey)
       : this.#put(engineKey, record, indexKey, header, options);
     if (indexKey !== undefined) cached.indexWrite = commit;
+    if (!isIndexed && stampOf(versions) !== undefined) this.#trackDelete(commit);
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(cached, { versions, digest, bytes: record.length });
     if (previous !== undefined) previous.hasSuccessor = true;
@@ -199,6 +214,20 @@ export class RecordStore {
     this.#atomicWrite = undefined;
     if (error === undefined) write.send(this.#deps.engine);
     else write.abort(error);
+  }
+
+  /**
+   * Deletes the index entry of a consistent key, if its record is the committed `tombstone`. Does not
+   * wait for the write, whose loss only leaves the entry. Call only from `WriteBatch.apply`.
+   */
+  unindex({ key, state, lastWrite }: CachedRecord, tombstone: Versions): void {
+    const { engine } = this.#deps;
+    // If a pending write of the tombstone failed, the earlier value would have no index entry.
+    if (this.unindexedDeletes === "none" || lastWrite !== undefined || lacksSpaceForPut(engine))
+      return;
+    const stamp = stampOf(tombstone);
+    if (stamp && isSameDot(stamp, stampOf(state.versions)) && mayLeaveIndex(key, state.versions))
+      this.#trackCommit(engine.delete(encodeIndexKey(key), { sync: false }));
   }
 
   /** Call when a write's commit completes. A failed write is undone once all later writes have failed. */
@@ -305,15 +334,32 @@ export class RecordStore {
     return encodeHeader(versions, actors, { keepTimes, omitsExpirySetAt: this.omitsExpirySetAt });
   }
 
-  /** Whether a write whose record has no header must still write or delete the key index entry. */
-  #changesIndex(key: Key, cached: CachedRecord, isRemoval: boolean): boolean {
+  /** The tombstone of a consistent key that has other replicas stays in the index until `unindex`. */
+  #leavesIndex(key: Key, versions: Versions): boolean {
+    if (this.unindexedDeletes === "none" || !mayLeaveIndex(key, versions)) return false;
+    return this.unindexedDeletes === "all" || stampOf(versions) === undefined;
+  }
+
+  /** Whether a write must change the key index entry. `header` is undefined if the record gets no entry. */
+  #changesIndex(key: Key, cached: CachedRecord, header: Uint8Array | undefined): boolean {
     if (cached.target !== selfTarget) return false;
     // An old release's copy under a wrong token (`hasOwnToken`) shares the real record's index entry.
-    if (isRemoval) return hasOwnToken(key);
+    if (header === undefined) return hasOwnToken(key);
     // The entry may hold the header of the previous record.
-    if (cached.state.bytes >= headerRecordBytesMin) return true;
-    // The write that created the record may fail while this one succeeds, as on a full disk.
-    return cached.state.digest === undefined || cached.indexWrite?.hasSucceeded === false;
+    if (header.length > 0 || cached.state.bytes >= headerRecordBytesMin) return true;
+    // The previous record is absent or deleted, so it may have no entry.
+    if (mayLeaveIndex(key, cached.state.versions) || cached.state.digest === undefined) return true;
+    // The write that created the entry may fail while this one succeeds, as on a full disk.
+    return cached.indexWrite?.hasSucceeded === false;
+  }
+
+  /** After a failed sync, the engine keeps showing the delete, so that commit stays in the set. */
+  #trackDelete(commit: PendingCommit): void {
+    if (this.#unsyncedDeletes.has(commit)) return;
+    this.#unsyncedDeletes.add(commit);
+    commit.onComplete((failure) => {
+      if (failure === undefined || !isFatal(failure)) this.#unsyncedDeletes.delete(commit);
+    });
   }
 
   #delete(key: Uint8Array, indexKey: Uint8Array | undefined): PendingCommit {
@@ -323,11 +369,12 @@ export class RecordStore {
     return this.#trackCommit(engine.batch(deletes));
   }
 
+  /** Deletes the index entry if `indexKey` has no `header`. */
   #put(
     key: Uint8Array,
     value: Uint8Array,
     indexKey: Uint8Array | undefined,
-    header: Uint8Array,
+    header: Uint8Array | undefined,
     options: WriteOptions | undefined,
   ): PendingCommit {
     const { actors } = this.#deps;
@@ -336,7 +383,10 @@ export class RecordStore {
     if (unsavedActors.length === 0 && indexKey === undefined)
       return this.#trackCommit(engine.put(key, value, options));
     const puts: BatchOperation[] = [{ type: "put", key, value }];
-    if (indexKey !== undefined) puts.push({ type: "put", key: indexKey, value: header });
+    if (indexKey !== undefined)
+      puts.push(
+        header ? { type: "put", key: indexKey, value: header } : { type: "del", key: indexKey },
+      );
     for (const index of unsavedActors) puts.push(actors.putOperationFor(index));
     const commit = this.#trackCommit(engine.batch(puts, options));
     if (unsavedActors.length === 0) return commit;

@@ -215,6 +215,13 @@ export class StoreWriter {
     );
   }
 
+  /** See `RecordStore.unindex`. */
+  unindex({ tombstones }: StoreWorkOf<"unindex">): Promise<void> {
+    return this.#changeAll(tombstones, (index, [record]) =>
+      this.#deps.records.unindex(record!, tombstones[index]!.versions),
+    );
+  }
+
   /** Resolves once the engine has every write of the bucket that was started before this call. */
   waitForWrites(bucket: string): Promise<void> {
     const active = [...this.#deps.records.cache.records()].filter(

@@ -1,8 +1,10 @@
 /**
- * The key index has one entry per data record, sorted by bucket and key. `RecordStore` writes
+ * The key index has an entry for each data record, sorted by bucket and key. `RecordStore` writes
  * an entry in the same batch as its record. This module adds the entries of older records.
  *
- * A complete index may have entries without a record, which readers skip, but it lacks none.
+ * A complete index lacks only the entries of deleted keys (core/pages/unindexed-deletes.ts). The engine shows
+ * a delete before its sync, so a reader must wait with `RecordStore.waitForSyncs` even if it found no key.
+ * The index may also have entries of deleted keys, and entries without a record, which readers skip.
  *
  * An entry is empty, or holds the header of a large record: the record without its values. A listing
  * of keys reads the header instead of the record. The build adds only empty entries.
@@ -22,6 +24,8 @@ import {
   type TableRepair,
 } from "../../../native-free-engine/online-repair.ts";
 import type { IndexState } from "../../core/events.ts";
+import { supports, unindexedDeletes } from "../../core/ring/features.ts";
+import { isSoleMember, type RingState } from "../../core/ring/ring-state.ts";
 import {
   decodeRecordKey,
   encodeIndexKey,
@@ -43,7 +47,18 @@ const keysPerBatch = 512;
 const retryMs = 1_000;
 const noBytes = new Uint8Array(0);
 
-/** True if the index is complete, and has no entry in the bucket, not even for a deleted key. */
+/**
+ * Which deletes remove the key's index entry in their own batch: `none` at the previous release's protocol,
+ * `all` on a sole member, and otherwise those of `ordinary` keys.
+ */
+export type UnindexedDeletes = "none" | "ordinary" | "all";
+
+export function unindexedDeletesOf(ring: RingState | undefined): UnindexedDeletes {
+  if (ring === undefined || !supports(ring, unindexedDeletes)) return "none";
+  return ring.members.some(({ id }) => isSoleMember(ring, id)) ? "all" : "ordinary";
+}
+
+/** True if the index is complete, and has no entry in the bucket. The bucket then has no value. */
 export async function isBucketUnused(engine: Engine, bucket: string): Promise<boolean> {
   const progress = await engine.get(progressKey);
   if (states[progress?.[0] ?? 0] !== "complete") return false;

@@ -127,6 +127,7 @@ test("scans and repairs use the bulk lane, separate from requests and control me
     "list-reply",
     "range",
     "range-reply",
+    "committed-deletes",
     "hints",
     "hints-reply",
     "no-hints",

@@ -153,17 +153,39 @@ describe.each(["range", "scan"])("a %s", (kind) => {
     );
   });
 
-  test("of a sole member does not show a write before its sync", async () => {
+  test("does not show a minority's delete of a key that the other listed owner never had", async () => {
+    const scenario = await Scenario.start();
+    const [first, second, third] = scenario.owners;
+    scenario.drop((_from, to, message) => to === second && isCopy(message));
+    await scenario.call(first, set(1));
+    scenario.drop((from, to, message) => (from === first || to === second) && isCopy(message));
+    expect(await scenario.call(first, { kind: "delete" }, 500)).toMatchObject({
+      outcome: "unknown",
+    });
+    // The listing reads the first two owners, and the next leader reads the last two.
+    scenario.block((from, to, message) => {
+      if (message.kind === "range" || message.kind === "list") return to === third;
+      const isRequest = message.kind === "forward" || message.kind === "ballot-requests";
+      if (isRequest) return from === first || to === first;
+      return isCopy(message);
+    });
+    expect(await list(scenario, second, kind)).toEqual([1]);
+  });
+
+  test.each([
+    { write: "write", request: set(2), values: [2] },
+    { write: "delete", request: { kind: "delete" }, values: [] },
+  ])("of a sole member does not show a $write before its sync", async ({ request, values }) => {
     const scenario = await Scenario.start({ nodes: 1 });
     const { cluster } = scenario;
     await scenario.call(1, set(1));
     cluster.setSyncDelay(1, 1_000);
-    void scenario.recorder.send(1, scenario.name, set(2));
+    void scenario.recorder.send(1, scenario.name, request);
     await cluster.run(10);
-    expect(await list(scenario, 1, kind)).toEqual([2]);
+    expect(await list(scenario, 1, kind)).toEqual(values);
     cluster.crash(1, 0);
     await cluster.restart(1);
     await cluster.run(1_500);
-    expect(await scenario.call(1, get)).toMatchObject({ result: 2 });
+    expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: values[0] });
   });
 });

@@ -1,10 +1,15 @@
 /** The key index, and the listings that read it. */
-import { expect, test, vi } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import { partitionOf } from "../../../src/core/base/key.ts";
 import { keyRangeOf } from "../../../src/core/base/key-range.ts";
+import { protocolVersionMin } from "../../../src/core/base/protocol-version.ts";
+import { encodeRing } from "../../../src/core/protocol/ring.ts";
+import { ballotOf } from "../../../src/core/versions/ballots.ts";
+import { noVersions } from "../../../src/core/versions/versions.ts";
 import { encodeIndexKey, metaKey } from "../../../src/store/encoding/keyspace.ts";
 import { markIncomplete } from "../../../src/store/offline/mark-incomplete.ts";
+import { membersOf, ringOf } from "../../core/harness/rings.ts";
 import {
   change,
   closeStore,
@@ -122,14 +127,17 @@ test("a record is indexed if the write that created it fails and the next one su
   const versions = remoteWrite("first");
   await runWork(store, { kind: "merge", entries: [{ key: keyFrom("a"), versions }], round: 0 });
   vi.spyOn(engine, "batch").mockRejectedValueOnce(new EngineError("DISK_FULL", "full"));
-  const deleted = { ...versions, siblings: [], dots: [versions.siblings[0].dot] };
-  const writes = [versions, deleted].map((one) => ({ key: keyFrom("b"), versions: one, round: 0 }));
+  const writes = [versions, remoteWrite("second")].map((one) => ({
+    key: keyFrom("b"),
+    versions: one,
+    round: 0,
+  }));
   await runWork(store, { kind: "replicate", writes });
   expect(keysOf(await list(store))).toEqual(["a", "b"]);
   await closeStore(opened);
 });
 
-test("a page has the requested bucket and partitions, and tombstones do not fill it", async () => {
+test("a page has the requested bucket and partitions, and no deleted key", async () => {
   const opened = await openIndexed();
   const { store } = opened;
   for (const bucket of ["", "b", "bb", "c"]) await load(store, names(40), bucket, bucket);
@@ -140,7 +148,7 @@ test("a page has the requested bucket and partitions, and tombstones do not fill
     ["k1039", "k1038", "k1037"],
     "k1037",
   ]);
-  expect(keysOf(await list(store, { bucket: "d", limit: 1 }))).toEqual([...names(30), "x"]);
+  expect(keysOf(await list(store, { bucket: "d", limit: 1 }))).toEqual(["x"]);
   const inFirst = names(40).filter((key) => partitionOf(keyFrom(key, "c"), partitions) < 4);
   expect(keysOf(await list(store, { bucket: "c" }, { partitions: [0, 1, 2, 3] }))).toEqual(inFirst);
   expect((await list(store, { bucket: "c" }, { bytes: 1 })).entries).toHaveLength(1);
@@ -173,6 +181,105 @@ test("the index has the header of a large record", async () => {
   const { context } = await writeDurably(store, key, change("v".repeat(2_000)));
   expect((await engine.get(encodeIndexKey(key))).length).toBeGreaterThan(0);
   await writeDurably(store, key, change(undefined), { context });
-  expect((await list(store, { keysOnly: true })).entries[0].versions.siblings).toEqual([]);
+  expect((await list(store, { keysOnly: true })).entries).toEqual([]);
+  await closeStore(opened);
+});
+
+describe("a deleted key", () => {
+  const key = keyFrom("k");
+  const ballot = ballotOf(1, 1);
+  const tombstone = (counter: number) => ({
+    ...noVersions,
+    vector: [{ actor: ballot, counter, time: 1 }],
+  });
+  const value = (counter: number) => {
+    const [sibling] = remoteWrite("v").siblings;
+    return {
+      ...noVersions,
+      siblings: [{ ...sibling, dot: { actor: ballot, counter }, operation: undefined }],
+    };
+  };
+  const replicate = (store, versions) =>
+    runWork(store, { kind: "replicate", writes: [{ key, versions, round: 0 }] });
+  const unindex = (store, versions) =>
+    runWork(store, { kind: "unindex", tombstones: [{ key, versions }] });
+  const saveRing = (store, ring) =>
+    runWork(store, { kind: "save-meta", name: "ring", bytes: encodeRing(ring) });
+
+  test("leaves the index, can be looked up, and returns to the index with its next value", async () => {
+    const opened = await openIndexed();
+    const { store, engine } = opened;
+    const { context } = await writeDurably(store, key, change("1"));
+    const { versions } = await writeDurably(store, key, change(undefined), { context });
+    expect(await indexed(engine)).toBe(0);
+    const { entries } = await list(store, {}, { keys: [keyFrom("absent"), key] });
+    expect(entries.map((entry) => entry.versions)).toMatchObject([
+      noVersions,
+      { vector: versions.vector, siblings: [] },
+    ]);
+    await writeDurably(store, key, change("2"));
+    expect(keysOf(await list(store))).toEqual(["k"]);
+    await closeStore(opened);
+  });
+
+  test("stays in the index at the previous protocol", async () => {
+    const opened = await openIndexed();
+    const { store } = opened;
+    await saveRing(store, { ...ringOf(membersOf(3), partitions), protocol: protocolVersionMin });
+    await writeDurably(store, keyFrom("ordinary"), change(undefined));
+    await replicate(store, tombstone(1));
+    await unindex(store, tombstone(1));
+    expect(keysOf(await list(store))).toEqual(["k", "ordinary"]);
+    await closeStore(opened);
+  });
+
+  test("of a consistent bucket leaves the index only when its own stamp is committed", async () => {
+    const opened = await openIndexed();
+    const { store, engine } = opened;
+    for (const stored of [value(2), tombstone(3)]) {
+      await replicate(store, stored);
+      await unindex(store, tombstone(2));
+      await engine.flush();
+      expect(await indexed(engine)).toBe(1);
+    }
+    await unindex(store, tombstone(3));
+    await engine.flush();
+    expect(await indexed(engine)).toBe(0);
+    await replicate(store, tombstone(4));
+    expect(await indexed(engine)).toBe(1);
+    await closeStore(opened);
+  });
+
+  test("keeps its index entry if the write of its committed tombstone fails", async () => {
+    const opened = await openIndexed();
+    const { store, engine } = opened;
+    await replicate(store, value(1));
+    vi.spyOn(engine, "put").mockRejectedValueOnce(new EngineError("DISK_FULL", "full"));
+    await Promise.all([replicate(store, tombstone(2)), unindex(store, tombstone(2))]);
+    await engine.flush();
+    expect((await list(store)).entries[0].versions.siblings).toHaveLength(1);
+    await closeStore(opened);
+  });
+
+  test("of a sole member's consistent bucket leaves the index at once", async () => {
+    const opened = await openIndexed();
+    const { store, engine } = opened;
+    await saveRing(store, ringOf(membersOf(1), partitions));
+    await replicate(store, value(1));
+    await replicate(store, tombstone(2));
+    expect(await indexed(engine)).toBe(0);
+    await closeStore(opened);
+  });
+});
+
+test("a lookup ends at its size limit", async () => {
+  const opened = await openIndexed();
+  await load(opened.store, names(3));
+  const page = await list(
+    opened.store,
+    {},
+    { keys: names(3).map((name) => keyFrom(name)), bytes: 1 },
+  );
+  expect([keysOf(page), text(page.scannedTo.bytes)]).toEqual([["k1000"], "k1000"]);
   await closeStore(opened);
 });
