@@ -100,6 +100,7 @@ import { scanBucket } from "./listings/scan.ts";
 import { batchKeyOverheadBytes, newBatchMemory } from "./queue/queue-memory.ts";
 import type { Access, QueuedCall, Task } from "./queue/queued-call.ts";
 import { directReaderFor, readDirectly } from "./reads/direct-reads.ts";
+import { startReads } from "./reads/read-many.ts";
 import { type ConvertRead, countingValues, ReadTask } from "./reads/read-task.ts";
 import { laneOf } from "./timing/lane.ts";
 import { runAtomic } from "./transactions/atomic.ts";
@@ -370,7 +371,9 @@ export class ClusterBucket
     });
     const refusal = this.#checkRoom("read");
     if (refusal !== undefined && names.length > 0) throw refusal;
-    const reads = inputs.map((key, i) => this.#get(key, options, memory, names[i]));
+    const reads = await startReads(this.#deps, inputs.length, (i) =>
+      this.#get(inputs[i]!, options, memory, names[i]),
+    );
     try {
       return await Promise.all(reads);
     } catch (error) {

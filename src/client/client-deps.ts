@@ -4,6 +4,7 @@ import type { NodeReply } from "./connection/connection.ts";
 import type { Transport } from "./connection/transport.ts";
 import type { NameRange } from "./convert/key-names.ts";
 import type { CallRequest, CallScope } from "./dispatch/call.ts";
+import { readPageDirectly } from "./listings/direct-page.ts";
 import type { CallLimits, CallQueue } from "./queue/call-queue.ts";
 import { keylessLane, laneOf } from "./timing/lane.ts";
 
@@ -37,12 +38,12 @@ const listingBytes = 6 << 10;
 
 /** Runs a call of one request, which is not ordered with the calls of any key. */
 export async function runRequest(
-  { queue, calls }: ClientDeps,
+  { queue, calls, directReader }: ClientDeps,
   { command, position, bucket }: Pick<CallRequest, "command"> & Partial<CallRequest>,
   limits: CallLimits,
 ): Promise<NodeReply> {
   const lane = command.kind === "get" ? laneOf(false, bucket?.home !== undefined) : keylessLane;
-  const run = ({ deadline, signal }: CallScope) =>
+  const send = ({ deadline, signal }: CallScope) =>
     calls.run({
       command,
       position,
@@ -53,6 +54,11 @@ export async function runRequest(
       deadline,
       signal,
     });
+  const run = (scope: CallScope): Promise<NodeReply> => {
+    const reader = command.kind === "range" ? directReader?.() : undefined;
+    if (command.kind !== "range" || reader === undefined) return send(scope);
+    return readPageDirectly(reader, command, scope).then((reply) => reply ?? send(scope));
+  };
   return queue.run(
     { keys: undefined, access: "read", lane, bytes: listingBytes, limits, command },
     { run },

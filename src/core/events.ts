@@ -272,6 +272,14 @@ export type StoreWork =
       readonly query: RangeQuery;
       /** The handle of the engine snapshot to read. Default: the current data. */
       readonly snapshot?: number | undefined;
+      /** Set by a sole member that needs only the keys with a value. The outcome may then be `live-keys`. */
+      readonly liveKeys?:
+        | {
+            readonly isConsistent: boolean;
+            /** Set if only the number of keys is needed. Replaces the query's limit. */
+            readonly countMax: number | undefined;
+          }
+        | undefined;
       readonly partitions: readonly Partition[];
       /** Reads these keys instead of the key index. Each gets an entry, even if it has no record. */
       readonly keys?: readonly Key[] | undefined;
@@ -492,6 +500,14 @@ export type StoreOutcome =
       /** The last key that a `range` or a filtered `list` examined, unless `isEnd`. */
       readonly scannedTo?: Key | undefined;
       readonly round: number;
+    }
+  /** Keys that have a durable value and no lock. For a count, `keys` is empty and `count` is set. */
+  | {
+      readonly kind: "live-keys";
+      readonly keys: readonly Key[];
+      readonly count: number | undefined;
+      /** The last key of the page. Undefined at the end of the range. */
+      readonly scannedTo: Key | undefined;
     }
   /** `records` has an entry for each key, if the poll wants states. */
   | ({

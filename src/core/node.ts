@@ -20,7 +20,7 @@ import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
 import { maintenanceIntervalMs } from "./base/timeouts.ts";
 import { nameOfKey } from "./base/unmerged-keys.ts";
-import type { Command, Result, ResultOf } from "./commands.ts";
+import type { Command, CommandOf, Result, ResultOf } from "./commands.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
@@ -48,6 +48,7 @@ import type {
 } from "./messages.ts";
 import type { NodeContext, PeerView, Propose } from "./node-context.ts";
 import { Handovers } from "./owner/handovers.ts";
+import type { SolePage } from "./pages/sole-page.ts";
 import { Gossip } from "./peers/gossip.ts";
 import type { HealthView } from "./peers/health.ts";
 import { HeldMessages } from "./peers/held-messages.ts";
@@ -471,6 +472,14 @@ export class Node implements EffectSink {
     this.#backgroundBudget.onClientRequest();
     if (this.#epochs.unsavedRing !== undefined) return undefined;
     return this.#consistentKeys.readDirectly(now, key, store);
+  }
+
+  /** Plans a page of a consistent bucket that needs no event, or returns undefined. Call only between events. */
+  planDirectPage(command: CommandOf<"range">): SolePage | undefined {
+    this.#backgroundBudget.onClientRequest();
+    if (this.#epochs.unsavedRing !== undefined || command.r !== undefined) return undefined;
+    const page = this.#coordinator.planSolePage(command);
+    return page?.isConsistent ? page : undefined;
   }
 
   /** Loads persistent state. Call once, before the first event. */

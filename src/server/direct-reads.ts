@@ -1,6 +1,7 @@
 /**
- * Answers the gets of an opener in this thread at once, while the node is a sole member. Every other
- * case, including each error, is left to an ordinary request:
+ * Answers the gets and the listings of an opener in this thread without a request, while the node is a
+ * sole member. Every error is left to an ordinary request. So is a page that `SolePage` refuses, and a get
+ * in these cases:
  * - The client has a pending call of the key or a `clear`, which must keep their order.
  * - The key is being written. The engine shows a write before its sync.
  * - The record has a lock, whose transaction may have committed.
@@ -11,19 +12,32 @@
 import { oldGenerationBytes } from "../../native-free-engine/base/old-generation.ts";
 import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { EventLoopBudget, log2BytesPerWorkUnit } from "../../native-free-engine/online-repair.ts";
+import type { Millis } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
-import type { ResultOf } from "../core/commands.ts";
-import type { RequestStats } from "./metrics/request-metrics.ts";
-import { sealContext } from "./requests/client-results.ts";
+import type { CommandOf, ResultOf } from "../core/commands.ts";
+import type { DirectStore } from "../core/consistent/leader.ts";
+import type { StoreOutcome } from "../core/events.ts";
+import type { Node } from "../core/node.ts";
+import type { Store } from "../store/store.ts";
+import type { ProtocolStats } from "./metrics/request-metrics.ts";
+import { sealContext, toClientPage } from "./requests/client-results.ts";
 import type { RequestService } from "./requests/request-service.ts";
 
 export interface DirectReadsDeps {
   readonly requests: Pick<RequestService, "node" | "isDraining">;
-  readonly stats: RequestStats;
-  /** See `Node.readDirectly`. */
-  read(key: Key): ResultOf<"found"> | undefined;
+  readonly stats: ProtocolStats;
+  readonly core: Pick<Node, "readDirectly" | "planDirectPage">;
+  readonly store: DirectStore & Pick<Store, "run">;
+  /** The clock of the core's events. */
+  readonly clock: { now(): Millis };
+  /** Called for each read that needed no request. */
+  onRead?(kind: "get" | "range"): void;
 }
 
+/** Further pages are sent as requests, which the node's load shedding limits. */
+const pendingPagesMax = 16;
+/** Makes the event-loop budget read its clock after each page. */
+const workUnitsPerPage = 16;
 /** The memory of a result, besides its value. */
 const resultOverheadBytes = 512;
 /** The results that wait for a later turn may take this share of V8's old generation. Further reads queue. */
@@ -43,6 +57,7 @@ export class DirectReads {
   /** Includes released results, until none is left. */
   #waitingBytes = 0;
   #waitingBytesMax: number | undefined;
+  #pendingPageCount = 0;
 
   constructor(deps: DirectReadsDeps) {
     this.#deps = deps;
@@ -56,17 +71,42 @@ export class DirectReads {
     return !this.#budget.shouldYield(0);
   }
 
+  waitForTime(): Promise<void> {
+    return this.#budget.waitForBudget();
+  }
+
   get(key: Key): { result: ResultOf<"found">; signedContext: Uint8Array } | undefined {
-    const { requests, stats, read } = this.#deps;
+    const { requests, stats, core, store, clock } = this.#deps;
     const startedAt = performance.now();
-    const result = requests.isDraining || this.#isFull ? undefined : read(key);
+    if (requests.isDraining || this.#isFull) return undefined;
+    const result = core.readDirectly(clock.now(), key, store);
     if (result === undefined) return undefined;
     const signedContext = sealContext(requests.node, result, key);
     const bytes = result.values[0]?.length ?? 0;
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
     if (this.#isTurnUsedUp) this.#waitingBytes += resultOverheadBytes + bytes;
-    stats.record("OK", performance.now() - startedAt);
+    stats.get.record("OK", performance.now() - startedAt);
+    this.#deps.onRead?.("get");
     return { result, signedContext };
+  }
+
+  async page(command: CommandOf<"range">): Promise<ResultOf<"page"> | undefined> {
+    const { requests, stats, core, store, clock } = this.#deps;
+    // A count from memory would otherwise never let timers run.
+    if (this.#budget.shouldYield(workUnitsPerPage)) await this.waitForTime();
+    if (requests.isDraining || this.#pendingPageCount >= pendingPagesMax) return undefined;
+    const startedAt = performance.now();
+    const plan = core.planDirectPage(command);
+    if (plan === undefined) return undefined;
+    this.#pendingPageCount += 1;
+    const outcome = await new Promise<StoreOutcome>((resolve) => store.run(plan.work, resolve));
+    this.#pendingPageCount -= 1;
+    const page = plan.finish(clock.now(), outcome);
+    if (page === undefined) return undefined;
+    const result = toClientPage(requests.node, page, command);
+    stats.scan.record("OK", performance.now() - startedAt);
+    this.#deps.onRead?.("range");
+    return result;
   }
 
   resolve<T>(value: T): Promise<T> {

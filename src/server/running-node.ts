@@ -310,12 +310,11 @@ export class NodeServer implements RunningNode {
     this.#core = core;
     this.directReads = new DirectReads({
       requests,
-      stats: stats.get,
-      read: (key) => {
-        const result = core.readDirectly(clock.now(), key, deps.healer);
-        if (result !== undefined) counters.requests.increment("get");
-        return result;
-      },
+      stats,
+      core,
+      store: deps.healer,
+      clock,
+      onRead: (kind) => counters.requests.increment(kind),
     });
     this.#driver = new Driver({
       self,

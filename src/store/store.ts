@@ -29,6 +29,7 @@ import { countKeys } from "./listings/count-keys.ts";
 import { DiscardedRecords, type SaveDiscarded } from "./listings/discarded-records.ts";
 import { hasValue } from "./listings/find-value.ts";
 import { readFilteredPage, readRangePage } from "./listings/listings.ts";
+import { LiveKeys } from "./listings/live-keys.ts";
 import { PageReader } from "./listings/pages.ts";
 import { StoreSnapshots } from "./listings/snapshots.ts";
 import { ManualCompaction } from "./maintenance/manual-compaction.ts";
@@ -119,6 +120,7 @@ export class Store {
   readonly #writer: StoreWriter;
   readonly #reader: StoreReader;
   readonly #pageReader: PageReader;
+  readonly #liveKeys: LiveKeys;
   readonly #snapshots: StoreSnapshots;
   /** Undefined if the store loaded the summary of a clean stop. */
   readonly #startupScan: StartupScan | undefined;
@@ -197,7 +199,17 @@ export class Store {
       this.#reportIfFatal(error);
     };
     const keepTimes = vectorEntriesMax !== undefined;
-    this.#records = new RecordStore({ actors, onFailure, keepTimes, ...context });
+    this.#liveKeys = new LiveKeys({
+      isSound: () => !this.#isClosed && !this.#hasFailedWrite,
+      pendingKeysOf: (bucket) =>
+        [...this.#records.cache.records()].flatMap(({ key }) =>
+          key.bucket === bucket ? [key.bytes] : [],
+        ),
+      waitForWrites: (bucket) => this.#writer.waitForWrites(bucket),
+      ...context,
+    });
+    const liveKeys = this.#liveKeys;
+    this.#records = new RecordStore({ actors, onFailure, keepTimes, liveKeys, ...context });
     const [records, outcomes] = [this.#records, this.#outcomes];
     const discarded = new DiscardedRecords(context, options.saveDiscarded);
     this.#discarded = discarded;
@@ -295,6 +307,7 @@ export class Store {
     this.#startupScan?.stop();
     await this.#context.index.stop();
     await this.#startupScan?.done;
+    await this.#liveKeys.idle();
     await this.#gc.idle();
     await this.#writer.idle();
     await this.closeSnapshots();
@@ -424,7 +437,9 @@ export class Store {
       }
       case "range":
         if (work.snapshot !== undefined) return this.#snapshots.read(work.snapshot, work);
-        return this.#whenSynced(await readRangePage(this.#context, work));
+        return this.#liveKeys.read(work, async () =>
+          this.#whenSynced(await readRangePage(this.#context, work)),
+        );
       case "unindex":
         await this.#writer.unindex(work);
         return { kind: "durable" };

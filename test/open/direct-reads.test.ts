@@ -11,6 +11,8 @@ async function opened(location = join(scratch(), "data")) {
   return db;
 }
 
+type Database = Awaited<ReturnType<typeof opened>>;
+
 /** Whether the call ends before the event loop's next turn, which no request can. */
 async function endsAtOnce(call: () => Promise<unknown>): Promise<boolean> {
   await nextTurn();
@@ -79,6 +81,64 @@ test("a large getMany does not read all its keys in one turn", async () => {
   const found = db.getMany(Array(5_000).fill("k"), { valueEncoding });
   expect(decodedCount).toBeLessThan(5_000);
   expect(await found).toHaveLength(5_000);
+});
+
+test.each([
+  ["set", (db: Database) => db.set("k", 2)],
+  ["transaction", (db: Database) => db.atomic([{ type: "set", key: "k", value: 2 }])],
+  ["clear", (db: Database) => db.clear()],
+  ["close", (db: Database) => db.close()],
+])("a large getMany precedes a later %s", async (_name, call) => {
+  const db = await opened(":memory:");
+  await db.setMany([
+    ["k", 1],
+    ["other", 0],
+  ]);
+  const found = db.getMany([...Array(5_000).fill("other"), "k"]);
+  await call(db);
+  expect((await found).at(-1)!.value).toBe(1);
+});
+
+test("a signal aborts a large getMany", async () => {
+  const db = await opened(":memory:");
+  const controller = new AbortController();
+  const found = db.getMany(Array(5_000).fill("k"), { signal: controller.signal });
+  controller.abort();
+  await expect(found).rejects.toMatchObject({ code: "ABORTED" });
+});
+
+test("a direct scan equals that of another opener, and resumes at its cursor", async () => {
+  const path = join(scratch(), "data");
+  const [holder, other] = [await opened(path), await opened(path)];
+  await other.setMany(["a", "b", "c", "d"].map((key) => [key, { key }]));
+  await other.set("expiring", "x", { ttlMs: 60_000 });
+  await other.delete("b");
+  const requested = await other.scan().toArray();
+  const first = other.scan({ limit: 1 });
+  const direct = await first.toArray();
+  direct.push(...(await holder.scan({ cursor: first.cursor }).toArray()));
+  expect(direct).toEqual(requested);
+  expect(structuredClone(direct)).toEqual(structuredClone(requested));
+});
+
+test("a loop of counts lets other callbacks run", async () => {
+  const db = await opened(":memory:");
+  let hasRun = false;
+  setImmediate(() => {
+    hasRun = true;
+  });
+  for (let i = 0; i < 100_000 && !hasRun; i++) await db.count();
+  expect(hasRun).toBe(true);
+});
+
+test("a count is exact at once after a reopen", async () => {
+  const path = join(scratch(), "data");
+  for (let count = 0; count < 3; count++) {
+    const db = await opened(path);
+    expect(await db.count()).toBe(count);
+    await db.set(`k${count}`, 1);
+    await db.close();
+  }
 });
 
 test("a caller that changes a result or a written buffer changes no stored value", async () => {

@@ -1,5 +1,6 @@
 /** Replaces a client's TCP connections, for `open` and the simulator. */
 import type { Key } from "../../core/base/key.ts";
+import type { CommandOf, ResultOf } from "../../core/commands.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { dial } from "../../transport/sockets.ts";
 import type { NodeReply } from "./connection.ts";
@@ -15,8 +16,12 @@ export interface Transport {
 export interface DirectReader {
   /** False once direct reads have taken 1 ms of this event-loop turn. */
   readonly hasTimeLeft: boolean;
+  /** Resolves in a later event-loop turn, in the order of the calls. */
+  waitForTime(): Promise<void>;
   /** Returns undefined if the read needs a request. */
   get(key: Key): NodeReply | undefined;
+  /** Resolves with undefined if the page needs a request. Has no timeout. */
+  page(command: CommandOf<"range">): Promise<ResultOf<"page"> | undefined>;
   /** Resolves in a later turn if the last read left no time, so that a loop of reads lets timers run. */
   resolve<T>(value: T): Promise<T>;
 }

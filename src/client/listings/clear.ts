@@ -52,6 +52,7 @@ export class Clear implements PendingClear, Task<number> {
     const spec = { keys: this.name, access: "write", lane: keylessLane, bytes: 0 } as const;
     const refusal = queue.checkRoom(keylessLane);
     if (refusal !== undefined) throw refusal;
+    queue.startPostponedReads();
     clears.add(this);
     try {
       return await queue.run({ ...spec, limits: this.#scan, isInBatch: true }, this);

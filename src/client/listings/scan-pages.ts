@@ -1,6 +1,6 @@
 /** Fetches the pages of a scan: in key order from the nodes' key indexes, or in token order. */
 
-import { keyOrderCommand, tokenOrderCommand } from "../../calls/pages.ts";
+import { countedPageKeysMax, keyOrderCommand, tokenOrderCommand } from "../../calls/pages.ts";
 import { retry } from "../../calls/retry.ts";
 import { type Key, partitionOf } from "../../core/base/key.ts";
 import type { KeyRange } from "../../core/base/key-range.ts";
@@ -63,7 +63,8 @@ export function keyCountOf({ count, entries }: Page): number {
 export async function* keyOrderPages(deps: ClientDeps, scan: ScanSpec, bucket: string): Pages {
   let remaining = scan.limit;
   const fetchPage = (after: Key | undefined): Promise<Page> => {
-    const bounds = { limit: Math.min(remaining, pageKeysMax), deadlineMs: 0 };
+    const limit = Math.min(remaining, scan.countOnly ? countedPageKeysMax : pageKeysMax);
+    const bounds = { limit, deadlineMs: 0 };
     const command = keyOrderCommand({ ...scan, bucket }, after, bounds);
     return prefetch(requestPage(deps, scan, command, undefined));
   };

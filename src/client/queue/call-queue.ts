@@ -88,6 +88,8 @@ const passFraction = 0.75;
 export class CallQueue {
   /** Throws to refuse a call before it is queued. */
   checkCall: ((spec: CallSpec) => void) | undefined;
+  /** Each function queues the reads of an earlier call that has postponed them (reads/read-many.ts). */
+  readonly postponedReads = new Set<() => void>();
   readonly #dispatcher: CallDispatcher;
   readonly #timeoutMs: number | undefined;
   readonly #callsMax: number;
@@ -161,6 +163,7 @@ export class CallQueue {
   /** Runs the task in its turn. Throws synchronously if the call is refused. */
   run<T>(spec: CallSpec, task: Task<T>): Promise<T> {
     const { keys, access, lane, limits, isInBatch = false } = spec;
+    if (access !== "read") this.startPostponedReads();
     const now = performance.now();
     const deadline =
       spec.deadline ?? this.#newDeadline(limits, now, isInBatch && access !== "read");
@@ -183,6 +186,14 @@ export class CallQueue {
     });
     this.#admit(call, spec, now);
     return result;
+  }
+
+  /** Call before anything that must follow the earlier reads. `run` does so for a write. */
+  startPostponedReads(): void {
+    if (this.postponedReads.size === 0) return;
+    const starts = [...this.postponedReads];
+    this.postponedReads.clear();
+    for (const start of starts) start();
   }
 
   #newDeadline({ timeoutMs }: CallLimits, now = performance.now(), restarts = false): Deadline {
@@ -290,6 +301,7 @@ export class CallQueue {
 
   /** Resolves once all calls made so far have ended. */
   waitForCalls(): Promise<void> {
+    this.startPostponedReads();
     const sequence = this.#sequence;
     let count = this.#pendingCount;
     return new Promise((resolve) => {

@@ -29,6 +29,7 @@ import { Reservations } from "../owner/reservations.ts";
 import { checkOrdinaryUpdate, toConsistentCommand } from "../owner/to-owner-command.ts";
 import { PendingRange } from "../pages/range.ts";
 import { PendingScan } from "../pages/scan.ts";
+import { SolePage } from "../pages/sole-page.ts";
 import { PendingSoleRange } from "../pages/sole-range.ts";
 import { PendingForward } from "../quorum/forward.ts";
 import { ForwardReceiver, type Origin } from "../quorum/forward-receiver.ts";
@@ -61,7 +62,7 @@ import {
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { repeatedIds, supports } from "../ring/features.ts";
-import { type Consistency, isSoleMember } from "../ring/ring-state.ts";
+import type { Consistency } from "../ring/ring-state.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
 import { asRepeated } from "../versions/operations.ts";
 import { WatchRequests, type WatchRequestsDeps } from "../watch/watch-requests.ts";
@@ -194,6 +195,10 @@ export class Coordinator {
     caller?: CallerId,
   ): void {
     this.#admitRequest(now, shiftSendTime(command, now, now), answer, localOrigin(caller));
+  }
+
+  planSolePage(command: CommandOf<"range">): SolePage | undefined {
+    return SolePage.plan(this.#deps, command);
   }
 
   /** Starts the queued gets and puts. */
@@ -641,9 +646,11 @@ export class Coordinator {
 
   #run(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
     if (command.kind === "range") {
-      const isSole = !command.snapshot && isSoleMember(this.#deps.ring().state, this.#deps.self);
-      const Range = isSole ? PendingSoleRange : PendingRange;
-      this.#startRequest(now, new Range(this.#deps, ++this.#lastRequestId, command, answer));
+      const [page, id] = [this.planSolePage(command), ++this.#lastRequestId];
+      const request = page
+        ? new PendingSoleRange(this.#deps, id, page, answer)
+        : new PendingRange(this.#deps, id, command, answer);
+      this.#startRequest(now, request);
     } else if (command.kind === "scan")
       this.#startRequest(now, new PendingScan(this.#deps, ++this.#lastRequestId, command, answer));
     else {

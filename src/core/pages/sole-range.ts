@@ -1,48 +1,53 @@
-/**
- * Reads a page of a key range from the store of a sole member, which saves the quorum checks of each
- * partition. A failure, a locked entry or a new ring selects the ordinary path.
- */
+/** Serves a range request on a sole member (sole-page.ts), and starts the ordinary path if that fails. */
 
 import { failed } from "../base/failure.ts";
-import type { Millis, Partition } from "../base/ids.ts";
-import { deadlineMsMin, scanPageBytesTarget } from "../base/limits.ts";
+import type { Millis, RequestId } from "../base/ids.ts";
+import { deadlineMsMin } from "../base/limits.ts";
+import type { CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
-import { timeoutCheckIntervalMs } from "../requests/pending-request.ts";
-import type { RingView } from "../ring/ring.ts";
-import { clampLimit } from "./page-replica.ts";
+import {
+  PendingCommand,
+  type RequestDeps,
+  timeoutCheckIntervalMs,
+} from "../requests/pending-request.ts";
 import { PendingRange } from "./range.ts";
+import type { SolePage } from "./sole-page.ts";
 
-export class PendingSoleRange extends PendingRange {
+export class PendingSoleRange extends PendingCommand<CommandOf<"range">> {
+  readonly #page: SolePage;
+
+  constructor(deps: RequestDeps, id: RequestId, page: SolePage, answer: ResultCallback) {
+    super(deps, id, page.command, answer);
+    this.#page = page;
+  }
+
   /** Nothing was sent to this node as a replica. */
-  override receive(): void {}
+  receive(): void {}
 
-  override start(now: Millis): Millis {
-    const ring = this.deps.ring();
-    const partitions = ring.heldPartitions();
-    const query = this.queryFor(clampLimit(this.command.limit));
+  start(now: Millis): Millis {
     this.startedAt = now;
-    this.deps.effects.store(
-      { kind: "range", query, partitions, bytes: scanPageBytesTarget },
-      (outcome, later) => this.#onPage(later, ring, outcome),
-    );
+    this.deps.effects.store(this.#page.work, (outcome, later) => this.#onOutcome(later, outcome));
     return this.onTimer(now);
   }
 
-  override onTimer(now: Millis): Millis {
+  onTimer(now: Millis): Millis {
     const { deadlineMs } = this.command;
     if (this.deps.loop.hasExpired(now, this.startedAt + deadlineMs))
       this.reply(failed("READ_TIMEOUT", `the disk returned no page within ${deadlineMs} ms`));
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }
 
-  #onPage(now: Millis, ring: RingView, outcome: StoreOutcome): void {
+  protected override reply(result: Result): void {
+    super.reply(result);
+    this.end();
+  }
+
+  #onOutcome(now: Millis, outcome: StoreOutcome): void {
     if (this.isDone) return;
     const { deps, command, answer } = this;
-    const isComplete = (one: Partition): boolean => deps.replicaState.of(one) !== "rebuilding";
-    const isValid = ring === deps.ring() && ring.heldPartitions().every(isComplete);
-    const page = isValid && outcome.kind === "entries" && this.mergeReplies(now, [outcome]);
-    if (page && page.unconfirmedAt.length === 0) {
-      this.reply({ kind: "page", entries: page.entries, next: page.next });
+    const page = this.#page.finish(now, outcome);
+    if (page !== undefined) {
+      this.reply(page);
       return;
     }
     const remainingMs = Math.floor(this.startedAt + command.deadlineMs - now);

@@ -2,7 +2,7 @@
 
 import type { Millis } from "../../core/base/ids.ts";
 import { type Key, keyOf } from "../../core/base/key.ts";
-import type { Mutable, PutCommand, Result, ResultOf } from "../../core/commands.ts";
+import type { CommandOf, Mutable, PutCommand, Result, ResultOf } from "../../core/commands.ts";
 import { contextFor } from "../../core/consistent/register.ts";
 import type { ContextPayload } from "../../core/protocol/signed-context.ts";
 import { valuesOf } from "../../core/requests/visible.ts";
@@ -74,7 +74,7 @@ export function withSignedStates(
 }
 
 /** Gives each entry the context that a get with the same versions would return. */
-export function withContexts(node: Signer, page: ResultOf<"page">, bucket: string): Result {
+function withContexts(node: Signer, page: ResultOf<"page">, bucket: string): ResultOf<"page"> {
   const consistency = consistentBucketsOf(node.ring()).get(bucket);
   const isConsistent = consistency !== undefined && !consistency.pending;
   const entries = page.entries.map(({ key, versions, number, counts }) => {
@@ -86,8 +86,15 @@ export function withContexts(node: Signer, page: ResultOf<"page">, bucket: strin
   return { kind: "page", entries, next: page.next };
 }
 
-export function withCountOnly({ entries, next }: ResultOf<"page">): Result {
-  return { kind: "page", entries: [], count: entries.length, next };
+/** Returns the page in the form that its command asks for. */
+export function toClientPage(
+  node: Signer,
+  page: ResultOf<"page">,
+  { bucket, countOnly, wantsContexts }: CommandOf<"scan" | "range">,
+): ResultOf<"page"> {
+  const { entries, count = entries.length, next } = page;
+  if (countOnly) return { kind: "page", entries: [], count, next };
+  return wantsContexts ? withContexts(node, page, bucket) : page;
 }
 
 type ResultWithContext = Extract<Result, { context: unknown }>;

@@ -28,6 +28,8 @@ export interface Listing extends KeyBounds {
   readonly bucket: string;
   readonly reverse?: boolean | undefined;
   readonly keysOnly: boolean;
+  /** The page has only the number of its keys, and no entries. */
+  readonly countOnly?: boolean;
   readonly limit: number;
   readonly cursor?: string | undefined;
   readonly r?: number | undefined;
@@ -36,6 +38,8 @@ export interface Listing extends KeyBounds {
 
 export interface ListingPage {
   readonly entries: readonly Entry[];
+  /** The number of keys in the page. */
+  readonly count: number;
   /** The cursor of the next page, or undefined at the end. */
   readonly next: string | undefined;
 }
@@ -45,7 +49,7 @@ type ReadPage = (command: CommandOf<"scan" | "range">) => Promise<ResultOf<"page
 type Step = (
   position: ListPosition,
   bounds: PageBounds,
-) => Promise<[readonly Entry[], ListPosition | undefined]>;
+) => Promise<[ResultOf<"page">, ListPosition | undefined]>;
 
 /** A page ends once its keys and values reach this size. */
 const pageBytesTarget = 4 << 20;
@@ -56,7 +60,8 @@ export async function listPage(
   read: ReadPage,
   listing: Listing,
 ): Promise<ListingPage> {
-  const { bucket, prefix = new Uint8Array(0), reverse = false, keysOnly, cursor, r } = listing;
+  const { bucket, prefix = new Uint8Array(0), reverse = false, cursor, r } = listing;
+  const content = { bucket, keysOnly: listing.keysOnly, countOnly: listing.countOnly, r };
   const { activeKeys } = node.contextKeys;
   const range = keyRangeOf(listing);
   const needsKeyOrder = requiresKeyOrder(listing, reverse);
@@ -69,34 +74,33 @@ export async function listPage(
   const fill = async (scope: CursorScope, step: Step, from: ListPosition): Promise<ListingPage> => {
     const entries: Entry[] = [];
     let position: ListPosition | undefined = from;
-    let bytes = 0;
+    let [count, bytes] = [0, 0];
     do {
-      const bounds = { limit: listing.limit - entries.length, deadlineMs: remainingMs() };
-      const [found, next]: Awaited<ReturnType<Step>> = await step(position, bounds);
-      for (const entry of found) bytes += payloadBytesOf(entry);
-      entries.push(...found);
+      const bounds = { limit: listing.limit - count, deadlineMs: remainingMs() };
+      const [page, next]: Awaited<ReturnType<Step>> = await step(position, bounds);
+      for (const entry of page.entries) bytes += payloadBytesOf(entry);
+      entries.push(...page.entries);
+      count += page.count ?? page.entries.length;
       position = next;
     } while (
       position &&
-      entries.length < listing.limit &&
+      count < listing.limit &&
       bytes < pageBytesTarget &&
       performance.now() < stopAt
     );
-    return { entries, next: position && encryptCursor(position, scope, activeKeys) };
+    return { entries, count, next: position && encryptCursor(position, scope, activeKeys) };
   };
   const stepInKeyOrder: Step = async ({ after }, bounds) => {
-    const page = await read(
-      keyOrderCommand({ bucket, range, reverse, keysOnly, r }, after, bounds),
-    );
-    return [page.entries, page.next && { partition: 0, after: page.next }];
+    const page = await read(keyOrderCommand({ ...content, range, reverse }, after, bounds));
+    return [page, page.next && { partition: 0, after: page.next }];
   };
   const stepInTokenOrder: Step = async ({ partition, after }, bounds) => {
     const page = await read(
-      tokenOrderCommand({ bucket, prefix, keysOnly, r }, { partition, after }, bounds),
+      tokenOrderCommand({ ...content, prefix }, { partition, after }, bounds),
     );
-    if (page.next !== undefined) return [page.entries, { partition, after: page.next }];
+    if (page.next !== undefined) return [page, { partition, after: page.next }];
     const isLast = partition + 1 === node.ring().owners.length;
-    return [page.entries, isLast ? undefined : { partition: partition + 1, after: undefined }];
+    return [page, isLast ? undefined : { partition: partition + 1, after: undefined }];
   };
 
   if (cursor !== undefined) {

@@ -53,8 +53,7 @@ import {
   applyCountsRead,
   hasContext,
   sealContext,
-  withContexts,
-  withCountOnly,
+  toClientPage,
   withoutContext,
   withSignedStates,
 } from "./client-results.ts";
@@ -459,10 +458,8 @@ export class RequestService {
       request.writeAges?.recordRefusal(command.operation, performance.now());
     if (hasContext(result) && "key" in command)
       request.answer(withoutContext(result), sealContext(this.node, result, command.key));
-    else if (result.kind === "page" && "countOnly" in command && command.countOnly)
-      request.answer(withCountOnly(result), undefined);
-    else if (result.kind === "page" && "wantsContexts" in command && command.wantsContexts)
-      request.answer(withContexts(this.node, result, command.bucket), undefined);
+    else if (result.kind === "page" && (command.kind === "scan" || command.kind === "range"))
+      request.answer(toClientPage(this.node, result, command), undefined);
     else request.answer(result, undefined);
   }
 }

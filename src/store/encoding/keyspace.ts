@@ -13,9 +13,11 @@
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
+import { prefixEnd } from "../../../native-free-engine/base/bytes.ts";
 import { readU32BE, writeU32BE } from "../../core/base/bytes.ts";
 import type { Hash, NodeId, Partition } from "../../core/base/ids.ts";
 import { type Key, keyOf } from "../../core/base/key.ts";
+import type { KeyRange } from "../../core/base/key-range.ts";
 import { bucketBytesMax, keyBytesMax } from "../../core/base/limits.ts";
 import { memoize } from "../../core/base/memoize.ts";
 
@@ -83,6 +85,14 @@ export const indexPrefixOf: (bucket: string) => Uint8Array = memoize((bucket) =>
   const name = encodeBucketName(bucket);
   return Uint8Array.of(kindIndex, name.length, ...name);
 });
+
+/** The range of the index entries of a bucket's key range. */
+export function rangeOfIndex(bucket: string, { gte, lt }: KeyRange): EngineKeyRange {
+  const prefix = indexPrefixOf(bucket);
+  // The first byte of the prefix is below 0xff, so the prefix has an end.
+  const end = lt === undefined ? prefixEnd(prefix)! : Buffer.concat([prefix, lt]);
+  return { gte: Buffer.concat([prefix, gte]), lt: end };
+}
 
 export function metaKey(name: string): Uint8Array {
   return Uint8Array.of(kindMeta, ...encoder.encode(name));

@@ -3,7 +3,6 @@
  * page returns. A listing of keys reads a large record's header from the key index instead.
  */
 
-import { prefixEnd } from "../../../native-free-engine/base/bytes.ts";
 import type { Scan, Snapshot } from "../../../native-free-engine/index.ts";
 import { getDirect } from "../../../native-free-engine/online-repair.ts";
 import { hasOwnToken, type Key, keyOf, partitionOf } from "../../core/base/key.ts";
@@ -17,6 +16,7 @@ import {
   encodeIndexKey,
   encodeRecordKey,
   indexPrefixOf,
+  rangeOfIndex,
   rangeOfPartition,
   selfTarget,
 } from "../encoding/keyspace.ts";
@@ -71,8 +71,7 @@ export async function readRangePage(
   const { query, partitions, bytes } = work;
   const { bucket, range, reverse, keysOnly, limit } = query;
   const prefix = indexPrefixOf(bucket);
-  const gte = Buffer.concat([prefix, range.gte]);
-  const lt = range.lt === undefined ? prefixEnd(prefix) : Buffer.concat([prefix, range.lt]);
+  const { gte, lt } = rangeOfIndex(bucket, range);
   const wanted = new Uint8Array(context.partitions);
   for (const partition of partitions) {
     context.unrefilledKeys?.checkListing(partition, "index");

@@ -33,7 +33,7 @@ interface ScanResults {
 }
 
 /** Raise this if a saved field or the key digest changes. The next start then scans the data. */
-const summaryVersion = 2;
+const summaryVersion = 3;
 const lengthBytes = 4;
 
 /** Has the engine save the summary when it closes. No write may be pending or follow. */

@@ -64,6 +64,7 @@ import { UnmergedRecords } from "./unmerged-records.ts";
 
 export interface RecordStoreDeps extends StoreContext {
   readonly actors: ActorTable;
+  readonly liveKeys: { invalidate(bucket: string): void };
   /** Called once per failed group commit. */
   onFailure(error: unknown): void;
   /** Whether to store a time with each version vector entry, so truncation can drop the oldest. */
@@ -183,6 +184,9 @@ export class RecordStore {
       : this.#put(engineKey, record, indexKey, header, options);
     if (indexKey !== undefined) cached.indexWrite = commit;
     if (!isIndexed && stampOf(versions) !== undefined) this.#trackDelete(commit);
+    // The entry of a copy under a wrong token outlasts that record.
+    if (versions.siblings.length === 0 && (isIndexed || !hasOwnToken(key)))
+      this.#deps.liveKeys.invalidate(key.bucket);
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#applyChange(cached, { versions, digest, bytes: record.length });
     if (previous !== undefined) previous.hasSuccessor = true;

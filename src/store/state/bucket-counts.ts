@@ -2,12 +2,16 @@
  * Counts the keys and bytes of each bucket in memory, so that listing buckets reads no data. Counts
  * are kept per partition, because a node must ignore the stale partitions that it no longer owns.
  * Tombstones are not counted. A key's bytes are its length plus the lengths of its values.
+ *
+ * Whether a listing shows a record can depend on the time, on a transaction, or on the kind of the bucket.
+ * Such records are counted too. In a bucket that has none, the number of keys is exact.
  */
 
 import type { Millis, Partition } from "../../core/base/ids.ts";
-import type { Key } from "../../core/base/key.ts";
+import { hasOwnToken, type Key } from "../../core/base/key.ts";
 import type { BucketSize } from "../../core/base/key-counts.ts";
-import { holdsValue } from "../../core/versions/sibling.ts";
+import { lockSiblingOf, storedValueOf, withoutLock } from "../../core/versions/locks.ts";
+import { holdsValue, isField, type Sibling } from "../../core/versions/sibling.ts";
 import type { Versions } from "../../core/versions/versions.ts";
 import { valueBytesOf } from "../encoding/record.ts";
 
@@ -20,7 +24,19 @@ interface KeyCounts {
   expiringBytes: number;
   /** Upper bound of the expiry times of the `expiring` keys. */
   latestExpiryAt: Millis;
+  /** The numbers of records of these two kinds. */
+  ordinary: number;
+  uncertain: number;
 }
+
+/**
+ * Whether a listing shows a record:
+ * - `deleted`: never.
+ * - `consistent`: always, also as a leftover in an ordinary bucket of the same name.
+ * - `ordinary`: always in an ordinary bucket, and never in a consistent one.
+ * - `uncertain`: only a read of the record can tell.
+ */
+type RecordKind = "deleted" | "consistent" | "ordinary" | "uncertain";
 
 /** Limit on (partition, named bucket) pairs. Clients can use any number of bucket names. */
 const entriesMax = 500_000;
@@ -33,6 +49,8 @@ export type SavedBucketCounts = readonly (readonly [
   expiring: number,
   expiringBytes: number,
   latestExpiryAt: Millis,
+  ordinary: number,
+  uncertain: number,
 ])[];
 
 export class BucketCounts {
@@ -50,14 +68,19 @@ export class BucketCounts {
   recordChange(
     partition: Partition,
     key: Key,
-    before: Versions | undefined,
-    after: Versions | undefined,
+    recordBefore: Versions | undefined,
+    recordAfter: Versions | undefined,
   ): void {
+    const kindBefore = kindOf(recordBefore);
+    const kindAfter = kindOf(recordAfter);
+    const before = recordBefore && withoutLock(recordBefore);
+    const after = recordAfter && withoutLock(recordAfter);
     const hadValue = before?.siblings.some(holdsValue);
     const hasValue = after?.siblings.some(holdsValue);
-    if (!hadValue && !hasValue) return;
-    // The lookup misses the CPU cache. Most steps of a transaction, for example, change no count.
-    if (hadValue && hasValue && hasSameCounts(before!, after!)) return;
+    // The lookup misses the CPU cache, and many overwrites change no count.
+    const hasSameSize =
+      hadValue && hasValue ? hasSameCounts(before!, after!) : !hadValue && !hasValue;
+    if (hasSameSize && kindBefore === kindAfter) return;
     this.#byPartition[partition] ??= new Map();
     const buckets = this.#byPartition[partition];
     let counts = buckets.get(key.bucket);
@@ -72,12 +95,20 @@ export class BucketCounts {
         expiring: 0,
         expiringBytes: 0,
         latestExpiryAt: 0,
+        ordinary: 0,
+        uncertain: 0,
       };
       buckets.set(key.bucket, counts);
       this.#entryCount += 1;
     }
     if (before && hadValue) adjust(counts, key, before, -1);
     if (after && hasValue) adjust(counts, key, after, 1);
+    if (kindBefore !== kindAfter) {
+      // Listings omit a copy under a wrong token.
+      const isCopy = !hasOwnToken(key);
+      adjustKind(counts, kindBefore, isCopy, -1);
+      adjustKind(counts, kindAfter, isCopy, 1);
+    }
     if (isZero(counts) && !this.#unscanned.has(partition)) {
       buckets.delete(key.bucket);
       this.#entryCount -= 1;
@@ -106,18 +137,52 @@ export class BucketCounts {
         counts.expiring,
         counts.expiringBytes,
         counts.latestExpiryAt,
+        counts.ordinary,
+        counts.uncertain,
       ]),
     );
   }
 
   load(saved: SavedBucketCounts): void {
     for (const [partition, bucket, ...counts] of saved) {
-      const [permanent, permanentBytes, expiring, expiringBytes, latestExpiryAt] = counts;
-      const entry = { permanent, permanentBytes, expiring, expiringBytes, latestExpiryAt };
+      const [
+        permanent,
+        permanentBytes,
+        expiring,
+        expiringBytes,
+        latestExpiryAt,
+        ordinary,
+        uncertain,
+      ] = counts;
+      const entry = {
+        permanent,
+        permanentBytes,
+        expiring,
+        expiringBytes,
+        latestExpiryAt,
+        ordinary,
+        uncertain,
+      };
       this.#byPartition[partition] ??= new Map();
       this.#byPartition[partition].set(bucket, entry);
     }
     this.#entryCount = saved.length;
+  }
+
+  /**
+   * Returns the number of keys that a listing of the bucket shows in all partitions, or undefined if only
+   * the records can tell. Call only after the startup scan has read every record.
+   */
+  exactCountOf(bucket: string, isConsistent: boolean): number | undefined {
+    if (this.hasOverflowed) return undefined;
+    let count = 0;
+    for (const buckets of this.#byPartition) {
+      const counts = buckets?.get(bucket);
+      if (counts === undefined) continue;
+      if (counts.uncertain > 0 || (isConsistent && counts.ordinary > 0)) return undefined;
+      count += counts.permanent;
+    }
+    return count;
   }
 
   /** Returns the named buckets that may have an unexpired value in one of the partitions. */
@@ -152,6 +217,24 @@ export class BucketCounts {
   }
 }
 
+function kindOf(record: Versions | undefined): RecordKind {
+  if (record === undefined || record.siblings.length === 0) return "deleted";
+  if (lockSiblingOf(record) !== undefined || !record.siblings.every(isAlwaysVisible))
+    return "uncertain";
+  return storedValueOf(record) === undefined ? "ordinary" : "consistent";
+}
+
+/** A field or a degraded set can be hidden by the key's other siblings. */
+function isAlwaysVisible(sibling: Sibling): boolean {
+  const { expiresAt, role } = sibling;
+  return expiresAt === 0 && holdsValue(sibling) && !isField(sibling) && role !== "degraded-set";
+}
+
+function adjustKind(counts: KeyCounts, kind: RecordKind, isCopy: boolean, delta: 1 | -1): void {
+  if (kind === "uncertain" || (isCopy && kind !== "deleted")) counts.uncertain += delta;
+  else if (kind === "ordinary") counts.ordinary += delta;
+}
+
 function hasSameCounts(a: Versions, b: Versions): boolean {
   return isPermanent(a) && isPermanent(b) && valueBytesOf(a) === valueBytesOf(b);
 }
@@ -173,6 +256,7 @@ function adjust(counts: KeyCounts, key: Key, versions: Versions, delta: 1 | -1):
   }
 }
 
-function isZero({ permanent, permanentBytes, expiring, expiringBytes }: KeyCounts): boolean {
-  return permanent === 0 && expiring === 0 && permanentBytes === 0 && expiringBytes === 0;
+function isZero(counts: KeyCounts): boolean {
+  const { permanent, permanentBytes, expiring, expiringBytes, ordinary, uncertain } = counts;
+  return !(permanent || permanentBytes || expiring || expiringBytes || ordinary || uncertain);
 }

@@ -7,7 +7,7 @@ import { leafMapBytes, leavesPerTree, MerkleTree } from "../../core/anti-entropy
 import type { Actor, Millis, Partition } from "../../core/base/ids.ts";
 import { type Key, partitionOf } from "../../core/base/key.ts";
 import { collectableTimesOf, hasCausalMetadata } from "../../core/versions/gc-watermark.ts";
-import { lockSiblingOf, withoutLock } from "../../core/versions/locks.ts";
+import { lockSiblingOf } from "../../core/versions/locks.ts";
 import { responseExpiryOf } from "../../core/versions/response-expiry.ts";
 import { prunerDefaults } from "../../core/versions/vector-pruner.ts";
 import { isDeleted, type Versions } from "../../core/versions/versions.ts";
@@ -69,12 +69,7 @@ export class GcStatistics {
     const partition = partitionOf(key, this.#byPartition.length);
     const stats = this.#byPartition[partition];
     if (stats === undefined) return;
-    this.buckets.recordChange(
-      partition,
-      key,
-      before && withoutLock(before),
-      after && withoutLock(after),
-    );
+    this.buckets.recordChange(partition, key, before, after);
     if (before !== undefined) adjustKeyCounts(stats, before, -1);
     if (after === undefined) return;
     adjustKeyCounts(stats, after, 1);

@@ -17,12 +17,12 @@ async function scripted(answer: (command: Command) => Result | "silence") {
   return { node, client };
 }
 
-test("each request asks for at most 1,000 keys, and for no more than the limit leaves", async () => {
+test("each request asks for as many keys as the limit leaves", async () => {
   const pages = [counted(1_000, "a"), counted(0, "b"), counted(200, "c")];
   const { node, client } = await scripted(() => pages.shift()!);
   expect(await client.count({ limit: 1_200, r: 1 })).toBe(1_200);
   expect(node.commands).toMatchObject(
-    [1_000, 200, 200].map((limit) => ({ limit, r: 1, keysOnly: true, countOnly: true })),
+    [1_200, 200, 200].map((limit) => ({ limit, r: 1, keysOnly: true, countOnly: true })),
   );
 });
 

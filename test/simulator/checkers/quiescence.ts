@@ -1,6 +1,6 @@
 /**
  * Checks that a cluster is quiescent: all nodes have the same valid ring, no hints or requests are
- * pending, former owners have dropped their data, and Merkle trees match the stores.
+ * pending, former owners have dropped their data, and Merkle trees and key counts match the stores.
  */
 
 import { fanOut, leavesPerTree, MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
@@ -9,6 +9,7 @@ import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../harness/cluster.ts";
+import { checkLiveKeys } from "./live-keys-checker.ts";
 
 type OutcomeOf<K extends StoreOutcome["kind"]> = Extract<StoreOutcome, { readonly kind: K }>;
 
@@ -35,6 +36,7 @@ export async function checkQuiescence(cluster: SimCluster): Promise<string[]> {
       reasons.push(`node ${id} is still rebuilding ${rebuilding.join(" ")}`);
     reasons.push(...(await checkHints(cluster, id)));
     reasons.push(...(await checkPartitions(cluster, id, roots)));
+    reasons.push(...(await checkLiveKeys(cluster, id)));
   }
   for (const [partition, found] of roots) {
     if (found.size < 2) continue;

@@ -341,8 +341,10 @@ export class ClientNetwork {
     clients.setDown(incarnation.downNodes ?? []);
     const directReads = new DirectReads({
       requests,
-      stats: createProtocolStats("native").get,
-      read: (key) => incarnation.node.readDirectly(incarnation.clock.now(), key, incarnation.store),
+      stats: createProtocolStats("native"),
+      core: incarnation.node,
+      store: incarnation.store,
+      clock: incarnation.clock,
     });
     const listener = { clients, requests, directReads, gate, resets: [] };
     this.#listeners.set(incarnation, listener);

@@ -30,6 +30,28 @@ function values(lengths: readonly number[], expiresAt = 0): Versions {
   return { ...noVersions, siblings };
 }
 
+test("a count is exact only while every record is certain to be listed or omitted", () => {
+  const counts = new BucketCounts();
+  const exact = () => [counts.exactCountOf("b", false), counts.exactCountOf("b", true)];
+  counts.recordChange(0, key("b", "deleted"), undefined, tombstone);
+  expect(exact()).toEqual([0, 0]);
+  // In a consistent bucket, this value would be the leftover of a dropped ordinary one.
+  counts.recordChange(1, key("b", "k"), undefined, values([1]));
+  expect(exact()).toEqual([1, undefined]);
+  counts.recordChange(1, key("b", "k"), values([1]), values([1], 5));
+  expect(exact()).toEqual([undefined, undefined]);
+  counts.recordChange(1, key("b", "k"), values([1], 5), tombstone);
+  expect(exact()).toEqual([0, 0]);
+  const underWrongToken = { ...key("b", "k"), low: 0 };
+  counts.recordChange(1, underWrongToken, undefined, values([1]));
+  const loaded = new BucketCounts();
+  loaded.load(counts.save());
+  expect(loaded.exactCountOf("b", false)).toBeUndefined();
+  counts.recordChange(1, underWrongToken, values([1]), undefined);
+  counts.hasOverflowed = true;
+  expect(exact()).toEqual([undefined, undefined]);
+});
+
 test("counts a key once, with the bytes of its name and all siblings", () => {
   const counts = new BucketCounts();
   counts.recordChange(0, key("", "ab"), undefined, values([10]));

@@ -1,4 +1,5 @@
 /** The commands that list, count or delete the keys of a database. */
+import { countedPageKeysMax } from "../../../calls/pages.ts";
 import { toBinary, toBytes } from "../../../core/base/binary.ts";
 import { decodeValue, hasTypeHeader } from "../../../core/base/collections.ts";
 import { keyBytesMax, pageKeysMax } from "../../../core/base/limits.ts";
@@ -48,12 +49,13 @@ function prefixOf(pattern: string): Uint8Array {
 }
 
 /** Yields the bucket's keys in key order, one page at a time. */
-async function* pagesOf(session: Session, bucket: string, pattern = "*") {
-  const listing = { bucket, prefix: prefixOf(pattern), keysOnly: true, limit: pageKeysMax };
+async function* pagesOf(session: Session, bucket: string, pattern = "*", countOnly = false) {
+  const limit = countOnly ? countedPageKeysMax : pageKeysMax;
+  const listing = { bucket, prefix: prefixOf(pattern), keysOnly: true, countOnly, limit };
   let cursor: string | undefined;
   do {
     const page = await operationsOf(session).listPage({ ...listing, cursor });
-    yield page.entries;
+    yield page;
     cursor = page.next;
   } while (cursor !== undefined);
 }
@@ -64,7 +66,7 @@ function matchingKeys(entries: readonly Entry[], pattern: string): string[] {
 
 async function listKeys(session: Session, [pattern = ""]: Argv): Promise<Reply> {
   let [length, text] = [0, ""];
-  for await (const entries of pagesOf(session, session.bucket, pattern)) {
+  for await (const { entries } of pagesOf(session, session.bucket, pattern)) {
     const keys = matchingKeys(entries, pattern);
     length += keys.length;
     text += encodeAll(keys, session.resp);
@@ -75,7 +77,7 @@ async function listKeys(session: Session, [pattern = ""]: Argv): Promise<Reply> 
 
 async function countKeys(session: Session): Promise<Reply> {
   let count = 0;
-  for await (const entries of pagesOf(session, session.bucket)) count += entries.length;
+  for await (const page of pagesOf(session, session.bucket, "*", true)) count += page.count;
   return count;
 }
 
@@ -84,7 +86,8 @@ async function flush(session: Session, args: Argv, buckets: readonly string[]): 
   checkFlushMode(args);
   async function* allKeys() {
     for (const bucket of buckets)
-      for await (const entries of pagesOf(session, bucket)) yield* entries.map(({ key }) => key);
+      for await (const { entries } of pagesOf(session, bucket))
+        yield* entries.map(({ key }) => key);
   }
   await operationsOf(session).deleteAll(allKeys(), {});
   return ok;

@@ -1,0 +1,31 @@
+/** Reads a page of a listing from a node in this thread, which skips the codec and the coordinator. */
+import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
+import type { CommandOf } from "../../core/commands.ts";
+import type { NodeReply } from "../connection/connection.ts";
+import type { DirectReader } from "../connection/transport.ts";
+import { abortedError, type CallScope } from "../dispatch/call.ts";
+
+/** A page that waits longer for the disk is read again by a request, which reports the timeout. */
+const waitMsMax = 250;
+/** The same limit, as a part of the call's remaining time. */
+const waitFractionMax = 1 / 4;
+
+/** Resolves with undefined if the page needs a request. */
+export function readPageDirectly(
+  reader: DirectReader,
+  command: CommandOf<"range">,
+  { deadline, signal }: CallScope,
+): Promise<NodeReply | undefined> {
+  const { promise, resolve, reject } = Promise.withResolvers<NodeReply | undefined>();
+  const waitMs = Math.min(waitMsMax, waitFractionMax * deadline.remainingMs());
+  const timer = setTimeout(() => resolve(undefined), Math.max(1, waitMs));
+  const abort = (): void => reject(abortedError(signal, "no"));
+  signal?.addEventListener("abort", abort);
+  reader
+    .page(command)
+    .then((result) => resolve(result && { result, signedContext: undefined }), reject);
+  return promise.finally(() => {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", abort);
+  });
+}

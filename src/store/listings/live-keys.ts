@@ -1,0 +1,147 @@
+/**
+ * Answers a sole member's listings of keys and its counts without reading records, where that is exact.
+ * Both need a bucket whose records are all either permanent values or tombstones (bucket-counts.ts).
+ *
+ * - The count of the whole bucket then comes from memory.
+ * - A range comes from the key index alone, once the bucket's index is verified.
+ *
+ * The index lacks no live key, but it may also list tombstones, or keys without a record. A verification
+ * counts the bucket's index entries in the background. If there are as many as live keys, then every entry
+ * is a live key. That stays true until a write leaves an entry for a key without a value.
+ */
+
+import { compare } from "../../../native-free-engine/base/bytes.ts";
+import type { Pair } from "../../../native-free-engine/index.ts";
+import { keyOf } from "../../core/base/key.ts";
+import { type KeyRange, keyRangeOf, rangeAfter } from "../../core/base/key-range.ts";
+import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
+import { indexPrefixOf, rangeOfIndex } from "../encoding/keyspace.ts";
+import { scanBatches } from "../engine/scan-batches.ts";
+import type { StoreContext } from "../store-context.ts";
+
+export interface LiveKeysDeps extends StoreContext {
+  /** False once the store is closed, or a write has failed, which the counts may still include. */
+  isSound(): boolean;
+  /** The keys of the bucket that unfinished write batches use. The counts may be ahead of the engine. */
+  pendingKeysOf(bucket: string): Uint8Array[];
+  /** Resolves once the bucket's earlier writes have committed. Rejects if one fails. */
+  waitForWrites(bucket: string): Promise<void>;
+}
+
+interface IndexStatus {
+  isVerified: boolean;
+  /** The records that listings have read since the last verification began. */
+  readCount: number;
+}
+
+type Work = StoreWorkOf<"range">;
+
+/**
+ * A verification starts once listings have read this fraction of the bucket's records. An index entry costs
+ * under a tenth of a record, so a verification takes less time than the reads that led to it.
+ */
+const verifyAfterFraction = 1 / 8;
+const statusesMax = 4_096;
+const countedKeysMax = 16_384;
+const keysPerBatch = 1_024;
+
+export class LiveKeys {
+  readonly #deps: LiveKeysDeps;
+  readonly #statuses = new Map<string, IndexStatus>();
+  #verification: Promise<void> | undefined;
+
+  constructor(deps: LiveKeysDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call before a write leaves an index entry for a key without a value. */
+  invalidate(bucket: string): void {
+    if (this.#statuses.size > 0) this.#statuses.delete(bucket);
+  }
+
+  /** Resolves when no verification runs. Never rejects. */
+  async idle(): Promise<void> {
+    await this.#verification;
+  }
+
+  /** Returns `live-keys` if that is exact, and otherwise the page of `readRecords`. */
+  async read(work: Work, readRecords: () => Promise<StoreOutcome>): Promise<StoreOutcome> {
+    const { bucket, range } = work.query;
+    const total = this.#exactCountOf(work);
+    if (total === undefined) return readRecords();
+    const isWhole = range.gte.length === 0 && range.lt === undefined;
+    if (isWhole && total <= (work.liveKeys?.countMax ?? -1)) {
+      // The count includes the pending writes, so it holds only once they are durable.
+      await this.#deps.waitForWrites(bucket).catch(() => {});
+      if (!this.#deps.isSound()) return readRecords();
+      return { kind: "live-keys", keys: [], count: total, scannedTo: undefined };
+    }
+    const isVerified = this.#statuses.get(bucket)?.isVerified === true;
+    const page = (isVerified && (await this.#readIndex(work))) || (await readRecords());
+    if (page.kind === "entries" && !isVerified) this.#onRecordsRead(work, page.entries.length);
+    return page;
+  }
+
+  #exactCountOf({ query, liveKeys, partitions }: Work): number | undefined {
+    const { trees, gcStats, unrefilledKeys, isSound } = this.#deps;
+    if (liveKeys === undefined || !isSound() || !trees.areAllComplete) return undefined;
+    if (partitions.some((partition) => unrefilledKeys?.areIn(partition))) return undefined;
+    return gcStats.buckets.exactCountOf(query.bucket, liveKeys.isConsistent);
+  }
+
+  /** The page ends before the first key with a pending write. Returns undefined if that is its first key. */
+  async #readIndex({ query, liveKeys }: Work): Promise<StoreOutcome | undefined> {
+    const { bucket, reverse } = query;
+    let { range } = query;
+    for (const key of this.#deps.pendingKeysOf(bucket))
+      if (contains(range, key)) range = rangeAfter(range, key, !reverse);
+    const countMax = liveKeys?.countMax;
+    const limit = countMax === undefined ? query.limit : Math.min(countMax, countedKeysMax);
+    const scan = this.#deps.engine.scan({ ...rangeOfIndex(bucket, range), reverse, values: false });
+    // One key past the limit shows whether the range has ended.
+    const pairs = await scan.nextMany(limit + 1).finally(() => scan.close());
+    const isEnd = pairs.length <= limit && range === query.range;
+    if (pairs.length > limit) pairs.pop();
+    if (pairs.length === 0 && !isEnd) return undefined;
+    const prefixLength = indexPrefixOf(bucket).length;
+    const toKey = ([indexKey]: Pair) => keyOf(bucket, indexKey.subarray(prefixLength));
+    const scannedTo = isEnd ? undefined : toKey(pairs.at(-1)!);
+    return countMax === undefined
+      ? { kind: "live-keys", keys: pairs.map(toKey), count: undefined, scannedTo }
+      : { kind: "live-keys", keys: [], count: pairs.length, scannedTo };
+  }
+
+  #onRecordsRead(work: Work, count: number): void {
+    const { bucket } = work.query;
+    const total = this.#exactCountOf(work);
+    if (total === undefined) return;
+    if (this.#statuses.size >= statusesMax && !this.#statuses.has(bucket)) this.#statuses.clear();
+    const status = this.#statuses.getOrInsert(bucket, { isVerified: false, readCount: 0 });
+    status.readCount += count;
+    if (status.readCount < verifyAfterFraction * total || this.#verification !== undefined) return;
+    if (this.#deps.pendingKeysOf(bucket).length > 0) return;
+    status.readCount = 0;
+    this.#verification = this.#verify(bucket, status, total)
+      // The listings keep reading records, and report the error if they meet it.
+      .catch(() => {})
+      .finally(() => {
+        this.#verification = undefined;
+      });
+  }
+
+  /** The engine must have exactly `total` live keys now, because the scan reads its current state. */
+  async #verify(bucket: string, status: IndexStatus, total: number): Promise<void> {
+    const { engine, isSound } = this.#deps;
+    const scan = engine.scan({ ...rangeOfIndex(bucket, keyRangeOf({})), values: false });
+    let entryCount = 0;
+    for await (const pairs of scanBatches(scan, keysPerBatch)) {
+      entryCount += pairs.length;
+      if (this.#statuses.get(bucket) !== status || !isSound()) return;
+    }
+    status.isVerified = entryCount === total;
+  }
+}
+
+function contains({ gte, lt }: KeyRange, key: Uint8Array): boolean {
+  return compare(key, gte) >= 0 && (lt === undefined || compare(key, lt) < 0);
+}

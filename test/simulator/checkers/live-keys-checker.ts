@@ -1,0 +1,60 @@
+/** Checks that the counts and keys that a store reports without reading records match its records. */
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { toMapKey } from "../../../src/core/base/key.ts";
+import { keyRangeOf } from "../../../src/core/base/key-range.ts";
+import { pageKeysMax } from "../../../src/core/base/limits.ts";
+import type { StoreOutcome, StoreWorkOf } from "../../../src/core/events.ts";
+import { listedRecordOf } from "../../../src/core/pages/listed-record.ts";
+import type { SimCluster } from "../harness/cluster.ts";
+
+/** Treats each bucket as one of either kind. Only a sole member uses the answers, but every store has them. */
+export async function checkLiveKeys(cluster: SimCluster, id: NodeId): Promise<string[]> {
+  const buckets = ["", ...cluster.ring.buckets.map(({ name }) => name)];
+  let reasons: string[] | undefined;
+  const checkAll = async (): Promise<void> => {
+    const found: string[] = [];
+    for (const bucket of buckets)
+      for (const isConsistent of [true, false])
+        found.push(...(await checkBucket(cluster, id, bucket, isConsistent)));
+    reasons = found;
+  };
+  checkAll().catch((error: unknown) => {
+    reasons = [`${error}`];
+  });
+  await cluster.runUntil(() => reasons !== undefined, 10_000);
+  return reasons ?? [`node ${id} does not list its keys`];
+}
+
+async function checkBucket(
+  cluster: SimCluster,
+  id: NodeId,
+  bucket: string,
+  isConsistent: boolean,
+): Promise<string[]> {
+  const range = keyRangeOf({});
+  const query = { bucket, range, reverse: false, keysOnly: true, limit: pageKeysMax };
+  const work = {
+    kind: "range",
+    query,
+    partitions: [...cluster.ring.owners.keys()],
+    bytes: 1 << 30,
+  } as const;
+  const read = (liveKeys?: StoreWorkOf<"range">["liveKeys"]) =>
+    new Promise<StoreOutcome>((done) => cluster.storeOf(id).run({ ...work, liveKeys }, done));
+  const [keys, count, records] = await Promise.all([
+    read({ isConsistent, countMax: undefined }),
+    read({ isConsistent, countMax: Number.MAX_SAFE_INTEGER }),
+    read(),
+  ]);
+  if (records.kind !== "entries" || !records.isEnd) return [];
+  const rule = { now: cluster.clockOf(id).wall(), resolver: "siblings", isConsistent } as const;
+  const listed = records.entries
+    .filter(({ versions }) => listedRecordOf(versions, rule).view.values.length > 0)
+    .map(({ key }) => toMapKey(key));
+  const subject = `node ${id} has ${listed.length} keys in bucket "${bucket}"`;
+  if (count.kind === "live-keys" && count.count !== listed.length)
+    return [`${subject}, but counts ${count.count}`];
+  if (keys.kind === "live-keys" && `${keys.keys.map(toMapKey)}` !== `${listed}`)
+    return [`${subject}, but its index lists ${keys.keys.length}`];
+  return [];
+}
