@@ -217,6 +217,7 @@ async function run(spec: CommandSpec, request: CommandRequest): Promise<number> 
   let exiting: Promise<void> | undefined;
   // Exit unless the command registered a handler. The engine is crash-safe.
   const interrupt = (): void => {
+    request.output.redraw("");
     if (stop !== undefined) stop();
     else exiting = closeLocalClients().then(() => process.exit(exitCodes.interrupted));
     stop = undefined;

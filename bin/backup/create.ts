@@ -56,12 +56,12 @@ export function createBackup(job: BackupJob): Promise<Created> {
       for await (const entry of client.exportEntries(options)) {
         batch += jsonLine(withRestorableSiblings(job, entry), "text");
         manifest.keys += 1;
+        job.reportProgress("backed up", manifest.keys, "keys");
         if (rateLimiter?.add([entry.key, ...entry.siblings.map(({ value }) => value)]))
           await rateLimiter.wait();
         if (batch.length < batchCharacters) continue;
         yield batch;
         batch = "";
-        job.reportProgress("backed up", manifest.keys, "keys");
       }
       // The scan may have read keys of buckets that were created or dropped while it ran.
       // With a snapshot, it has read exactly the consistent buckets that are in it.

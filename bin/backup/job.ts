@@ -2,7 +2,7 @@
 
 import type { Invocation } from "../cli/command.ts";
 import { warn } from "../cli/output.ts";
-import { createProgress, progressBar } from "../cli/progress.ts";
+import { createProgress, type Progress, progressBar } from "../cli/progress.ts";
 import { count, parseByteRate, parseTimeout } from "../cli/units.ts";
 import { RateLimiter } from "./rate-limiter.ts";
 
@@ -19,7 +19,7 @@ export class BackupJob {
   readonly selectedBuckets: ReadonlySet<string> | undefined;
   /** Enforces --rate, if given. */
   readonly rateLimiter: RateLimiter | undefined;
-  readonly progress: ReturnType<typeof createProgress>;
+  readonly progress: Progress;
   /** Set once the backup is known to lack values or a snapshot. The command then exits 9. */
   isIncomplete = false;
 
@@ -48,7 +48,6 @@ export class BackupJob {
   }
 
   warn(code: string, message: string): void {
-    this.progress.finish();
     warn(this.invocation.output, { code, message });
   }
 }

@@ -27,7 +27,10 @@ export interface Output {
   result(value: unknown, text: string): Promise<void>;
   /** Prints one line on stderr. */
   note(text: string): void;
-  /** Replaces the progress line on stderr. An empty string clears it. */
+  /**
+   * Replaces the progress line on stderr, if `canRedraw`. An empty string erases it. So does any other
+   * output to the terminal, which would otherwise continue that line.
+   */
   redraw(text: string): void;
   /** Replaces the previously drawn lines on stderr, if `canRedraw`. An empty list erases them. */
   draw(lines: readonly string[]): void;
@@ -63,17 +66,28 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
   stderr.on("error", () => {});
   let dataSink: Sink | undefined;
   let messages: Sink = stderr;
-  const writeMessage = (text: string): void =>
-    void messages.write(`${stderr.isTTY ? escapeForTerminal(text) : text}\n`);
+  const canRedraw = stderr.isTTY === true && process.env["TERM"] !== "dumb";
+  // If a redrawn line wrapped, the next redraw would erase only its last row.
+  const fitToWidth = (line: string): string => truncateLine((stderr.columns || 80) - 1, line);
+  let hasProgressLine = false;
+  const redraw = (text: string): void => {
+    if (!canRedraw || (text === "" && !hasProgressLine)) return;
+    hasProgressLine = text !== "";
+    stderr.write(`\r${fitToWidth(escapeForTerminal(text))}\u001b[K`);
+  };
+  const writeMessage = (text: string): void => {
+    redraw("");
+    messages.write(`${stderr.isTTY ? escapeForTerminal(text) : text}\n`);
+  };
   const write = (data: string | Uint8Array): Promise<void> =>
     writeExact(stdout.isTTY ? escapeForTerminal(data) : data);
   const writeExact = (data: string | Uint8Array): Promise<void> => {
+    if (stdout.isTTY) redraw("");
     if (dataSink !== undefined) return Promise.resolve(dataSink.write(data));
     if (state.failure !== undefined) return Promise.reject(state.failure);
     if (state.isClosed || stdout.write(data)) return Promise.resolve();
     return waitForDrain(stdout, state);
   };
-  const canRedraw = stderr.isTTY === true && process.env["TERM"] !== "dumb";
   return {
     json,
     isTerminal: stdout.isTTY === true,
@@ -86,17 +100,12 @@ export function createOutput({ json, streams }: { json: boolean; streams: Stream
     writeColored: (text) => writeExact(stdout.isTTY ? escapeExceptColors(text) : text),
     result: resultWriter(json, write),
     note: writeMessage,
-    redraw: (text) => {
-      if (canRedraw) stderr.write(`\r${escapeForTerminal(text)}\u001b[K`);
-    },
+    redraw,
     draw: (lines) => {
       if (!canRedraw) return;
       const up = state.drawn === 0 ? "" : `\u001b[${state.drawn}A`;
       state.drawn = lines.length;
-      // Truncate long lines. If a line wrapped, the next redraw would move up too few rows.
-      const truncated = lines.map(
-        (line) => `${truncateLine((stderr.columns ?? 80) - 1, escapeExceptColors(line))}\n`,
-      );
+      const truncated = lines.map((line) => `${fitToWidth(escapeExceptColors(line))}\n`);
       stderr.write(`${up}\u001b[J${truncated.join("")}`);
     },
     redirect: (sinkOf) => {

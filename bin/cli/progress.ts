@@ -1,29 +1,95 @@
 /**
- * Progress output on stderr: redrawn in place on a terminal, otherwise one line every 10 seconds.
- * There is no timer; the caller invokes `update`, which is rate-limited. Nothing is printed with
- * --json, where stderr must contain only JSON.
+ * The progress line of a long command, redrawn in place on stderr. It appears after a second, and only
+ * if stderr is a terminal. Nothing is drawn with --json, where stderr must contain only JSON.
  */
 
-import type { Output } from "./output.ts";
+import { clearInterval, setInterval } from "node:timers";
+import { type Output, printLines } from "./output.ts";
+import { duration, plural, rate } from "./units.ts";
 
+/** A command that ends sooner draws nothing. */
+const delayMs = 1_000;
 const redrawIntervalMs = 100;
-const logIntervalMs = 10_000;
 
-export function createProgress(output: Output) {
-  const intervalMs = output.canRedraw ? redrawIntervalMs : logIntervalMs;
-  let last = performance.now();
+const uptimeMs = (): number => process.uptime() * 1_000;
+
+export interface Progress {
+  /** Draws the text from `render` and the elapsed time, unless the last redraw was too recent. */
+  update(render: () => string): void;
+  /** Erases the line. A later update draws it again. */
+  finish(): void;
+}
+
+export function createProgress(output: Output): Progress {
+  const isShown = output.canRedraw && !output.json;
+  const startedAt = uptimeMs();
+  let nextRedrawAt = startedAt + delayMs;
   return {
-    /** Prints the text from `render`, unless the previous update was too recent. */
-    update(render: () => string): void {
-      const now = performance.now();
-      if (output.json || now - last < intervalMs) return;
-      last = now;
-      if (output.canRedraw) output.redraw(render());
-      else output.note(render());
+    update(render) {
+      if (!isShown) return;
+      const now = uptimeMs();
+      if (now < nextRedrawAt) return;
+      nextRedrawAt = now + redrawIntervalMs;
+      output.redraw(`${render()} (${duration(now - startedAt)})`);
     },
-    /** Clears the progress line. */
-    finish: () => (output.json ? undefined : output.redraw("")),
+    finish: () => output.redraw(""),
   };
+}
+
+/** Runs `work`, and meanwhile updates a progress line from a timer. `work` must not read the terminal. */
+export async function withProgress<T>(
+  output: Output,
+  text: string | (() => string),
+  work: () => Promise<T>,
+): Promise<T> {
+  const render = typeof text === "string" ? () => text : text;
+  const progress = createProgress(output);
+  const timer = setInterval(() => progress.update(render), redrawIntervalMs).unref();
+  try {
+    return await work();
+  } finally {
+    clearInterval(timer);
+    progress.finish();
+  }
+}
+
+/** A progress line such as "exported 1,200 entries, 400/s". */
+export class EntryProgress {
+  readonly #progress: Progress;
+  readonly #render: () => string;
+  count = 0;
+
+  constructor(output: Output, verb: string) {
+    const startedAt = uptimeMs();
+    this.#progress = createProgress(output);
+    this.#render = () =>
+      `${verb} ${plural(this.count, "entry", "entries")}, ${rate(this.count, uptimeMs() - startedAt)}`;
+  }
+
+  add(count: number): void {
+    this.count += count;
+    this.#progress.update(this.#render);
+  }
+
+  finish(): void {
+    this.#progress.finish();
+  }
+}
+
+/** Like `printLines`, with a progress line unless the entries themselves go to the terminal. */
+export function printLinesWithProgress<T>(
+  output: Output,
+  verb: string,
+  entries: AsyncIterable<T>,
+  format: (entry: T) => string,
+): Promise<void> {
+  if (output.isTerminal) return printLines(output, entries, format);
+  const progress = new EntryProgress(output, verb);
+  const formatAndCount = (entry: T): string => {
+    progress.add(1);
+    return format(entry);
+  };
+  return printLines(output, entries, formatAndCount).finally(() => progress.finish());
 }
 
 export function progressBar(fraction: number, width: number): string {

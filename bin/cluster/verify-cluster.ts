@@ -2,6 +2,7 @@
 import { setTimeout } from "node:timers/promises";
 import type { Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
+import { createProgress } from "../cli/progress.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, plural, size } from "../cli/units.ts";
 import { type AdminReply, sendAdminRequest, withClient } from "./connection.ts";
@@ -47,11 +48,15 @@ function scrubAllNodes(invocation: Invocation): Promise<AdminReply<"scrub">> {
   const acceptLoss = invocation.options["acceptLoss"] === true;
   return withClient(invocation, async (client) => {
     const first = await sendAdminRequest(invocation, client, "scrub", { acceptLoss });
+    const progress = createProgress(invocation.output);
     let reply = first;
     while (reply.nodes.some(({ isRunning }) => isRunning)) {
+      const bytes = reply.nodes.reduce((sum, node) => sum + node.bytes, 0);
+      progress.update(() => `verified ${size(bytes)} on ${plural(reply.nodes.length, "node")}`);
       await setTimeout(pollIntervalMs);
       reply = await sendAdminRequest(invocation, client, "scrub-progress", {});
     }
+    progress.finish();
     // A node that missed the first request would report an earlier scrub.
     const unreachable = [...new Set([...first.unreachable, ...reply.unreachable])];
     return { nodes: reply.nodes.filter(({ node }) => !unreachable.includes(node)), unreachable };

@@ -5,6 +5,7 @@ import type { BucketRecord, KeyCount } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
+import { withProgress } from "../cli/progress.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, formatTtl, parseDuration, plural, size } from "../cli/units.ts";
 import {
@@ -119,7 +120,9 @@ async function dropBucket(invocation: Invocation, name: string): Promise<number>
     const declined = await exitCodeIfDeclined(invocation, question);
     if (declined !== undefined) return declined;
   }
-  const dropped = await withBulkClient(invocation, (client) => client.dropBucket(name), "aware");
+  const dropped = await withProgress(output, `dropping ${label}`, () =>
+    withBulkClient(invocation, (client) => client.dropBucket(name), "aware"),
+  );
   const text = dropped.existed
     ? `dropped ${label}: ${plural(dropped.deleted, "key")} deleted\n`
     : `${label} has no settings or keys; nothing was changed\n`;

@@ -4,6 +4,7 @@ import { clusterCodes, isClusterCode } from "../../src/errors.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
+import { withProgress } from "../cli/progress.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, plural, size } from "../cli/units.ts";
 import { type AdminReply, sendAdminRequest, withClient } from "../cluster/connection.ts";
@@ -44,7 +45,7 @@ async function checkpoint(invocation: Invocation): Promise<number> {
     const { isNodeDirectory } = await import("../../src/store/encoding/store-format.ts");
     // A node's database contains cluster secrets.
     if (await isNodeDirectory(engine)) process.umask(0o077);
-    await engine.checkpoint(directory);
+    await withProgress(output, "creating the checkpoint", () => engine.checkpoint(directory));
   });
   await output.result({ checkpoint: directory }, `created checkpoint ${directory}\n`);
   return exitCodes.ok;
@@ -72,7 +73,9 @@ async function checkpointCluster(invocation: Invocation): Promise<number> {
   const request = { ...invocation, options: { timeout: defaultTimeout, ...options } };
   const node = parseNodeId(options["node"]);
   const reply = await withClient(invocation, (client) =>
-    sendAdminRequest(request, client, "checkpoint", { name, node }),
+    withProgress(output, "creating the checkpoints", () =>
+      sendAdminRequest(request, client, "checkpoint", { name, node }),
+    ),
   );
   const [first] = reply.missing;
   // If the checkpoint failed on every node, report the first error instead of a partial result.

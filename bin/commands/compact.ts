@@ -5,7 +5,7 @@ import type { Client } from "../../src/client/api.ts";
 import { boundFlags, parseRange } from "../cli/arguments.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes, usageError } from "../cli/exit.ts";
-import { createProgress } from "../cli/progress.ts";
+import { createProgress, withProgress } from "../cli/progress.ts";
 import { size } from "../cli/units.ts";
 import { withClient } from "../cluster/connection.ts";
 import {
@@ -44,7 +44,11 @@ async function compact(invocation: Invocation): Promise<number> {
   const { prefix, gte, gt, lt, lte } = parseRange(options);
   const [before, after] = await withDatabase(invocation, "write", async (engine) => {
     const first = engine.stats();
-    await engine.compact({ prefix, gte, gt, lt, lte });
+    await withProgress(
+      output,
+      () => `compacting: ${size(diskBytes(engine.stats()))} on disk`,
+      () => engine.compact({ prefix, gte, gt, lt, lte }),
+    );
     return [diskBytes(first), diskBytes(engine.stats())] as const;
   });
   const text = `compacted: ${size(before)} before, ${size(after)} after\n`;

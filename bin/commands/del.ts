@@ -11,6 +11,7 @@ import {
 } from "../cli/command.ts";
 import { doubleDashHint } from "../cli/command-line.ts";
 import { usageError } from "../cli/exit.ts";
+import { withProgress } from "../cli/progress.ts";
 import { plural } from "../cli/units.ts";
 import {
   parseContextOption,
@@ -85,17 +86,19 @@ async function delPrefix(invocation: Invocation, prefix: Uint8Array): Promise<vo
   if (prefix.length === 0) {
     throw usageError("--prefix is empty and would match every key", "give at least one byte");
   }
-  let count: number;
-  if (targetsCluster(invocation)) {
-    const quorum = parseQuorumOptions(invocation);
-    count = await withBulkClient(
-      invocation,
-      (client) => selectBucket(client, invocation).clear({ prefix, ...quorum }),
-      "aware",
-    );
-  } else {
-    const sync = options["sync"] === true ? true : undefined;
-    count = await writeDirectory(invocation, "write", (engine) => engine.clear({ prefix, sync }));
-  }
+  const count = await withProgress(output, "deleting keys", () => clear(invocation, prefix));
   await output.result({ deleted: true, count }, `deleted ${plural(count, "key")}\n`);
+}
+
+function clear(invocation: Invocation, prefix: Uint8Array): Promise<number> {
+  if (!targetsCluster(invocation)) {
+    const sync = invocation.options["sync"] === true ? true : undefined;
+    return writeDirectory(invocation, "write", (engine) => engine.clear({ prefix, sync }));
+  }
+  const quorum = parseQuorumOptions(invocation);
+  return withBulkClient(
+    invocation,
+    (client) => selectBucket(client, invocation).clear({ prefix, ...quorum }),
+    "aware",
+  );
 }

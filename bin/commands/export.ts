@@ -11,10 +11,9 @@ import { parseRange } from "../cli/arguments.ts";
 import { quote } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
-import { printLines, warn } from "../cli/output.ts";
+import { warn } from "../cli/output.ts";
 import { withOutputFile } from "../cli/output-file.ts";
-import { createProgress } from "../cli/progress.ts";
-import { plural, rate } from "../cli/units.ts";
+import { printLinesWithProgress } from "../cli/progress.ts";
 import {
   parseClusterScanOptions,
   sendAdminRequest,
@@ -57,34 +56,27 @@ export const exportCommand: CommandSpec = {
   run: withOutputFile("replace", exportEntries),
 };
 
-const progressIntervalEntries = 1000;
-
 async function exportEntries(invocation: Invocation): Promise<number> {
   if (targetsCluster(invocation)) return exportCluster(invocation);
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
   const range = { ...parseRange(options), expiries: true };
   const exportEngine = async (engine: Engine): Promise<void> => {
-    const started = performance.now();
-    const progress = createProgress(output);
-    let done = 0;
     await output.write(formatter.formatHeader([]));
-    await printLines(output, engine.scan(range), (pair) => {
-      done += 1;
-      if (done % progressIntervalEntries === 0 && !output.isTerminal) {
-        progress.update(() => progressLine(done, started));
-      }
+    await printLinesWithProgress(output, "exported", engine.scan(range), (pair) => {
       const siblings = [{ value: pair[1], expiresAt: pair.expiresAtMs }];
       return formatter.formatLine({ key: pair[0], siblings }, true);
     });
-    progress.finish();
   };
   // Exports a node's data directory. Nodes with equal data produce byte-identical output.
   const exportNode = async (directory: NodeDirectory): Promise<void> => {
     const consistent = consistentNames(directory.buckets);
     await output.write(formatter.formatHeader(directory.buckets));
-    await printLines(output, scanNodeEntries(invocation, directory), (entry) =>
-      formatter.formatLine(toExportEntry(entry), consistent.has(entry.bucket)),
+    await printLinesWithProgress(
+      output,
+      "exported",
+      scanNodeEntries(invocation, directory),
+      (entry) => formatter.formatLine(toExportEntry(entry), consistent.has(entry.bucket)),
     );
     formatter.warnOfOmittedSettings(directory.buckets.filter(({ consistent }) => consistent));
   };
@@ -93,10 +85,6 @@ async function exportEntries(invocation: Invocation): Promise<number> {
   formatter.warnOfFormulas();
   formatter.warnOfConvertedCells();
   return exitCodes.ok;
-}
-
-function progressLine(done: number, started: number): string {
-  return `exported ${plural(done, "entry", "entries")}, ${rate(done, performance.now() - started)}`;
 }
 
 function consistentNames(buckets: readonly BucketRecord[]): ReadonlySet<string> {
@@ -114,8 +102,6 @@ async function exportCluster(invocation: Invocation): Promise<number> {
   const run = async (client: Client): Promise<void> => {
     const created = await client.buckets({ timeoutMs: timeoutOption(invocation) });
     const settings = created.find(({ name }) => name === bucket);
-    const started = performance.now();
-    const progress = createProgress(output);
     let done = 0;
     const exported = created.filter(({ name }) => allBuckets || name === bucket);
     const consistent = consistentNames(exported);
@@ -124,17 +110,16 @@ async function exportCluster(invocation: Invocation): Promise<number> {
       // The scan of all buckets refuses such a token too, and says so.
       if (allBuckets && isClusterError(error, "FORBIDDEN")) return;
       const message = `this export may hold parts of transactions: ${error.message}`;
-      progress.finish();
       warn(output, { code: "NO_SNAPSHOT", message });
       lacksSnapshot = true;
     };
     const snapshot = (allBuckets || consistent.size > 0) && { onUnavailable };
-    await printLines(
+    await printLinesWithProgress(
       output,
+      "exported",
       client.exportEntries({ ...range, bucket, allBuckets, snapshot }),
       (entry) => {
         done += 1;
-        progress.update(() => progressLine(done, started));
         const isConsistent = consistent.has(entry.bucket);
         if (allBuckets || options["withSettings"]) return formatter.formatLine(entry, isConsistent);
         const siblings = resolveForExport(entry.siblings, settings, resolvers, formatter.isTable);
@@ -143,13 +128,11 @@ async function exportCluster(invocation: Invocation): Promise<number> {
         const line = { key: entry.key, siblings, hasBucketTtl, isFromMain };
         return formatter.formatLine(line, isConsistent);
       },
-    )
-      .catch(async (error: unknown) => {
-        if (!isClusterError(error, "QUORUM_UNAVAILABLE") && !isClusterError(error, "READ_TIMEOUT"))
-          throw error;
-        throw Object.assign(error, { hint: await quorumHint(invocation, client, exported) });
-      })
-      .finally(() => progress.finish());
+    ).catch(async (error: unknown) => {
+      if (!isClusterError(error, "QUORUM_UNAVAILABLE") && !isClusterError(error, "READ_TIMEOUT"))
+        throw error;
+      throw Object.assign(error, { hint: await quorumHint(invocation, client, exported) });
+    });
     if (output.isClosed) return;
     formatter.warnOfOmittedFields();
     formatter.warnOfFormulas();

@@ -239,7 +239,6 @@ function warningPrinter(output: Output): ReadContext["warnOnce"] {
   return (code, line, message) => {
     if (printed.has(code)) return;
     printed.add(code);
-    if (!output.json) output.redraw("");
     warn(output, { code, message: `line ${line}: ${message}` });
   };
 }
@@ -251,7 +250,6 @@ function reportSkippedLine({ progress, output }: ImportJob, line: number, proble
     output.note(JSON.stringify({ skipped: { line, problem } }));
     return;
   }
-  output.redraw("");
   output.note(`line ${line} skipped: ${problem}`);
   if (progress.skippedLineCount === reportedBadLinesMax)
     output.note("further skipped lines are not listed");

@@ -2,6 +2,7 @@
 
 import type { CommandSpec, Invocation } from "../cli/command.ts";
 import { usageError } from "../cli/exit.ts";
+import { withProgress } from "../cli/progress.ts";
 
 export const restoreCommand: CommandSpec = {
   name: "restore",
@@ -42,7 +43,9 @@ async function restore(invocation: Invocation): Promise<void> {
   }
   const { restoreNode } = await import("../../src/index.ts");
   const checkpoint = args[0] ?? "";
-  const restored = await restoreNode({ checkpoint, data, whole: whole as string, addresses });
+  const restored = await withProgress(output, "restoring the checkpoint", () =>
+    restoreNode({ checkpoint, data, whole: whole as string, addresses }),
+  );
   const { id, clusterId, address } = restored;
   const cluster = whole === undefined ? "cluster" : "new cluster";
   const newIdNote = "the cluster ID has changed: restore every node, then restart all clients\n";

@@ -6,6 +6,7 @@ import { quote } from "../cli/bytes.ts";
 import type { CommandSpec, Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { exists } from "../cli/files.ts";
+import { withProgress } from "../cli/progress.ts";
 import { count, plural } from "../cli/units.ts";
 import { requireDatabasePath, withDatabase } from "../data/database.ts";
 
@@ -25,7 +26,9 @@ async function salvage(invocation: Invocation): Promise<number> {
     const { quarantineOffline } = await import("../../src/store/healing/quarantine-offline.ts");
     await quarantineOffline(directory);
   }
-  const report = await salvageLocalEngine(directory);
+  const report = await withProgress(output, "salvaging the database", () =>
+    salvageLocalEngine(directory),
+  );
   const mayLackData = isIncomplete(report) || report.orderInferred;
   const recordsDeleted = mayLackData ? await withDatabase(invocation, "write", repairNode) : 0;
   await output.result({ ...report, recordsDeleted }, salvageText(report, recordsDeleted));

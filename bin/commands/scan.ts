@@ -9,6 +9,7 @@ import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli
 import { usageError } from "../cli/exit.ts";
 import { type Output, printLines } from "../cli/output.ts";
 import { withOutputFile } from "../cli/output-file.ts";
+import { EntryProgress, printLinesWithProgress } from "../cli/progress.ts";
 import { parseClusterScanOptions, selectBucket, withBulkClient } from "../cluster/connection.ts";
 import { readDirectory } from "../data/database.ts";
 import { decodedMember, entryFormatter } from "../data/entry-formatter.ts";
@@ -53,36 +54,53 @@ async function scan(invocation: Invocation): Promise<void> {
   const range = { ...parseRange(options), values: !options["keysOnly"] && !options["count"] };
   const scanEngine = (engine: Engine) =>
     options["count"] === true
-      ? printCount(invocation.output, engine, range)
-      : printLines(invocation.output, engine.scan(range), (pair) => format(pair[0], [pair[1]]));
+      ? printEngineCount(invocation.output, engine, range)
+      : printEntries(invocation, engine.scan(range), (pair) => format(pair[0], [pair[1]]));
   await readDirectory(invocation, scanEngine, (directory) =>
     scanNodeDirectory(invocation, directory),
   );
 }
 
-async function printCount(output: Output, engine: Engine, range: ScanOptions): Promise<void> {
+/** Shows progress only with --out. A program that reads the entries from a pipe may print to the terminal. */
+function printEntries<T>(
+  { options, output }: Invocation,
+  entries: AsyncIterable<T>,
+  format: (entry: T) => string,
+): Promise<void> {
+  if (options["out"] === undefined) return printLines(output, entries, format);
+  return printLinesWithProgress(output, "scanned", entries, format);
+}
+
+async function printCount(output: Output, entries: AsyncIterable<unknown>): Promise<void> {
+  const progress = new EntryProgress(output, "counted");
+  for await (const _ of entries) progress.add(1);
+  await printTotal(output, progress);
+}
+
+function printTotal(output: Output, progress: EntryProgress): Promise<void> {
+  progress.finish();
+  return output.result({ count: progress.count }, `${progress.count}\n`);
+}
+
+async function printEngineCount(output: Output, engine: Engine, range: ScanOptions): Promise<void> {
   const iterator = engine.scan(range);
-  let count = 0;
+  const progress = new EntryProgress(output, "counted");
   for (;;) {
     const pairs = await iterator.nextMany(countBatchSize);
     if (pairs.length === 0) break;
-    count += pairs.length;
+    progress.add(pairs.length);
   }
   await iterator.close();
-  await output.result({ count }, `${count}\n`);
+  await printTotal(output, progress);
 }
 
 async function scanNodeDirectory(invocation: Invocation, directory: NodeDirectory): Promise<void> {
   const { options, output } = invocation;
   const keysOnly = options["keysOnly"] === true;
-  if (options["count"] === true) {
-    let count = 0;
-    for await (const _ of scanNodeEntries(invocation, directory)) count += 1;
-    return output.result({ count }, `${count}\n`);
-  }
+  if (options["count"] === true) return printCount(output, scanNodeEntries(invocation, directory));
   const format = entryFormatter(invocation);
   const { collapseIfEqual } = await import("../../src/client/convert/results.ts");
-  await printLines(output, scanNodeEntries(invocation, directory), (entry) => {
+  await printEntries(invocation, scanNodeEntries(invocation, directory), (entry) => {
     const values = collapseIfEqual(entry.values);
     if (!output.json || keysOnly || options["number"])
       return format(entry.key, values, entry.number);
@@ -99,22 +117,14 @@ async function scanCluster(invocation: Invocation): Promise<void> {
   const { collapseIfEqual, mergedValues, verdictOf } = await import(
     "../../src/client/convert/results.ts"
   );
-  let count = 0;
-  const line = (key: Uint8Array, found?: Found): string => {
-    count += 1;
-    if (options["count"] === true) return "";
-    return format(
-      key,
-      found ? collapseIfEqual(mergedValues(found)) : [],
-      found && verdictOf(found),
-    );
-  };
+  const line = (key: Uint8Array, found?: Found): string =>
+    format(key, found ? collapseIfEqual(mergedValues(found)) : [], found && verdictOf(found));
   const print = (client: Client) => {
     const bucket = selectBucket(client, invocation);
-    return options["count"] === true || options["keysOnly"] === true
-      ? printLines(output, bucket.keys(range), (key) => line(key))
-      : printLines(output, bucket.scan(range), ([key, found]) => line(key, found));
+    if (options["count"] === true) return printCount(output, bucket.keys(range));
+    return options["keysOnly"] === true
+      ? printEntries(invocation, bucket.keys(range), (key) => line(key))
+      : printEntries(invocation, bucket.scan(range), ([key, found]) => line(key, found));
   };
   await withBulkClient(invocation, print, "aware");
-  if (options["count"] === true) await output.result({ count }, `${count}\n`);
 }

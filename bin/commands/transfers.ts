@@ -46,6 +46,8 @@ async function setRate(invocation: Invocation, client: Client, bytesPerSecond: n
 
 const displayedTransfersMax = 20;
 const pollIntervalMs = 500;
+/** Without a terminal, `--watch` prints its progress as a new line after this many polls. */
+const pollsPerNote = 20;
 
 /** Polls until nothing is left to transfer. With --json, prints one line per poll. */
 async function watchTransfers(invocation: Invocation, client: Client): Promise<void> {
@@ -53,18 +55,19 @@ async function watchTransfers(invocation: Invocation, client: Client): Promise<v
   const progress = createProgress(output);
   let total = 0;
   try {
-    while (!output.isClosed) {
+    for (let polls = 1; !output.isClosed; polls++) {
       const reply = await sendAdminRequest(invocation, client, "transfers");
       // Rebuilding a replica is a transfer but not a move.
       const left = Math.max(reply.moves, new Set(reply.transfers.map((one) => one.partition)).size);
-      if (left === 0) progress.finish();
       if (output.json || total === 0 || left === 0)
         await output.result(reply, transfersText(reply));
       if (left === 0) return;
       total = Math.max(total, left);
       const bar = progressBar(1 - left / total, 20);
       const eta = reply.timeLeftMs ? `, about ${duration(reply.timeLeftMs)} left` : "";
-      progress.update(() => `${bar} ${total - left} of ${total} partitions transferred${eta}`);
+      const line = `${bar} ${total - left} of ${total} partitions transferred${eta}`;
+      progress.update(() => line);
+      if (!output.canRedraw && !output.json && polls % pollsPerNote === 0) output.note(line);
       await setTimeout(pollIntervalMs);
     }
   } finally {

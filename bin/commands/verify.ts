@@ -5,6 +5,7 @@ import type { VerifyReport } from "../../native-free-engine/index.ts";
 import { mayBeNodeDirectory } from "../../src/files/volumes.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes, usageError } from "../cli/exit.ts";
+import { withProgress } from "../cli/progress.ts";
 import { plural } from "../cli/units.ts";
 import { requireDatabasePath } from "../data/database.ts";
 
@@ -29,7 +30,10 @@ async function verify(invocation: Invocation): Promise<number> {
     return verifyCluster(await withDirectoryNode(invocation));
   }
   const { verifyEngine } = await import("../../native-free-engine/index.ts");
-  const report = await verifyEngine(requireDatabasePath(invocation));
+  const directory = requireDatabasePath(invocation);
+  const report = await withProgress(output, "verifying the database", () =>
+    verifyEngine(directory),
+  );
   await output.result(report, verifyText(report));
   return report.ok ? exitCodes.ok : exitCodes.failure;
 }

@@ -1,9 +1,8 @@
 /** Tests that stored text reaches a terminal escaped, and a pipe unchanged. */
-import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { runProgram } from "../../bin/program.ts";
 import { LogSink } from "../../src/server/logging/log-sink.ts";
 import { newDatabase, scratch } from "./run-kvctl.ts";
@@ -35,16 +34,6 @@ test("keys and values are escaped on a terminal, and JSON keeps its value", asyn
   }
 });
 
-test("import --json prints no progress lines", async () => {
-  const file = join(scratch(), "data.ndjson");
-  writeFileSync(file, '{"key":"a","value":"1"}\n');
-  let now = 0;
-  const clock = vi.spyOn(performance, "now").mockImplementation(() => (now += 20_000));
-  onTestFinished(() => clock.mockRestore());
-  expect((await newDatabase().run("import", file)).stderr).toContain("█");
-  expect((await newDatabase().run("import", file, "--json")).stderr).toBe("");
-});
-
 test("a terminal receives line feeds and emoji unchanged, and invalid UTF-8 escaped", async () => {
   const { path, run } = newDatabase();
   await run("put", "text", "👩\u200d💻\n\tC:\\x");
@@ -56,7 +45,7 @@ test("a terminal receives line feeds and emoji unchanged, and invalid UTF-8 esca
 test.each([[[]], [["--json"]]])("names in errors are escaped on a terminal: %j", async (flags) => {
   const shown = await onTerminal("backup", "verify", join(scratch(), stored), ...flags);
   expect(shown).toContain("\\u202e");
-  expect(shown.replace("\r\u001b[K", "")).not.toMatch(controls);
+  expect(shown).not.toMatch(controls);
 });
 
 test.each([

@@ -8,7 +8,7 @@ import { describeKey } from "../../cli/bytes.ts";
 import { type Invocation, targetsCluster } from "../../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../../cli/exit.ts";
 import { warn } from "../../cli/output.ts";
-import { createProgress } from "../../cli/progress.ts";
+import { createProgress, type Progress } from "../../cli/progress.ts";
 import { count, duration, plural, rate, size } from "../../cli/units.ts";
 import { requireDatabasePath } from "../../data/database.ts";
 import type { EntryLimits } from "../../data/entry-lines.ts";
@@ -56,7 +56,7 @@ export function importLevelDb(invocation: Invocation, path: string): Promise<num
 
 class LevelDbImport {
   readonly #invocation: Invocation;
-  readonly #indicator: ReturnType<typeof createProgress>;
+  readonly #indicator: Progress;
   readonly #skipsErrors: boolean;
   readonly #counts = { imported: 0, expired: 0, skipped: 0, bytes: 0 };
   readonly #started = performance.now();
@@ -144,7 +144,6 @@ class LevelDbImport {
     if (output.json) {
       output.note(JSON.stringify({ skipped: { problem: error.message } }));
     } else if (this.#counts.skipped <= reportedSkipsMax) {
-      output.redraw("");
       output.note(`skipped ${error.message}`);
     } else if (this.#counts.skipped === reportedSkipsMax + 1) {
       output.note("further skipped entries are listed only with --json");
