@@ -252,6 +252,7 @@ export class Node implements EffectSink {
     this.#antiEntropy = new Exchanges({
       replicaState: this.#rebalancer.rebuildView,
       isRebuilding: (node) => (this.#gossip.heartbeatOf(node)?.rebuilding ?? 0) > 0,
+      isCatchingUp: () => replicaState.isCatchingUp,
       onRoundMismatch: (now, peer, theirs) => watermarks.reconcile(now, peer, theirs),
       ...context,
     });
@@ -848,6 +849,8 @@ export class Node implements EffectSink {
     this.notice({ kind: "epoch", epoch: state.epoch });
     this.#discardReporter.onRingChanged(now, previous);
     this.#replicaState.ringChanged(now);
+    // A new owner syncs only with peers whose heartbeat has this epoch.
+    this.#gossip.gossipNow();
     this.#coordinator.deliverDeferred(now);
     this.#consistentKeys.onRingChanged(now, previous);
   }

@@ -12,6 +12,9 @@
  * compared every 10 s, or every 30 s when idle. The next exchange of that partition with another
  * owner finds the key, and node 3 merges the write.
  *
+ * Consistent buckets store no hints. A restarted node therefore compares each partition with one other
+ * owner as soon as it has received its hints, instead of waiting for the periodic exchanges.
+ *
  * Comparing Merkle trees is cheap, so comparisons run concurrently and unthrottled. Syncing keys is
  * expensive, so only one sync runs per peer. Syncs are throttled, except in a requested repair.
  */
@@ -21,8 +24,10 @@ import { NumberTable } from "../base/number-table.ts";
 import { maintenanceIntervalMs } from "../base/timeouts.ts";
 import type { TreeMessage } from "../messages.ts";
 import type { RebuildView } from "../node-context.ts";
+import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { ExchangeResult } from "./channel.ts";
+import { KeySyncSizes } from "./key-sync.ts";
 import { Responder, type ResponderDeps } from "./responder.ts";
 import { type ExchangePair, ExchangeSchedule } from "./schedule.ts";
 import { TreeComparison, type TreeComparisonDeps } from "./tree-comparison.ts";
@@ -48,8 +53,16 @@ const tuning = {
   rebuildShareMax: 0.5,
 } as const;
 
-/** Maximum replica rebuilds started per batch. Larger batches would delay client requests. */
+/**
+ * Maximum replica rebuilds started per batch. Larger batches would delay client requests. A busy node
+ * starts a batch every `maintenanceIntervalMs`. Any other also starts one when the last has finished.
+ */
 const rebuildsPerBatchMax = 8;
+/**
+ * After a crash, exchanges fail until the startup scan has rebuilt the Merkle trees. A restarted node
+ * retries for about as long as the periodic exchanges take to cover every partition.
+ */
+const catchUpRetriesMax = tuning.localIntervalMs / tuning.retryMs;
 const dutyCycleMin = 0.02;
 const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;
 
@@ -57,6 +70,8 @@ export interface ExchangeDeps extends ResponderDeps {
   readonly replicaState: RebuildView;
   /** True if the node last reported that it is rebuilding any replica. */
   isRebuilding(node: NodeId): boolean;
+  /** True from this node's start until it has received its hints. */
+  isCatchingUp(): boolean;
 }
 
 export interface RepairTotals {
@@ -79,9 +94,15 @@ interface ExchangeOptions {
   readonly isExhaustive: boolean;
   /** True if the exchange fills an incomplete local replica. `rebuildShareMax` throttles it. */
   readonly isRebuild?: boolean;
+  /** True if an operator or a GC round waits for the exchange, which then never pauses. */
+  readonly isUnthrottled?: boolean;
   /** This node is a former owner, so it sends keys and pulls none. */
   readonly isPushOnly?: boolean;
-  /** Receives the result, or undefined if the peer went down before the exchange started. */
+  /** The request sizes, if they are shared with other exchanges. */
+  readonly sizes?: KeySyncSizes;
+  /** A queued exchange is dropped once this returns false. */
+  readonly isWanted?: () => boolean;
+  /** Receives the result, or undefined if the exchange was dropped or its peer went down before it started. */
   readonly done?: (end?: ExchangeResult) => void;
 }
 
@@ -104,6 +125,7 @@ export class Exchanges {
   readonly #backoffUntil = new Map<string, Millis>();
   #requestCounter: number;
   #nextStartAt: Millis = 0;
+  #hasQueuedCatchUp = false;
   #wasActive = true;
   #activeAt: Millis = 0;
 
@@ -155,7 +177,7 @@ export class Exchanges {
       }
       if (counts.partitions + counts.failed === pairs.length) done(counts, unmergedActors);
     };
-    const options = { isExhaustive: true, done: count };
+    const options = { isExhaustive: true, isUnthrottled: true, done: count };
     for (const pair of pairs) this.#queuedExchanges.push({ pair, options });
     if (pairs.length === 0) done(counts, unmergedActors);
   }
@@ -183,6 +205,7 @@ export class Exchanges {
       for (const [name, until] of this.#backoffUntil)
         if (now >= until) this.#backoffUntil.delete(name);
       this.#startRebuilds(now);
+      if (!this.#hasQueuedCatchUp && !this.#deps.isCatchingUp()) this.#queueCatchUp();
       this.#startQueued(now);
       this.#startPeriodic(now, this.#deps.ring());
     }
@@ -210,12 +233,40 @@ export class Exchanges {
     }
   }
 
+  /** Queues the exchanges that fetch the consistent writes which this node missed before its start. */
+  #queueCatchUp(): void {
+    this.#hasQueuedCatchUp = true;
+    const { self, peers, replicaState } = this.#deps;
+    const ring = this.#deps.ring();
+    if (consistentBucketsOf(ring.state).size === 0) return;
+    const isSource = (peer: NodeId): boolean =>
+      peer !== self && peers.isUp(peer, "disk") && !this.#deps.isRebuilding(peer);
+    const sizes = new KeySyncSizes();
+    for (const partition of ring.heldPartitions()) {
+      const sources = ring.localOwners(partition).filter(isSource);
+      const peer = sources[partition % sources.length];
+      if (peer === undefined) continue;
+      // A rebuild copies a whole replica by a transfer, which obeys the rate limit.
+      const isWanted = (): boolean => replicaState.of(partition) === "current" && isSource(peer);
+      let retriesLeft = catchUpRetriesMax;
+      const done = (end?: ExchangeResult): void => {
+        if (end?.kind === "failed" && retriesLeft-- > 0) this.#queuedExchanges.push(queued);
+      };
+      const queued = {
+        pair: { partition, peer },
+        options: { isExhaustive: true, sizes, isWanted, done },
+      };
+      this.#queuedExchanges.push(queued);
+    }
+  }
+
   #startQueued(now: Millis): void {
     if (this.#queuedExchanges.length === 0) return;
     for (const queued of this.#queuedExchanges.splice(0)) {
-      if (!this.#deps.peers.isUp(queued.pair.peer, "disk")) queued.options.done?.();
-      else if (!this.#tryStart(now, queued.pair, queued.options))
-        this.#queuedExchanges.push(queued);
+      const { pair, options } = queued;
+      if (!this.#deps.peers.isUp(pair.peer, "disk") || options.isWanted?.() === false)
+        options.done?.();
+      else if (!this.#tryStart(now, pair, options)) this.#queuedExchanges.push(queued);
     }
   }
 
@@ -246,8 +297,7 @@ export class Exchanges {
       return false;
     }
     if (this.#countExchangesWith(peer) >= tuning.exchangesPerPeerMax) return false;
-    const { isExhaustive, isRebuild = false, isPushOnly = false } = options;
-    const isUnthrottled = isExhaustive && !isRebuild && !isPushOnly;
+    const { isExhaustive, isUnthrottled, isRebuild = false, isPushOnly = false } = options;
     const shareMax = isRebuild ? tuning.rebuildShareMax : 1;
     const comparison: TreeComparison = new TreeComparison({
       peer,
@@ -255,6 +305,7 @@ export class Exchanges {
       isExhaustive,
       isRebuild,
       isPushOnly,
+      sizes: options.sizes ?? new KeySyncSizes(),
       effects,
       markers,
       random,
@@ -310,6 +361,14 @@ export class Exchanges {
       this.#deps.effects.notice({ kind: "exchanged", partition, peer, sent, received });
     }
     options.done?.(end);
+    if (end.kind === "failed") return;
+    this.#startKeySyncs(now);
+    if (options.isRebuild && this.#deps.share() === 1 && !this.#hasRunningRebuild())
+      this.#startRebuilds(now);
+  }
+
+  #hasRunningRebuild(): boolean {
+    return this.#runningByPair.values().some(({ options }) => options.isRebuild);
   }
 
   #countExchangesWith(peer: NodeId): number {

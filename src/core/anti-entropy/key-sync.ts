@@ -26,6 +26,7 @@ export interface KeySyncDeps {
   readonly isPushOnly: boolean;
   /** If true, continues after a refused push, so that a peer with a full disk remains a source. */
   readonly isRebuild: boolean;
+  readonly sizes: KeySyncSizes;
   partitionOf(entry: Entry): Partition;
 }
 
@@ -41,6 +42,16 @@ const keysPerBatchMax = 128;
 const leavesPerListingInitial = 8;
 const leavesPerListingMax = 256;
 
+/**
+ * The request sizes of a sync, which adapt to the replies. Complete replicas of all partitions have
+ * about equally many keys per leaf, so their syncs can share one object. A sync of 100 keys then takes
+ * 2 round trips and 1 fsync instead of 5 and 3.
+ */
+export class KeySyncSizes {
+  leavesPerListing = leavesPerListingInitial;
+  keysPerBatch = keysPerBatchInitial;
+}
+
 type OnSynced = (now: Millis, result: ExchangeResult) => void;
 
 export class KeySync {
@@ -50,8 +61,7 @@ export class KeySync {
   readonly #remainingLeaves: number[];
   #tokensToPull: readonly Hash[] = [];
   #tokensToPush: readonly Hash[] = [];
-  #leavesPerListing = leavesPerListingInitial;
-  #keysPerBatch = keysPerBatchInitial;
+  readonly #sizes: KeySyncSizes;
   /** Tokens of keys that both nodes have in different versions, in `tokenMapKey` format. */
   #tokensOnBothSides: ReadonlySet<string> = new Set();
   /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
@@ -69,6 +79,7 @@ export class KeySync {
   ) {
     this.#onSynced = onSynced;
     this.#deps = deps;
+    this.#sizes = deps.sizes;
     this.#channel = channel;
     this.#remainingLeaves = [...leaves];
   }
@@ -79,7 +90,7 @@ export class KeySync {
   }
 
   #compareNextLeaves(now: Millis): void {
-    const leaves = this.#remainingLeaves.splice(0, this.#leavesPerListing);
+    const leaves = this.#remainingLeaves.splice(0, this.#sizes.leavesPerListing);
     if (leaves.length === 0) {
       this.#end(now);
       return;
@@ -90,7 +101,7 @@ export class KeySync {
       this.#channel.store(work, "leaf", ({ digests: local }, later) => {
         const keysPerLeaf = Math.max(1, local.length, remote.length) / leaves.length;
         const nextSize = Math.max(1, Math.floor(keysPerListingTarget / keysPerLeaf));
-        this.#leavesPerListing = Math.min(leavesPerListingMax, nextSize);
+        this.#sizes.leavesPerListing = Math.min(leavesPerListingMax, nextSize);
         const { pull, shared, push } = differingKeys(local, remote);
         const { isPushOnly } = this.#deps;
         const existsLocally = (token: Hash): boolean => shared.has(tokenMapKey(token));
@@ -119,7 +130,7 @@ export class KeySync {
   }
 
   #pullNext(now: Millis): void {
-    const tokens = this.#tokensToPull.slice(0, this.#keysPerBatch);
+    const tokens = this.#tokensToPull.slice(0, this.#sizes.keysPerBatch);
     if (tokens.length === 0) {
       this.#pushNext(now);
       return;
@@ -134,8 +145,8 @@ export class KeySync {
       // If the peer's reply was cut off by its size limit, request only as many keys as fit next
       // time. Otherwise double the batch size.
       const isPageFull = entries.length < tokens.length;
-      const nextSize = isPageFull ? Math.max(1, entries.length) : 2 * this.#keysPerBatch;
-      this.#keysPerBatch = Math.min(keysPerBatchMax, nextSize);
+      const nextSize = isPageFull ? Math.max(1, entries.length) : 2 * this.#sizes.keysPerBatch;
+      this.#sizes.keysPerBatch = Math.min(keysPerBatchMax, nextSize);
       if (entries.length === 0) this.#pullNext(later);
       else this.#merge(entries, round);
     });
@@ -159,7 +170,7 @@ export class KeySync {
   }
 
   #pushNext(now: Millis): void {
-    const tokens = this.#tokensToPush.slice(0, this.#keysPerBatch);
+    const tokens = this.#tokensToPush.slice(0, this.#sizes.keysPerBatch);
     if (tokens.length === 0) {
       this.#channel.endPage(now, (later) => this.#compareNextLeaves(later));
       return;

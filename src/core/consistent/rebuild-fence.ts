@@ -6,7 +6,7 @@
  * learns the promises.
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import { backgroundTimeoutMs, recheckIntervalMs } from "../base/timeouts.ts";
+import { backgroundTimeoutMs, maintenanceIntervalMs } from "../base/timeouts.ts";
 import type { NodeContext, UnfencedRebuild } from "../node-context.ts";
 import { type Ballot, fenceAbove, noBallot } from "../versions/ballots.ts";
 import { type Elections, hasAllReplies, promisedIn } from "./elections.ts";
@@ -19,7 +19,11 @@ export interface RebuildFenceDeps extends NodeContext {
   unfencedRebuilds(): Iterable<UnfencedRebuild>;
 }
 
-/** A joining node may gain every partition. Fencing them all at once would delay requests. */
+/**
+ * A joining node may gain every partition. Fencing them all at once would delay requests. At this many
+ * per `maintenanceIntervalMs`, 256 partitions are fenced within the second that a rebuild waits for its
+ * ring to propagate.
+ */
 const runningMax = 16;
 
 export class RebuildFence {
@@ -33,7 +37,7 @@ export class RebuildFence {
 
   tick(now: Millis): void {
     if (now < this.#nextCheckAt) return;
-    this.#nextCheckAt = now + recheckIntervalMs;
+    this.#nextCheckAt = now + maintenanceIntervalMs;
     for (const rebuild of this.#deps.unfencedRebuilds()) {
       if (this.#running.size >= runningMax) return;
       if (!this.#running.has(rebuild.partition)) this.#claim(now, rebuild);

@@ -6,8 +6,8 @@
  * node to which the hint is sent. It is usually the target.
  *
  * Example: node 3 is down, and this node holds a hint of key k for it. When node 3 returns, this
- * node waits a random time of up to 2 s, and sends the hint in a batch. Node 3 replies once the
- * batch is durable. This node then deletes the hint, if its digest is still the one that was sent.
+ * node waits a random time of up to 50 ms per member, and sends the hint in a batch. Node 3 replies
+ * once the batch is durable. This node then deletes the hint, if its digest is still the one that was sent.
  * If another write of k has changed the hint meanwhile, the hint stays, and a later batch delivers
  * it.
  *
@@ -32,6 +32,7 @@ import type { HintAddress, StoreOutcome, StoreWork } from "../events.ts";
 import type { HintMessage, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
+import { currentMemberIds } from "../ring/ring-state.ts";
 import { digestOf } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
 import { HintReceiver } from "./hint-receiver.ts";
@@ -46,8 +47,9 @@ import { UnmergedHints } from "./unmerged-hints.ts";
 
 const tuning = {
   countIntervalMs: 500,
-  /** Maximum random delay before delivery to a recovered target, to stagger the senders. */
-  jitterMs: 2_000,
+  /** Delivery to a recovered target starts after a random delay, which staggers the senders. */
+  jitterMsPerMember: 50,
+  jitterMsMax: 2_000,
   timeoutMs: 5_000,
   /** A batch waits for the writes that have been queued for its target for longer than this. */
   writeQueueMsMax: 1_000,
@@ -238,7 +240,9 @@ export class HintedHandoff {
       target.batchPages = 1;
       target.deliveredThrough = undefined;
       target.restartNoHints(now);
-      target.nextSendAt = now + this.#deps.random.below(tuning.jitterMs + 1);
+      const memberCount = currentMemberIds(this.#deps.ring().state).length;
+      const jitterMs = Math.min(tuning.jitterMsMax, memberCount * tuning.jitterMsPerMember);
+      target.nextSendAt = now + this.#deps.random.below(jitterMs + 1);
       this.#nextHintCountAt = now;
     }
     target.isLive = isLive;

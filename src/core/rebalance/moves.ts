@@ -42,6 +42,7 @@ export interface MoveCoordinatorDeps extends NodeContext, CompletenessView {
 export class MoveCoordinator {
   readonly #deps: MoveCoordinatorDeps;
   #nextCheckAt: Millis = 0;
+  #hasNewReports = false;
   #isProposing = false;
   #lastCompletionAt: Millis = Number.NEGATIVE_INFINITY;
   readonly #downSince = new Map<NodeId, Millis>();
@@ -55,12 +56,20 @@ export class MoveCoordinator {
     this.#deps = deps;
   }
 
+  /** Call when a peer has answered a poll. The next tick then completes the moves that are ready. */
+  onReport(): void {
+    this.#hasNewReports = true;
+  }
+
   tick(now: Millis): void {
-    if (now < this.#nextCheckAt) return;
-    this.#nextCheckAt = now + tuning.checkIntervalMs;
+    const isCheckDue = now >= this.#nextCheckAt;
+    if (!isCheckDue && !this.#hasNewReports) return;
+    this.#hasNewReports = false;
+    if (isCheckDue) this.#nextCheckAt = now + tuning.checkIntervalMs;
     if (!this.#isLowestHealthyVoter()) return;
-    this.#pollCompleteness();
     this.#completeReadyMoves(now);
+    if (!isCheckDue) return;
+    this.#pollCompleteness();
     this.#redirectBlockedMoves(now);
     this.#replanForReturnedNodes(now);
     this.#warnIfStuck(now);
@@ -86,6 +95,8 @@ export class MoveCoordinator {
   #completeReadyMoves(now: Millis): void {
     if (this.#isProposing) return;
     const { state, activeMoves } = this.#deps.ring();
+    // The first commit also waits for the interval, so that moves of small partitions share one epoch.
+    if (activeMoves.length === 0) this.#lastCompletionAt = now;
     const ready = activeMoves.filter((move) => this.#blockingNodes(now, move).length === 0);
     const drained = idleLeavingNodes(state).filter((node) => this.#isDrained(now, node));
     if (ready.length === 0 && drained.length === 0) return;

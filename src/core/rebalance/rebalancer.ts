@@ -86,6 +86,7 @@ export class Rebalancer {
   receive(now: Millis, from: NodeId, message: TransferMessage): void {
     if (message.kind === "filled-ask" || message.kind === "filled") {
       this.completeness.receive(now, from, message);
+      if (message.kind === "filled") this.#moves.onReport();
     } else this.transfers.receive(now, from, message);
   }
 

@@ -284,6 +284,8 @@ export class ReplicaState implements ReplicaStateView {
     if (this.#completeFlags === undefined || this.#lastRingState === undefined) return;
     if (this.#lastRingState === this.#deps.ring().state) return;
     this.#syncWithRing(this.#lastRingState.epoch, now + ringPropagationDelayMs);
+    // A ring change discards the peers' completeness reports. An exchange without one may be repeated.
+    this.#nextQueryAt = 0;
     this.#save(now);
   }
 

@@ -65,3 +65,40 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
     expect(rebuildMs).toBeGreaterThan(1.3 * manualMs);
   });
 });
+
+describe("a node that is busy with clients", () => {
+  test("starts at most 8 rebuilds in 50 ms", () => {
+    const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 64 });
+    cluster.delayMs = () => 0;
+    cluster.share = 0.5;
+    cluster.start();
+    const isRebuilt = (): boolean => cluster.services(1).replicaState.rebuildingCount() === 0;
+    const hasStarted = (): boolean =>
+      cluster.sent.some(({ from, message }) => from === 1 && message.kind === "tree-open");
+    cluster.run(10_000, hasStarted);
+    const startedAt = cluster.now;
+    cluster.run(10_000, isRebuilt);
+    expect(isRebuilt()).toBe(true);
+    expect(cluster.now - startedAt).toBeGreaterThanOrEqual((64 / 8 - 1) * 50);
+  });
+
+  test("pauses while it fetches the consistent writes that it missed", () => {
+    const measureCatchUpMs = (share: number): number => {
+      const cluster = new ReplicaCluster({ nodes: 2, n: 2, partitions: 2 });
+      cluster.start();
+      cluster.run(3_000);
+      const bucket = { name: "locks", r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
+      cluster.change(() => ({ buckets: [{ ...bucket, consistency: { home: "dc1" } }] }));
+      cluster.run(100);
+      cluster.stop(2);
+      for (let i = 0; i < 1_500; i++) cluster.put(1, numberedKey(i), "missed", [1]);
+      cluster.share = share;
+      cluster.start(2);
+      const startedAt = cluster.now;
+      cluster.run(60_000, () => haveConverged(cluster));
+      expect(haveConverged(cluster)).toBe(true);
+      return cluster.now - startedAt;
+    };
+    expect(measureCatchUpMs(0.2)).toBeGreaterThan(2 * measureCatchUpMs(1));
+  });
+});

@@ -229,6 +229,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
       ...common,
       share,
       replicaState: exchangeState,
+      isCatchingUp: () => replicaState.isCatchingUp,
       onRoundMismatch: () => {},
     });
     const completeness: PeerCompleteness = new PeerCompleteness({

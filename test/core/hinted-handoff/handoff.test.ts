@@ -52,7 +52,8 @@ describe("hints", () => {
     expect(batches(cluster, 4, 2)).toEqual([]);
     expect(cluster.services(4).handoff.pendingHintCount()).toBe(300);
     cluster.start(2);
-    cluster.run(2_600, () => cluster.hasEntries(2, entries));
+    // In a cluster of four members, the first batch waits for at most 200 ms.
+    cluster.run(400, () => cluster.hasEntries(2, entries));
     expect(cluster.hasEntries(2, entries)).toBe(true);
     cluster.run(1_000);
     expect(hintCount(cluster, 4, 2)).toBe(0);

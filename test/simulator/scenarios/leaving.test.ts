@@ -30,7 +30,7 @@ test("isolating a node at the end of its leave loses no acknowledged write", asy
   expect(await first.runUntil(() => stateOf(first) === "left")).toBe(true);
   const took = first.timeline.now - begun;
   let leftWhileIsolated = 0;
-  for (const early of [220, 180, 140, 100, 60, 20]) {
+  for (const early of [220, 100, 40, 20, 10, 3]) {
     const cluster = await startLeave();
     await cluster.run(took - early);
     cluster.network.partition([4], [1, 2, 3]);
