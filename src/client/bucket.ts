@@ -85,6 +85,7 @@ import {
   totalOf,
 } from "./convert/results.ts";
 import {
+  type BatchEntry,
   entryOptions,
   type PreparedWrite,
   parseEntries,
@@ -116,6 +117,7 @@ import {
   type UpdateTarget,
 } from "./updates/update.ts";
 import { CombinableTask } from "./updates/update-batch.ts";
+import { chunkSenderFor } from "./updates/write-chunks.ts";
 
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
 type ReadValueOptions = WithEncoding<GetOptions<unknown>> & Partial<NumberOption>;
@@ -403,14 +405,12 @@ export class ClusterBucket
   ): Promise<WriteResult[]> {
     checkOptions("deleteMany", options);
     const copy = copyOf(options);
-    return runBatch(parseKeys(keys), this.#checkRoom("update"), ({ key }) => {
+    const prepare = ({ key }: BatchEntry): PreparedWrite => {
       const name = this.#nameOf(key);
-      return {
-        name,
-        send: () => this.#deleteAll(name, copy, "batch"),
-        onDegraded: copy.onDegraded,
-      };
-    });
+      const send = () => this.#deleteAll(name, copy, "batch");
+      return { method: "delete", name, options: copy, send };
+    };
+    return this.#runBatch(parseKeys(keys), copy, prepare);
   }
 
   async clear(options: ClearOptions = {}): Promise<number> {
@@ -533,11 +533,20 @@ export class ClusterBucket
   ): Promise<WriteResult[]> {
     checkOptions(`${method}Many`, defaults);
     const shared = entryOptions(copyOf(defaults), {});
-    return runBatch(parseEntries(entries), this.#checkRoom("update"), ({ key, value, options }) => {
+    return this.#runBatch(parseEntries(entries), shared, ({ key, value, options }) => {
       if (options === undefined) return this.#prepareWrite(method, key, value, shared, "batch");
       checkOptions(method, options);
       return this.#prepareWrite(method, key, value, entryOptions(shared, copyOf(options)), "batch");
     });
+  }
+
+  #runBatch(
+    entries: Iterable<BatchEntry>,
+    options: ReadWriteOptions,
+    prepare: (entry: BatchEntry) => PreparedWrite,
+  ): Promise<WriteResult[]> {
+    const senderOf = () => chunkSenderFor(this.#target, options);
+    return runBatch(entries, this.#checkRoom("update"), prepare, senderOf);
   }
 
   #prepareWrite(
@@ -555,7 +564,7 @@ export class ClusterBucket
       method === "set"
         ? this.#overwrite(name, bytes, options, origin)
         : this.#put(name, bytes, options, origin);
-    return { name, value: bytes, send, onDegraded: options.onDegraded };
+    return { method, name, value: bytes, options, send };
   }
 
   #put(

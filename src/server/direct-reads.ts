@@ -16,8 +16,10 @@ import type { Millis } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { CommandOf, ResultOf } from "../core/commands.ts";
 import type { DirectStore } from "../core/consistent/leader.ts";
+import { contextFor } from "../core/consistent/register.ts";
 import type { StoreOutcome } from "../core/events.ts";
 import type { Node } from "../core/node.ts";
+import { parseKeyVersion } from "../core/versions/ballots.ts";
 import type { Store } from "../store/store.ts";
 import type { ProtocolStats } from "./metrics/request-metrics.ts";
 import { sealContext, toClientPage } from "./requests/client-results.ts";
@@ -107,6 +109,18 @@ export class DirectReads {
     stats.scan.record("OK", performance.now() - startedAt);
     this.#deps.onRead?.("range");
     return result;
+  }
+
+  writeReply(
+    key: Key,
+    version: string | undefined,
+    hasValue: boolean,
+  ): { result: ResultOf<"stored">; signedContext: Uint8Array } {
+    const { node } = this.#deps.requests;
+    const context = contextFor(hasValue ? { dot: parseKeyVersion(version!) } : undefined);
+    const [fastest, trace] = [node.id, undefined];
+    const result = { kind: "stored", context, fastest, acks: 1, version, trace } as const;
+    return { result, signedContext: sealContext(node, result, key) };
   }
 
   resolve<T>(value: T): Promise<T> {

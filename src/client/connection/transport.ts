@@ -22,6 +22,8 @@ export interface DirectReader {
   get(key: Key): NodeReply | undefined;
   /** Resolves with undefined if the page needs a request. Has no timeout. */
   page(command: CommandOf<"range">): Promise<ResultOf<"page"> | undefined>;
+  /** Returns the reply that a write of a batch would have had alone. A batch's result has no contexts. */
+  writeReply(key: Key, version: string | undefined, hasValue: boolean): NodeReply;
   /** Resolves in a later turn if the last read left no time, so that a loop of reads lets timers run. */
   resolve<T>(value: T): Promise<T>;
 }

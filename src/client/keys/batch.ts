@@ -6,7 +6,7 @@ import type {
   Conditions,
   EncodingOption,
   PutOptions,
-  ReadOptions,
+  SetOptions,
   Stored,
   WriteResult,
 } from "../api.ts";
@@ -18,19 +18,63 @@ type WriteError = Extract<WriteResult, { ok: false }>["error"];
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] };
 type EntryOptions = Mutable<PutOptions & Conditions & Partial<EncodingOption>>;
 
-interface BatchEntry {
+export interface BatchEntry {
   readonly key: BytesInput;
   readonly value?: unknown;
   readonly options?: object | undefined;
 }
 
 /** A write whose key and value have been validated and copied. */
-export interface PreparedWrite extends Pick<ReadOptions, "onDegraded"> {
+export interface PreparedWrite {
+  readonly method: "put" | "set" | "delete";
+  readonly options: PutOptions & SetOptions;
   /** The result of `toMapKey`. */
   readonly name: string;
   readonly value?: Uint8Array;
   /** Queues the write. */
   send(): Promise<Stored>;
+}
+
+/** Queues the writes of a batch, several at a time. */
+export interface WriteSender {
+  send(write: BatchWrite): void;
+  /** Queues the writes that `send` has kept back. */
+  flush(): void;
+}
+
+/** One write of a batch, until it has its result. */
+export class BatchWrite {
+  readonly prepared: PreparedWrite;
+  readonly #key: BytesInput;
+  readonly index: number;
+  readonly #end: (index: number, result: WriteResult) => void;
+
+  constructor(
+    key: BytesInput,
+    prepared: PreparedWrite,
+    index: number,
+    end: (index: number, result: WriteResult) => void,
+  ) {
+    this.prepared = prepared;
+    this.#key = key;
+    this.index = index;
+    this.#end = end;
+  }
+
+  sendAlone(): void {
+    this.prepared.send().then(
+      (stored) => this.succeed(stored),
+      (error) => this.fail(error),
+    );
+  }
+
+  succeed(stored: Stored): void {
+    this.#end(this.index, { key: this.#key, ok: true, ...stored });
+  }
+
+  fail(error: unknown): void {
+    this.#end(this.index, { key: this.#key, ok: false, error: error as WriteError });
+  }
 }
 
 export function* parseEntries(entries: Iterable<unknown>): Generator<BatchEntry> {
@@ -87,9 +131,18 @@ export async function runBatch(
   entries: Iterable<BatchEntry>,
   refusal: Error | undefined,
   prepare: (entry: BatchEntry) => PreparedWrite,
+  senderOf: () => WriteSender | undefined,
 ): Promise<WriteResult[]> {
   const memory = newBatchMemory();
-  const writes = Array.from(entries, (entry) => {
+  const results: WriteResult[] = [];
+  const writes: BatchWrite[] = [];
+  const { promise, resolve } = Promise.withResolvers<void>();
+  let pendingCount = 0;
+  const end = (index: number, result: WriteResult): void => {
+    results[index] = result;
+    if (--pendingCount === 0) resolve();
+  };
+  for (const entry of entries) {
     const { key } = entry;
     memory.addItems(batchKeyOverheadBytes);
     let write: PreparedWrite;
@@ -97,29 +150,25 @@ export async function runBatch(
       if (refusal !== undefined) throw refusal;
       write = prepare(entry);
     } catch (error) {
-      return { key, send: () => Promise.reject(error) };
+      results.push({ key, ok: false, error: error as WriteError });
+      continue;
     }
     memory.addItems(write.name.length);
     if (write.value !== undefined) memory.addValue(write.value);
-    return { key, send: write.send, onDegraded: write.onDegraded };
-  });
-  const results: WriteResult[] = new Array(writes.length);
-  let pendingCount = writes.length;
-  await new Promise<void>((resolve) => {
-    if (pendingCount === 0) resolve();
-    writes.forEach(({ key, send }, index) => {
-      const end = (result: WriteResult): void => {
-        results[index] = result;
-        if (--pendingCount === 0) resolve();
-      };
-      send().then(
-        (stored) => end({ key, ok: true, ...stored }),
-        (error: WriteError) => end({ key, ok: false, error }),
-      );
-    });
-  });
+    writes.push(new BatchWrite(key, write, results.length++, end));
+  }
+  pendingCount = writes.length;
+  const sender = senderOf();
+  for (const write of writes) {
+    if (sender === undefined) write.sendAlone();
+    else sender.send(write);
+  }
+  sender?.flush();
+  if (writes.length > 0) await promise;
   // A callback that throws must not turn a stored write into a failed result.
-  for (const [index, result] of results.entries())
-    if (result.ok && result.degraded) writes[index]!.onDegraded?.(result.key);
+  for (const { index, prepared } of writes) {
+    const result = results[index]!;
+    if (result.ok && result.degraded) prepared.options.onDegraded?.(result.key);
+  }
   return results;
 }

@@ -160,6 +160,10 @@ export class CallQueue {
     return !this.#isClosed && this.#lanes[lane]!.ready.size === 0 && !this.#order.has(name);
   }
 
+  hasCallOf(name: string): boolean {
+    return this.#order.has(name);
+  }
+
   /** Runs the task in its turn. Throws synchronously if the call is refused. */
   run<T>(spec: CallSpec, task: Task<T>): Promise<T> {
     const { keys, access, lane, limits, isInBatch = false } = spec;

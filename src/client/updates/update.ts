@@ -71,11 +71,12 @@ export class KeyUpdate {
     { deps, bucket, requests }: UpdateTarget,
     call: QueuedCall,
     options: IncrementOptions,
+    name: string = call.keyName,
   ) {
     this.#call = call;
     this.#deps = deps;
     this.#bucketOrSession = requests;
-    this.#key = keyOfName(bucket, call.keyName);
+    this.#key = keyOfName(bucket, name);
     this.#options = options;
     this.#inClient = new ReadThenWrite(deps, requests, this.#key, options, call);
   }

@@ -10,7 +10,7 @@ import type { Transaction } from "./transaction.ts";
 export class Attempt {
   readonly id: AttemptId;
   readonly startedAt: Millis;
-  /** Sorted. The first is the primary. */
+  /** After `sortKeys`, the first is the primary. */
   keys: readonly Key[];
   names: readonly string[];
   /** The arrival of the oldest member. */
@@ -43,10 +43,18 @@ export class Attempt {
       members.length === 1 ? members[0]!.keys : new Map(members.flatMap((one) => [...one.keys]));
     this.id = id;
     this.startedAt = startedAt;
-    this.names = [...keys.keys()].sort((a, b) => compare(keys.get(a)!.bytes, keys.get(b)!.bytes));
-    this.keys = this.names.map((name) => keys.get(name)!);
+    this.names = [...keys.keys()];
+    this.keys = [...keys.values()];
     this.arrivedAt = members[0]!.arrivedAt;
     this.latest = members.reduce((a, b) => (b.deadlineAt > a.deadlineAt ? b : a));
+  }
+
+  /** Call before the first lock. A latch needs no order. */
+  sortKeys(): void {
+    const { keys, names } = this;
+    const order = [...keys.keys()].sort((a, b) => compare(keys[a]!.bytes, keys[b]!.bytes));
+    this.keys = order.map((index) => keys[index]!);
+    this.names = order.map((index) => names[index]!);
   }
 
   addLocked(index: number, key: LockedKey): void {

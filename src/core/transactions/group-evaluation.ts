@@ -19,7 +19,7 @@ import { transactionLimits } from "../base/limits.ts";
 import type { AtomicCommand, Result } from "../commands.ts";
 import { receiptOutcomeOf, usedIdFailure } from "../consistent/receipts.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
-import { checkValueBytes, type TransactionInput } from "../updates/atomic.ts";
+import { checkValueBytes, oldValueBytesIn, type TransactionInput } from "../updates/atomic.ts";
 import { BatchWork, repliesPerBatch } from "../updates/batch-work.ts";
 import type { IdempotentResponse } from "../updates/idempotency.ts";
 import { objectOf } from "../updates/patch.ts";
@@ -85,6 +85,8 @@ export class GroupEvaluation {
   readonly #endsAt: Millis;
   /** The parts of the members after the one that is being evaluated. */
   #laterPartCount: number;
+  /** False if each key has one writer at most. Nothing then reads a written key, or needs another version. */
+  readonly #hasInterimVersions: boolean;
   #writtenBytes = 0;
   #redisWorkBytes = 0;
   readonly #work = new BatchWork();
@@ -96,6 +98,8 @@ export class GroupEvaluation {
     this.#keys = keys;
     this.#members = members;
     this.#laterPartCount = partCountOf(members);
+    const hasSharedKeys = members.length > 1 || members[0]!.operationCount > members[0]!.keys.size;
+    this.#hasInterimVersions = this.#laterPartCount > 1 && hasSharedKeys;
     this.#now = timeOf([...keys.values()], deps.lockingMs);
     for (const [name, key] of keys) {
       if ((key.state.expiresAt || Infinity) > this.#now) continue;
@@ -133,7 +137,7 @@ export class GroupEvaluation {
   /** A key's last write is stored under the lock's version, which replaces its member's own here. */
   #withStoredVersions(member: Transaction): Result {
     const { result } = this.#evaluations.get(member)!;
-    if (this.#members.length === 1 && member.partCount === 1) return result;
+    if (!this.#hasInterimVersions) return result;
     const withStoredVersion = (text: string, index: number): string => {
       const name = toMapKey(member.command.operations[index]!.key);
       const { revision, nextVersion } = this.#keys.get(name)!;
@@ -189,8 +193,7 @@ export class GroupEvaluation {
     const member = this.#members[index]!;
     this.#laterPartCount -= member.partCount;
     const keys = this.#keysOf(member, this.#laterPartCount);
-    let oldBytes = 0;
-    for (const { state } of keys.values()) oldBytes += bytesOf(state);
+    const oldBytes = oldValueBytesIn(keys);
     const workBytes = redisWorkBytesOf(member, keys);
     const refusal = checkValueBytes("old", oldBytes);
     const isFull =
@@ -217,7 +220,7 @@ export class GroupEvaluation {
         groupBytes += bytesOf(state) - bytesOf(this.written.get(name));
       }
       const late = isWriting(evaluation)
-        ? (this.#checkLate(member) ?? checkTimeToCommit(member))
+        ? (this.#checkLate(member.command, keys) ?? checkTimeToCommit(member))
         : undefined;
       const failure = checkValueBytes("new", newBytes) ?? late;
       if (failure !== undefined || groupBytes > transactionLimits.valueBytes)
@@ -226,8 +229,11 @@ export class GroupEvaluation {
         this.#writtenBytes = groupBytes;
         this.#evaluations.set(member, evaluation);
         if (evaluation.responseName) this.#responders.set(evaluation.responseName, member);
-        for (const [name, state] of evaluation.written)
+        for (const [name, state] of evaluation.written) {
+          this.written.set(name, state);
+          if (!this.#hasInterimVersions) continue;
           this.#write(name, state, evaluation.versions?.get(name) ?? keys.get(name)!.nextVersion);
+        }
       }
       done();
     });
@@ -235,6 +241,7 @@ export class GroupEvaluation {
 
   /** Each member writes under its own version, from the range that the lock has reserved. */
   #keysOf({ names }: Transaction, laterCount: number): ReadonlyMap<string, LockedKey> {
+    if (laterCount === 0 && names.length === this.#keys.size) return this.#keys;
     const keys = new Map<string, LockedKey>();
     for (const name of names) {
       const key = this.#keys.get(name)!;
@@ -260,18 +267,18 @@ export class GroupEvaluation {
       fences,
       response,
     });
-    this.written.set(name, state);
   }
 
   /** The caller may have given up and written one of the keys. From now on, such a write would wait. */
-  #checkLate({
-    command: { key, writeId, sent, redis, hasCallerClosed },
-    names,
-  }: Transaction): Failed | undefined {
-    const fences = writeId && this.#keys.get(toMapKey(key))!.fences;
+  #checkLate(
+    { key, writeId, sent, redis, hasCallerClosed }: AtomicCommand,
+    keys: ReadonlyMap<string, LockedKey>,
+  ): Failed | undefined {
+    const fences = writeId && keys.get(toMapKey(key))!.fences;
     if (fences && isUsed(writeId, fences)) return usedIdFailure();
     const { lateCheck } = this.#deps;
-    const writtenAt = Math.max(...names.map((name) => this.#keys.get(name)!.writtenAt));
+    let writtenAt = 0;
+    for (const one of keys.values()) writtenAt = Math.max(writtenAt, one.writtenAt);
     const write = { kind: "consistent", writtenAt, hasCallerClosed: hasCallerClosed?.() } as const;
     // A Redis client sends the transaction again on a new connection.
     const mayBeResent = redis !== undefined && write.hasCallerClosed;

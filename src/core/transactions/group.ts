@@ -125,7 +125,9 @@ export class Group {
           versionCount: partCountOf([...this.#members]),
           onRead: (locked) => this.#deps.defer(() => this.#onLatched(attempt, locked)),
         });
-    if (attempt.latch === undefined) this.#lockNextKeys(attempt);
+    if (attempt.latch !== undefined) return;
+    attempt.sortKeys();
+    this.#lockNextKeys(attempt);
   }
 
   #onLatched(attempt: Attempt, keys: readonly LockedKey[] | undefined): void {

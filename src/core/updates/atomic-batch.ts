@@ -13,8 +13,10 @@ import {
   checkTransactionSize,
   checkValueBytes,
   type KeyOperation,
+  keysOf,
   noResult,
   type OperationResult,
+  oldValueBytesIn,
   type TransactionInput,
   valueBytesIn,
 } from "./atomic.ts";
@@ -27,7 +29,7 @@ export type PartFailure = Required<Pick<Failed, "code" | "message" | "index">>;
 interface AppliedParts extends AppliedOperations {
   /** One entry for each part. The operations of a failed part have empty results. */
   readonly failures: readonly (PartFailure | undefined)[];
-  /** The version of the last write of each changed key. */
+  /** The version of the last write of each changed key. Default: its `nextVersion`. */
   readonly versions: ReadonlyMap<string, string>;
 }
 
@@ -50,7 +52,7 @@ export function checkBatchSize(
     const problem = `the batch has ${operations.length} operations, but its parts have ${total}`;
     return failed("INVALID_ARGUMENT", problem);
   }
-  const keyCount = new Set(operations.map(({ key }) => toMapKey(key))).size;
+  const keyCount = total > groupKeysMax ? keysOf(operations).length : 0;
   let refusal =
     checkCount("transactions", partSizes.length, groupTransactionsMax) ??
     checkCount("operations", total, groupOperationsMax) ??
@@ -68,7 +70,8 @@ function checkCount(unit: string, count: number, max: number): Failed | undefine
 
 /**
  * The last part writes under each key's `nextVersion`, and the others under the versions below it. With
- * a shared version, the result of an overwritten part would satisfy a later `ifVersion`.
+ * a shared version, the result of an overwritten part would satisfy a later `ifVersion`. If no two
+ * operations share a key, every part uses `nextVersion`, which saves a copy of each key's state.
  */
 export function applyParts(
   operations: readonly KeyOperation[],
@@ -78,10 +81,8 @@ export function applyParts(
   const written = new Map<string, KeyState>();
   const versions = new Map<string, string>();
   const results: OperationResult[] = [];
-  const failures = splitIntoParts(operations, partSizes).map((part, index) => {
-    const laterCount = partSizes.length - 1 - index;
+  const keysAfterEarlierParts = (part: readonly KeyOperation[], laterCount: number) => {
     const partKeys = new Map<string, LockedKey>();
-    let oldBytes = 0;
     for (const { key } of part) {
       const name = toMapKey(key);
       if (partKeys.has(name)) continue;
@@ -90,11 +91,15 @@ export function applyParts(
       const revision = versions.get(name) ?? locked.revision;
       const nextVersion = earlierKeyVersion(locked.nextVersion, laterCount);
       partKeys.set(name, { ...locked, state, revision, nextVersion });
-      oldBytes += state.values[0]?.length ?? 0;
     }
+    return partKeys;
+  };
+  const isDisjoint = operations.length === keys.size;
+  const failures = splitIntoParts(operations, partSizes).map((part, index) => {
+    const partKeys = isDisjoint ? keys : keysAfterEarlierParts(part, partSizes.length - 1 - index);
     const outcome =
-      checkValueBytes("old", oldBytes) ??
-      applyOperations(part, { keys: partKeys, now, bucketTtlMs });
+      checkValueBytes("old", oldValueBytesIn(partKeys)) ??
+      applyOperations(part, { keys: partKeys, now, bucketTtlMs }, true);
     if (outcome.kind === "failed") {
       results.push(...part.map(() => noResult));
       return { code: outcome.code, message: outcome.message, index: outcome.index };
@@ -102,7 +107,7 @@ export function applyParts(
     results.push(...outcome.results);
     for (const [name, state] of outcome.written) {
       written.set(name, state);
-      versions.set(name, partKeys.get(name)!.nextVersion);
+      if (!isDisjoint) versions.set(name, partKeys.get(name)!.nextVersion);
     }
     return undefined;
   });

@@ -27,7 +27,10 @@ export interface OperationResult {
   /** Set for a get of a key that has a value. */
   readonly value: Uint8Array | undefined;
   readonly version: string | undefined;
-  /** The total after an increment. */
+  /**
+   * The total after an increment. In a batch, also 1 or 0 for whether a deleted key had a value, and 0 for
+   * a set whose value has already expired.
+   */
   readonly count: number | undefined;
 }
 
@@ -59,6 +62,12 @@ export function keysOf(operations: readonly Pick<KeyOperation, "key">[]): Key[] 
 export function valueBytesIn(operations: readonly KeyOperation[]): number {
   let bytes = 0;
   for (const { update } of operations) if (update?.kind === "set") bytes += update.value.length;
+  return bytes;
+}
+
+export function oldValueBytesIn(keys: TransactionInput["keys"]): number {
+  let bytes = 0;
+  for (const { state } of keys.values()) bytes += state.values[0]?.length ?? 0;
   return bytes;
 }
 
@@ -103,6 +112,7 @@ export function groupKeysMaxFor(keyCount: number): number {
 export function applyOperations(
   operations: readonly KeyOperation[],
   { keys, now, bucketTtlMs }: TransactionInput,
+  isInBatch = false,
 ): AppliedOperations | Failed {
   const written = new Map<string, KeyState>();
   const results: OperationResult[] = [];
@@ -118,10 +128,17 @@ export function applyOperations(
       : condition && checkCondition(condition, value !== undefined, context);
     if (outcome?.kind === "failed") return withIndex(outcome, index);
     if (outcome !== undefined && outcome.state !== state) written.set(name, outcome.state);
-    if (condition !== undefined || update?.kind === "delete") results.push(noResult);
-    else if (outcome !== undefined)
-      results.push({ value: undefined, version: version(), count: outcome.count });
-    else results.push({ ...noResult, value, version: value && version() });
+    if (condition !== undefined || (update?.kind === "delete" && !isInBatch))
+      results.push(noResult);
+    else if (outcome !== undefined) {
+      const hasExpired = isInBatch && update!.kind === "set" && outcome.state.values.length === 0;
+      const count = hasExpired ? 0 : outcome.count;
+      results.push({
+        value: undefined,
+        version: outcome.state === state ? undefined : version(),
+        count,
+      });
+    } else results.push({ ...noResult, value, version: value && version() });
   }
   return checkReturnedBytes(results) ?? { kind: "applied", results, written };
 }

@@ -13,6 +13,7 @@ test.each([
   const keys = ["a", "b"].map((name) => keyOf("bank", Buffer.from(name)));
   const sent = [];
   let ring = { state: { buckets: [{ name: "bank", consistency: { home: "east" } }] } };
+  const written = new Map([[toMapKey(keys[0]), { values: [], expiresAt: 0 }]]);
   let now = 0;
   const deps = {
     ring: () => ring,
@@ -21,7 +22,7 @@ test.each([
     loop: new EventLoopMonitor(),
     random: { below: () => 1 },
     send: (_key, step, _timeoutMs, done) => sent.push({ step, done }),
-    evaluate: (_command, _input, done) => done({ result: {}, written: new Map() }),
+    evaluate: (_command, _input, done) => done({ result: {}, written }),
     onContention: () => {},
     forward: () => false,
     latches: { acquire: () => undefined },
