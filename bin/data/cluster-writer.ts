@@ -4,7 +4,7 @@
  * share one request per node.
  */
 
-import type { Bucket, Client } from "../../src/client/api.ts";
+import type { Client } from "../../src/client/api.ts";
 import { checkBucket } from "../../src/client/convert/input.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isPnCounter } from "../../src/core/updates/counter.ts";
@@ -15,6 +15,7 @@ import { changeBucketHint, isRedisBucket } from "./bucket-kinds.ts";
 import { repeatIfUnknown, usableHome } from "./consistent-buckets.ts";
 import { toDecimalCounter } from "./counters.ts";
 import type { BucketSettingsLine, EntryLine, InvalidLine } from "./entry-lines.ts";
+import { SetBatcher } from "./set-batcher.ts";
 
 const putsInFlightDefault = 256;
 /** Limit on unacknowledged value bytes. Bounds memory use and the queueing delay of large puts. */
@@ -59,6 +60,7 @@ export class ClusterWriter {
   readonly #client: Client;
   readonly #counts: ImportCounts;
   readonly #options: WriterOptions;
+  readonly #sets: SetBatcher;
   readonly #lastPutByKey = new Map<string, Promise<void>>();
   #buckets: Promise<readonly BucketRecord[]> | undefined;
   #putsInFlight = 0;
@@ -72,6 +74,7 @@ export class ClusterWriter {
     this.#client = client;
     this.#counts = counts;
     this.#options = options;
+    this.#sets = new SetBatcher(client, options.signal);
   }
 
   checkBucketName(name: string): InvalidLine | undefined {
@@ -170,13 +173,13 @@ export class ClusterWriter {
 
   async #write(name: string, line: EntryLine, isAbsent: boolean): Promise<void> {
     const { r, w, strict, signal, onDegraded, convertsCounters } = this.#options;
-    const bucket = name === "" ? this.#client : this.#client.bucket(name);
     const settings = await this.#bucketSettings(name);
     const needsDecimal =
       line.isCounter && convertsCounters && (settings?.consistent || isRedisBucket(name));
     const entry: EntryLine = needsDecimal ? toDecimalCounter(line, Date.now()) : line;
     const { key, value, expiries } = entry;
-    if (settings?.consistent) return this.#writeConsistent(bucket, entry, settings);
+    if (settings?.consistent) return this.#writeConsistent(entry, settings);
+    const bucket = name === "" ? this.#client : this.#client.bucket(name);
     // Under last-write-wins, a put without a context can lose to a delete from a faster clock.
     // Siblings that join another client's write can exceed the sibling limits.
     // The counts of a counter must follow those of its delete, which the coordinator may not have.
@@ -206,7 +209,7 @@ export class ClusterWriter {
   }
 
   /** Passes no context, which would make the write conditional. */
-  async #writeConsistent(bucket: Bucket, entry: EntryLine, settings: BucketRecord): Promise<void> {
+  async #writeConsistent(entry: EntryLine, settings: BucketRecord): Promise<void> {
     const { isBlind, ttlMs, signal } = this.#options;
     const siblings = consistentValues(entry, settings, ttlMs);
     if (siblings.length > 1) {
@@ -215,9 +218,12 @@ export class ClusterWriter {
       const remedy = "keep one value in the input, or use an ordinary bucket";
       throw new ClusterError("INVALID_ARGUMENT", `${problem}; ${remedy}`);
     }
-    if (siblings.length > 0)
-      return repeatIfUnknown(() => bucket.putSiblings(entry.key, siblings, { signal }));
-    if (!isBlind) await repeatIfUnknown(() => bucket.delete(entry.key, { signal }));
+    const [{ key }, { name }] = [entry, settings];
+    if (siblings.length > 0) {
+      const { value, expiresAt = Number.POSITIVE_INFINITY } = siblings[0]!;
+      return repeatIfUnknown(() => this.#sets.set(name, { key, value, expiresAt }));
+    }
+    if (!isBlind) await repeatIfUnknown(() => this.#client.bucket(name).delete(key, { signal }));
     this.#counts.expired += 1;
   }
 }

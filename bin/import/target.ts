@@ -70,6 +70,8 @@ export async function withWriter(
       convertsCounters: true,
       onlyBucket,
       ttlMs,
+      // A node in this process writes four chunks of a `setMany` with one sync.
+      putsInFlightMax: invocation.isLocalNode ? 1024 : undefined,
       ...parseQuorumOptions(invocation),
       onDegraded: () => void degradedCount++,
       onUnconfirmedBucket: (name: string) =>
