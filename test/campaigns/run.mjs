@@ -6,6 +6,7 @@ const usingBuild = {
   adapters: "./adapters/main.mjs",
   adversary: "./adversary.mjs",
   backups: "./transfers/backups.mjs",
+  "batch-kills": "./batch-kills/main.mjs",
   chat: "./chat/main.mjs",
   "deploy-check": "./deploy.mjs",
   drill: "./drill.mjs",
