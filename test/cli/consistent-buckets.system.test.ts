@@ -81,10 +81,14 @@ test("an import creates the bucket, and repeats a write whose outcome is unknown
   writeFileSync(file, (await source.kvctl("export", "--all-buckets")).stdout);
   const target = await startTarget("imported", { dc: "west" });
   const failover = new ClusterError("WRITE_TIMEOUT", "failover", { applied: "maybe" });
-  const put = vi.spyOn(ClusterBucket.prototype, "putSiblings").mockRejectedValueOnce(failover);
-  onTestFinished(() => put.mockRestore());
+  const setMany = vi
+    .spyOn(ClusterBucket.prototype, "setMany")
+    .mockImplementationOnce(async (entries) =>
+      [...entries].map(({ key }) => ({ key, ok: false, error: failover })),
+    );
+  onTestFinished(() => setMany.mockRestore());
   for (const _ of [1, 2]) expect(await target.kvctl("import", file)).toMatchObject({ code: 0 });
-  expect(put).toHaveBeenCalledTimes(5);
+  expect(setMany.mock.calls.slice(1).flatMap(([entries]) => [...entries])).toHaveLength(4);
   await expectCopy(target, "west");
 });
 
