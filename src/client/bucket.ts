@@ -95,7 +95,7 @@ import {
 import { type Outcome, reportIfDegraded } from "./keys/degraded.ts";
 import { KeyRequests, type ReadWriter } from "./keys/key-requests.ts";
 import { ClusterSession } from "./keys/session.ts";
-import { Clear } from "./listings/clear.ts";
+import { Clear, type DeleteKey } from "./listings/clear.ts";
 import { countKeys } from "./listings/count.ts";
 import { scanBucket } from "./listings/scan.ts";
 import { batchKeyOverheadBytes, newBatchMemory } from "./queue/queue-memory.ts";
@@ -422,13 +422,16 @@ export class ClusterBucket
         );
     }
     const copy = copyOf(options);
-    const deleteKey = (name: string) =>
-      reportIfDegraded(
-        this.#deleteAll(name, copy, "clear"),
-        keyOfName(this.#name, name).bytes,
-        copy,
-      );
-    return new Clear(this.#deps, this.#name, copy, deleteKey).start();
+    const deleteKey: DeleteKey = (name, isNeeded) => {
+      const task = new CombinableTask(this.#target, overwriteCombiner, undefined, copy);
+      const run = async (call: QueuedCall) =>
+        (await isNeeded) ? task.run(call) : { existed: false };
+      const deleted = this.#queue(name, "update", 0, copy, isNeeded ? { run } : task, "clear");
+      return reportIfDegraded(deleted as Promise<Deleted>, keyOfName(this.#name, name).bytes, copy);
+    };
+    // A session must learn each tombstone, and only a request validates `w`.
+    const mayDeletePages = this.#target.session === undefined && copy.w === undefined;
+    return new Clear(this.#deps, this.#name, copy, deleteKey, mayDeletePages).start();
   }
 
   scan(

@@ -5,7 +5,7 @@
 
 import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
 import type { DiscardedValues } from "./base/discarded-values.ts";
-import type { Failure } from "./base/failure.ts";
+import type { Failed, Failure } from "./base/failure.ts";
 import type { HealthCause } from "./base/health.ts";
 import type {
   Actor,
@@ -64,6 +64,7 @@ type EventBody =
   | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
   | { readonly kind: "evaluated"; readonly ticket: Ticket; readonly outcome: RedisOutcome }
   | { readonly kind: "pubsub"; readonly call: PubSubCall }
+  | { readonly kind: "delete-page"; readonly call: PageDelete }
   /** The event-loop turn is ending. Follows a `schedule-flush` effect. */
   | { readonly kind: "flush" }
   /** The store found unreadable data in the partition. */
@@ -74,6 +75,15 @@ type EventBody =
   | { readonly kind: "link"; readonly peer: NodeId; readonly up: boolean }
   /** The node is shutting down, and accepts no more work from peers in this role. */
   | { readonly kind: "drain"; readonly role: DrainRole };
+
+/** Asks a sole member to delete distinct keys of one bucket together (consistent/sole-deletes.ts). */
+export interface PageDelete {
+  readonly bucket: string;
+  readonly keys: readonly Key[];
+  readonly deadlineMs: Millis;
+  /** Receives whether each key was deleted. A key with `false` is unchanged. */
+  done(result: readonly boolean[] | Failed): void;
+}
 
 export interface HintAddress {
   readonly key: Key;
@@ -177,6 +187,13 @@ export type StoreWork =
       /** Stores all writes or none, even across a crash. No later `save-meta` overtakes them. */
       readonly isAtomic?: true;
     } & MergeRules)
+  /** Replaces consistent values by tombstones. Outcome: `deleted`. */
+  | {
+      readonly kind: "delete-batch";
+      readonly deletes: readonly StampedDelete[];
+      /** A pure function. Returns `stored` if that has no value, and undefined to skip the key. */
+      tombstoneOf(stored: Versions, stamp: Dot): Versions | undefined;
+    }
   /** Stores the entry as a hint for each target node. Outcome: `durable`. */
   | ({
       readonly kind: "store-hints";
@@ -355,6 +372,12 @@ export interface ReplicatedWrite extends Entry {
   readonly ballot?: Actor;
 }
 
+export interface StampedDelete {
+  readonly key: Key;
+  /** The stamp of the key's tombstone. */
+  readonly stamp: Dot;
+}
+
 /** A write of a `replicate` operation that must not be acknowledged. */
 export interface RejectedWrite {
   /** Position in the operation's `writes`. */
@@ -443,6 +466,11 @@ export type StoreOutcome =
     } & NewlyTooLarge)
   /** Every write that is not in `rejected` is durable. */
   | ({ readonly kind: "replicated"; readonly rejected: readonly RejectedWrite[] } & NewlyTooLarge)
+  /**
+   * Covers the first deletes of a `delete-batch`, and at least one. The store has not tried the others.
+   * A key with `true` is durably absent, and a key with `false` is unchanged.
+   */
+  | { readonly kind: "deleted"; readonly isDeleted: readonly boolean[] }
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {
       readonly kind: "counts";

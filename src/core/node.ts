@@ -113,6 +113,7 @@ const loggedClockStepMsMin = 1_000;
 const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
   "write-batch",
   "replicate",
+  "delete-batch",
   "merge",
   "renew-actor",
 ]);
@@ -121,6 +122,7 @@ const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind
 const timedWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
   "write-batch",
   "replicate",
+  "delete-batch",
   "store-hints",
   "save-meta",
 ]);
@@ -389,6 +391,7 @@ export class Node implements EffectSink {
   }
 
   get hasRequests(): boolean {
+    if (!this.#consistentKeys.soleDeletes.isIdle) return true;
     return this.#coordinator.inFlight > 0 || !this.#transactions.isDrained;
   }
 
@@ -522,6 +525,12 @@ export class Node implements EffectSink {
         break;
       case "pubsub":
         this.#pubsub.call(now, event.call);
+        break;
+      case "delete-page":
+        this.#backgroundBudget.onClientRequest();
+        if (this.#epochs.unsavedRing !== undefined)
+          event.call.done(event.call.keys.map(() => false));
+        else this.#consistentKeys.soleDeletes.start(now, event.call);
         break;
       case "flush":
         this.#pubsub.flush(now);

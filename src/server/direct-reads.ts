@@ -26,7 +26,7 @@ import { sealContext, toClientPage } from "./requests/client-results.ts";
 import type { RequestService } from "./requests/request-service.ts";
 
 export interface DirectReadsDeps {
-  readonly requests: Pick<RequestService, "node" | "isDraining">;
+  readonly requests: Pick<RequestService, "node" | "isDraining" | "deletePage">;
   readonly stats: ProtocolStats;
   readonly core: Pick<Node, "readDirectly" | "planDirectPage">;
   readonly store: DirectStore & Pick<Store, "run">;
@@ -121,6 +121,10 @@ export class DirectReads {
     const [fastest, trace] = [node.id, undefined];
     const result = { kind: "stored", context, fastest, acks: 1, version, trace } as const;
     return { result, signedContext: sealContext(node, result, key) };
+  }
+
+  deletePage(keys: readonly Key[], deadlineMs: number): Promise<readonly boolean[]> | undefined {
+    return this.#deps.requests.deletePage(keys, deadlineMs);
   }
 
   resolve<T>(value: T): Promise<T> {

@@ -13,6 +13,7 @@ import type {
   Effect,
   Event,
   Notice,
+  PageDelete,
   StoreOutcome,
   StoreWork,
 } from "../core/events.ts";
@@ -117,6 +118,12 @@ export class Driver {
     for (const { command } of requests) counters.requests.increment(command.kind);
     this.#ticker.markActive();
     this.#dispatchInBatch({ kind: "request-batch", now: this.#now(), requests });
+  }
+
+  onPageDelete(call: PageDelete): void {
+    this.#deps.counters.requests.increment("batch");
+    this.#ticker.markActive();
+    this.#dispatchInBatch({ kind: "delete-page", now: this.#now(), call });
   }
 
   onPubSubCall(call: PubSubCall): void {

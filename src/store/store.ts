@@ -92,7 +92,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read-batch" | "write-batch" | "merge" | "replicate")
+  | ("read-batch" | "write-batch" | "merge" | "replicate" | "delete-batch")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark")
   | ("changes" | "end-poll");
 
@@ -349,6 +349,9 @@ export class Store {
         return;
       case "replicate":
         this.#writer.replicate(work, done);
+        return;
+      case "delete-batch":
+        this.#writer.deleteBatch(work, done);
         return;
       case "renew-actor":
         // The partition was assigned to this node. Cancel any deletion, which would lose new

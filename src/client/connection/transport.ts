@@ -24,6 +24,8 @@ export interface DirectReader {
   page(command: CommandOf<"range">): Promise<ResultOf<"page"> | undefined>;
   /** Returns the reply that a write of a batch would have had alone. A batch's result has no contexts. */
   writeReply(key: Key, version: string | undefined, hasValue: boolean): NodeReply;
+  /** Resolves with whether each key was deleted. Returns undefined if each key needs a request. */
+  deletePage(keys: readonly Key[], deadlineMs: number): Promise<readonly boolean[]> | undefined;
   /** Resolves in a later turn if the last read left no time, so that a loop of reads lets timers run. */
   resolve<T>(value: T): Promise<T>;
 }

@@ -12,6 +12,10 @@ export class AbandonedTransactions {
   /** For each key, the number of those transactions that write it. */
   readonly #counts = new Map<string, number>();
 
+  get isEmpty(): boolean {
+    return this.#calls.size === 0;
+  }
+
   has(call: Call): boolean {
     return this.#calls.has(call);
   }

@@ -152,6 +152,10 @@ export class CallDispatcher {
     });
   }
 
+  get hasAbandonedTransactions(): boolean {
+    return !this.#abandoned.isEmpty;
+  }
+
   /** Lets later writes use the keys of an abandoned transaction that a `resolve` has ended. */
   release(write: SentWrite): void {
     const call = this.#abandoned.callOf(write);

@@ -6,21 +6,34 @@
  * Example: a program calls clear() and then set("z", 1), while the clear is still at "a". The client
  * queues delete("z") ahead of the set. When the listing reaches "z", the clear skips it, so the new
  * value stays.
+ *
+ * A sole member in this thread deletes each page of keys at once, without the queue. The page omits the
+ * keys that have a pending call or an early delete. The early delete of a key in the running page waits
+ * for the page, and is sent only if the node has skipped that key.
  */
 import { AsyncResource } from "node:async_hooks";
-import { deleteScannedKeys } from "../../calls/clear.ts";
+import { addAbortListener } from "node:events";
+import { deleteScannedKeys, type KeyPages } from "../../calls/clear.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
 import type { ClearOptions, Deleted } from "../api.ts";
 import type { ClientDeps, PendingClear } from "../client-deps.ts";
 import { NameRange } from "../convert/key-names.ts";
+import { abortedError } from "../dispatch/call.ts";
 import type { QueuedCall, Task } from "../queue/queued-call.ts";
 import { keylessLane } from "../timing/lane.ts";
 import { bucketPages, toScanSpec, waitForEarlierWrites } from "./scan.ts";
 import type { ScanPosition } from "./scan-cursor.ts";
 import type { ScanSpec } from "./scan-pages.ts";
 
-type DeleteKey = (name: string) => Promise<Deleted>;
+/** Queues the delete at once. With `isNeeded`, sends it only if that resolves to true. */
+export type DeleteKey = (name: string, isNeeded?: Promise<boolean>) => Promise<Deleted>;
+
+/** Keys that the node was asked to delete together, in key order. */
+interface DirectPage {
+  readonly names: readonly string[];
+  readonly isDeleted: Promise<readonly boolean[]>;
+}
 
 const deletesPerBatch = 256;
 let clearCount = 0;
@@ -35,13 +48,22 @@ export class Clear implements PendingClear, Task<number> {
   readonly #position: ScanPosition = { order: "key", after: undefined };
   /** The deletes that later calls have caused. */
   readonly #earlyDeletes = new Map<string, Promise<Deleted>>();
+  readonly #mayDeletePages: boolean;
+  #page: DirectPage | undefined;
   #lastDeletedName = "";
   #hasDeleted = false;
 
-  constructor(deps: ClientDeps, bucket: string, options: ClearOptions, deleteKey: DeleteKey) {
+  constructor(
+    deps: ClientDeps,
+    bucket: string,
+    options: ClearOptions,
+    deleteKey: DeleteKey,
+    mayDeletePages: boolean,
+  ) {
     this.#scan = { ...toScanSpec(bucket, options), bucket, keysOnly: true };
     this.range = new NameRange(bucket, this.#scan.range);
     this.#deps = deps;
+    this.#mayDeletePages = mayDeletePages;
     // A delete must not count as a call of the function whose call has caused it.
     this.#deleteKey = AsyncResource.bind(deleteKey);
   }
@@ -70,7 +92,16 @@ export class Clear implements PendingClear, Task<number> {
   beforeCall(name: string): void {
     if (!this.range.has(name) || name <= this.#lastDeletedName) return;
     if (this.#earlyDeletes.has(name)) return;
-    const deleted = this.#deleteKey(name);
+    const index = this.#page?.names.indexOf(name) ?? -1;
+    // After a failure, the page may have deleted the key, which must not be deleted twice.
+    const isNeeded =
+      index < 0
+        ? undefined
+        : this.#page!.isDeleted.then(
+            (all) => !all[index],
+            () => false,
+          );
+    const deleted = this.#deleteKey(name, isNeeded);
     // `run` reports the failure.
     deleted.catch(() => undefined);
     this.#earlyDeletes.set(name, deleted);
@@ -78,14 +109,18 @@ export class Clear implements PendingClear, Task<number> {
 
   async run(call: QueuedCall): Promise<number> {
     let skippedCount = 0;
-    const count = await deleteScannedKeys(this.#keys(call), deletesPerBatch, (key) => {
-      const name = toMapKey(key);
-      // Later listings wait for this call.
-      call.deadline.restart();
-      if (this.#position.order === "key") this.#lastDeletedName = name;
-      const early = this.#earlyDeletes.get(name);
-      if (early !== undefined) skippedCount += 1;
-      return early ?? this.#deleteKey(name);
+    const count = await deleteScannedKeys(this.#pages(call), {
+      batchSize: deletesPerBatch,
+      deletePage: (keys) => this.#deletePage(keys, call),
+      deleteKey: (key) => {
+        const name = toMapKey(key);
+        // Later listings wait for this call.
+        call.deadline.restart();
+        if (this.#position.order === "key") this.#lastDeletedName = name;
+        const early = this.#earlyDeletes.get(name);
+        if (early !== undefined) skippedCount += 1;
+        return early ?? this.#deleteKey(name);
+      },
     });
     this.#hasDeleted = count > 0;
     this.#deps.clears.delete(this);
@@ -93,10 +128,39 @@ export class Clear implements PendingClear, Task<number> {
     return count - skippedCount + early.filter(({ existed }) => existed).length;
   }
 
-  async *#keys(call: QueuedCall): AsyncGenerator<Key> {
+  /** Returns the keys that need an ordinary delete. */
+  async #deletePage(keys: readonly Key[], call: QueuedCall): Promise<readonly Key[]> {
+    const { directReader, queue } = this.#deps;
+    const { deadline, signal } = call;
+    const node = this.#mayDeletePages && this.#position.order === "key" && directReader?.();
+    if (!node || signal?.aborted) return keys;
+    const [idle, names]: [Key[], string[]] = [[], []];
+    for (const key of keys) {
+      const name = toMapKey(key);
+      if (this.#earlyDeletes.has(name) || !queue.mayWriteDirectly(name)) continue;
+      idle.push(key);
+      names.push(name);
+    }
+    const running = node.deletePage(idle, deadline.timeoutMs);
+    if (running === undefined) return keys;
+    this.#page = { names, isDeleted: running };
+    const aborted = Promise.withResolvers<never>();
+    using _ =
+      signal && addAbortListener(signal, () => aborted.reject(abortedError(signal, "maybe")));
+    const isDeleted = await Promise.race([running, aborted.promise]);
+    deadline.restart();
+    let at = 0;
+    return keys.filter((key) => key !== idle[at] || !isDeleted[at++]);
+  }
+
+  async *#pages(call: QueuedCall): KeyPages {
     const scan = this.#scan;
     await waitForEarlierWrites(this.#deps, scan, scan.bucket, call);
-    for await (const { entries } of bucketPages(this.#deps, scan, scan.bucket, this.#position))
-      for (const { key } of entries) yield key;
+    for await (const { entries } of bucketPages(this.#deps, scan, scan.bucket, this.#position)) {
+      yield entries;
+      if (this.#page === undefined) continue;
+      this.#lastDeletedName = toMapKey(entries.at(-1)!.key);
+      this.#page = undefined;
+    }
   }
 }

@@ -164,6 +164,11 @@ export class CallQueue {
     return this.#order.has(name);
   }
 
+  /** Like `mayBypass`, for a write. It must also follow a failed transaction that may still be running. */
+  mayWriteDirectly(name: string): boolean {
+    return !this.#isClosed && !this.#order.has(name) && !this.#dispatcher.hasAbandonedTransactions;
+  }
+
   /** Runs the task in its turn. Throws synchronously if the call is refused. */
   run<T>(spec: CallSpec, task: Task<T>): Promise<T> {
     const { keys, access, lane, limits, isInBatch = false } = spec;

@@ -15,6 +15,7 @@ import { Promises } from "./promises.ts";
 import { RebuildFence } from "./rebuild-fence.ts";
 import { RemoteCopies } from "./remote-copies.ts";
 import { Rounds } from "./rounds.ts";
+import { SoleDeletes } from "./sole-deletes.ts";
 
 export interface ConsistentDeps
   extends NodeContext,
@@ -38,6 +39,7 @@ export interface ConsistentDeps
 
 export class ConsistentKeys {
   readonly snapshots: LocalSnapshots;
+  readonly soleDeletes: SoleDeletes;
   readonly #deps: ConsistentDeps;
   readonly #promises: Promises;
   readonly #acceptor: BallotAcceptor;
@@ -84,6 +86,13 @@ export class ConsistentKeys {
     this.#leader = new Leader({
       remoteCopies: this.#remoteCopies,
       rounds,
+      promises,
+      elections: this.#elections,
+      isComplete,
+      ...deps,
+    });
+    this.soleDeletes = new SoleDeletes({
+      leader: this.#leader,
       promises,
       elections: this.#elections,
       isComplete,
@@ -166,6 +175,7 @@ export class ConsistentKeys {
   tick(now: Millis): void {
     this.snapshots.tick(now);
     this.#rounds.tick(now);
+    this.soleDeletes.tick(now);
     this.#elections.answerClaims(now);
     this.#leader.checkWriteGroups(now);
     this.#leader.retryParked();

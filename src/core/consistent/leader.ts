@@ -170,6 +170,15 @@ export class Leader {
     if (!this.#groups.add(task)) this.#enqueue(task);
   }
 
+  /** Makes the later requests of an idle key wait until `release`. Returns undefined if the key is busy. */
+  hold(key: Key): KeyQueue | undefined {
+    return this.#queues.find(key) === undefined ? this.#queues.create(key) : undefined;
+  }
+
+  release(queue: KeyQueue): void {
+    this.#continue(queue);
+  }
+
   #enqueue(task: KeyTask): void {
     const queue = this.#queues.add(task);
     if (queue !== undefined) this.#schedule(queue);

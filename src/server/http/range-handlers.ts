@@ -1,5 +1,4 @@
 /** Handles the listing of keys and the deletion of a prefix. */
-import type { Key } from "../../core/base/key.ts";
 import { pageKeysMax } from "../../core/base/limits.ts";
 import type { PageEntry } from "../../core/commands.ts";
 import type { NumberVerdict } from "../../core/updates/counter.ts";
@@ -77,17 +76,17 @@ export async function deletePrefix(
   return jsonResponse({ deleted: await operations.deleteAll(scanKeys(request, query), query) });
 }
 
-/** Yields the keys that a request deletes. Stops if the caller closes its connection. */
+/** Yields the pages of keys that a request deletes. Stops if the caller closes its connection. */
 export async function* scanKeys(
   { operations, message }: AuthenticatedRequest,
   query: Query,
-): AsyncGenerator<Key> {
+): AsyncGenerator<readonly PageEntry[]> {
   const listing = { ...query, bucket: query.bucket ?? "", limit: pageKeysMax, keysOnly: true };
   let cursor: string | undefined;
   do {
     if (message.socket.destroyed) throw new ClusterError("ABORTED", "the connection was closed");
     const page = await operations.listPage({ ...listing, cursor });
-    for (const { key } of page.entries) yield key;
+    yield page.entries;
     cursor = page.next;
   } while (cursor !== undefined);
 }

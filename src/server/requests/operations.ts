@@ -13,7 +13,7 @@ import {
   sleep,
 } from "../../../native-free-engine/base/real-timers.ts";
 import { checkedKey, toWireTtl } from "../../calls/arguments.ts";
-import { deleteScannedKeys } from "../../calls/clear.ts";
+import { deleteScannedKeys, type KeyPages } from "../../calls/clear.ts";
 import { Context } from "../../calls/context.ts";
 import { type DroppedBucket, dropBucket } from "../../calls/drop-bucket.ts";
 import { newOperation, type RenewedIds, renewIds } from "../../calls/operation-ids.ts";
@@ -23,7 +23,7 @@ import { statusJson } from "../../calls/status-json.ts";
 import type { WatchHost } from "../../calls/watch-feed.ts";
 import { chooseWrite, type Expiry, replacementOf, wireExpiryOf } from "../../calls/writes.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
-import { asUncertain, type Failed } from "../../core/base/failure.ts";
+import { asUncertain } from "../../core/base/failure.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import {
   deadlineMsDefault,
@@ -53,12 +53,17 @@ import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import { noOperations } from "../../core/versions/operations.ts";
 import type { Entry } from "../../core/versions/versions.ts";
-import { ClusterError, invalidArgument, isClusterCode, isClusterError } from "../../errors.ts";
-import type { Caller } from "../auth/authorization.ts";
+import { invalidArgument, isClusterError } from "../../errors.ts";
+import { authorizeCommand, type Caller } from "../auth/authorization.ts";
 import type { IdempotentCall } from "./idempotent-writes.ts";
 import { type Listing, type ListingPage, listPage } from "./key-listing.ts";
 import { databaseBuckets } from "./redis-databases.ts";
-import type { ClientRequest, RequestService, SignedResult } from "./request-service.ts";
+import {
+  type ClientRequest,
+  type RequestService,
+  type SignedResult,
+  toError,
+} from "./request-service.ts";
 import { readTokenPage, type TokenListing, type TokenPage } from "./token-listing.ts";
 
 export interface CallOptions {
@@ -259,11 +264,31 @@ export class Operations {
   }
 
   /** Deletes the keys as the client's `clear` does, and returns their number. */
-  deleteAll(keys: AsyncIterable<Key>, options: CallOptions): Promise<number> {
-    return deleteScannedKeys(keys, deletesPerBatch, async (key) => {
-      const attempt = () => this.write({ key, value: undefined }, options);
-      return (await retryIfOverloaded(attempt, options)).result;
+  deleteAll(pages: KeyPages, options: CallOptions): Promise<number> {
+    return deleteScannedKeys(pages, {
+      batchSize: deletesPerBatch,
+      deletePage: (keys) => this.#deletePage(keys, options),
+      deleteKey: async (key) => {
+        const attempt = () => this.write({ key, value: undefined }, options);
+        return (await retryIfOverloaded(attempt, options)).result;
+      },
     });
+  }
+
+  /** Returns the keys that need an ordinary delete, which also reports a forbidden key or an invalid `w`. */
+  async #deletePage(keys: readonly Key[], options: CallOptions): Promise<readonly Key[]> {
+    const command = updateCommand(
+      keys[0]!,
+      { kind: "delete", condition: undefined },
+      {},
+      0,
+      undefined,
+    );
+    const isForbidden = (key: Key): boolean =>
+      authorizeCommand(this.#caller.principal, { ...command, key }) !== undefined;
+    if (options.w !== undefined || keys.some(isForbidden)) return keys;
+    const isDeleted = await this.#requests.deletePage(keys, timeoutMsOf(options));
+    return keys.filter((_, index) => !isDeleted?.[index]);
   }
 
   /** Validates and authorizes a key, so that a forbidden write neither buffers its value nor reads. */
@@ -359,11 +384,7 @@ export class Operations {
   }
 
   /** Deletes the keys that `listKeys` yields, then the bucket's settings. `name` must be valid. */
-  dropBucket(
-    name: string,
-    listKeys: () => AsyncIterable<Key>,
-    options: CallOptions,
-  ): Promise<DroppedBucket> {
+  dropBucket(name: string, listKeys: () => KeyPages, options: CallOptions): Promise<DroppedBucket> {
     return dropBucket(this, { name, clear: () => this.deleteAll(listKeys(), options) }, options);
   }
 
@@ -681,8 +702,4 @@ function redisAtomicCommand(
 ): Command {
   const gets = keys.map((key) => ({ key, update: undefined, condition: undefined }));
   return { ...atomicCommand(gets, newOperation(), deadlineMs), redis: { update, revisions }, sent };
-}
-
-function toError({ code, message, applied, index }: Failed): ClusterError {
-  return new ClusterError(isClusterCode(code) ? code : "INTERNAL", message, { applied, index });
 }

@@ -30,16 +30,16 @@ import {
   type SendTime,
 } from "../../core/commands.ts";
 import { contextFor } from "../../core/consistent/register.ts";
-import type { BatchedRequest } from "../../core/events.ts";
+import type { BatchedRequest, PageDelete } from "../../core/events.ts";
 import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
-import type { RingState } from "../../core/ring/ring-state.ts";
+import { isSoleMember, type RingState } from "../../core/ring/ring-state.ts";
 import { isDecimal } from "../../core/updates/counter.ts";
 import { removeUnsupportedMarks } from "../../core/updates/write-marks.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
-import { ClusterError, isError } from "../../errors.ts";
+import { ClusterError, isClusterCode, isError } from "../../errors.ts";
 import {
   authorizeCommand,
   type Caller,
@@ -88,6 +88,7 @@ export interface ServingNode {
   submit(id: RequestId, command: Command, by: string, caller?: CallerId): void;
   /** Like `submit`, but the core runs the commands as one event. */
   submitBatch(requests: readonly BatchedRequest[]): void;
+  deletePage(call: PageDelete): void;
   /** Handles commands that the server intercepts, such as join. Returns false for others. */
   handleLocally(command: CommandOf<"admin">, by: string, answer: ResultCallback): boolean;
 }
@@ -140,7 +141,8 @@ export class RequestService {
   readonly #submitted = new NumberTable<ClientRequest | ResultCallback>();
   /** The polls of watches, for which a drain does not wait. */
   readonly #polls = new NumberTable<ResultCallback>();
-  readonly #pubSubCalls = new NumberTable<(failure: Failed) => void>();
+  /** The calls that the core answers through their own callbacks. Each function fails its call. */
+  readonly #directCalls = new NumberTable<(failure: Failed) => void>();
   #node: ServingNode | undefined;
   #lastRequestId: RequestId = 0;
   /** Collects the single-key commands during `inBatch`. */
@@ -324,6 +326,29 @@ export class RequestService {
     }
   }
 
+  /**
+   * Deletes distinct keys of one bucket together, without authorization. Resolves with whether each key was
+   * deleted. Returns undefined unless the node is a sole member, and the bucket is consistent.
+   */
+  deletePage(keys: readonly Key[], deadlineMs: Millis): Promise<readonly boolean[]> | undefined {
+    const [node, bucket] = [this.#node, keys[0]?.bucket];
+    if (node === undefined || bucket === undefined || this.isDraining) return undefined;
+    const ring = node.ring();
+    if (!isSoleMember(ring, node.id) || !consistentBucketsOf(ring).has(bucket)) return undefined;
+    return new Promise((resolve, reject) => {
+      const id = ++this.#lastRequestId;
+      const settle: PageDelete["done"] = (result) => {
+        this.release();
+        if ("kind" in result) reject(toError(result));
+        else resolve(result);
+      };
+      this.hold();
+      this.#directCalls.add(id, settle);
+      const done: PageDelete["done"] = (result) => this.#directCalls.take(id) && settle(result);
+      node.deletePage({ bucket, keys, deadlineMs, done });
+    });
+  }
+
   /** Calls either `call.done`, or `onFailure` if the node is overloaded or stops first. */
   callPubSub(call: PubSubCall, onFailure: (failure: Failed) => void): void {
     if (this.#state === "closed") {
@@ -338,10 +363,10 @@ export class RequestService {
     }
     this.#publishingBytes += bytes;
     const id = ++this.#lastRequestId;
-    this.#pubSubCalls.add(id, onFailure);
+    this.#directCalls.add(id, onFailure);
     const done = (result: never): void => {
       this.#publishingBytes -= bytes;
-      if (this.#pubSubCalls.take(id)) call.done(result);
+      if (this.#directCalls.take(id)) call.done(result);
     };
     this.node.pubsub.call({ ...call, done } as PubSubCall);
   }
@@ -414,7 +439,7 @@ export class RequestService {
     this.#pauses.stop();
     for (const id of [...this.#submitted.keys(), ...this.#polls.keys()])
       this.reply(id, interruptedFailure());
-    for (const id of this.#pubSubCalls.keys()) this.#pubSubCalls.take(id)?.(interruptedFailure());
+    for (const id of this.#directCalls.keys()) this.#directCalls.take(id)?.(interruptedFailure());
   }
 
   /** Authorizes and returns the command for the core. A write gets its verified context and send time. */
@@ -462,6 +487,10 @@ export class RequestService {
       request.answer(toClientPage(this.node, result, command), undefined);
     else request.answer(result, undefined);
   }
+}
+
+export function toError({ code, message, applied, index }: Failed): ClusterError {
+  return new ClusterError(isClusterCode(code) ? code : "INTERNAL", message, { applied, index });
 }
 
 function interruptedFailure(): Failed {

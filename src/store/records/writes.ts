@@ -10,6 +10,7 @@ import type {
   ClientWrite,
   MergeRules,
   RejectedWrite,
+  StampedDelete,
   StoreOutcome,
   StoreWorkOf,
 } from "../../core/events.ts";
@@ -44,6 +45,7 @@ import { selfTarget } from "../encoding/keyspace.ts";
 import type { OutcomeCallback, OutcomeQueue } from "../outcomes.ts";
 import type { StoreContext } from "../store-context.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";
+import { deleteBatch } from "./delete-batch.ts";
 import type { CachedRecord } from "./record-cache.ts";
 import type { RecordStore } from "./record-store.ts";
 import { type BatchItem, WriteBatches } from "./write-batches.ts";
@@ -168,6 +170,13 @@ export class StoreWriter {
         outcomes.deliver(done, isNews ? { ...outcome, newlyTooLarge } : outcome);
       },
     });
+  }
+
+  deleteBatch(work: StoreWorkOf<"delete-batch">, done: OutcomeCallback): void {
+    const { records, outcomes } = this.#deps;
+    const isFenced = ({ key, stamp }: StampedDelete): boolean =>
+      stamp.actor < this.#highestCollectedBallot(key);
+    deleteBatch({ records, outcomes, batches: this.#batches, isFenced }, work, done);
   }
 
   /** Returns true if the key was not listed yet. */

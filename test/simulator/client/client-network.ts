@@ -4,6 +4,7 @@
  */
 import type { Client, ConnectOptions } from "../../../src/client/api.ts";
 import { openClient } from "../../../src/client/client.ts";
+import { failed } from "../../../src/core/base/failure.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { signContext, verifyContext } from "../../../src/core/protocol/signed-context.ts";
@@ -320,6 +321,16 @@ export class ClientNetwork {
           ]),
         );
       },
+      deletePage: (call) => {
+        // Unlike a real opener, a simulated one outlives its node's process.
+        const interrupt = (): void => {
+          this.cluster.timeline.markAsyncWork();
+          call.done(failed("CLOSED", "the node's process has ended", { applied: "maybe" }));
+        };
+        if (host.incarnation !== incarnation) return interrupt();
+        listener.resets.push(interrupt);
+        this.cluster.deletePage(host.id, call);
+      },
       handleLocally: ({ name }, _by, answer) => {
         if (name.startsWith("audit-")) answer({ kind: "answer", json: "{}" });
         return name.startsWith("audit-");
@@ -346,7 +357,7 @@ export class ClientNetwork {
       store: incarnation.store,
       clock: incarnation.clock,
     });
-    const listener = { clients, requests, directReads, gate, resets: [] };
+    const listener: Listener = { clients, requests, directReads, gate, resets: [] };
     this.#listeners.set(incarnation, listener);
     return listener;
   }

@@ -9,7 +9,7 @@ import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { PubSubCall } from "../../../src/core/base/pubsub-messages.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Command, KeyCommand, Result } from "../../../src/core/commands.ts";
-import type { Effect, Notice } from "../../../src/core/events.ts";
+import type { Effect, Notice, PageDelete } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import {
   currentMemberIds,
@@ -499,6 +499,16 @@ export class SimCluster {
       kind: "pubsub",
       call: { ...call, done } as PubSubCall,
     });
+  }
+
+  deletePage(id: NodeId, call: PageDelete): void {
+    const host = this.#hosts.get(id);
+    if (host?.incarnation === undefined) return;
+    const done: PageDelete["done"] = (result) => {
+      this.timeline.markAsyncWork();
+      call.done(result);
+    };
+    this.#driver.step(host, host.incarnation, { kind: "delete-page", call: { ...call, done } });
   }
 
   /** Like `submit`, but passes the commands as one event. */

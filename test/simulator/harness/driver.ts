@@ -172,6 +172,7 @@ function deliver(driver: Driver, event: UntimedEvent): void {
     driver.onRequest(event.id, event.command, event.by ?? "", event.caller);
   else if (event.kind === "request-batch") driver.onRequestBatch(event.requests);
   else if (event.kind === "pubsub") driver.onPubSubCall(event.call);
+  else if (event.kind === "delete-page") driver.onPageDelete(event.call);
   else if (event.kind === "damage") driver.onDamage(event.partition);
   else if (event.kind === "drain") driver.drain(event.role);
   else if (event.kind === "link") driver.onLinkChanged(event.peer, event.up);

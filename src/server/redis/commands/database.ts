@@ -84,12 +84,11 @@ async function countKeys(session: Session): Promise<Reply> {
 async function flush(session: Session, args: Argv, buckets: readonly string[]): Promise<Reply> {
   for (const bucket of buckets) session.checkKeyAccess("flushall", bucket, "");
   checkFlushMode(args);
-  async function* allKeys() {
+  async function* allPages() {
     for (const bucket of buckets)
-      for await (const { entries } of pagesOf(session, bucket))
-        yield* entries.map(({ key }) => key);
+      for await (const { entries } of pagesOf(session, bucket)) yield entries;
   }
-  await operationsOf(session).deleteAll(allKeys(), {});
+  await operationsOf(session).deleteAll(allPages(), {});
   return ok;
 }
 

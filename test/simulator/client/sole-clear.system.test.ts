@@ -1,0 +1,224 @@
+/** A sole member deletes each page of a `clear` with one store operation, for a client in its own thread. */
+import { expect, test } from "vitest";
+import type { Bucket } from "../../../src/client/api.ts";
+import { keyOf } from "../../../src/core/base/key.ts";
+import { Operations } from "../../../src/server/requests/operations.ts";
+import { fill } from "../consistent/scenario.ts";
+import { type BucketScenario, runInBucket } from "./scenario.ts";
+
+const names = ["a", "b", "c", "d"];
+
+/** Runs `body` with a bucket of the client in the node's thread. Each key of `names` has the value 1. */
+function runSole(body: (s: BucketScenario, bucket: Bucket<unknown>) => Promise<void>) {
+  return runInBucket("consistent", { nodes: 1 }, async (s) => {
+    const bucket = await s.via<unknown>([1]);
+    await s.settle(bucket.setMany(names.map((name) => [name, 1] as const)));
+    await body(s, bucket);
+  });
+}
+
+/** Collects the number of keys of each write that the node sends to its store. */
+function recordWrites({ cluster }: BucketScenario, onPage = (): void => {}): string[] {
+  const writes: string[] = [];
+  cluster.beforeEffect = (node, effect) => {
+    if (node !== 1 || effect.kind !== "store") return;
+    const { work } = effect;
+    if (work.kind === "replicate") writes.push(`${work.writes.length} alone`);
+    if (work.kind !== "delete-batch") return;
+    writes.push(`${work.deletes.length} together`);
+    onPage();
+  };
+  return writes;
+}
+
+/** Starts a clear, and returns once its page waits for a disk whose syncs take `syncMs`. */
+async function startSlowClear(s: BucketScenario, clear: () => Promise<number>, syncMs: number) {
+  const writes = recordWrites(s);
+  s.cluster.setSyncDelay(1, syncMs);
+  const outcome = clear().catch(({ code, applied }) => ({ code, applied }));
+  await s.cluster.runUntil(() => writes.length > 0);
+  return { outcome, writes };
+}
+
+async function valuesOf(s: BucketScenario, bucket: Bucket<unknown>): Promise<unknown[]> {
+  return (await s.settle(bucket.getMany(names))).map(({ value }) => value);
+}
+
+const absent = names.map(() => undefined);
+
+test("a clear writes each page once, counts its keys, and lets later versions rise", () =>
+  runSole(async (s, bucket) => {
+    const { version } = await s.settle(bucket.set("b", 2));
+    const writes = recordWrites(s);
+    expect(await s.settle(bucket.clear({ gte: "b" }))).toBe(3);
+    expect(writes).toEqual(["3 together"]);
+    expect(await valuesOf(s, bucket)).toEqual([1, undefined, undefined, undefined]);
+    await expect(s.settle(bucket.set("b", 3, { ifVersion: version }))).rejects.toMatchObject({
+      code: "PRECONDITION_FAILED",
+    });
+    expect((await s.settle(bucket.set("b", 3))).version! > version!).toBe(true);
+  }));
+
+test("a clear reads large values a few at a time", () =>
+  runSole(async (s, bucket) => {
+    const value = "v".repeat(132 << 10);
+    for (let i = 0; i < 40; i++) await s.settle(bucket.set(`large/${i}`, value));
+    const writes = recordWrites(s);
+    expect(await s.settle(bucket.clear({ prefix: "large/" }))).toBe(40);
+    expect(writes).toEqual(["40 together", "8 together"]);
+    expect(await s.settle(bucket.count())).toBe(names.length);
+  }));
+
+test("a watch reports each key of a page as deleted", () =>
+  runSole(async (s, bucket) => {
+    const events: string[] = [];
+    const watch = bucket.watch({ prefix: "" });
+    const reading = (async () => {
+      for await (const event of watch)
+        if ("key" in event) events.push(`${event.type} ${Buffer.from(event.key)}`);
+    })();
+    await s.cluster.run(1_000);
+    events.length = 0;
+    await s.settle(bucket.clear());
+    await s.cluster.run(1_000);
+    expect(events.sort()).toEqual(names.map((name) => `delete ${name}`));
+    await s.settle(Promise.all([watch.return(), reading]));
+  }));
+
+test("a tombstone keeps the receipt of another client's write", () =>
+  runSole(async (s, bucket) => {
+    const other = await s.via([1]);
+    await s.settle(other.increment("a"));
+    const stored = () =>
+      s.cluster.hostOf(1)!.incarnation!.store.readDirectly(keyOf(s.kind, Buffer.from("a")))!;
+    const receiptBytes = stored().receipts!.length;
+    await s.settle(bucket.clear());
+    expect(stored().siblings).toEqual([]);
+    expect(stored().receipts).toHaveLength(receiptBytes);
+  }));
+
+test("a call during a page follows it, and deletes its key no second time", () =>
+  runSole(async (s, bucket) => {
+    const other = await s.via([1]);
+    const { outcome, writes } = await startSlowClear(s, () => bucket.clear(), 50);
+    const later = Promise.all([other.set("b", 2), bucket.increment("c"), bucket.get("d")]);
+    await s.cluster.run(20);
+    const last = bucket.get("b");
+    expect(await s.settle(outcome)).toBe(4);
+    await s.settle(Promise.all([later, last]));
+    expect(writes[0]).toMatch(/together/);
+    expect(await valuesOf(s, bucket)).toEqual([undefined, 2, 1, undefined]);
+  }));
+
+test("a page omits a key that the client has set since it called clear", () =>
+  runSole(async (s, bucket) => {
+    const writes = recordWrites(s);
+    const [count] = await s.settle(Promise.all([bucket.clear(), bucket.set("c", 2)]));
+    expect(count).toBe(4);
+    expect(writes).toContain("3 together");
+    expect(await valuesOf(s, bucket)).toEqual([undefined, undefined, 2, undefined]);
+  }));
+
+test("a page skips a key whose increment is in progress, which an ordinary delete then follows", () =>
+  runSole(async (s, bucket) => {
+    const other = await s.via([1]);
+    const requests = s.network.requestServiceOf(1)!;
+    const writes = recordWrites(s);
+    s.cluster.setSyncDelay(1, 50);
+    const increment = other.increment("a");
+    await s.cluster.runUntil(() => writes.length > 0);
+    const keys = names.map((name) => keyOf(s.kind, Buffer.from(name)));
+    expect(await s.settle(requests.deletePage(keys, 5_000)!)).toEqual([false, true, true, true]);
+    await s.settle(increment);
+    expect(await s.settle(bucket.clear())).toBe(1);
+    expect(await valuesOf(s, bucket)).toEqual(absent);
+  }));
+
+test.each([0, 0.5, 1])(
+  "a power cut during a page leaves each key whole, if %f of the unsynced data survives",
+  (survival) =>
+    runSole(async (s, bucket) => {
+      const { outcome } = await startSlowClear(s, () => bucket.clear(), 1_000);
+      await s.cluster.run(10);
+      s.cluster.crash(1, survival);
+      expect(await s.settle(outcome)).toEqual({ code: "CLOSED", applied: "maybe" });
+      s.cluster.setSyncDelay(1, 0);
+      await s.cluster.restart(1);
+      const left = (await valuesOf(s, bucket)).filter((value) => value === 1).length;
+      expect(await s.settle(bucket.clear())).toBe(left);
+      s.cluster.crash(1, 0);
+      await s.cluster.restart(1);
+      expect(await valuesOf(s, bucket)).toEqual(absent);
+    }),
+);
+
+test("a page on a stalled disk times out or is aborted, and no read sees it before its sync", () =>
+  runSole(async (s, bucket) => {
+    const { outcome } = await startSlowClear(s, () => bucket.clear({ lt: "c" }), Infinity);
+    const controller = new AbortController();
+    const { signal } = controller;
+    const second = await startSlowClear(s, () => bucket.clear({ gte: "c", signal }), Infinity);
+    controller.abort();
+    expect(await s.settle(second.outcome)).toEqual({ code: "ABORTED", applied: "maybe" });
+    expect(await s.settle(outcome)).toEqual({ code: "WRITE_TIMEOUT", applied: "maybe" });
+    await expect(s.settle(bucket.get("a", { timeoutMs: 500 }))).rejects.toThrow();
+    s.cluster.setSyncDelay(1, 0);
+    expect(await valuesOf(s, bucket)).toEqual(absent);
+  }));
+
+test("a clear on a disk without any space fails as not applied", () =>
+  runSole(async (s, bucket) => {
+    await fill(s, 1, 0);
+    await expect(s.settle(bucket.clear())).rejects.toMatchObject({
+      code: "DISK_FULL",
+      applied: "no",
+    });
+    expect(await valuesOf(s, bucket)).toEqual([1, 1, 1, 1]);
+  }));
+
+test.each([0, 20, 60, 150])("no value returns if a join begins %i ms before a clear", (delayMs) =>
+  runSole(async (s, bucket) => {
+    const { cluster } = s;
+    cluster.setSyncDelay(1, 20);
+    const cleared = new Promise((resolve) =>
+      cluster.timeline.after(delayMs, () => resolve(bucket.clear())),
+    );
+    await cluster.join(1);
+    expect(await s.settle(cleared)).toBe(4);
+    expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    await cluster.admin(1, "leave", { node: 1 });
+    expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    expect(await valuesOf(s, await s.via([2]))).toEqual(absent);
+  }),
+);
+
+test("a member of a larger cluster deletes no page", () =>
+  runInBucket("consistent", { nodes: 3 }, async (s) => {
+    const bucket = await s.via([1]);
+    await s.settle(bucket.setMany(names.map((name) => [name, 1] as const)));
+    const keys = names.map((name) => keyOf(s.kind, Buffer.from(name)));
+    for (const node of s.cluster.ids) {
+      const result = await s.settle(
+        new Promise((done) => s.cluster.deletePage(node, { bucket: s.kind, keys, deadlineMs: 5_000, done })),
+      );
+      expect(result).toEqual([false, false, false, false]);
+    }
+  }));
+
+test("a listener deletes a page only if its caller may delete every key", () =>
+  runSole(async (s, bucket) => {
+    async function* pages() {
+      yield names.map((name) => ({ key: keyOf(s.kind, Buffer.from(name)) }));
+    }
+    const deleteAs = (role: "read" | "write", prefix: string) => {
+      const principal = { name: "test", role, scopes: [{ bucket: s.kind, prefix: Buffer.from(prefix) }] };
+      const operations = new Operations(s.network.requestServiceOf(1)!, { principal, by: "test", id: 0 });
+      return s.settle(operations.deleteAll(pages(), {}));
+    };
+    await expect(deleteAs("read", "")).rejects.toMatchObject({ code: "FORBIDDEN", applied: "no" });
+    await expect(deleteAs("write", "a")).rejects.toMatchObject({ code: "FORBIDDEN" });
+    expect(await valuesOf(s, bucket)).toEqual([undefined, 1, 1, 1]);
+    const writes = recordWrites(s);
+    await deleteAs("write", "");
+    expect(writes).toEqual(["4 together"]);
+  }));
