@@ -5,7 +5,7 @@
  * - The client has a pending call of the key or a `clear`, which must keep their order.
  * - The key is being written. The engine shows a write before its sync.
  * - The record has a lock, whose transaction may have committed.
- * - The value has expired. An expiry is written before it is revealed.
+ * - The value has expired, and no expiry horizon covers it. An expiry is written before it is revealed.
  * - The read must wait for a slow disk, and so needs a timeout.
  */
 

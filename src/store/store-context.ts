@@ -6,6 +6,7 @@ import type { Key } from "../core/base/key.ts";
 import type { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import type { DotAllocator } from "./state/dot-allocator.ts";
+import type { ExpiryHorizons, Horizon } from "./state/expiry-horizons.ts";
 import type { GcStatistics } from "./state/gc-statistics.ts";
 import type { GcWatermarks } from "./state/gc-watermarks.ts";
 import type { HintCounts } from "./state/hint-counts.ts";
@@ -40,6 +41,7 @@ export interface StoreContext {
   readonly gcStats: GcStatistics;
   /** Each partition's GC watermark. Tombstones below it are on all replicas and can be removed. */
   readonly watermarks: GcWatermarks;
+  readonly horizons: ExpiryHorizons;
   readonly swept: SweptWatermarks;
   /** Above this total size of its values, a record is never rewritten only to remove metadata. */
   readonly rewrittenValueBytesMax: number;
@@ -51,5 +53,6 @@ export interface StoreContext {
   readonly unrefilledKeys?: UnrefilledKeysView | undefined;
   /** Assigns each new write its dot: a unique pair of writer ID and counter. */
   readonly dotAllocator: DotAllocator;
-  decode(record: Uint8Array): Versions;
+  /** Applies the given expiry horizons. Default: the current ones. */
+  decode(record: Uint8Array, horizons?: readonly Horizon[]): Versions;
 }

@@ -16,7 +16,8 @@ import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { decodeRing } from "../core/protocol/ring.ts";
-import { omittedExpirySetAt, supports } from "../core/ring/features.ts";
+import { expiryHorizons, omittedExpirySetAt, supports } from "../core/ring/features.ts";
+import { isSoleMember, type RingState } from "../core/ring/ring-state.ts";
 import { VectorPruner } from "../core/versions/vector-pruner.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -41,6 +42,7 @@ import { StoreReader } from "./records/reads.ts";
 import { RecordStore } from "./records/record-store.ts";
 import { StoreWriter } from "./records/writes.ts";
 import { DotAllocator } from "./state/dot-allocator.ts";
+import { ExpiryHorizons } from "./state/expiry-horizons.ts";
 import { GcStatistics } from "./state/gc-statistics.ts";
 import { GcWatermarks } from "./state/gc-watermarks.ts";
 import { HintCounts } from "./state/hint-counts.ts";
@@ -136,17 +138,29 @@ export class Store {
     await ensureStoreFormat(options.engine);
     const { engine, partitions } = options;
     const actors = await ActorTable.load(engine);
-    const store = new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
+    const watermarks = await GcWatermarks.load(engine, actors, partitions);
+    const horizons = await ExpiryHorizons.load(
+      engine,
+      options.clock ?? defaultClock,
+      options.sleep ?? sleep,
+    );
+    const store = new Store(options, actors, watermarks, horizons);
     // The healer reopens the store of a running node, which must survive an unreadable ring.
     const saved = await engine.get(metaKey("ring")).catch(() => undefined);
     const ring = saved && decodeRing(saved);
     store.#records.omitsExpirySetAt = ring !== undefined && supports(ring, omittedExpirySetAt);
     store.#records.unindexedDeletes = unindexedDeletesOf(ring);
+    horizons.mayAdvance = mayAdvanceHorizons(ring);
     await store.#indexStarted;
     return store;
   }
 
-  private constructor(options: StoreOptions, actors: ActorTable, watermarks: GcWatermarks) {
+  private constructor(
+    options: StoreOptions,
+    actors: ActorTable,
+    watermarks: GcWatermarks,
+    horizons: ExpiryHorizons,
+  ) {
     const { engine, partitions, newActor, vectorEntriesMax } = options;
     const { onDamage = () => {}, onFatal = () => {} } = options;
     assert(Number.isInteger(Math.log2(partitions)), "partition count must be a power of two");
@@ -161,6 +175,7 @@ export class Store {
       clock: options.clock ?? defaultClock,
       partitions,
       watermarks,
+      horizons,
       swept: new SweptWatermarks(watermarks, partitions),
       rewrittenValueBytesMax: options.rewrittenValueBytesMax ?? rewrittenValueBytesMaxDefault,
       pruner: new VectorPruner(),
@@ -190,7 +205,7 @@ export class Store {
         },
       }),
       unrefilledKeys: options.healing?.unrefilledKeys,
-      decode: (record) => this.#records.decode(record),
+      decode: (record, past) => this.#records.decode(record, past),
     };
     this.#context = context;
     const onFailure = (error: unknown): void => {
@@ -348,6 +363,7 @@ export class Store {
         this.#writer.merge(work, done);
         return;
       case "replicate":
+        this.#context.horizons.advance();
         this.#writer.replicate(work, done);
         return;
       case "delete-batch":
@@ -534,8 +550,11 @@ export class Store {
   }
 
   async #saveRing(bytes: Uint8Array, options: WriteOptions): Promise<void> {
-    const ring = decodeRing(bytes);
-    await this.#context.engine.batch(ringWrites(bytes), options);
+    const [ring, { engine, horizons }] = [decodeRing(bytes), this.#context];
+    // A new member copies the records after this save, and so gets every expiry that a read has reported.
+    horizons.mayAdvance = false;
+    await engine.batch(ringWrites(bytes), options);
+    horizons.mayAdvance = mayAdvanceHorizons(ring);
     this.#records.omitsExpirySetAt = ring !== undefined && supports(ring, omittedExpirySetAt);
     this.#records.unindexedDeletes = unindexedDeletesOf(ring);
   }
@@ -578,4 +597,9 @@ export class Store {
     this.#hasFailed = true;
     this.#onFatal(error);
   }
+}
+
+function mayAdvanceHorizons(ring: RingState | undefined): boolean {
+  if (ring === undefined || !supports(ring, expiryHorizons)) return false;
+  return ring.members.some(({ id }) => isSoleMember(ring, id));
 }

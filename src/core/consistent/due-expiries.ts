@@ -1,12 +1,13 @@
 /**
- * The expired values that a sole member has read, until their tombstones are stored. On a disk without
- * any space, a read reports such a value as absent without that write. The value then stays expired in
- * this process, even if the clock steps back, and the write is repeated, also after a join.
+ * The expired values that a sole member has read and that no expiry horizon covers, until their tombstones
+ * are stored. On a disk without any space, a read reports such a value as absent without that write. The
+ * value then stays expired in this process, even if the clock steps back, and the write is repeated, also
+ * after a join.
  */
 import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import { stampOf } from "../versions/ballots.ts";
-import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
+import { lockSiblingOf, sealedExpiry, storedValueOf } from "../versions/locks.ts";
 import { compareDots, type Dot, isExpired, type Versions } from "../versions/versions.ts";
 
 interface DueExpiry {
@@ -19,6 +20,8 @@ interface DueExpiry {
 
 /** Beyond this number, the read of an expired value needs disk space. */
 const entriesMax = 1 << 18;
+/** Every clock has passed this time. Unlike `sealedExpiry`, it makes the leader write a tombstone. */
+const dueExpiry = sealedExpiry + 1;
 const retryIntervalMs = 1_000;
 const retriedKeysMax = 256;
 
@@ -33,6 +36,7 @@ export class DueExpiries {
   addIfExpired(key: Key, stored: Versions, wallTime: Millis): void {
     const value = storedValueOf(stored);
     if (value === undefined || !isExpired(value, wallTime) || lockSiblingOf(stored)) return;
+    if (value.expiresAt === sealedExpiry) return;
     if (this.#entries.size < entriesMax && this.#find(key, stored) === undefined)
       this.#entries.set(toMapKey(key), { key, stamp: stampOf(stored)!, retryAt: 0 });
   }
@@ -45,7 +49,10 @@ export class DueExpiries {
   /** Returns the record, with its value expired by any clock if a read has found it expired. */
   apply(key: Key, stored: Versions): Versions {
     if (this.#find(key, stored) === undefined) return stored;
-    return { ...stored, siblings: stored.siblings.map((one) => ({ ...one, expiresAt: 1 })) };
+    return {
+      ...stored,
+      siblings: stored.siblings.map((one) => ({ ...one, expiresAt: dueExpiry })),
+    };
   }
 
   /** Call if the disk has refused the tombstone. Returns false for a key without a due expiry. */
@@ -69,9 +76,10 @@ export class DueExpiries {
     return keys;
   }
 
-  /** Forgets the entry of an outdated record. Call only with the latest one. */
+  /** Forgets the entry of an outdated record, or of a sealed value. Call only with the latest record. */
   dropIfReplaced(key: Key, stored: Versions): void {
-    if (this.#find(key, stored) === undefined) this.delete(key);
+    const isSealed = storedValueOf(stored)?.expiresAt === sealedExpiry;
+    if (isSealed || this.#find(key, stored) === undefined) this.delete(key);
   }
 
   #get(key: Key): DueExpiry | undefined {

@@ -46,7 +46,7 @@ import { isSoleMember } from "../ring/ring-state.ts";
 import type { BatchUpdate, Evaluator, Steps } from "../updates/evaluator.ts";
 import { highestBallotIn, leaderOf, noBallot, stampOf } from "../versions/ballots.ts";
 import { digestOf } from "../versions/digest.ts";
-import { lockSiblingOf, storedValueOf } from "../versions/locks.ts";
+import { lockSiblingOf, sealedExpiry, storedValueOf } from "../versions/locks.ts";
 import { isExpired, merge, noVersions, type Versions } from "../versions/versions.ts";
 import { DueExpiries } from "./due-expiries.ts";
 import { type Elections, Term } from "./elections.ts";
@@ -221,6 +221,7 @@ export class Leader {
     const versions = this.#queues.find(key) ? undefined : store.readDirectly(key);
     if (versions === undefined || lockSiblingOf(versions) !== undefined) return undefined;
     const value = storedValueOf(versions);
+    if (value?.expiresAt === sealedExpiry) return foundResult(undefined, self);
     // An expiry is written before it is revealed.
     const hasExpired = value !== undefined && isExpired(value, wallTime(now));
     return hasExpired ? undefined : foundResult(value, self);

@@ -11,7 +11,7 @@ import type { BatchUpdate, EvaluatorInput, Steps } from "../updates/evaluator.ts
 import { isStepOrRead, type TransactionStep } from "../updates/transaction-step.ts";
 import { absentKey } from "../updates/update.ts";
 import { type Ballot, formatKeyVersion, isBallot, noBallot, stampOf } from "../versions/ballots.ts";
-import { lockSiblingOf, storedValueOf, withoutLock } from "../versions/locks.ts";
+import { lockSiblingOf, sealedExpiry, storedValueOf, withoutLock } from "../versions/locks.ts";
 import {
   type CausalContext,
   contextOf,
@@ -158,11 +158,12 @@ export function applyBatch(
   // An earlier leader's write may be on a minority, and a later leader's clock may be slower. So a
   // value or an expiry is revealed only after this leader has written it.
   const isUnsettled = needsRestamp(stored, options);
-  const mustRestamp = hasExpired || isUnsettled || lockSiblingOf(stored) !== undefined;
+  const isExpiryUnwritten = hasExpired && !(options.isSole && found.expiresAt === sealedExpiry);
+  const mustRestamp = isExpiryUnwritten || isUnsettled || lockSiblingOf(stored) !== undefined;
   const hasChanged = steps.map((step) => step.kind === "step" && step.written !== undefined);
   const currentRevision = (): string => {
-    // A revision must be that of the record after this batch.
-    if (mustRestamp) lastWrite ??= term.nextDot();
+    // A revision must be that of the record after this batch, and differ from that of an expired value.
+    if (mustRestamp || hasExpired) lastWrite ??= term.nextDot();
     return revisionOf(current?.dot ?? lastWrite ?? term.absentRevisions.get(stampOf(stored)));
   };
   const results = steps.map((step, index): Result => {
@@ -197,7 +198,7 @@ export function applyBatch(
   const stamp = lastWrite ?? (mustRestamp || receipts.hasCancelled ? term.nextDot() : undefined);
   if (stamp === undefined) return { results, hasChanged, record: undefined };
   // A cancellation must not abort a `WATCH` of an absent key.
-  if (lastWrite === undefined && !mustRestamp && current === undefined)
+  if (lastWrite === undefined && !mustRestamp && found === undefined)
     term.absentRevisions.set(stamp, term.absentRevisions.get(stampOf(stored)));
   const record = recordOf(stored, current ? [current] : [], stamp, time, receipts);
   return { results, hasChanged, record };

@@ -22,7 +22,13 @@ import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { isSoleMember } from "../ring/ring-state.ts";
 import { stampOf } from "../versions/ballots.ts";
 import { lockSiblingOf } from "../versions/locks.ts";
-import { compareDots, type Dot, isEmpty, type Versions, withoutBallots } from "../versions/versions.ts";
+import {
+  compareDots,
+  type Dot,
+  isEmpty,
+  type Versions,
+  withoutBallots,
+} from "../versions/versions.ts";
 import type { Term } from "./elections.ts";
 import type { Leader, LeaderDeps } from "./leader.ts";
 import { type ReceiptOptions, Receipts } from "./receipts.ts";
@@ -151,7 +157,12 @@ export class SoleDeletes {
 export function tombstoneFor(
   stored: Versions,
   stamp: Dot,
-  { now, time, receiptLimits, bucketEpoch }: Omit<ReceiptOptions, "term"> & { readonly time: Millis },
+  {
+    now,
+    time,
+    receiptLimits,
+    bucketEpoch,
+  }: Omit<ReceiptOptions, "term"> & { readonly time: Millis },
 ): Versions | undefined {
   if (lockSiblingOf(stored) !== undefined || !isEmpty(withoutBallots(stored))) return undefined;
   if (stored.siblings.length === 0) return stored;

@@ -26,3 +26,9 @@ export function storedValueOf(stored: Versions): Sibling | undefined {
   const last = withoutLock(stored).siblings.at(-1);
   return last !== undefined && isBallot(last.dot.actor) ? last : undefined;
 }
+
+/**
+ * The expiry time of a consistent value that has expired for good (store/state/expiry-horizons.ts). Every
+ * clock has passed it, so a sole member reports the key as expired without writing a tombstone.
+ */
+export const sealedExpiry = 1;

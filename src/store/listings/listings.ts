@@ -21,13 +21,15 @@ import {
   selfTarget,
 } from "../encoding/keyspace.ts";
 import { withoutValues } from "../encoding/record.ts";
+import type { Horizon } from "../state/expiry-horizons.ts";
 import type { StoreContext } from "../store-context.ts";
 import { decodeKeyOrThrow } from "./pages.ts";
 
-/** An engine snapshot, and each partition's GC watermark at that time. */
+/** An engine snapshot, and each partition's GC watermark and the expiry horizons at that time. */
 export interface PastState {
   readonly snapshot: Snapshot;
   readonly watermarks: readonly GcWatermark[];
+  readonly horizons: readonly Horizon[];
 }
 
 interface Listing {
@@ -117,7 +119,8 @@ async function lookUpKeys(
     if (record === undefined && unrefilledKeys?.lacksSource(partition))
       await unrefilledKeys.checkMiss(key);
     const watermark = past?.watermarks[partition] ?? watermarks.effectiveAt(partition, clock.now());
-    const versions = record === undefined ? noVersions : applyWatermark(decode(record), watermark);
+    const versions =
+      record === undefined ? noVersions : applyWatermark(decode(record, past?.horizons), watermark);
     entries.push({ key, versions: query.keysOnly ? withoutValues(versions) : versions });
     readBytes += record?.length ?? 0;
   }
@@ -189,7 +192,7 @@ async function readPage(
           continue;
         }
         const watermark = past?.watermarks[partition] ?? watermarks.effectiveAt(partition, now);
-        const versions = applyWatermark(decode(record), watermark);
+        const versions = applyWatermark(decode(record, past?.horizons), watermark);
         // Tombstones are sent too, because another replica may still have the deleted value.
         if (isEmpty(versions)) continue;
         entries.push({ key, versions: keysOnly ? withoutValues(versions) : versions });

@@ -24,7 +24,8 @@ export class StoreSnapshots {
     const watermarks = Array.from({ length: partitions }, (_, partition) =>
       this.#context.watermarks.effectiveAt(partition, clock.now()),
     );
-    this.#snapshots.set(handle, { snapshot: engine.snapshot(), watermarks, usableBytes: 0 });
+    const [snapshot, horizons] = [engine.snapshot(), this.#context.horizons.copy()];
+    this.#snapshots.set(handle, { snapshot, watermarks, horizons, usableBytes: 0 });
     return { kind: "snapshot", rounds: watermarks.map(({ round }) => round) };
   }
 

@@ -27,6 +27,7 @@ import {
 import { decodeRecord } from "../encoding/record.ts";
 import { detectStoreFormat, unsupportedVersionError } from "../encoding/store-format.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
+import { ExpiryHorizons } from "../state/expiry-horizons.ts";
 import { GcWatermarks } from "../state/gc-watermarks.ts";
 import { isBucketUnused } from "../state/key-index.ts";
 
@@ -57,6 +58,7 @@ export class NodeDirectory {
   readonly #actors: ActorTable;
   /** By partition. Replicas differ in how much metadata below the watermark they still store. */
   readonly #watermarks: readonly GcWatermark[];
+  readonly #horizons: ExpiryHorizons;
   readonly #now: number;
 
   /** Opens a reader that omits expired values. Rejects if the store version is unsupported. */
@@ -72,6 +74,7 @@ export class NodeDirectory {
       engine,
       actors,
       ring.owners.map((_, partition) => watermarks.get(partition)),
+      await ExpiryHorizons.load(engine, { now: () => now, elapsed: () => 0 }, async () => {}),
       now,
       bucketRecordsOf(ring),
       ring.members.filter(({ state }) => state !== "left").length,
@@ -82,6 +85,7 @@ export class NodeDirectory {
     engine: Engine,
     actors: ActorTable,
     watermarks: readonly GcWatermark[],
+    horizons: ExpiryHorizons,
     now: number,
     buckets: readonly BucketRecord[],
     memberCount: number,
@@ -91,6 +95,7 @@ export class NodeDirectory {
     this.#engine = engine;
     this.#actors = actors;
     this.#watermarks = watermarks;
+    this.#horizons = horizons;
     this.#now = now;
   }
 
@@ -123,7 +128,7 @@ export class NodeDirectory {
     const decoded = decodeRecord(record, this.#actors);
     if (decoded.kind === "invalid") throw corruptionError(decoded.why);
     const resolver = findBucket(this, bucket)?.resolver ?? "siblings";
-    let versions = withoutLock(decoded.versions);
+    let versions = withoutLock(this.#horizons.apply(decoded.versions));
     const watermark = this.#watermarks[partitionOf(key, this.#watermarks.length)];
     if (watermark !== undefined) versions = withoutMetadata(versions, watermark);
     if (findBucket(this, bucket)?.consistent) versions = withOneValue(versions);

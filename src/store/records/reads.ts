@@ -81,14 +81,16 @@ export class StoreReader {
   }
 
   #readData(key: Key, now: Millis): StoredVersions | Promise<StoredVersions> {
-    const { records, watermarks, partitions } = this.#deps;
+    const { records, watermarks, horizons, partitions } = this.#deps;
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
     const stored = records.read(key, selfTarget);
     const mayBeUnsynced = records.mayBeUnsynced(key);
     const isUnmerged = records.unmerged.has(key);
     if (stored instanceof Promise)
-      return stored.then((versions) => toOutcome(versions, watermark, mayBeUnsynced, isUnmerged));
-    return toOutcome(stored, watermark, mayBeUnsynced, isUnmerged);
+      return stored.then((versions) =>
+        toOutcome(horizons.reveal(versions, now), watermark, mayBeUnsynced, isUnmerged),
+      );
+    return toOutcome(horizons.reveal(stored, now), watermark, mayBeUnsynced, isUnmerged);
   }
 
   async #readHints(key: Key, targets: readonly NodeId[]): Promise<StoreOutcome> {

@@ -50,6 +50,7 @@ import { encodeIndexKey, encodeRecordKey, selfTarget } from "../encoding/keyspac
 import { decodeRecord, encodeHeader, encodeRecord, valueBytesOf } from "../encoding/record.ts";
 import { readRecord } from "../engine/read-record.ts";
 import { isFatal } from "../outcomes.ts";
+import type { Horizon } from "../state/expiry-horizons.ts";
 import { headerRecordBytesMin, type UnindexedDeletes } from "../state/key-index.ts";
 import type { StoreContext } from "../store-context.ts";
 import { AtomicWrite } from "./atomic-write.ts";
@@ -157,9 +158,9 @@ export class RecordStore {
   }
 
   /** Decodes a stored record. Throws CORRUPTION if the record is malformed. */
-  decode(bytes: Uint8Array): Versions {
+  decode(bytes: Uint8Array, horizons?: readonly Horizon[]): Versions {
     const decoded = decodeRecord(bytes, this.#deps.actors);
-    if (decoded.kind === "versions") return decoded.versions;
+    if (decoded.kind === "versions") return this.#deps.horizons.apply(decoded.versions, horizons);
     throw new ClusterError("CORRUPTION", `the store contains ${decoded.why}`);
   }
 

@@ -139,19 +139,21 @@ export class StoreWriter {
       isAtomic,
       apply: (index, records) => {
         const { key, versions, round, ballot } = writes[index]!;
-        // GC may have removed a tombstone of the higher ballot, which this write would undo.
-        const collected = ballot && this.#highestCollectedBallot(key);
-        const isFenced = collected && ballot < collected;
+        now ??= clock.now();
+        const fence = ballot && this.#fenceFor(key, versions, now);
+        const isFenced = fence && ballot < fence;
         const accepted = this.#dropStaleVersions(records[0]!, versions, round);
         if (isAtomic && (isFenced || accepted !== versions))
-          throw new ClusterError("CONFLICT", "tombstone GC has overtaken the write; retry");
+          throw new ClusterError(
+            "CONFLICT",
+            "a higher ballot or tombstone GC has overtaken the write; retry",
+          );
         if (isFenced) {
-          rejected.set(index, { index, reason: { kind: "fenced", ballot: collected } });
+          rejected.set(index, { index, reason: { kind: "fenced", ballot: fence } });
           return false;
         }
         if (accepted !== versions) rejected.set(index, { index, reason: { kind: "stale-round" } });
         const isRestamp = !isAtomic && ballot !== undefined && isRestamped(versions);
-        now ??= clock.now();
         if (keepsDiscardedExceptIn?.has(key.bucket) === false)
           this.#deps.discarded.beforeMerge(key, records[0]!.state.versions, accepted);
         if (this.#mergeRecord(now, records[0]!, accepted, lwwBuckets, isRestamp)) changed += 1;
@@ -326,6 +328,14 @@ export class StoreWriter {
     return { kind: "written", versions, context: seen, isDuplicate, round };
   }
 
+  /** Returns the lowest ballot under which a leader may write the record. */
+  #fenceFor(key: Key, versions: Versions, now: Millis): Ballot {
+    const collected = this.#highestCollectedBallot(key);
+    const fence = this.#deps.horizons.fenceFor(versions, now);
+    return fence !== undefined && fence > collected ? fence : collected;
+  }
+
+  /** GC may have removed a tombstone of this ballot, which a write of a lower one would undo. */
   #highestCollectedBallot(key: Key): Ballot {
     const { watermarks, partitions } = this.#deps;
     return highestBallotIn(watermarks.pendingOrCurrent(partitionOf(key, partitions)).events);

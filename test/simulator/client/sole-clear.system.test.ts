@@ -199,7 +199,9 @@ test("a member of a larger cluster deletes no page", () =>
     const keys = names.map((name) => keyOf(s.kind, Buffer.from(name)));
     for (const node of s.cluster.ids) {
       const result = await s.settle(
-        new Promise((done) => s.cluster.deletePage(node, { bucket: s.kind, keys, deadlineMs: 5_000, done })),
+        new Promise((done) =>
+          s.cluster.deletePage(node, { bucket: s.kind, keys, deadlineMs: 5_000, done }),
+        ),
       );
       expect(result).toEqual([false, false, false, false]);
     }
@@ -211,8 +213,16 @@ test("a listener deletes a page only if its caller may delete every key", () =>
       yield names.map((name) => ({ key: keyOf(s.kind, Buffer.from(name)) }));
     }
     const deleteAs = (role: "read" | "write", prefix: string) => {
-      const principal = { name: "test", role, scopes: [{ bucket: s.kind, prefix: Buffer.from(prefix) }] };
-      const operations = new Operations(s.network.requestServiceOf(1)!, { principal, by: "test", id: 0 });
+      const principal = {
+        name: "test",
+        role,
+        scopes: [{ bucket: s.kind, prefix: Buffer.from(prefix) }],
+      };
+      const operations = new Operations(s.network.requestServiceOf(1)!, {
+        principal,
+        by: "test",
+        id: 0,
+      });
       return s.settle(operations.deleteAll(pages(), {}));
     };
     await expect(deleteAs("read", "")).rejects.toMatchObject({ code: "FORBIDDEN", applied: "no" });
