@@ -125,9 +125,10 @@ export const faultExemptions = {
   },
   "new-backlog": {
     knownLimit: "several-faults",
-    // No node can measure a limit that its traffic does not reach.
+    // No node can measure a limit that its traffic does not reach. The client sends a sloppy call to
+    // another node, unless it waits for an earlier call of its key.
     applies: (at) =>
-      !at.isSloppy &&
+      (!at.isSloppy || hasWaitedInClient(at)) &&
       at.spansOf("backlogged").some(({ from }) => at.call.start < from + graceMs[at.promise]),
   },
 } satisfies Entries;
