@@ -452,10 +452,10 @@ export class ClusterBucket
       options,
       this.#keyEncodingOf(options),
       values ? "entries" : "keys",
-      (key, entry) => {
+      (key, entry, sign) => {
         if (!values) return [key, undefined];
         const resolver = findBucketResolver(this.#deps.ring(), this.#name);
-        const found = applyResolver(foundFromScan(entry, codec), resolver);
+        const found = applyResolver(foundFromScan(entry, codec, sign), resolver);
         if (asNumbers) return [key, numberFound(found, key)];
         return [key, codec === viewCodec ? found : decodeFound(found, codec, key)];
       },

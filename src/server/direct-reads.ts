@@ -19,10 +19,11 @@ import type { DirectStore } from "../core/consistent/leader.ts";
 import { contextFor } from "../core/consistent/register.ts";
 import type { StoreOutcome } from "../core/events.ts";
 import type { Node } from "../core/node.ts";
+import type { SignVersion } from "../core/protocol/signed-context.ts";
 import { parseKeyVersion } from "../core/versions/ballots.ts";
 import type { Store } from "../store/store.ts";
 import type { ProtocolStats } from "./metrics/request-metrics.ts";
-import { sealContext, toClientPage } from "./requests/client-results.ts";
+import { sealContext, versionSignerOf, withCountOnly } from "./requests/client-results.ts";
 import type { RequestService } from "./requests/request-service.ts";
 
 export interface DirectReadsDeps {
@@ -34,6 +35,12 @@ export interface DirectReadsDeps {
   readonly clock: { now(): Millis };
   /** Called for each read that needed no request. */
   onRead?(kind: "get" | "range"): void;
+}
+
+interface DirectPage {
+  readonly result: ResultOf<"page">;
+  readonly signedContext: undefined;
+  readonly signVersion: SignVersion | undefined;
 }
 
 /** Further pages are sent as requests, which the node's load shedding limits. */
@@ -92,7 +99,7 @@ export class DirectReads {
     return { result, signedContext };
   }
 
-  async page(command: CommandOf<"range">): Promise<ResultOf<"page"> | undefined> {
+  async page(command: CommandOf<"range">): Promise<DirectPage | undefined> {
     const { requests, stats, core, store, clock } = this.#deps;
     // A count from memory would otherwise never let timers run.
     if (this.#budget.shouldYield(workUnitsPerPage)) await this.waitForTime();
@@ -105,10 +112,11 @@ export class DirectReads {
     this.#pendingPageCount -= 1;
     const page = plan.finish(clock.now(), outcome);
     if (page === undefined) return undefined;
-    const result = toClientPage(requests.node, page, command);
+    const result = command.countOnly ? withCountOnly(page) : page;
+    const signVersion = command.wantsContexts ? versionSignerOf(requests.node) : undefined;
     stats.scan.record("OK", performance.now() - startedAt);
     this.#deps.onRead?.("range");
-    return result;
+    return { result, signedContext: undefined, signVersion };
   }
 
   writeReply(

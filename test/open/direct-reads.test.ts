@@ -1,6 +1,7 @@
 /** The opener that runs the node reads it without a request. */
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { inspect } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { open } from "../../src/index.ts";
 import { scratch } from "../cli/run-kvctl.ts";
@@ -86,6 +87,7 @@ test("a large getMany does not read all its keys in one turn", async () => {
 test.each([
   ["set", (db: Database) => db.set("k", 2)],
   ["transaction", (db: Database) => db.atomic([{ type: "set", key: "k", value: 2 }])],
+  ["setMany", (db: Database) => db.setMany(["a", "b", "k"].map((key) => [key, 2]))],
   ["clear", (db: Database) => db.clear()],
   ["close", (db: Database) => db.close()],
 ])("a large getMany precedes a later %s", async (_name, call) => {
@@ -119,6 +121,8 @@ test("a direct scan equals that of another opener, and resumes at its cursor", a
   direct.push(...(await holder.scan({ cursor: first.cursor }).toArray()));
   expect(direct).toEqual(requested);
   expect(structuredClone(direct)).toEqual(structuredClone(requested));
+  expect(JSON.stringify(direct)).toBe(JSON.stringify(requested));
+  expect(inspect(direct, { depth: 9 })).toBe(inspect(requested, { depth: 9 }));
 });
 
 test("a loop of counts lets other callbacks run", async () => {

@@ -15,6 +15,7 @@ import { SilenceTimer } from "../../core/base/silence.ts";
 import { type Command, type CommandOf, isKeyCommand, type Result } from "../../core/commands.ts";
 import type { ClientMessage, Message, MessageOf } from "../../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
+import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
 import { Redialer } from "../../transport/redialer.ts";
@@ -29,6 +30,8 @@ export interface NodeReply {
   readonly result: Result;
   /** The signed causal context of the result. */
   readonly signedContext: Uint8Array | undefined;
+  /** Set for a page from a node in this thread, whose entries have no signed contexts. */
+  readonly signVersion?: SignVersion | undefined;
 }
 
 /** The callbacks of one request. It ends with at most one call of `onReply` or `onDisconnect`. */

@@ -1,6 +1,6 @@
 /** Replaces a client's TCP connections, for `open` and the simulator. */
 import type { Key } from "../../core/base/key.ts";
-import type { CommandOf, ResultOf } from "../../core/commands.ts";
+import type { CommandOf } from "../../core/commands.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { dial } from "../../transport/sockets.ts";
 import type { NodeReply } from "./connection.ts";
@@ -21,7 +21,7 @@ export interface DirectReader {
   /** Returns undefined if the read needs a request. */
   get(key: Key): NodeReply | undefined;
   /** Resolves with undefined if the page needs a request. Has no timeout. */
-  page(command: CommandOf<"range">): Promise<ResultOf<"page"> | undefined>;
+  page(command: CommandOf<"range">): Promise<NodeReply | undefined>;
   /** Returns the reply that a write of a batch would have had alone. A batch's result has no contexts. */
   writeReply(key: Key, version: string | undefined, hasValue: boolean): NodeReply;
   /** Resolves with whether each key was deleted. Returns undefined if each key needs a request. */

@@ -8,6 +8,7 @@ import type { Resolver } from "../../calls/resolvers.ts";
 import { writtenValues } from "../../calls/siblings.ts";
 import type { PageEntry, Result } from "../../core/commands.ts";
 import { initialWriter, pnCounter } from "../../core/crdt/pn-counter.ts";
+import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { NumberVerdict } from "../../core/updates/counter.ts";
 import { counterOf, isPnCounter, readNumber } from "../../core/updates/counter.ts";
 import { isNodeWriter } from "../../core/updates/counter-writers.ts";
@@ -17,6 +18,7 @@ import { ClusterError } from "../../errors.ts";
 import type { BytesInput, Found, Stored } from "../api.ts";
 import type { NodeReply } from "../connection/connection.ts";
 import { counterError, withKey } from "./key-errors.ts";
+import { lazyContextOf } from "./lazy-context.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -51,7 +53,8 @@ function valuesFor(
 /** Like `foundFromReply`, for a scanned key. */
 export function foundFromScan(
   { key, versions: { siblings }, signedContext, number }: PageEntry,
-  codec?: ValueCodec,
+  codec: ValueCodec,
+  sign: SignVersion | undefined,
 ): Found {
   const values = valuesFor(
     codec,
@@ -59,8 +62,11 @@ export function foundFromScan(
   );
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  const context = new Context(copyForCaller(signedContext ?? noBytes));
   const dot = siblings.at(-1)?.dot;
+  const context =
+    sign && dot
+      ? lazyContextOf(sign, key, dot)
+      : new Context(copyForCaller(signedContext ?? noBytes));
   const version = dot !== undefined && isBallot(dot.actor) ? formatKeyVersion(dot) : undefined;
   return new FoundValues(
     { written, expiries, version, number },

@@ -5,10 +5,8 @@ import type { NodeReply } from "../connection/connection.ts";
 import type { DirectReader } from "../connection/transport.ts";
 import { abortedError, type CallScope } from "../dispatch/call.ts";
 
-/** A page that waits longer for the disk is read again by a request, which reports the timeout. */
-const waitMsMax = 250;
-/** The same limit, as a part of the call's remaining time. */
-const waitFractionMax = 1 / 4;
+/** After this part of the call's remaining time, a request reads the page again, or reports the timeout. */
+const waitFraction = 1 / 2;
 
 /** Resolves with undefined if the page needs a request. */
 export function readPageDirectly(
@@ -17,13 +15,11 @@ export function readPageDirectly(
   { deadline, signal }: CallScope,
 ): Promise<NodeReply | undefined> {
   const { promise, resolve, reject } = Promise.withResolvers<NodeReply | undefined>();
-  const waitMs = Math.min(waitMsMax, waitFractionMax * deadline.remainingMs());
+  const waitMs = waitFraction * deadline.remainingMs();
   const timer = setTimeout(() => resolve(undefined), Math.max(1, waitMs));
   const abort = (): void => reject(abortedError(signal, "no"));
   signal?.addEventListener("abort", abort);
-  reader
-    .page(command)
-    .then((result) => resolve(result && { result, signedContext: undefined }), reject);
+  reader.page(command).then(resolve, reject);
   return promise.finally(() => {
     clearTimeout(timer);
     signal?.removeEventListener("abort", abort);

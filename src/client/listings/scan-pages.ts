@@ -9,6 +9,7 @@ import type { SnapshotPlan } from "../../core/base/snapshot.ts";
 import type { Command, ResultOf } from "../../core/commands.ts";
 import { isClusterError } from "../../errors.ts";
 import { type ClientDeps, runRequest } from "../client-deps.ts";
+import type { NodeReply } from "../connection/connection.ts";
 import { unexpectedReplyError } from "../convert/results.ts";
 import type { CallRequest } from "../dispatch/call.ts";
 
@@ -51,7 +52,7 @@ export interface ScanSpec {
 
 /** Yields at most `limit` keys in all. */
 export type Pages = AsyncGenerator<Page>;
-type Page = ResultOf<"page">;
+type Page = ResultOf<"page"> & Pick<NodeReply, "signVersion">;
 
 const prefetchPartitions = 8;
 
@@ -146,11 +147,13 @@ export async function requestPage(
   command: Command,
   position: CallRequest["position"],
 ): Promise<Page> {
-  const { result } = await retry(
+  const { result, signVersion } = await retry(
     () => runRequest(deps, { command, position }, { timeoutMs, signal }),
     (error, attempts) =>
       attempts <= retries && isClusterError(error, "READ_TIMEOUT") ? 0 : undefined,
   );
   if (result.kind !== "page") throw unexpectedReplyError(result);
-  return result;
+  return signVersion
+    ? { kind: "page", entries: result.entries, next: result.next, signVersion }
+    : result;
 }

@@ -8,6 +8,7 @@ import {
 import { fallsBackToTokenOrder, requiresKeyOrder } from "../../calls/pages.ts";
 import { keyRangeOf } from "../../core/base/key-range.ts";
 import type { PageEntry } from "../../core/commands.ts";
+import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import { oldestFirst } from "../../core/versions/last-write-wins.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import type {
@@ -43,6 +44,8 @@ import {
 } from "./scan-pages.ts";
 import { snapshotPages } from "./snapshot.ts";
 
+type ConvertEntry<T> = (key: BytesInput, entry: PageEntry, sign: SignVersion | undefined) => T;
+
 /** An export cannot resume, so it requests a page that timed out again, up to this many times. */
 const exportRetries = 2;
 
@@ -53,7 +56,7 @@ export function scanBucket<T>(
   options: KeyScanOptions<KeyEncoding>,
   keyEncoding: KeyEncoding,
   content: "keys" | "entries",
-  convert: (key: BytesInput, entry: PageEntry) => T,
+  convert: ConvertEntry<T>,
 ): ResumableScan<T> {
   const keysOnly = content === "keys";
   // A spread that adds properties makes V8 create a hidden class for each scan, and for each copy.
@@ -91,7 +94,7 @@ async function* scanItems<T>(
   bucket: string,
   progress: ScanProgress<T>,
   keyEncoding: KeyEncoding,
-  convert: (key: BytesInput, entry: PageEntry) => T,
+  convert: ConvertEntry<T>,
 ): AsyncGenerator<T> {
   const { scan, position } = progress;
   if (scan.limit === 0) return;
@@ -99,13 +102,13 @@ async function* scanItems<T>(
   let count = 0;
   // One more key shows whether the scan ends at its limit, and so needs no cursor.
   const withNextKey = { ...scan, limit: scan.limit + 1 };
-  for await (const { entries } of bucketPages(deps, withNextKey, bucket, position)) {
+  for await (const { entries, signVersion } of bucketPages(deps, withNextKey, bucket, position)) {
     for (const entry of entries) {
       if (count === scan.limit) return;
       const { bytes } = entry.key;
       const key =
         keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
-      const item = convert(key, entry);
+      const item = convert(key, entry, signVersion);
       position.after = entry.key;
       count += 1;
       if (progress.collected === undefined) yield item;

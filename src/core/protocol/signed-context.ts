@@ -20,7 +20,7 @@ import { contextBytesMax } from "../base/limits.ts";
 import { sipHash } from "../base/siphash.ts";
 import { copyToSlab } from "../base/slab.ts";
 import type { CountsRead } from "../updates/counter-base.ts";
-import { type CausalContext, emptyContext } from "../versions/versions.ts";
+import { type CausalContext, type Dot, emptyContext } from "../versions/versions.ts";
 import { tryDecode, WireReader } from "./reader.ts";
 import { countsRead, readContext, writeContext } from "./versions.ts";
 import { WireWriter } from "./writer.ts";
@@ -44,6 +44,9 @@ export interface MacKey {
   readonly number: number;
   readonly bytes: Uint8Array;
 }
+
+/** Returns the signed context of a consistent key whose value has this dot. */
+export type SignVersion = (key: Key, dot: Dot) => Uint8Array;
 
 export type ContextVerification = ({ readonly kind: "context" } & ContextPayload) | Failed;
 

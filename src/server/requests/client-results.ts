@@ -4,7 +4,11 @@ import type { Millis } from "../../core/base/ids.ts";
 import { type Key, keyOf } from "../../core/base/key.ts";
 import type { CommandOf, Mutable, PutCommand, Result, ResultOf } from "../../core/commands.ts";
 import { contextFor } from "../../core/consistent/register.ts";
-import type { ContextPayload } from "../../core/protocol/signed-context.ts";
+import {
+  type ContextPayload,
+  type SignVersion,
+  signContext,
+} from "../../core/protocol/signed-context.ts";
 import { valuesOf } from "../../core/requests/visible.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
@@ -19,7 +23,7 @@ import { contextOf, emptyContext } from "../../core/versions/versions.ts";
 import type { ContextKeys } from "../auth/context-keys.ts";
 
 interface Signer {
-  readonly contextKeys: Pick<ContextKeys, "seal">;
+  readonly contextKeys: Pick<ContextKeys, "seal" | "activeKeys">;
   ring(): RingState;
 }
 
@@ -92,9 +96,21 @@ export function toClientPage(
   page: ResultOf<"page">,
   { bucket, countOnly, wantsContexts }: CommandOf<"scan" | "range">,
 ): ResultOf<"page"> {
-  const { entries, count = entries.length, next } = page;
-  if (countOnly) return { kind: "page", entries: [], count, next };
+  if (countOnly) return withCountOnly(page);
   return wantsContexts ? withContexts(node, page, bucket) : page;
+}
+
+export function withCountOnly(page: ResultOf<"page">): ResultOf<"page"> {
+  const { entries, count = entries.length, next } = page;
+  return { kind: "page", entries: [], count, next };
+}
+
+/** Signs as `withContexts` does in a consistent bucket. The function does not keep the node in memory. */
+export function versionSignerOf(node: Signer): SignVersion {
+  const { activeKeys } = node.contextKeys;
+  const { clusterId } = node.ring();
+  return (key, dot) =>
+    signContext({ context: contextFor({ dot }), fastest: 0 }, { clusterId, key }, activeKeys);
 }
 
 type ResultWithContext = Extract<Result, { context: unknown }>;
