@@ -54,9 +54,12 @@ test("a direct read never passes a lock that a crash has left", () =>
     for (let crashMs = 1; crashMs <= 16; crashMs++) {
       const bucket = await s.via([1]);
       const sets = keys.map((key) => ({ type: "set", key, value: crashMs }) as const);
-      const ended = Promise.allSettled([bucket.atomic(sets)]);
+      const controller = new AbortController();
+      const ended = Promise.allSettled([bucket.atomic(sets, { signal: controller.signal })]);
       await s.cluster.run(crashMs);
       s.cluster.crash(1, 1);
+      // The client would otherwise repeat an aborted transaction between the two reads.
+      controller.abort();
       await s.cluster.restart(1);
       await s.cluster.run(100);
       const direct = keys.map((key) => readDirectly(s, key));
