@@ -98,7 +98,8 @@ export class GroupEvaluation {
     this.#keys = keys;
     this.#members = members;
     this.#laterPartCount = partCountOf(members);
-    const hasSharedKeys = members.length > 1 || members[0]!.operationCount > members[0]!.keys.size;
+    const hasSharedKeys =
+      members.length > 1 || members.some((one) => one.operationCount > one.keys.size);
     this.#hasInterimVersions = this.#laterPartCount > 1 && hasSharedKeys;
     this.#now = timeOf([...keys.values()], deps.lockingMs);
     for (const [name, key] of keys) {
