@@ -185,7 +185,7 @@ export type Command =
       readonly snapshot?: SnapshotPlan | undefined;
       readonly wantsContexts?: boolean | undefined;
       readonly countOnly?: boolean | undefined;
-      /** Makes the listing ask a majority in this data centre, and include deleted keys. */
+      /** Makes the listing ask a majority in this data centre, and include each key that may have a value. */
       readonly watchDc?: string | undefined;
       /** Replaces the read quorum of an ordinary bucket. */
       readonly r?: number | undefined;

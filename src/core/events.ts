@@ -300,6 +300,8 @@ export type StoreWork =
       readonly partitions: readonly Partition[];
       /** Reads these keys instead of the key index. Each gets an entry, even if it has no record. */
       readonly keys?: readonly Key[] | undefined;
+      /** A watch will omit the page's expired keys. The outcome then has `wallTime`. */
+      readonly isForWatch?: boolean | undefined;
       readonly bytes: number;
     }
   /** Removes each key from the key index if its record is still this committed tombstone. Outcome: `durable`. */
@@ -527,6 +529,7 @@ export type StoreOutcome =
       readonly isEnd: boolean;
       /** The last key that a `range` or a filtered `list` examined, unless `isEnd`. */
       readonly scannedTo?: Key | undefined;
+      readonly wallTime?: Millis | undefined;
       readonly round: number;
     }
   /** Keys that have a durable value and no lock. For a count, `keys` is empty and `count` is set. */

@@ -3,6 +3,7 @@
 import type { HealthReport } from "./base/health.ts";
 import type { Actor, CallerId, Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
+import type { CountRule, PageCount } from "./base/page-count.ts";
 import type { PubSubMessage } from "./base/pubsub-messages.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { UnmergedEntry } from "./base/unmerged-keys.ts";
@@ -104,6 +105,10 @@ type ReplicaBody =
       readonly partitions: readonly Partition[];
       /** Makes the request a lookup: the replica reads these keys, in this order, instead of its key index. */
       readonly keys?: readonly Key[] | undefined;
+      /** Asks for `counted` instead of the entries, with the keys that have a value under this rule. */
+      readonly countRule?: CountRule | undefined;
+      /** Asks for `wallTime`. */
+      readonly isForWatch?: boolean | undefined;
     }
   /** A majority has each of these tombstones of consistent keys, so the keys may leave the key index. */
   | { readonly kind: "committed-deletes"; readonly tombstones: readonly Entry[] }
@@ -118,6 +123,10 @@ type ReplicaBody =
       readonly omitsDeletes?: boolean | undefined;
       /** With `omitsDeletes`, the sum of the partitions' GC rounds before a page, or after a lookup. */
       readonly gcRounds?: number | undefined;
+      /** Undefined if the request had no `countRule`, or if a key is locked. */
+      readonly counted?: PageCount | undefined;
+      /** For a watch, the time on the replica's clock when it read the page. */
+      readonly wallTime?: Millis | undefined;
       /** True if the request had `keys`. */
       readonly isLookup?: boolean | undefined;
       /** True if a later request may succeed, or exclude fewer partitions. */

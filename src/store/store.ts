@@ -456,6 +456,7 @@ export class Store {
       }
       case "range":
         if (work.snapshot !== undefined) return this.#snapshots.read(work.snapshot, work);
+        if (work.isForWatch) return this.#listForWatch(work);
         return this.#liveKeys.read(work, async () =>
           this.#whenSynced(await readRangePage(this.#context, work)),
         );
@@ -488,6 +489,12 @@ export class Store {
       default:
         return unreachable(work);
     }
+  }
+
+  async #listForWatch(work: StoreWorkOf<"range">): Promise<StoreOutcome> {
+    const page = await readRangePage(this.#context, work);
+    const wallTime = this.#context.changes.onListing(work.query.bucket, page.entries);
+    return this.#whenSynced({ ...page, wallTime });
   }
 
   /** The engine shows a write before its sync. If a power failure lost it, its sender could cancel it. */

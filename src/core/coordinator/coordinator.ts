@@ -28,6 +28,7 @@ import { type OwnerRoute, PendingOwnerRequest } from "../owner/owner-request.ts"
 import { Reservations } from "../owner/reservations.ts";
 import { checkOrdinaryUpdate, toConsistentCommand } from "../owner/to-owner-command.ts";
 import { PendingRange } from "../pages/range.ts";
+import { mayCountAtReplicas, PendingRangeCount } from "../pages/range-count.ts";
 import { PendingScan } from "../pages/scan.ts";
 import { SolePage } from "../pages/sole-page.ts";
 import { PendingSoleRange } from "../pages/sole-range.ts";
@@ -647,9 +648,11 @@ export class Coordinator {
   #run(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
     if (command.kind === "range") {
       const [page, id] = [this.planSolePage(command), ++this.#lastRequestId];
+      const Range =
+        !page && mayCountAtReplicas(this.#deps, command) ? PendingRangeCount : PendingRange;
       const request = page
         ? new PendingSoleRange(this.#deps, id, page, answer)
-        : new PendingRange(this.#deps, id, command, answer);
+        : new Range(this.#deps, id, command, answer);
       this.#startRequest(now, request);
     } else if (command.kind === "scan")
       this.#startRequest(now, new PendingScan(this.#deps, ++this.#lastRequestId, command, answer));

@@ -19,7 +19,7 @@ import {
   noVersions,
   type Versions,
 } from "../versions/versions.ts";
-import { listedRecordOf, pageEntryOf } from "./listed-record.ts";
+import { type ListingRule, listedRecordOf, pageEntryOf } from "./listed-record.ts";
 
 export interface ReplicaPage {
   readonly entries: readonly Entry[];
@@ -27,6 +27,8 @@ export interface ReplicaPage {
   readonly isEnd: boolean;
   /** The last key that the replica examined. Default: that of its last entry. */
   readonly scannedTo?: Key | undefined;
+  /** For a watch, the time on the replica's clock when it read the page. */
+  readonly wallTime?: Millis | undefined;
 }
 
 /** The order of the entries in each page. */
@@ -51,8 +53,8 @@ export interface MergePagesOptions {
   readonly isFromKeyIndex?: boolean;
   readonly limit: number;
   readonly keysOnly?: boolean | undefined;
-  /** Also lists the keys that are deleted or have expired. Default: false. */
-  readonly withDeleted?: boolean;
+  /** Lists every key that may have a value, and reports none as unconfirmed: the watcher reads each. */
+  readonly isForWatch?: boolean;
   /** The pages come from snapshots of a consistent bucket. A locked entry keeps its lock. */
   readonly isSnapshot?: boolean;
   /** For a snapshot. With it, a record is that of the majority whose copies are oldest. */
@@ -125,16 +127,19 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const isTombstone = versions.siblings.length === 0 && stampOf(versions) !== undefined;
     if (isTombstone && isConsistent && options.majorityOf && !isUnconfirmed)
       committedDeletes.push({ key, versions });
-    const isListed = view.values.length > 0 || options.withDeleted === true || isUnconfirmed;
+    // An ordinary tombstone may be lost with a minority of the owners, which leaves the others' value.
+    const isListed =
+      view.values.length > 0 ||
+      isUnconfirmed ||
+      (options.isForWatch && !isConsistent && hasAnyValue(all.slice(from, at), rule));
     if (!isListed) continue;
-    if (options.withDeleted && view.values.length === 0 && isResponseKey(key)) continue;
+    if (options.isForWatch && view.values.length === 0 && isResponseKey(key)) continue;
     if (!options.isFromKeyIndex && !hasOwnToken(key)) continue;
     if (isLocked && options.isSnapshot) {
       merged.push({ key, versions: withoutCommitReceipts(versions) });
       continue;
     }
-    // A watcher reads every listed key itself.
-    if (isUnconfirmed && !options.withDeleted) {
+    if (isUnconfirmed && !options.isForWatch) {
       unconfirmedAt.push(merged.length);
       lacksCopies ||= !isLocked;
     }
@@ -150,6 +155,10 @@ export function endKeyOf(pages: readonly ReplicaPage[], order: KeyOrder): Key | 
       isEnd ? [] : (scannedTo ?? entries.at(-1)?.key ?? []),
     )
     .sort(order)[0];
+}
+
+function hasAnyValue(copies: readonly Entry[], rule: ListingRule): boolean {
+  return copies.some(({ versions }) => listedRecordOf(versions, rule).view.values.length > 0);
 }
 
 /**

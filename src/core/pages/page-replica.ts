@@ -6,6 +6,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { supports, unindexedDeletes } from "../ring/features.ts";
+import { countPage } from "./page-count.ts";
 
 export interface ReplicaDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
@@ -46,7 +47,15 @@ export function servePartitionPage(
 export function serveRangePage(
   { effects, ring, replicaState, watermarks }: ReplicaDeps,
   from: NodeId,
-  { request, query, partitions: requested, snapshot, keys }: MessageOf<"range">,
+  {
+    request,
+    query,
+    partitions: requested,
+    snapshot,
+    keys,
+    countRule,
+    isForWatch,
+  }: MessageOf<"range">,
 ): void {
   // The partitions of a snapshot were checked when it was taken.
   const isSnapshot = snapshot !== undefined;
@@ -70,6 +79,7 @@ export function serveRangePage(
     partitions,
     snapshot,
     keys,
+    isForWatch,
     bytes: scanPageBytesTarget,
   } as const;
   const sumGcRounds = (): number =>
@@ -83,7 +93,9 @@ export function serveRangePage(
     effects.send(from, {
       kind: "range-reply",
       request,
-      entries: page?.entries ?? [],
+      entries: page && !countRule ? page.entries : [],
+      counted: page && countRule && countPage(page.entries, countRule),
+      wallTime: page?.wallTime,
       scannedTo: page?.scannedTo,
       excluded: requested.filter((one) => !wasComplete[one] || !isComplete(one)),
       omitsDeletes,

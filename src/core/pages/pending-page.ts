@@ -13,6 +13,7 @@ import { type Failed, failed, storageReasonOf } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
+import type { PageCount } from "../base/page-count.ts";
 import { notReadyRetryMs } from "../base/timeouts.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
@@ -79,6 +80,8 @@ export interface PageReply {
   readonly omitsDeletes?: boolean | undefined;
   /** Rises when the replica removes tombstones. */
   readonly gcRounds?: number | undefined;
+  /** The summary of a page whose entries were not sent (page-count.ts). */
+  readonly counted?: PageCount | undefined;
 }
 
 /** A request to one owner. */
@@ -140,7 +143,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     if (reply === undefined) return;
     // GC may have removed the tombstone of a value that another replica's older page still has.
     if (query.lookup !== undefined && query.lookup.earlier.gcRounds !== reply.gcRounds) {
-      this.#restart(now);
+      this.restart(now);
       return;
     }
     query.reply = reply;
@@ -162,6 +165,15 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   protected override reply(result: Result): void {
     super.reply(result);
     this.end();
+  }
+
+  /** Called with the owners that have sent a page, once they are a quorum of every partition. */
+  protected onQuorum(now: Millis, owners: readonly PageQuery[]): void {
+    if (this.#startLookups(now, owners)) return;
+    const pages = owners.map(({ reply }) => reply!.page!);
+    const page = this.mergeReplies(now, pages);
+    // Unlike a read of each key, another page confirms a write without needing disk space.
+    if (!page.lacksCopies || !this.#queryAllOwners(now)) this.#finish(now, page);
   }
 
   /** A value that a read has reported as expired stays so, even if the disk refused its tombstone. */
@@ -195,13 +207,13 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       this.#ring = ring;
       return false;
     }
-    return this.#restart(now);
+    return this.restart(now);
   }
 
   /** Returns false if the deadline has passed. The timer then fails the request. */
-  #restart(now: Millis): boolean {
+  protected restart(now: Millis, command: C = this.command): boolean {
     const deadlineMs = Math.floor(this.startedAt + this.command.deadlineMs - now);
-    if (deadlineMs > 0) this.replaceWith(now, { ...this.command, deadlineMs }, this.answer);
+    if (deadlineMs > 0) this.replaceWith(now, { ...command, deadlineMs }, this.answer);
     return deadlineMs > 0;
   }
 
@@ -242,11 +254,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       const owners = this.#queries.filter(
         ({ partitions, reply }) => partitions.length > 0 && reply?.page,
       );
-      if (this.#startLookups(now, owners)) return;
-      const pages = owners.map(({ reply }) => reply!.page!);
-      const page = this.mergeReplies(now, pages);
-      // Unlike a read of each key, another page confirms a write without needing disk space.
-      if (!page.lacksCopies || !this.#queryAllOwners(now)) this.#finish(now, page);
+      this.onQuorum(now, owners);
       return;
     }
     const isWaiting = this.#queries.some(

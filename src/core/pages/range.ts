@@ -14,7 +14,12 @@ import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { requestDefaultsOf } from "../requests/pending-request.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
-import { majoritySnapshots, supports, unindexedDeletes } from "../ring/features.ts";
+import {
+  majoritySnapshots,
+  supports,
+  timedWatchPages,
+  unindexedDeletes,
+} from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import {
   type KeyOrder,
@@ -89,7 +94,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     };
   }
 
-  protected requestFor({ node, partitions, lookup }: PageQuery): ReplicaMessage {
+  protected requestFor({ node, partitions, lookup }: PageQuery): MessageOf<"range"> {
     const wanted = Math.min(this.command.limit, pageKeysMax);
     // An owner has its share of the page's keys. The margin covers their uneven distribution.
     const expected = (wanted * partitions.length) / this.deps.ring().partitions;
@@ -102,6 +107,8 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
       query,
       partitions,
       keys: lookup?.keys,
+      isForWatch:
+        this.command.watchDc !== undefined && supports(this.deps.ring().state, timedWatchPages),
     } as const;
     return source === undefined ? request : { ...request, snapshot: source.handle };
   }
@@ -116,9 +123,10 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     // A request that was sent twice can get its second reply after the next request was sent.
     if ((message.isLookup === true) !== (lookup !== undefined)) return undefined;
     const { entries, scannedTo, failure, excluded, isStarting, omitsDeletes, gcRounds } = message;
+    const { counted, wallTime } = message;
     const isEnd = scannedTo === undefined;
-    const page = failure === undefined ? { entries, isEnd, scannedTo } : undefined;
-    const reply = { page, failure, excluded, isStarting, omitsDeletes, gcRounds };
+    const page = failure === undefined ? { entries, isEnd, scannedTo, wallTime } : undefined;
+    const reply = { page, failure, excluded, isStarting, omitsDeletes, gcRounds, counted };
     if (lookup === undefined) return reply;
     const { earlier } = lookup;
     return {
@@ -152,6 +160,8 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     sources: readonly PageSource[],
   ): void {
     const ring = this.deps.ring();
+    // The start of a watch writes nothing.
+    if (this.command.watchDc !== undefined) return;
     if (committedDeletes.length === 0 || !supports(ring.state, unindexedDeletes)) return;
     for (const { node, partitions } of sources) {
       // While a partition moves, a commit also needs a majority of its future owners.
@@ -174,8 +184,10 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const ring = this.deps.ring();
     const consistentBuckets = consistentBucketsOf(ring.state);
     const resolverOf = () => resolver;
-    // A tombstone may be a minority's write, so a watcher reads the key.
-    const withDeleted = this.command.watchDc !== undefined;
+    const isForWatch = this.command.watchDc !== undefined;
+    // A watch omits an expired key only if it has expired by the clock of each replica too. Those replicas
+    // reset the watch if their clocks then go back (store/watch/change-feed.ts).
+    const times = isForWatch ? pages.map(({ wallTime }) => wallTime ?? 0) : [];
     const home = snapshot ? undefined : consistentBuckets.get(bucket)?.home;
     const quorums = home === undefined ? undefined : ownershipIn(ring, "majority", home).quorums;
     return mergePages(pages, {
@@ -183,9 +195,9 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
       order: this.#order,
       limit,
       keysOnly,
-      withDeleted,
+      isForWatch,
       isFromKeyIndex: true,
-      now: snapshot?.time ?? now,
+      now: snapshot?.time ?? Math.min(now, ...times),
       isSnapshot: snapshot !== undefined,
       snapshotQuorumOf: this.#snapshotQuorums(ring),
       resolverOf,

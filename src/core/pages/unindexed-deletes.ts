@@ -55,5 +55,5 @@ export function withLookup(page: ReplicaPage, lookup: ReplicaPage, order: KeyOrd
     .sort((a, b) => order(a.key, b.key))
     .filter(({ key }, at, all) => at === 0 || order(all[at - 1]!.key, key) !== 0);
   const scannedTo = endKeyOf([page, lookup], order);
-  return { entries, isEnd: scannedTo === undefined, scannedTo };
+  return { ...page, entries, isEnd: scannedTo === undefined, scannedTo };
 }

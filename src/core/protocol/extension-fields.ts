@@ -82,6 +82,11 @@ const unmergedEntry = struct({ index: varint, isTooLarge: oneOf([false, true], "
 const changeKind = oneOf(Object.values(changeKinds), "change kind");
 const peerKey: Codec<Key> = { write: writeKey, read: readKey };
 const actor: Codec<Actor> = { write: (w, id) => w.hex(id, 8), read: (r) => r.actor() };
+const countRule = struct({
+  now: varint,
+  isLww: oneOf([false, true], "lww flag"),
+  isConsistent: oneOf([false, true], "consistency flag"),
+});
 const reservation = struct({ id: varint, durationMs: varint, ageMs: varint });
 const olderSibling = struct({ expiresAt: varint, value: block });
 
@@ -138,7 +143,7 @@ export const extensionFields: readonly Field[] = [
     read: (r) => ({ r: r.varint() || undefined }),
   }),
   property(9, result("stored"), "degraded", flag),
-  property(11, message("pong", "watch-ring", "ring-news"), "wallTime", varint),
+  property(11, message("pong", "watch-ring", "ring-news", "range-reply"), "wallTime", varint),
   property(13, forwardedWrite, "sent", {
     write: (w, { at, deadlineAt }) => {
       time.write(w, at);
@@ -219,6 +224,9 @@ export const extensionFields: readonly Field[] = [
   property(67, message("range-reply"), "gcRounds", varint),
   property(68, message("range-reply"), "omitsDeletes", flag),
   property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),
+  property(70, message("range"), "countRule", countRule),
+  property(70, message("range-reply"), "counted", struct({ count: varint, digest: hash })),
+  property(71, message("range"), "isForWatch", flag),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),
   property(84, { ...command("atomic"), kinds: ["forward"] }, "redis", redisAtomic),

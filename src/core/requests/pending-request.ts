@@ -76,7 +76,11 @@ export interface CoordinatorDeps extends NodeContext {
   readonly leader: {
     submit(task: KeyTask): void;
     prepare(now: Millis, key: Key): void;
-    readonly dueExpiries: { has(key: Key): boolean; apply(key: Key, stored: Versions): Versions };
+    readonly dueExpiries: {
+      readonly isEmpty: boolean;
+      has(key: Key): boolean;
+      apply(key: Key, stored: Versions): Versions;
+    };
   };
 }
 

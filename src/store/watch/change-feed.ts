@@ -25,11 +25,12 @@ import type { RingView } from "../../core/ring/ring.ts";
 import { isResponseKey } from "../../core/updates/idempotency.ts";
 import { lockSiblingOf, withoutLock } from "../../core/versions/locks.ts";
 import { holdsValue } from "../../core/versions/sibling.ts";
-import type { Versions } from "../../core/versions/versions.ts";
+import type { Entry, Versions } from "../../core/versions/versions.ts";
 import { ChangedRecords, type ChangedRecordsDeps } from "./changed-records.ts";
+import { type ListedBucket, ListedExpiries } from "./listed-expiries.ts";
 import { WatchedExpiries, type WatchedExpiriesDeps } from "./watched-expiries.ts";
 
-interface WatchedBucket {
+interface WatchedBucket extends ListedBucket {
   /** The log has every change of the bucket from this position on. */
   readonly since: number;
   /** The newest position that a poll has received. */
@@ -81,6 +82,7 @@ export class ChangeFeed {
   #ring: RingView | undefined;
   readonly #endWaitByWatch = new Map<string, () => void>();
   readonly #expiries: WatchedExpiries;
+  readonly #listedExpiries: ListedExpiries;
   readonly #records: ChangedRecords;
   /** The locked keys of all buckets, because a transaction can commit after a bucket's first poll. */
   readonly #locked = new KeyTable<LockedKey>();
@@ -91,6 +93,7 @@ export class ChangeFeed {
   constructor(deps: ChangeFeedDeps) {
     this.#deps = deps;
     this.#expiries = new WatchedExpiries(deps, (key) => this.#append(key, changeKinds.removal));
+    this.#listedExpiries = new ListedExpiries(deps, (key) => this.#append(key, changeKinds.value));
     this.#records = new ChangedRecords(deps);
   }
 
@@ -168,6 +171,14 @@ export class ChangeFeed {
     return changes;
   }
 
+  /** Call with a page of a watch's listing. The watch may omit the keys that have expired by the returned time. */
+  onListing(name: string, entries: readonly Entry[]): Millis {
+    const now = Math.max(0, Math.floor(this.#deps.now()));
+    const bucket = this.#buckets.get(name);
+    if (bucket !== undefined) this.#listedExpiries.onListing(bucket, entries, now);
+    return now;
+  }
+
   /** Call before the partition's records are deleted, which is not a change of their keys. */
   onDrop(partition: Partition): void {
     this.#ownedSince.delete(partition);
@@ -184,6 +195,7 @@ export class ChangeFeed {
     const id = this.#id;
     this.#setRing(ring);
     const bucket = this.#startLogging(log, poll.bucket);
+    this.#listedExpiries.onPoll(poll.bucket, bucket);
     const selection = selectionOf(poll);
     const from = this.#offsetOf(poll.position, bucket);
     const isBacklog = from !== undefined && poll.mode === "now";
@@ -241,6 +253,7 @@ export class ChangeFeed {
   /** Answers the waiting polls, and ends the background reads. */
   close(): void {
     this.#expiries.clear();
+    this.#listedExpiries.stop();
     for (const endWait of this.#endWaitByWatch.values()) endWait();
   }
 

@@ -49,8 +49,8 @@ const bytesMax = 32 << 20;
 const entryOverheadBytes = 256;
 const checkIntervalMs = 250;
 /** The scans pause after this many keys, which limits them to 25,600 keys a second together. */
-const scanBatchKeys = 256;
-const scanPauseMs = 10;
+export const scanBatchKeys = 256;
+export const scanPauseMs = 10;
 const retryMs = 500;
 
 export class WatchedExpiries {

@@ -60,6 +60,50 @@ describe.each(["lww", "consistent"] as const)("in a bucket of kind %s", (kind) =
       expect(sent.filter((event) => !events.includes(event))).toEqual([]);
     }));
 
+  test.each([1, 3])("on %d nodes, a listing reads no deleted or expired key", (nodes) =>
+    runInBucket(kind, { nodes }, async (scenario) => {
+      const { cluster } = scenario;
+      const db = await scenario.via([1]);
+      const writes = [
+        db.set("k/deleted", 1),
+        db.set("k/expired", 1, { ttlMs: 100 }),
+        db.set("k/live", 1),
+      ];
+      await scenario.settle(Promise.all([...writes, db.delete("k/deleted")]));
+      await cluster.run(1_000);
+      const used = new Set<string>();
+      cluster.beforeEffect = (_, effect) => {
+        if (effect.kind !== "store") return;
+        const { reads, writes, tombstones } = effect.work;
+        for (const { key } of reads ?? writes ?? tombstones ?? [])
+          used.add(Buffer.from(key.bytes).toString());
+      };
+      const { events } = await follow(scenario, db, { prefix: "k/" });
+      expect(events).toEqual(["reset", "put k/live 1", "ready"]);
+      expect([...used]).toEqual(["k/live"]);
+    }),
+  );
+
+  test.each([
+    { nodes: 1, ahead: [1] },
+    { nodes: 3, ahead: [1, 2, 3] },
+  ])(
+    "a key that only wrong clocks of $nodes nodes showed as expired is delivered after their correction",
+    ({ nodes, ahead }) =>
+      runInBucket(kind, { nodes }, async (scenario) => {
+        const { cluster } = scenario;
+        const db = await scenario.via([1]);
+        await scenario.settle(db.set("k/1", 1, { ttlMs: 600_000 }));
+        for (const node of ahead) cluster.clockOf(node).jump(700_000);
+        await cluster.run(1_500);
+        const { events } = await follow(scenario, db, { prefix: "k/" });
+        expect(events).toEqual(["reset", "ready"]);
+        for (const node of ahead) cluster.clockOf(node).jump(-700_000);
+        await cluster.pollUntil(() => events.includes("put k/1 1"), 30_000);
+        expect(events).toEqual(["reset", "ready", "put k/1 1"]);
+      }),
+  );
+
   test("a rolling restart and one crash cause no reset, also for a cursor", () =>
     runInBucket(kind, {}, async (scenario) => {
       const { cluster } = scenario;

@@ -1,0 +1,70 @@
+/** A count uses the replicas' summaries only if they agree. */
+import { expect, test } from "vitest";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { keyRangeOf } from "../../../src/core/base/key-range.ts";
+import { protocolVersionMin } from "../../../src/core/base/protocol-version.ts";
+import { carriesRecords, Scenario, set } from "../consistent/scenario.ts";
+
+/** Returns the count, and the number of entries that the replicas sent for it. */
+async function count({ cluster }: Scenario, node: NodeId, limit = 100) {
+  let sent = 0;
+  cluster.beforeEffect = (_, effect) => {
+    if (effect.kind === "send" && effect.message.kind === "range-reply")
+      sent += effect.message.entries.length;
+  };
+  const query = { bucket: "locks", range: keyRangeOf({}), reverse: false, keysOnly: true, limit };
+  const page = await cluster.runRequest(node, {
+    kind: "range",
+    ...query,
+    countOnly: true,
+    deadlineMs: 8_000,
+  });
+  return { count: page.count ?? page.entries.length, sent };
+}
+
+async function write(scenario: Scenario, name: string, request): Promise<void> {
+  await scenario.settle(scenario.recorder.send(1, `locks/${name}`, request));
+  await scenario.cluster.run(100);
+}
+
+test("replicas that agree send no entries, and count no deleted or expired key", async () => {
+  const scenario = await Scenario.start();
+  for (const name of ["a", "b", "c"]) await write(scenario, name, set(1));
+  await write(scenario, "b", { kind: "delete" });
+  await write(scenario, "d", set(1, 50));
+  expect(await count(scenario, 1)).toEqual({ count: 2, sent: 0 });
+  expect(await count(scenario, 1, 1)).toEqual({ count: 1, sent: 0 });
+});
+
+test("replicas that have equally many, but different keys send their entries", async () => {
+  const scenario = await Scenario.start();
+  const [first, second, third] = scenario.owners;
+  for (const [name, lagging] of [
+    ["a", second],
+    ["b", third],
+  ] as const) {
+    scenario.drop(
+      (_from, to, message) =>
+        carriesRecords(message) && (to === lagging || message.kind !== "ballot-requests"),
+    );
+    await write(scenario, name, set(1));
+  }
+  scenario.drop((_from, to, { kind }) =>
+    kind === "range" ? to === first : kind.startsWith("tree-"),
+  );
+  const counted = await count(scenario, second);
+  expect(counted.count).toBe(2);
+  expect(counted.sent).toBeGreaterThan(0);
+});
+
+test.each([{ nodes: 4 }, { protocol: protocolVersionMin }])(
+  "a cluster with %o merges the entries",
+  async (options) => {
+    const scenario = await Scenario.start(options);
+    await write(scenario, "a", set(1));
+    expect(await count(scenario, 1)).toMatchObject({
+      count: 1,
+      sent: expect.toSatisfy((sent) => sent > 0),
+    });
+  },
+);
