@@ -237,6 +237,7 @@ export function chooseSituation(options: RunOptions): Situation {
     ...subset(operationNames, usesAllOperations ? 100 : pick("operations", [10, 25, 50])),
     ...(hasOverload ? ["call-burst"] : []),
     ...(isSole ? ["get", pick("sole transaction", ["atomic", "transfer"])] : []),
+    ...(isSole && pick("sole clear", [true, false]) ? ["clear"] : []),
     ...subset(["increment", "patch", "drop-bucket", "atomic"], 50),
   ])
     .filter((name) =>
@@ -346,7 +347,7 @@ export function chooseSituation(options: RunOptions): Situation {
       ? pick("client clock", [0, 0, -3_000, 8_000, -hourMs, hourMs])
       : 0,
     newKeyPercent: pick("new keys", [2, 10, 50, 90]),
-    ttlPercent: pick("ttl", [0, 0, 25]),
+    ttlPercent: pick("ttl", isSole ? [0, 25, 75] : [0, 0, 25]),
     gc,
     buckets,
     allowsOrdinary: gc !== "eager",

@@ -159,7 +159,9 @@ export const rangeOperations: Record<string, Operation> = {
     const bucket = caller.pickBucket();
     if (bucket === undefined) return undefined;
     const attempt = caller.newAttempt(name, "delete");
-    const range = caller.chance(20) ? {} : { prefix: `k${caller.random.below(10)}` };
+    // A prefix often matches no key that has a value, and a sole member then deletes no page.
+    const isWhole = caller.chance(caller.network.cluster.ids.length === 1 ? 60 : 20);
+    const range = isWhole ? {} : { prefix: `k${caller.random.below(10)}` };
     return clear(caller, attempt, bucket, range, () =>
       caller.handleOf(bucket).clear({ ...range, timeoutMs: attempt.timeoutMs }),
     );
