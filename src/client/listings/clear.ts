@@ -31,7 +31,9 @@ export type DeleteKey = (name: string, isNeeded?: Promise<boolean>) => Promise<D
 
 /** Keys that the node was asked to delete together, in key order. */
 interface DirectPage {
-  readonly names: readonly string[];
+  readonly keys: readonly Key[];
+  /** Computed on first use, because most pages meet no other call. */
+  names?: readonly string[];
   readonly isDeleted: Promise<readonly boolean[]>;
 }
 
@@ -92,16 +94,7 @@ export class Clear implements PendingClear, Task<number> {
   beforeCall(name: string): void {
     if (!this.range.has(name) || name <= this.#lastDeletedName) return;
     if (this.#earlyDeletes.has(name)) return;
-    const index = this.#page?.names.indexOf(name) ?? -1;
-    // After a failure, the page may have deleted the key, which must not be deleted twice.
-    const isNeeded =
-      index < 0
-        ? undefined
-        : this.#page!.isDeleted.then(
-            (all) => !all[index],
-            () => false,
-          );
-    const deleted = this.#deleteKey(name, isNeeded);
+    const deleted = this.#deleteKey(name, this.#page && isSkippedBy(this.#page, name));
     // `run` reports the failure.
     deleted.catch(() => undefined);
     this.#earlyDeletes.set(name, deleted);
@@ -133,17 +126,15 @@ export class Clear implements PendingClear, Task<number> {
     const { directReader, queue } = this.#deps;
     const { deadline, signal } = call;
     const node = this.#mayDeletePages && this.#position.order === "key" && directReader?.();
-    if (!node || signal?.aborted) return keys;
-    const [idle, names]: [Key[], string[]] = [[], []];
-    for (const key of keys) {
-      const name = toMapKey(key);
-      if (this.#earlyDeletes.has(name) || !queue.mayWriteDirectly(name)) continue;
-      idle.push(key);
-      names.push(name);
-    }
+    if (!node || signal?.aborted || !queue.mayWriteDirectly) return keys;
+    const isIdle = (name: string): boolean =>
+      !this.#earlyDeletes.has(name) && !queue.hasCallOf(name);
+    // The one key is the name under which this call is queued.
+    const isAlone = queue.busyKeyCount === 1 && this.#earlyDeletes.size === 0;
+    const idle = isAlone ? keys : keys.filter((key) => isIdle(toMapKey(key)));
     const running = node.deletePage(idle, deadline.timeoutMs);
     if (running === undefined) return keys;
-    this.#page = { names, isDeleted: running };
+    this.#page = { keys: idle, isDeleted: running };
     const aborted = Promise.withResolvers<never>();
     using _ =
       signal && addAbortListener(signal, () => aborted.reject(abortedError(signal, "maybe")));
@@ -163,4 +154,16 @@ export class Clear implements PendingClear, Task<number> {
       this.#page = undefined;
     }
   }
+}
+
+/** Resolves to true if the node has skipped the key. Returns undefined if the page does not have it. */
+function isSkippedBy(page: DirectPage, name: string): Promise<boolean> | undefined {
+  page.names ??= page.keys.map(toMapKey);
+  const index = page.names.indexOf(name);
+  if (index < 0) return undefined;
+  // After a failure, the page may have deleted the key, which must not be deleted twice.
+  return page.isDeleted.then(
+    (isDeleted) => !isDeleted[index],
+    () => false,
+  );
 }

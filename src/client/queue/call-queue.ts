@@ -164,9 +164,14 @@ export class CallQueue {
     return this.#order.has(name);
   }
 
-  /** Like `mayBypass`, for a write. It must also follow a failed transaction that may still be running. */
-  mayWriteDirectly(name: string): boolean {
-    return !this.#isClosed && !this.#order.has(name) && !this.#dispatcher.hasAbandonedTransactions;
+  /** Whether writes of keys without a call may skip the queue. A failed transaction could still undo them. */
+  get mayWriteDirectly(): boolean {
+    return !this.#isClosed && !this.#dispatcher.hasAbandonedTransactions;
+  }
+
+  /** The number of keys that have a pending call. */
+  get busyKeyCount(): number {
+    return this.#order.keyCount;
   }
 
   /** Runs the task in its turn. Throws synchronously if the call is refused. */

@@ -32,6 +32,10 @@ export class KeyOrder {
     this.#onUnblocked = onUnblocked;
   }
 
+  get keyCount(): number {
+    return this.#queues.size;
+  }
+
   has(name: string): boolean {
     return this.#queues.has(name);
   }

@@ -20,6 +20,10 @@ export class QueueTable {
     return this.#oldest;
   }
 
+  get size(): number {
+    return this.#size;
+  }
+
   has(name: string): boolean {
     return this.#size > 0 && this.#find(name, hashOf(name)) !== undefined;
   }

@@ -54,7 +54,13 @@ export function isSameKey(a: Key, b: Key): boolean {
  * Releases before 0.3.0 removed a leading U+FEFF from the bucket name when they copied a record to
  * another node, but kept its token. No request can read or delete such a copy, so scans omit it.
  */
-export function hasOwnToken({ bucket, bytes, high, low }: Key): boolean {
-  const expected = keyOf(bucket, bytes);
-  return expected.high === high && expected.low === low;
+export function hasOwnToken(key: Key): boolean {
+  if (key === lastKeyWithOwnToken) return true;
+  const { high, low } = keyOf(key.bucket, key.bytes);
+  if (high !== key.high || low !== key.low) return false;
+  lastKeyWithOwnToken = key;
+  return true;
 }
+
+/** A delete checks its key three times, and each check would compute an MD5 hash. */
+let lastKeyWithOwnToken: Key | undefined;
