@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyRangeOf } from "../../../src/core/base/key-range.ts";
 import { protocolVersionMin } from "../../../src/core/base/protocol-version.ts";
+import type { Message } from "../../../src/core/messages.ts";
 import { carriesRecords, Scenario, set } from "../consistent/scenario.ts";
 
 /** Returns the count, and the number of entries that the replicas sent for it. */
@@ -39,18 +40,18 @@ test("replicas that agree send no entries, and count no deleted or expired key",
 test("replicas that have equally many, but different keys send their entries", async () => {
   const scenario = await Scenario.start();
   const [first, second, third] = scenario.owners;
+  const isRepair = ({ kind }: Message): boolean => /^(write|hints|tree-|transfer-)/.test(kind);
   for (const [name, lagging] of [
     ["a", second],
     ["b", third],
   ] as const) {
     scenario.drop(
-      (_from, to, message) =>
-        carriesRecords(message) && (to === lagging || message.kind !== "ballot-requests"),
+      (_from, to, message) => isRepair(message) || (to === lagging && carriesRecords(message)),
     );
     await write(scenario, name, set(1));
   }
-  scenario.drop((_from, to, { kind }) =>
-    kind === "range" ? to === first : kind.startsWith("tree-"),
+  scenario.drop((_from, to, message) =>
+    message.kind === "range" ? to === first : isRepair(message),
   );
   const counted = await count(scenario, second);
   expect(counted.count).toBe(2);

@@ -5,6 +5,7 @@ import { keyRangeOf } from "../../../src/core/base/key-range.ts";
 import type { Message, MessageOf } from "../../../src/core/messages.ts";
 import { carriesRecords, Scenario, set } from "../consistent/scenario.ts";
 import { readGcStates } from "../harness/gc-state.ts";
+import { get, put } from "./steps.ts";
 
 const isCopy = (message: Message): boolean =>
   carriesRecords(message) && message.kind !== "range-reply";
@@ -78,6 +79,17 @@ test("a scan removes a committed delete from the indexes, even if an earlier sca
 });
 
 describe("an owner that missed a delete", () => {
+  test("does not bring the value of an ordinary key back", async () => {
+    const scenario = await Scenario.start();
+    const { cluster } = scenario;
+    await put(cluster, 1, "a", "old", { w: 3 });
+    const { context } = await get(cluster, 1, "a");
+    scenario.drop((_from, to, { kind }) => to === 3 && /^(write|hints|tree-)/.test(kind));
+    expect(await put(cluster, 1, "a", undefined, { context })).toMatchObject({ kind: "stored" });
+    expect(await listKeys(scenario, 3, { bucket: "", r: 1 })).toEqual(["a"]);
+    expect(await listKeys(scenario, 3, { bucket: "", r: 2 })).toEqual([]);
+  });
+
   test.each([false, true])("does not bring the value back (reverse: %s)", async (reverse) => {
     const scenario = await startWithMissedDelete();
     const pages = recordPages(scenario);
