@@ -27,9 +27,6 @@ export interface PageBounds {
   readonly deadlineMs: number;
 }
 
-/** The page limit of a count. A node may then count a whole bucket in one page. */
-export const countedPageKeysMax = Number.MAX_SAFE_INTEGER;
-
 export function keyOrderCommand(
   listing: PageContent & {
     readonly range: KeyRange;

@@ -4,7 +4,7 @@ import type { NodeReply } from "./connection/connection.ts";
 import type { Transport } from "./connection/transport.ts";
 import type { NameRange } from "./convert/key-names.ts";
 import type { CallRequest, CallScope } from "./dispatch/call.ts";
-import { readPageDirectly } from "./listings/direct-page.ts";
+import { readPageDirectly } from "./dispatch/direct-page.ts";
 import type { CallLimits, CallQueue } from "./queue/call-queue.ts";
 import { keylessLane, laneOf } from "./timing/lane.ts";
 

@@ -1,10 +1,10 @@
 /** Fetches the pages of a scan: in key order from the nodes' key indexes, or in token order. */
 
-import { countedPageKeysMax, keyOrderCommand, tokenOrderCommand } from "../../calls/pages.ts";
+import { keyOrderCommand, tokenOrderCommand } from "../../calls/pages.ts";
 import { retry } from "../../calls/retry.ts";
 import { type Key, partitionOf } from "../../core/base/key.ts";
 import type { KeyRange } from "../../core/base/key-range.ts";
-import { pageKeysMax, partitionsDefault } from "../../core/base/limits.ts";
+import { countedPageKeysMax, pageKeysMax, partitionsDefault } from "../../core/base/limits.ts";
 import type { SnapshotPlan } from "../../core/base/snapshot.ts";
 import type { Command, ResultOf } from "../../core/commands.ts";
 import { isClusterError } from "../../errors.ts";

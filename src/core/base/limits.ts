@@ -33,6 +33,8 @@ export const pageBytesTarget = 64 << 10;
 /** Limits on the page that one replica returns for a listing. Its last entry may exceed the size. */
 export const scanPageBytesTarget = 512 << 10;
 export const pageKeysMax = 1_000;
+/** The page limit of a count. A node may then count a whole bucket in one page. */
+export const countedPageKeysMax = Number.MAX_SAFE_INTEGER;
 /** Maximum replica writes in one `write-batch` message. */
 export const writesPerBatchMax = 256;
 /** Maximum replica reads in one `read-batch` message. */

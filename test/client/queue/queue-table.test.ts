@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { QueueTable } from "../../../src/client/queue/queue-table.ts";
 import { seed } from "../../support/random.ts";
 
-test("the table finds its queues and lists them oldest first, while it grows and shrinks", () => {
+test("the table finds its queues and lists them oldest first, while it grows and shrinks", async () => {
   const range = fc.tuple(fc.boolean(), fc.nat(3_000), fc.nat(3_000));
   const check = (steps: [boolean, number, number][]) => {
     const table = new QueueTable();
@@ -23,5 +23,5 @@ test("the table finds its queues and lists them oldest first, while it grows and
       expect(names.join()).toBe([...model.keys()].join());
     }
   };
-  fc.assert(fc.property(fc.array(range), check), { seed, numRuns: 20 });
+  await fc.assert(fc.property(fc.array(range), check), { seed, numRuns: 20 });
 });

@@ -1,8 +1,7 @@
 /** The commands that list, count or delete the keys of a database. */
-import { countedPageKeysMax } from "../../../calls/pages.ts";
 import { toBinary, toBytes } from "../../../core/base/binary.ts";
 import { decodeValue, hasTypeHeader } from "../../../core/base/collections.ts";
-import { keyBytesMax, pageKeysMax } from "../../../core/base/limits.ts";
+import { countedPageKeysMax, keyBytesMax, pageKeysMax } from "../../../core/base/limits.ts";
 import { parseCursor, parseScanOptions } from "../../../core/redis/commands/members.ts";
 import { replyBytesMax, replyTooLarge } from "../../../core/redis/errors.ts";
 import { globMatcher, literalPrefixOf } from "../../../core/redis/glob.ts";

@@ -3,7 +3,7 @@ import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-
 import type { CommandOf } from "../../core/commands.ts";
 import type { NodeReply } from "../connection/connection.ts";
 import type { DirectReader } from "../connection/transport.ts";
-import { abortedError, type CallScope } from "../dispatch/call.ts";
+import { abortedError, type CallScope } from "./call.ts";
 
 /** After this part of the call's remaining time, a request reads the page again, or reports the timeout. */
 const waitFraction = 1 / 2;
