@@ -39,6 +39,8 @@ test("replicas that agree send no entries, and count no deleted or expired key",
 
 test("replicas that have equally many, but different keys send their entries", async () => {
   const scenario = await Scenario.start();
+  // The first owner leads both keys.
+  scenario.name = "locks/a";
   const [first, second, third] = scenario.owners;
   const isRepair = ({ kind }: Message): boolean => /^(write|hints|tree-|transfer-)/.test(kind);
   for (const [name, lagging] of [
