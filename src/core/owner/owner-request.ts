@@ -283,7 +283,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const { home } = this.#route;
     const { peers } = this.deps;
     const ordered = peers.order(this.#owners, "lead");
-    const next = ordered.find((node) => !excluded.includes(node));
+    const next = ordered.find((node) => !excluded.includes(node) && this.#hasUsableRoute(node));
     if (home === undefined || next === undefined || this.#refusedBy.length === 0) return next;
     // Availability promises that writes succeed beside one cut link, also after a refusal in a ring change.
     // The first owner still leads for other requests, and only a claim makes it finish their writes.
@@ -293,6 +293,16 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const isConnected = (node: NodeId): boolean =>
       peers.reaches(node, first) && peers.rankOf(node) <= peers.rankOf(next);
     return ordered.slice(1).find((node) => !excluded.includes(node) && isConnected(node)) ?? next;
+  }
+
+  /**
+   * A node serves an ordinary key with the quorums of its own data centre. If a relay in another one
+   * acknowledged the update, a strict read in this one would miss it.
+   */
+  #hasUsableRoute(owner: NodeId): boolean {
+    if (this.#route.home !== undefined) return true;
+    const [ring, via] = [this.deps.ring(), this.deps.peers.routeTo(owner) ?? owner];
+    return via === owner || ring.dcOf(via) === ring.dcOf(owner);
   }
 
   #runLocally(now: Millis): void {

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import { healthyNetwork } from "../harness/network.ts";
+import { keyFrom } from "../harness/workload.ts";
 import { convergedValues, get, put, putAttempt } from "./steps.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
@@ -104,4 +105,25 @@ test("an outage of one data centre fails no request in the other", async () => {
   await cluster.run(60_000);
   const values = await convergedValues(cluster, keys);
   for (const key of keys) expect(values[key], key).toEqual(["after"]);
+});
+
+test("a node that reaches its owners only through the remote data centre applies no update there", async () => {
+  const cluster = await startTwoDataCentres(31);
+  cluster.network.partition([3], [1, 2]);
+  await cluster.run(8_000);
+  for (const [nonce, key] of keys.slice(0, 8).entries()) {
+    const result = await cluster.runRequest(3, {
+      kind: "update",
+      key: keyFrom(key),
+      update: { kind: "increment", by: 1 },
+      operation: { at: Math.floor(cluster.timeline.now), nonce, retried: false },
+      r: undefined,
+      w: undefined,
+      strict: nonce % 2 === 0,
+      deadlineMs: 2_000,
+      trace: false,
+    });
+    // A strict read at node 1 would miss an update that only the remote owners have acknowledged.
+    expect(result).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no", retry: "elsewhere" });
+  }
 });
