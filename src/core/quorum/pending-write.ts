@@ -71,10 +71,10 @@ export abstract class PendingWrite extends PendingBatch {
     return this.placement.writes[0]!;
   }
 
-  /** True if the partition was moving when the write was placed. */
+  /** True if the partition was moving when the write was placed, or has gained an owner since. */
   protected get isMoving(): boolean {
     const { ring, partition } = this.placement.options;
-    return ring.pendingOwners(partition) !== undefined;
+    return this.placement.hasNewOwners || ring.pendingOwners(partition) !== undefined;
   }
 
   /** Sends `writes` to the other replicas without waiting for local durability. */

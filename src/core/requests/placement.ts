@@ -52,6 +52,8 @@ export interface WritePlacement {
   currentOwners: readonly NodeId[];
   /** The partition's future owners while it is moving; otherwise empty. */
   pendingOwners: readonly NodeId[];
+  /** A later ring than `options.ring` has added a current or pending owner. */
+  hasNewOwners: boolean;
 }
 
 export interface PlacementOptions {
@@ -85,6 +87,7 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
     options,
     currentOwners,
     pendingOwners,
+    hasNewOwners: false,
   };
   const local = newReplicaWrite(placement, self, replicas.includes(self));
   placement.writes.push(local);
@@ -152,6 +155,7 @@ export function updateOwners(placement: WritePlacement, ring: RingView): readonl
     .filter((node) => !writes.some((write) => write.node === node))
     .map((node) => newReplicaWrite(placement, node, true));
   writes.push(...added);
+  placement.hasNewOwners ||= added.length > 0;
   return added;
 }
 

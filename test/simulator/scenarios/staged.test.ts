@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import { readGcStates } from "../harness/gc-state.ts";
-import { convergedValues, get, put } from "./steps.ts";
+import { convergedValues, get, put, putCommand } from "./steps.ts";
 
 const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const candidate = { address: "somewhere:1", dc: "dc1", rack: "rack1", weight: 1, stage: true };
@@ -78,4 +78,30 @@ test("aborting a join restores the owners and removes the new node", async () =>
   const values = await convergedValues(cluster, keys);
   for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
   expect(cluster.monitor.violations).toEqual([]);
+});
+
+test("a strict write that a move overtakes waits for a new owner that lacks the ring", async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 });
+  await cluster.start();
+  const joiner = await cluster.join(1, { stage: true });
+  await cluster.admin(1, "leave", { node: 3, stage: true });
+  await cluster.run(2_000);
+  const held: (() => void)[] = [];
+  const outcomes: string[] = [];
+  cluster.intercept = (from, to, message, send) => {
+    const isReply = message.kind === "write-reply";
+    if (isReply && from === joiner) outcomes.push(message.outcome);
+    const isHeld = isReply ? from !== joiner : to === joiner && message.kind === "ring";
+    if (isHeld) held.push(send);
+    return isHeld;
+  };
+  const command = putCommand(cluster, "key", "value", { strict: true, w: 3 });
+  const result = cluster.request(1, command);
+  await cluster.run(10);
+  await cluster.admin(1, "commit", {});
+  expect(await cluster.runUntil(() => outcomes.length > 0)).toBe(true);
+  expect(outcomes).toEqual(["not-owner"]);
+  cluster.intercept = () => false;
+  for (const send of held) send();
+  expect(await cluster.settle(result)).toMatchObject({ kind: "stored" });
 });
