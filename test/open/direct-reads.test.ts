@@ -1,4 +1,5 @@
 /** The opener that runs the node reads it without a request. */
+import { deepStrictEqual } from "node:assert";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect } from "node:util";
@@ -123,6 +124,18 @@ test("a direct scan equals that of another opener, and resumes at its cursor", a
   expect(structuredClone(direct)).toEqual(structuredClone(requested));
   expect(JSON.stringify(direct)).toBe(JSON.stringify(requested));
   expect(inspect(direct, { depth: 9 })).toBe(inspect(requested, { depth: 9 }));
+});
+
+test("a direct scan's context equals a requested one, also behind a Proxy and as a copy", async () => {
+  const path = join(scratch(), "data");
+  const [holder, other] = [await opened(path), await opened(path)];
+  await holder.set("k", 1);
+  const contextIn = async (db: Database) => (await db.scan().toArray())[0]![1].context;
+  const [direct, requested] = [await contextIn(holder), await contextIn(other)];
+  const properties = Object.getOwnPropertyDescriptors(direct);
+  const copy = Object.create(Object.getPrototypeOf(direct), properties);
+  for (const one of [new Proxy(direct, {}), copy]) expect(String(one)).toBe(String(requested));
+  deepStrictEqual(direct, requested);
 });
 
 test("a loop of counts lets other callbacks run", async () => {

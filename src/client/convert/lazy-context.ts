@@ -5,34 +5,27 @@ import type { Key } from "../../core/base/key.ts";
 import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { Dot } from "../../core/versions/versions.ts";
 
-/** It cannot extend `Context`, whose constructor defines `bytes` as a data property. */
-class LazyContext implements Context {
-  /** An own, enumerable property, so that a spread and `structuredClone` include it. */
-  static readonly #bytesProperty: PropertyDescriptor = {
-    enumerable: true,
-    get(this: LazyContext): Uint8Array {
-      this.#bytes ??= copyForCaller(this.#sign(this.#key, this.#dot));
-      return this.#bytes;
-    },
-  };
-  declare readonly bytes: Uint8Array;
-  declare readonly fastest: number;
-  declare readonly toJSON: Context["toJSON"];
-  readonly #sign: SignVersion;
-  readonly #key: Key;
-  readonly #dot: Dot;
-  #bytes: Uint8Array | undefined;
+/** Not a private field, which the getter could not read through a Proxy or on a copy of the context. */
+const bytesReaderKey = Symbol("bytesReader");
 
-  constructor(sign: SignVersion, key: Key, dot: Dot) {
-    this.#sign = sign;
-    this.#key = key;
-    this.#dot = dot;
-    Object.defineProperty(this, "bytes", LazyContext.#bytesProperty);
-    this.fastest = 0;
-  }
-}
-Object.setPrototypeOf(LazyContext.prototype, Context.prototype);
+/** An own, enumerable property, so that a spread and `structuredClone` include it. */
+const bytesProperty: PropertyDescriptor = {
+  enumerable: true,
+  get(this: { [bytesReaderKey](): Uint8Array }): Uint8Array {
+    return this[bytesReaderKey]();
+  },
+};
 
+/** The result has the prototype of `Context`, so that it deeply equals a context that a node has signed. */
 export function lazyContextOf(sign: SignVersion, key: Key, dot: Dot): Context {
-  return new LazyContext(sign, key, dot);
+  let bytes: Uint8Array | undefined;
+  const readBytes = (): Uint8Array => {
+    bytes ??= copyForCaller(sign(key, dot));
+    return bytes;
+  };
+  const context = Object.create(Context.prototype);
+  Object.defineProperty(context, bytesReaderKey, { value: readBytes, configurable: true });
+  Object.defineProperty(context, "bytes", bytesProperty);
+  context.fastest = 0;
+  return context;
 }
