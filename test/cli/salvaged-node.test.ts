@@ -37,7 +37,7 @@ function corruptTable(directory: string): void {
 }
 
 async function salvageAndReadMetadata(directory: string) {
-  const output = { result: async () => {} };
+  const output = { result: async () => {}, redraw: () => {} };
   const code = await salvageCommand.run({
     db: directory,
     args: [],

@@ -51,7 +51,9 @@ test("close waits for a listing that has begun", async () => {
 
 test("a count of several pages lets the event loop run, and close waits for it", async () => {
   const db = await opened(":memory:");
-  await db.setMany(Array.from({ length: 2_100 }, (_, i) => [`k${i}`, i] as const));
+  const entries = Array.from({ length: 2_100 }, (_, i) => [`k${i}`, i] as const);
+  // Without a TTL, the count would come from memory.
+  await db.setMany(entries, { ttlMs: 3_600_000 });
   const count = db.count();
   expect(await Promise.race([count, nextTurn("next turn")])).toBe("next turn");
   const closed = db.close();
