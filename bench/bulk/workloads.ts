@@ -163,6 +163,8 @@ function queuePops(share: number): Workload {
         if (first?.[0] !== keys[index]) throw new Error(`a pop returned the key ${first?.[0]}`);
         await store.delete(keys[index]!);
       };
+      // In a cluster, the first scan reads the tombstones, and removes their keys from the index.
+      await store.scan(rangeOf(prefix), 1);
       const rate = await repeat(seconds, pop, queueLength);
       await inBatches(keys, (batch) => store.deleteMany(batch));
       return rate;
