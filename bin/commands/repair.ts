@@ -1,7 +1,6 @@
 /** repair: runs anti-entropy on all partitions. */
 
 import type { Client } from "../../src/client/api.ts";
-import { currentMemberIds } from "../../src/core/ring/ring-state.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
@@ -35,7 +34,7 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
   const ring = await sendAdminRequest(invocation, client, "ring");
   const all = [...ring.owners.keys()];
   // A removed node stays an owner until its partitions have moved, but no repair can include it.
-  const members = currentMemberIds(ring);
+  const members = ring.members.filter(({ state }) => state !== "left").map(({ id }) => id);
   const totals = new Map<number, NodeTotals>();
   const unfinished = new Set<number>();
   const progress = createProgress(output);
