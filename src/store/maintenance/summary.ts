@@ -34,6 +34,8 @@ interface ScanResults {
 
 /** Raise this if a saved field or the key digest changes. The next start then scans the data. */
 const summaryVersion = 3;
+/** The oldest summary whose change log this release reads. Watches resume across such an upgrade. */
+const changeLogVersionMin = 2;
 const lengthBytes = 4;
 
 /** Has the engine save the summary when it closes. No write may be pending or follow. */
@@ -67,10 +69,11 @@ export function loadSummary(context: StoreContext): boolean {
   let offset = lengthBytes + readU32(bytes, 0);
   // The engine has verified the checksum.
   const header: Header = JSON.parse(new TextDecoder().decode(bytes.subarray(lengthBytes, offset)));
-  if (header.version !== summaryVersion || header.partitions !== partitions) return false;
-  const { changes, scanned } = header;
+  const { version, changes, scanned } = header;
+  const isKnown = version >= changeLogVersionMin && version <= summaryVersion;
+  if (!isKnown || header.partitions !== partitions) return false;
   if (changes !== undefined) context.changes.load(changes);
-  if (scanned === undefined) return false;
+  if (scanned === undefined || version !== summaryVersion) return false;
   gcStats.load(scanned.gcStats, context.clock.now());
   hints.load(scanned.hints);
   swept.load(scanned.swept);
