@@ -45,11 +45,18 @@ function outcome({ code, stderr }: KvctlResult): unknown[] {
   return [code, ...[...stderr.matchAll(/"code":"(\w+)"/g)].map(([, name]) => name)];
 }
 
+/** Fails every read of the first `count` snapshots. */
 function loseSnapshots(count: number): void {
-  const read = vi.spyOn(StoreSnapshots.prototype, "read");
-  onTestFinished(() => read.mockRestore());
-  for (let i = 0; i < count; i++)
-    read.mockRejectedValueOnce(new ClusterError("SNAPSHOT_UNAVAILABLE", "closed"));
+  const { read } = StoreSnapshots.prototype;
+  const lost = new Set<number>();
+  const spy = vi
+    .spyOn(StoreSnapshots.prototype, "read")
+    .mockImplementation(function (handle, work) {
+      if (lost.size < count) lost.add(handle);
+      if (!lost.has(handle)) return read.call(this, handle, work);
+      return Promise.reject(new ClusterError("SNAPSHOT_UNAVAILABLE", "closed"));
+    });
+  onTestFinished(() => spy.mockRestore());
 }
 
 test("a read token creates a snapshot backup, and verify says so", async () => {
