@@ -232,7 +232,6 @@ describe("imports", () => {
       "src/core/crdt/crdt.ts",
       "src/core/crdt/pn-counter.ts",
       "src/core/crdt/prefixes.ts",
-      "src/core/ring/ring-state.ts",
       "src/core/updates/counter.ts",
       "src/errors.ts",
       "src/files/volumes.ts",
