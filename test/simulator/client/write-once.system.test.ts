@@ -187,6 +187,8 @@ test("pipelined Redis transactions wait for their outcome until their own timeou
     );
     const script = "redis.call('incr',KEYS[2]) return redis.call('incr',KEYS[1])";
     const call = () => run(["EVAL", script, "2", "a", "b"]);
+    // A shared transaction does not run a slow script.
+    cluster.hasSlowScripts = false;
     for (const _ of range(5)) await s.settle(call());
     // The commit is stored, but no majority confirms anything for over half of the timeout.
     let heldUntil: number | undefined;

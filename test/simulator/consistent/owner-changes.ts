@@ -1,6 +1,7 @@
 /** Membership changes and client load for the tests of changing owners. */
 import { expect } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import { rangeAfter } from "../../../src/core/base/key-range.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import { commandFor, keyNamed } from "./recorder.ts";
@@ -63,12 +64,19 @@ export async function problemsDuring(
     );
     return nodes[++turn % nodes.length]!;
   };
-  const send = async (command: Command): Promise<Result | undefined> => {
+  /** Follows a range to its end. `listedCount` is the number of keys in its earlier pages. */
+  const send = async (command: Command, listedCount = 0): Promise<Result | undefined> => {
     const node = nextNode();
     const result = await cluster.request(node, command);
-    if (isLeftRefusal(result)) return send(command);
-    const isShort =
-      command.kind === "range" && result?.kind === "page" && result.entries.length < names.length;
+    if (isLeftRefusal(result)) return send(command, listedCount);
+    const isPage = command.kind === "range" && result?.kind === "page";
+    const count = listedCount + (isPage ? result.entries.length : 0);
+    if (isPage && result.next !== undefined)
+      return send(
+        { ...command, range: rangeAfter(command.range, result.next.bytes, false) },
+        count,
+      );
+    const isShort = isPage && count < names.length;
     if (!result || result.kind === "failed" || ("degraded" in result && result.degraded) || isShort)
       problems.push(`${command.kind} at node ${node}: ${JSON.stringify(result)?.slice(0, 250)}`);
     return result;
