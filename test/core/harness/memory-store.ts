@@ -297,6 +297,7 @@ function fixedOutcomeOf(work: StoreWork): StoreOutcome {
     case "renew-actor":
     case "promise-round":
     case "install-watermark":
+    case "unindex":
       return { kind: "durable" };
     default:
       throw new Error(`MemoryStore does not support ${work.kind}`);
