@@ -1,6 +1,7 @@
 /** HTTP writes with an idempotency key. Each goes to two nodes at once, and later to a third. */
 import { createHash } from "node:crypto";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
+import { toResponseKey } from "../../../src/core/updates/idempotency.ts";
 import { isClusterError } from "../../../src/errors.ts";
 import { callerOf } from "../../../src/server/auth/authorization.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
@@ -14,10 +15,13 @@ type Send = <T>(request: (requests: RequestService) => Promise<T>) => Promise<T>
 const twinDelayMsMax = 20;
 const repeatDelayMsMax = 4_000;
 
+function hashOf(name: string): Uint8Array {
+  return createHash("sha256").update(name).digest();
+}
+
 /** Returns the operations of a request, and the call that tells whether its result was replayed. */
 export function idempotentOperations(requests: RequestService, bucket: string, name: string) {
-  const key = createHash("sha256").update(name).digest();
-  const call = { key, fingerprint: () => Buffer.from("request"), isReplayed: false };
+  const call = { key: hashOf(name), fingerprint: () => Buffer.from("request"), isReplayed: false };
   const operations = new Operations(requests, callerOf(grant.principal, "client"));
   return { operations: operations.withIdempotencyKey(bucket, call), call };
 }
@@ -26,18 +30,20 @@ export function choosesIdempotencyKey(caller: Caller, bucket: ModelBucket): bool
   return bucket.isConsistent && !caller.model.mayLoseDisks && caller.chance(40);
 }
 
-/** The history has the write once, and every copy must have the same result. */
+/** The history has the write once, and every copy must have the same result. Adds to `responseKeys`. */
 export function sendIdempotently<T>(
   caller: Caller,
   bucket: ModelBucket,
   keys: readonly ModelKey[],
   [send, connectAgain]: readonly [Send, () => Send | undefined],
   write: (operations: Operations) => Promise<T>,
+  responseKeys: Uint8Array[],
 ): Promise<T> {
   const { model, network, random } = caller;
   const { cluster } = network;
   const id = model.newId();
   const name = `idempotency key ${id}`;
+  responseKeys.push(toResponseKey(hashOf(name)));
   const answers: { text: string; isReplayed: boolean }[] = [];
   const record = (answer: unknown, isReplayed: boolean): void => {
     answers.push({ text: JSON.stringify(answer), isReplayed });

@@ -50,7 +50,14 @@ export function connect(
   const requests = node === undefined ? undefined : network.requestServiceOf(node);
   if (node === undefined || requests === undefined) return undefined;
   const access = accessOf[kind] ?? "write";
-  const attempt: Attempt = { operation, access, timeoutMs: deadlineMsDefault, via: [node] };
+  const responseKeys: Uint8Array[] = [];
+  const attempt: Attempt = {
+    operation,
+    access,
+    timeoutMs: deadlineMsDefault,
+    via: [node],
+    responseKeys,
+  };
   const incarnation = cluster.hostOf(node)!.incarnation!;
   const { scriptCache } = incarnation;
   /** False once the node's process has ended. `send` does not reach the process that replaces it. */
@@ -86,6 +93,7 @@ export function connect(
           keys,
           [send, () => connect(caller, operation, kind)?.send],
           write,
+          responseKeys,
         )
       : runHttp(write);
   return { attempt, isOpen, send, runHttp, writeHttp };

@@ -1,6 +1,6 @@
 /** The faults around one call, and whether they left the nodes that the call needs. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
+import { type Key, keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import { votersOf } from "../../../src/core/consensus/proposer.ts";
 import { homeOwnersOf, majorityOf } from "../../../src/core/ring/consistent-buckets.ts";
@@ -101,8 +101,8 @@ export class Circumstances {
     // Any node can coordinate a snapshot. If it fails, the owners' hold lasts 500 ms.
     const isHeld = this.promise === "latency" && bucket?.isConsistent;
     if (isHeld && this.conditions.endsSnapshotHold(this.call.start, end)) return spans;
-    const nodes = linkedKeysOf(this.call).flatMap(({ name }) =>
-      this.conditions.nodesOf(keyOf(bucket!.name, Buffer.from(name)), this.#from, end),
+    const nodes = this.#withResponseKeys(linkedKeysOf(this.call)).flatMap((key) =>
+      this.conditions.nodesOf(key, this.#from, end),
     );
     const used = new Set([0, ...via, ...nodes]);
     return spans.filter(({ node, peer = node }) => used.has(node) || used.has(peer));
@@ -180,7 +180,7 @@ export class Circumstances {
   }
 
   hasVoterMajority(spans: readonly Span[]): boolean {
-    const call = { ...this.call, access: "admin", keys: [] } as const;
+    const call = { ...this.call, access: "admin", keys: [], responseKeys: [] } as const;
     return new Circumstances(call, this.promise, this.conditions).hasMajority(spans);
   }
 
@@ -190,11 +190,15 @@ export class Circumstances {
   }
 
   #partitionsIn({ owners }: RingState): number[] {
-    const { bucket, keys } = this.call;
+    const { keys } = this.call;
     if (keys === undefined) return [...owners.keys()];
-    return keys.map(({ name }) =>
-      partitionOf(keyOf(bucket!.name, Buffer.from(name)), owners.length),
-    );
+    return this.#withResponseKeys(keys).map((key) => partitionOf(key, owners.length));
+  }
+
+  #withResponseKeys(keys: readonly { readonly name: string }[]): Key[] {
+    const { bucket, responseKeys = [] } = this.call;
+    const all = [...keys.map(({ name }) => Buffer.from(name)), ...responseKeys];
+    return all.map((bytes) => keyOf(bucket!.name, bytes));
   }
 
   #homeIn({ buckets }: RingState): string | undefined {
