@@ -289,12 +289,14 @@ export type StoreWork =
       readonly query: RangeQuery;
       /** The handle of the engine snapshot to read. Default: the current data. */
       readonly snapshot?: number | undefined;
-      /** Set by a sole member that needs only the keys with a value. The outcome may then be `live-keys`. */
+      /** Set if only the keys with a value are needed, or their number. The outcome may then be `live-keys`. */
       readonly liveKeys?:
         | {
             readonly isConsistent: boolean;
             /** Set if only the number of keys is needed. Replaces the query's limit. */
             readonly countMax: number | undefined;
+            /** Set if other replicas compare the count. A `live-keys` outcome then has `digest`. */
+            readonly needsDigest?: boolean;
           }
         | undefined;
       readonly partitions: readonly Partition[];
@@ -537,6 +539,8 @@ export type StoreOutcome =
       readonly kind: "live-keys";
       readonly keys: readonly Key[];
       readonly count: number | undefined;
+      /** With `needsDigest`, the bucket's digest at the time of the count. */
+      readonly digest?: Hash | undefined;
       /** The last key of the page. Undefined at the end of the range. */
       readonly scannedTo: Key | undefined;
     }

@@ -105,7 +105,7 @@ type ReplicaBody =
       readonly partitions: readonly Partition[];
       /** Makes the request a lookup: the replica reads these keys, in this order, instead of its key index. */
       readonly keys?: readonly Key[] | undefined;
-      /** Asks for `counted` instead of the entries, with the keys that have a value under this rule. */
+      /** Asks for `counted` instead of the entries, if the replica can count without reading records. */
       readonly countRule?: CountRule | undefined;
       /** Asks for `wallTime`. */
       readonly isForWatch?: boolean | undefined;
@@ -123,7 +123,7 @@ type ReplicaBody =
       readonly omitsDeletes?: boolean | undefined;
       /** With `omitsDeletes`, the sum of the partitions' GC rounds before a page, or after a lookup. */
       readonly gcRounds?: number | undefined;
-      /** Undefined if the request had no `countRule`, or if a key is locked. */
+      /** Replaces the entries. Set only if the request had a `countRule`. */
       readonly counted?: PageCount | undefined;
       /** For a watch, the time on the replica's clock when it read the page. */
       readonly wallTime?: Millis | undefined;

@@ -1,16 +1,16 @@
-/** What a coordinator and a replica exchange to count a page of keys (pages/page-count.ts). */
-import type { Hash, Millis } from "./ids.ts";
+/** What a coordinator and a replica exchange to count a page of keys (pages/range-count.ts). */
+import type { Hash } from "./ids.ts";
 
-/** Decides which records have a value. The coordinator sends it, so that all replicas use one clock. */
 export interface CountRule {
-  readonly now: Millis;
-  readonly isLww: boolean;
+  /** True for a consistent bucket, whose listings omit the leftovers of an ordinary bucket. */
   readonly isConsistent: boolean;
+  /** The page ends after at most this many keys. */
+  readonly countMax: number;
 }
 
 export interface PageCount {
-  /** The number of keys that have a value. */
+  /** The number of the page's keys that have a value. */
   readonly count: number;
-  /** Covers the token and the versions of each entry, including those of deleted and expired keys. */
+  /** The digest of the whole bucket at the time of the count (store/state/bucket-digests.ts). */
   readonly digest: Hash;
 }

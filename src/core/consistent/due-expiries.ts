@@ -29,10 +29,6 @@ export class DueExpiries {
   readonly #entries = new Map<string, DueExpiry>();
   #nextRetryAt: Millis = 0;
 
-  get isEmpty(): boolean {
-    return this.#entries.size === 0;
-  }
-
   has(key: Key): boolean {
     return this.#get(key) !== undefined;
   }

@@ -6,7 +6,6 @@ import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { supports, unindexedDeletes } from "../ring/features.ts";
-import { countPage } from "./page-count.ts";
 
 export interface ReplicaDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
@@ -80,6 +79,11 @@ export function serveRangePage(
     snapshot,
     keys,
     isForWatch,
+    liveKeys: countRule && {
+      ...countRule,
+      countMax: Math.max(1, countRule.countMax),
+      needsDigest: true,
+    },
     bytes: scanPageBytesTarget,
   } as const;
   const sumGcRounds = (): number =>
@@ -89,14 +93,15 @@ export function serveRangePage(
     // The store removes index entries only once it has saved the ring that this node has now.
     const omitsDeletes = supports(ring().state, unindexedDeletes);
     const page = outcome.kind === "entries" ? outcome : undefined;
-    const failure = page === undefined ? errorCodeOf(outcome) : undefined;
+    const live = outcome.kind === "live-keys" ? outcome : undefined;
+    const failure = errorCodeOf(outcome);
     effects.send(from, {
       kind: "range-reply",
       request,
-      entries: page && !countRule ? page.entries : [],
-      counted: page && countRule && countPage(page.entries, countRule),
+      entries: page?.entries ?? [],
+      counted: live && { count: live.count!, digest: live.digest! },
       wallTime: page?.wallTime,
-      scannedTo: page?.scannedTo,
+      scannedTo: (page ?? live)?.scannedTo,
       excluded: requested.filter((one) => !wasComplete[one] || !isComplete(one)),
       omitsDeletes,
       gcRounds: omitsDeletes ? (gcRoundsBeforePage ?? sumGcRounds()) : undefined,

@@ -80,7 +80,7 @@ export interface PageReply {
   readonly omitsDeletes?: boolean | undefined;
   /** Rises when the replica removes tombstones. */
   readonly gcRounds?: number | undefined;
-  /** The summary of a page whose entries were not sent (page-count.ts). */
+  /** The count of a page whose entries were not sent (range-count.ts). */
   readonly counted?: PageCount | undefined;
 }
 

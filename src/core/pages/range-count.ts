@@ -1,55 +1,64 @@
 /**
- * Counts one page of a key range from the replicas' summaries (page-count.ts). If they differ, or a key is
- * locked, the page is requested again with its entries.
+ * Counts one page of a key range without its entries. Each replica returns a count from memory or from its
+ * key index (store/listings/live-keys.ts), with the digest of its copy of the bucket. Replicas with equal
+ * digests have the same writes, so the merge of their pages would list exactly the counted keys.
+ *
+ * A replica that cannot count in this way, for example because a key has a TTL or a lock, returns its
+ * entries. If all replicas do, the coordinator merges them. If only some do, or if the digests differ, it
+ * requests the page again with its entries.
  */
 
 import type { Millis } from "../base/ids.ts";
 import { isSameKey } from "../base/key.ts";
 import type { CommandOf } from "../commands.ts";
 import type { MessageOf } from "../messages.ts";
-import { type RequestDeps, requestDefaultsOf } from "../requests/pending-request.ts";
+import type { RequestDeps } from "../requests/pending-request.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { countedPages, supports } from "../ring/features.ts";
-import { isSameCount } from "./page-count.ts";
-import type { PageQuery } from "./pending-page.ts";
+import { isSameHash } from "../versions/digest.ts";
+import type { PageQuery, PageReply } from "./pending-page.ts";
 import { PendingRange } from "./range.ts";
 
 export function mayCountAtReplicas(deps: RequestDeps, command: CommandOf<"range">): boolean {
   const { countOnly, keysOnly, snapshot, watchDc } = command;
   if (!countOnly || !keysOnly || snapshot !== undefined || watchDc !== undefined) return false;
   const { state } = deps.ring();
-  // Summaries can be equal only if the replicas own the same partitions.
+  // Digests can be equal only if the replicas own the same partitions.
   const [owners = []] = state.owners;
   const hasOneOwnerSet = state.owners.every((others) => isSameSet(others, owners));
-  // The replicas do not know the expiries that this node has revealed without a write.
-  return supports(state, countedPages) && hasOneOwnerSet && deps.leader.dueExpiries.isEmpty;
+  return supports(state, countedPages) && hasOneOwnerSet;
 }
 
 export class PendingRangeCount extends PendingRange {
   protected override requestFor(query: PageQuery): MessageOf<"range"> {
-    const { bucket } = this.command;
+    const request = super.requestFor(query);
+    if (query.lookup !== undefined) return request;
+    const { bucket, limit } = this.command;
     const consistency = consistentBucketsOf(this.deps.ring().state).get(bucket);
-    const countRule = {
-      now: Math.max(0, Math.floor(this.deps.wallTime(this.startedAt))),
-      isLww: requestDefaultsOf(this.deps, bucket).resolver === "lww",
-      isConsistent: consistency !== undefined && !consistency.pending,
-    };
-    return { ...super.requestFor(query), countRule };
+    const isConsistent = consistency !== undefined && !consistency.pending;
+    return { ...request, countRule: { isConsistent, countMax: limit } };
   }
 
   protected override onQuorum(now: Millis, queries: readonly PageQuery[]): void {
-    const { counted, page } = queries[0]!.reply!;
-    const next = page!.scannedTo;
-    const agrees = ({ reply }: PageQuery): boolean => {
-      const end = reply!.page!.scannedTo;
-      return (
-        isSameCount(counted!, reply!.counted) && (end && next ? isSameKey(end, next) : end === next)
-      );
-    };
-    // A replica's limit counts only the keys that its own clock shows as unexpired.
-    if (counted !== undefined && counted.count <= this.command.limit && queries.every(agrees))
-      this.reply({ kind: "page", entries: [], count: counted.count, next });
+    const replies = queries.map(({ reply }) => reply!);
+    const first = replies.find(({ counted }) => counted !== undefined);
+    if (first === undefined) super.onQuorum(now, queries);
+    else if (replies.every((reply) => isSameCount(first, reply)))
+      this.reply({
+        kind: "page",
+        entries: [],
+        count: first.counted!.count,
+        next: first.page!.scannedTo,
+      });
     else this.restart(now, { ...this.command, countOnly: false });
   }
+}
+
+function isSameCount(a: PageReply, b: PageReply): boolean {
+  if (a.counted === undefined || b.counted === undefined) return false;
+  const [endA, endB] = [a.page!.scannedTo, b.page!.scannedTo];
+  const hasSameEnd = endA && endB ? isSameKey(endA, endB) : endA === endB;
+  const hasSameDigest = isSameHash(a.counted.digest, b.counted.digest);
+  return hasSameDigest && hasSameEnd && a.counted.count === b.counted.count;
 }

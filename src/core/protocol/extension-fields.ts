@@ -83,9 +83,8 @@ const changeKind = oneOf(Object.values(changeKinds), "change kind");
 const peerKey: Codec<Key> = { write: writeKey, read: readKey };
 const actor: Codec<Actor> = { write: (w, id) => w.hex(id, 8), read: (r) => r.actor() };
 const countRule = struct({
-  now: varint,
-  isLww: oneOf([false, true], "lww flag"),
   isConsistent: oneOf([false, true], "consistency flag"),
+  countMax: varint,
 });
 const reservation = struct({ id: varint, durationMs: varint, ageMs: varint });
 const olderSibling = struct({ expiresAt: varint, value: block });

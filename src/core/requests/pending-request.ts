@@ -77,7 +77,6 @@ export interface CoordinatorDeps extends NodeContext {
     submit(task: KeyTask): void;
     prepare(now: Millis, key: Key): void;
     readonly dueExpiries: {
-      readonly isEmpty: boolean;
       has(key: Key): boolean;
       apply(key: Key, stored: Versions): Versions;
     };

@@ -57,7 +57,7 @@ export const removalMoves: Feature = { protocol: 7, release: "0.7.0" };
 /** A deleted key leaves the key index, and a scan looks up the keys that a page lacks (pages/unindexed-deletes.ts). */
 export const unindexedDeletes: Feature = { protocol: 7, release: "0.7.0" };
 
-/** For `count`, a replica returns the number and a digest of a page's keys (pages/page-count.ts). */
+/** For `count`, a replica returns the number of a page's keys and the bucket's digest (pages/range-count.ts). */
 export const countedPages: Feature = { protocol: 7, release: "0.7.0" };
 
 /** A replica's page for a watch has the replica's time, so that the listing can omit expired keys. */

@@ -6,7 +6,7 @@
  */
 import type { Actor, Hash } from "../base/ids.ts";
 import { memoize } from "../base/memoize.ts";
-import type { Dot, Versions } from "./versions.ts";
+import type { Dot, Sibling, Versions } from "./versions.ts";
 
 // The states of two 32-bit murmur3 hashes with different constants. Module-level variables avoid
 // one allocation per hashed word.
@@ -14,8 +14,7 @@ let laneA = 0;
 let laneB = 0;
 
 export function digestOf({ vector, dots, siblings }: Versions): Hash {
-  laneA = 0x2f1a7c3b;
-  laneB = 0x6b8e4d15;
+  resetLanes();
   // Hash the list lengths, so that moving a dot between lists changes the digest.
   mixWord((vector.length << 16) ^ dots.length);
   mixWord(siblings.length);
@@ -27,6 +26,30 @@ export function digestOf({ vector, dots, siblings }: Versions): Hash {
     mixNumber(expirySetAt);
     mixNumber(expiresAt);
   }
+  return finishLanes();
+}
+
+/** Hashes a key's token, its stamp and the dots of its siblings, but no other causal metadata. */
+export function digestOfWrites(
+  token: Hash,
+  stamp: Dot | undefined,
+  siblings: readonly Sibling[],
+): Hash {
+  resetLanes();
+  mixWord(token.high | 0);
+  mixWord(token.low | 0);
+  mixWord(siblings.length);
+  for (const { dot } of siblings) mixDot(dot);
+  if (stamp !== undefined) mixDot(stamp);
+  return finishLanes();
+}
+
+function resetLanes(): void {
+  laneA = 0x2f1a7c3b;
+  laneB = 0x6b8e4d15;
+}
+
+function finishLanes(): Hash {
   const high = avalanche(laneA ^ laneB);
   return { high, low: avalanche((laneB + Math.imul(high, 0x9e3779b1)) | 0) };
 }

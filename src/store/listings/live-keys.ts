@@ -1,5 +1,5 @@
 /**
- * Answers a sole member's listings of keys and its counts without reading records, where that is exact.
+ * Answers counts, and a sole member's listings of keys, without reading records, where that is exact.
  * Both need a bucket whose records are all either permanent values or tombstones (bucket-counts.ts).
  *
  * - The count of the whole bucket then comes from memory.
@@ -12,6 +12,7 @@
 
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Pair } from "../../../native-free-engine/index.ts";
+import type { Hash } from "../../core/base/ids.ts";
 import { keyOf } from "../../core/base/key.ts";
 import { type KeyRange, keyRangeOf, rangeAfter } from "../../core/base/key-range.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
@@ -71,10 +72,11 @@ export class LiveKeys {
     if (total === undefined) return readRecords();
     const isWhole = range.gte.length === 0 && range.lt === undefined;
     if (isWhole && total <= (work.liveKeys?.countMax ?? -1)) {
+      const digest = this.#digestFor(work);
       // The count includes the pending writes, so it holds only once they are durable.
       await this.#deps.waitForWrites(bucket).catch(() => {});
       if (!this.#deps.isSound()) return readRecords();
-      return { kind: "live-keys", keys: [], count: total, scannedTo: undefined };
+      return { kind: "live-keys", keys: [], count: total, digest, scannedTo: undefined };
     }
     const isVerified = this.#statuses.get(bucket)?.isVerified === true;
     const page = (isVerified && (await this.#readIndex(work))) || (await readRecords());
@@ -89,11 +91,20 @@ export class LiveKeys {
     return gcStats.buckets.exactCountOf(query.bucket, liveKeys.isConsistent);
   }
 
+  #digestFor({ query, liveKeys }: Work): Hash | undefined {
+    return liveKeys?.needsDigest ? this.#deps.gcStats.bucketDigests.get(query.bucket) : undefined;
+  }
+
   /** The page ends before the first key with a pending write. Returns undefined if that is its first key. */
-  async #readIndex({ query, liveKeys }: Work): Promise<StoreOutcome | undefined> {
+  async #readIndex(work: Work): Promise<StoreOutcome | undefined> {
+    const { query, liveKeys } = work;
     const { bucket, reverse } = query;
     let { range } = query;
-    for (const key of this.#deps.pendingKeysOf(bucket))
+    const digest = this.#digestFor(work);
+    const pendingKeys = this.#deps.pendingKeysOf(bucket);
+    // While the bucket has writes in progress, the other replicas probably have different digests.
+    if (digest !== undefined && pendingKeys.length > 0) return undefined;
+    for (const key of pendingKeys)
       if (contains(range, key)) range = rangeAfter(range, key, !reverse);
     const countMax = liveKeys?.countMax;
     const limit = countMax === undefined ? query.limit : Math.min(countMax, countedKeysMax);
@@ -108,7 +119,7 @@ export class LiveKeys {
     const scannedTo = isEnd ? undefined : toKey(pairs.at(-1)!);
     return countMax === undefined
       ? { kind: "live-keys", keys: pairs.map(toKey), count: undefined, scannedTo }
-      : { kind: "live-keys", keys: [], count: pairs.length, scannedTo };
+      : { kind: "live-keys", keys: [], count: pairs.length, digest, scannedTo };
   }
 
   #onRecordsRead(work: Work, count: number): void {

@@ -41,16 +41,21 @@ type RecordKind = "deleted" | "consistent" | "ordinary" | "uncertain";
 /** Limit on (partition, named bucket) pairs. Clients can use any number of bucket names. */
 const entriesMax = 500_000;
 
+/** The order in which the summary file stores the counts. */
+const fields = [
+  "permanent",
+  "permanentBytes",
+  "expiring",
+  "expiringBytes",
+  "latestExpiryAt",
+  "ordinary",
+  "uncertain",
+] as const satisfies readonly (keyof KeyCounts)[];
+
 export type SavedBucketCounts = readonly (readonly [
   partition: Partition,
   bucket: string,
-  permanent: number,
-  permanentBytes: number,
-  expiring: number,
-  expiringBytes: number,
-  latestExpiryAt: Millis,
-  ordinary: number,
-  uncertain: number,
+  ...counts: number[],
 ])[];
 
 export class BucketCounts {
@@ -89,15 +94,7 @@ export class BucketCounts {
         this.hasOverflowed = true;
         return;
       }
-      counts = {
-        permanent: 0,
-        permanentBytes: 0,
-        expiring: 0,
-        expiringBytes: 0,
-        latestExpiryAt: 0,
-        ordinary: 0,
-        uncertain: 0,
-      };
+      counts = zeroCounts();
       buckets.set(key.bucket, counts);
       this.#entryCount += 1;
     }
@@ -132,37 +129,15 @@ export class BucketCounts {
       [...buckets].map(([bucket, counts]): SavedBucketCounts[number] => [
         partition,
         bucket,
-        counts.permanent,
-        counts.permanentBytes,
-        counts.expiring,
-        counts.expiringBytes,
-        counts.latestExpiryAt,
-        counts.ordinary,
-        counts.uncertain,
+        ...fields.map((field) => counts[field]),
       ]),
     );
   }
 
   load(saved: SavedBucketCounts): void {
     for (const [partition, bucket, ...counts] of saved) {
-      const [
-        permanent,
-        permanentBytes,
-        expiring,
-        expiringBytes,
-        latestExpiryAt,
-        ordinary,
-        uncertain,
-      ] = counts;
-      const entry = {
-        permanent,
-        permanentBytes,
-        expiring,
-        expiringBytes,
-        latestExpiryAt,
-        ordinary,
-        uncertain,
-      };
+      const entry = zeroCounts();
+      for (const [at, field] of fields.entries()) entry[field] = counts[at]!;
       this.#byPartition[partition] ??= new Map();
       this.#byPartition[partition].set(bucket, entry);
     }
@@ -215,6 +190,18 @@ export class BucketCounts {
     }
     return [...totals.values()];
   }
+}
+
+function zeroCounts(): KeyCounts {
+  return {
+    permanent: 0,
+    permanentBytes: 0,
+    expiring: 0,
+    expiringBytes: 0,
+    latestExpiryAt: 0,
+    ordinary: 0,
+    uncertain: 0,
+  };
 }
 
 function kindOf(record: Versions | undefined): RecordKind {

@@ -12,6 +12,7 @@ import { responseExpiryOf } from "../../core/versions/response-expiry.ts";
 import { prunerDefaults } from "../../core/versions/vector-pruner.ts";
 import { isDeleted, type Versions } from "../../core/versions/versions.ts";
 import { BucketCounts, type SavedBucketCounts } from "./bucket-counts.ts";
+import { BucketDigests } from "./bucket-digests.ts";
 import { NewestWrites } from "./newest-writes.ts";
 
 class PartitionGcStats {
@@ -43,10 +44,12 @@ export interface SavedGcStatistics {
   /** The bitmap of all partitions, in base64. */
   readonly markedLeaves: string;
   readonly buckets: SavedBucketCounts;
+  readonly bucketDigests: readonly number[];
 }
 
 export class GcStatistics {
   readonly buckets = new BucketCounts();
+  readonly bucketDigests = new BucketDigests();
   readonly newestWrites: NewestWrites;
   readonly #byPartition: readonly PartitionGcStats[];
   readonly #leafLayout: MerkleTree;
@@ -70,8 +73,12 @@ export class GcStatistics {
     const stats = this.#byPartition[partition];
     if (stats === undefined) return;
     this.buckets.recordChange(partition, key, before, after);
-    if (before !== undefined) adjustKeyCounts(stats, before, -1);
+    if (before !== undefined) {
+      this.bucketDigests.toggle(key, before);
+      adjustKeyCounts(stats, before, -1);
+    }
     if (after === undefined) return;
+    this.bucketDigests.toggle(key, after);
     adjustKeyCounts(stats, after, 1);
     const newest = this.newestWrites;
     // The startup scan finds most vector entries without their times, but a retry needs only the IDs.
@@ -150,10 +157,14 @@ export class GcStatistics {
       })),
       markedLeaves: Buffer.from(this.#markedLeaves).toString("base64"),
       buckets: this.buckets.save(),
+      bucketDigests: this.bucketDigests.save(),
     };
   }
 
-  load({ byPartition, markedLeaves, buckets }: SavedGcStatistics, now: Millis): void {
+  load(
+    { byPartition, markedLeaves, buckets, bucketDigests }: SavedGcStatistics,
+    now: Millis,
+  ): void {
     byPartition.forEach(({ newestCounters, ...counts }, partition) => {
       Object.assign(this.#byPartition[partition]!, counts);
       for (const [actor, counter, time = now] of newestCounters)
@@ -161,6 +172,7 @@ export class GcStatistics {
     });
     this.#markedLeaves.set(Buffer.from(markedLeaves, "base64"));
     this.buckets.load(buckets);
+    this.bucketDigests.load(bucketDigests);
   }
 
   #markLeaf(partition: Partition, leaf: number): void {

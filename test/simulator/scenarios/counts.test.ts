@@ -1,24 +1,34 @@
-/** A count uses the replicas' summaries only if they agree. */
+/** A count uses the replicas' counts only if their digests of the bucket agree. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyRangeOf } from "../../../src/core/base/key-range.ts";
 import { protocolVersionMin } from "../../../src/core/base/protocol-version.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { carriesRecords, Scenario, set } from "../consistent/scenario.ts";
+import { put } from "./steps.ts";
+
+const isRepair = ({ kind }: Message): boolean => /^(write|hints|tree-|transfer-)/.test(kind);
 
 /** Returns the count, and the number of entries that the replicas sent for it. */
-async function count({ cluster }: Scenario, node: NodeId, limit = 100) {
+async function count({ cluster }: Scenario, node: NodeId, options = {}) {
   let sent = 0;
   cluster.beforeEffect = (_, effect) => {
     if (effect.kind === "send" && effect.message.kind === "range-reply")
       sent += effect.message.entries.length;
   };
-  const query = { bucket: "locks", range: keyRangeOf({}), reverse: false, keysOnly: true, limit };
+  const query = {
+    bucket: "locks",
+    range: keyRangeOf({}),
+    reverse: false,
+    keysOnly: true,
+    limit: 100,
+  };
   const page = await cluster.runRequest(node, {
     kind: "range",
     ...query,
     countOnly: true,
     deadlineMs: 8_000,
+    ...options,
   });
   return { count: page.count ?? page.entries.length, sent };
 }
@@ -28,13 +38,33 @@ async function write(scenario: Scenario, name: string, request): Promise<void> {
   await scenario.cluster.run(100);
 }
 
-test("replicas that agree send no entries, and count no deleted or expired key", async () => {
+test("replicas that agree on a bucket count it without entries, whatever other buckets hold", async () => {
   const scenario = await Scenario.start();
   for (const name of ["a", "b", "c"]) await write(scenario, name, set(1));
   await write(scenario, "b", { kind: "delete" });
-  await write(scenario, "d", set(1, 50));
+  scenario.drop((_from, to, message) => to === 1 && isRepair(message));
+  await put(scenario.cluster, 2, "ordinary", "value");
   expect(await count(scenario, 1)).toEqual({ count: 2, sent: 0 });
-  expect(await count(scenario, 1, 1)).toEqual({ count: 1, sent: 0 });
+});
+
+test("replicas count a range without entries once they have verified their key indexes", async () => {
+  const scenario = await Scenario.start();
+  for (const name of ["a", "b", "c", "d"]) await write(scenario, name, set(1));
+  await write(scenario, "b", { kind: "delete" });
+  const range = keyRangeOf({ gt: Buffer.from("a") });
+  for (const node of [1, 2, 3, 1, 2, 3]) {
+    expect(await count(scenario, node, { range })).toMatchObject({ count: 2 });
+    await scenario.cluster.run(100);
+  }
+  expect(await count(scenario, 1, { range })).toEqual({ count: 2, sent: 0 });
+  expect(await count(scenario, 1, { range, limit: 1 })).toEqual({ count: 1, sent: 0 });
+});
+
+test("a count omits an expired key", async () => {
+  const scenario = await Scenario.start();
+  await write(scenario, "a", set(1));
+  await write(scenario, "b", set(1, 50));
+  expect(await count(scenario, 1)).toMatchObject({ count: 1 });
 });
 
 test("replicas that have equally many, but different keys send their entries", async () => {
@@ -42,7 +72,6 @@ test("replicas that have equally many, but different keys send their entries", a
   // The first owner leads both keys.
   scenario.name = "locks/a";
   const [first, second, third] = scenario.owners;
-  const isRepair = ({ kind }: Message): boolean => /^(write|hints|tree-|transfer-)/.test(kind);
   for (const [name, lagging] of [
     ["a", second],
     ["b", third],
