@@ -110,6 +110,8 @@ interface Group {
 interface PendingKey {
   readonly key: string;
   readonly group: Group;
+  /** True if the listing named the key before any report did. */
+  readonly isListed: boolean;
   /** Combines all the reports. A key that only the listing has named counts as having a value. */
   kind: ChangeKind;
   isReading: boolean;
@@ -132,6 +134,11 @@ interface QueuedEvent<State> {
 
 /** The feed pauses above this many keys and groups, and the consumer then falls behind in the log. */
 const pendingMax = 4_096;
+/**
+ * The listing pauses above this many of its own pending keys. Reported keys do not count, so writes cannot
+ * stop a listing. The rest of `pendingMax` stays free for reports, so a long listing does not outlast the log.
+ */
+const listedPendingMax = pendingMax / 4;
 export const watchReadsMax = 256;
 /** Limit on the queued events and the expected results of running reads. */
 const aheadBytesMax = 4 << 20;
@@ -159,6 +166,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   /** The `next` calls that wait for an event. */
   readonly #consumers: ((result: IteratorResult<Event, undefined> | Promise<never>) => void)[] = [];
   #listing: ListingPage | undefined;
+  #listedPendingCount = 0;
   #readCount = 0;
   #aheadBytes = 0;
   #expectedBytes = initialValueBytes;
@@ -303,6 +311,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#delivered.clear();
     [this.#unread, this.#failed, this.#groups, this.#events] = [[], [], [], []];
     this.#listing = undefined;
+    this.#listedPendingCount = 0;
     this.#readyGroup = undefined;
     this.#addReads(-this.#readCount);
     this.#addAheadBytes(-this.#aheadBytes);
@@ -351,7 +360,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#groups.push(group);
     for (const [key, kind] of changes) {
       const pending = this.#pending.get(key);
-      if (pending === undefined) this.#enqueue(key, group, kind);
+      if (pending === undefined) this.#enqueue(key, group, kind, isListed);
       else if (isListed) continue;
       else {
         pending.kind = combineKinds(pending.kind, kind);
@@ -364,15 +373,17 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#schedule();
   }
 
-  #enqueue(key: string, group: Group, kind: ChangeKind): void {
+  #enqueue(key: string, group: Group, kind: ChangeKind, isListed: boolean): void {
     const pending: PendingKey = {
       key,
       group,
+      isListed,
       kind,
       isReading: false,
       nextGroup: undefined,
       firstReadAt: undefined,
     };
+    if (isListed) this.#listedPendingCount += 1;
     this.#pending.set(key, pending);
     this.#unread.push(pending);
   }
@@ -397,8 +408,8 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     while (started < this.#unread.length && this.#mayRead)
       void this.#read(this.#unread[started++]!);
     if (started > 0) this.#unread = this.#unread.slice(started);
-    // The listing leaves room for reports, so that a long one does not outlast the log.
-    if (this.#listing?.state === "due" && this.#pending.size < pendingMax / 4) void this.#list();
+    if (this.#listing?.state === "due" && this.#listedPendingCount < listedPendingMax)
+      void this.#list();
     if (this.#hasRoom) this.#feed.resume();
   }
 
@@ -465,8 +476,9 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
       this.#unread.push(pending);
       return;
     }
+    if (pending.isListed) this.#listedPendingCount -= 1;
     if (nextGroup === undefined) this.#pending.delete(key);
-    else this.#enqueue(key, nextGroup, kind);
+    else this.#enqueue(key, nextGroup, kind, false);
     const hash = read === undefined ? absentHash : hashOf(read);
     const previous = this.delivered.get(key);
     const isRepeat = hash === previous?.hash && round === previous.round;
@@ -489,7 +501,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
       if (this.#listing !== listing) return;
       this.#listing = next === undefined ? undefined : { after: next, state: "due" };
       this.#report(
-        keys.map((key) => [key, changeKinds.value]),
+        keys.filter((key) => !this.#hasDeliveredValue(key)).map((key) => [key, changeKinds.value]),
         undefined,
         true,
       );
@@ -498,6 +510,12 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
       listing.state = "failed";
       this.#retryLater(error, listing.firstTryAt);
     }
+  }
+
+  /** The listing skips such a key, whose later changes the feed reports. It so overtakes a writer of new keys. */
+  #hasDeliveredValue(key: string): boolean {
+    const last = this.delivered.get(key);
+    return last?.round === this.#round && last.hash !== absentHash;
   }
 
   #retryLater(error: unknown, failingSince: number): void {
