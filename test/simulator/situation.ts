@@ -60,6 +60,8 @@ export interface Situation extends CallMix {
   readonly pauseFactor: number;
   /** Whether the calls end with the lasting fault, so that none updates the node that returns. */
   readonly idlesAfterFault: boolean;
+  /** Whether the opener of a sole member also runs the rounds of client/sole-rounds.ts. */
+  readonly hasSoleRounds: boolean;
   readonly load: LoadPlan | undefined;
   /** For the operation "call-burst". */
   readonly burst: BurstPlan;
@@ -237,7 +239,7 @@ export function chooseSituation(options: RunOptions): Situation {
     ...subset(operationNames, usesAllOperations ? 100 : pick("operations", [10, 25, 50])),
     ...(hasOverload ? ["call-burst"] : []),
     ...(isSole ? ["get", pick("sole transaction", ["atomic", "transfer"])] : []),
-    ...(isSole && pick("sole clear", [true, false]) ? ["clear"] : []),
+    ...(isSole && pick("sole clear", [true, true, true, false]) ? ["clear"] : []),
     ...subset(["increment", "patch", "drop-bucket", "atomic"], 50),
   ])
     .filter((name) =>
@@ -322,6 +324,7 @@ export function chooseSituation(options: RunOptions): Situation {
       lasting !== undefined && hasConsistent && stream("idle after fault").below(3) === 0,
     pauseFactor: lasting ? 3 : hasSteadyPhase ? 2 : 1,
     hasLastingFault: lasting !== undefined,
+    hasSoleRounds: isSole && stream("sole rounds").below(5) > 0,
     load: hasLoad
       ? {
           kind: isConsistent || pick("load bucket", [true, false]) ? "consistent" : "lww",

@@ -26,6 +26,8 @@ export interface CallMix {
   readonly newKeyPercent: number;
   /** The percentage of writes that have a TTL. */
   readonly ttlPercent: number;
+  /** A TTL is 50 ms plus a random time below this. Default: 3,000. */
+  readonly ttlSpreadMs?: number;
   readonly buckets: readonly BucketKind[];
   readonly operations?: readonly string[];
   /** Whether a bucket may be ordinary when it is created again. */
@@ -139,7 +141,8 @@ export class Caller {
   }
 
   pickTtlMs(): number {
-    return this.chance(this.situation.ttlPercent) ? 50 + this.random.below(3_000) : 0;
+    const { ttlPercent, ttlSpreadMs = 3_000 } = this.situation;
+    return this.chance(ttlPercent) ? 50 + this.random.below(ttlSpreadMs) : 0;
   }
 
   newAttempt(operation: string, access: Attempt["access"]): Attempt {

@@ -15,6 +15,7 @@ import { listenerOperations } from "./listener-operations.ts";
 import { operations, weightOf } from "./operations.ts";
 import { clear, scan } from "./range-operations.ts";
 import { checkSnapshotsEnded } from "./snapshots.ts";
+import { runSoleRound, soleRoundMix } from "./sole-rounds.ts";
 import type { Workload, WorkloadDeps } from "./workload.ts";
 import { WorkloadCalls } from "./workload-calls.ts";
 import { timeoutMs, workloads } from "./workloads.ts";
@@ -103,6 +104,7 @@ export class RealClients {
     };
     for (const caller of this.#callers) void this.#track(callerLoop(caller));
     void this.#track(this.#readAfterMoves(until));
+    if (this.#situation.hasSoleRounds) void this.#track(this.#runSoleRounds(until));
     this.#burstWhenOwnersChange(names);
     for (const workload of this.#workloads.values()) void this.#track(workloadLoop(workload));
   }
@@ -239,6 +241,17 @@ export class RealClients {
     const { cluster } = this.#network;
     if (this.#isFinished) return;
     void this.#track(cluster.pause(ms).then(() => operations[name]!(caller, name)));
+  }
+
+  /** The first caller's client stands for the opener that runs the node. */
+  async #runSoleRounds(until: number): Promise<void> {
+    const { cluster } = this.#network;
+    const situation = { ...this.#situation, ...soleRoundMix };
+    const deps = { ...this.#depsOf("sole rounds"), situation };
+    while (cluster.timeline.now < until) {
+      await runSoleRound(this.#callers[0]!.with(deps), situation.operations);
+      await cluster.pause(1 + deps.random.below(2 * pauseMsMax));
+    }
   }
 
   /** Reads half of the keys whenever the moves have ended, before former owners hand them over. */

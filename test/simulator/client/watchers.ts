@@ -74,6 +74,8 @@ class SimWatcher implements ModelWatcher {
   #resetAt = 0;
   /** The earliest time at which the watch may have taken its positions. */
   #positionsAt = 0;
+  /** The value of `#positionsAt` before the last reset, until a `ready` shows that the reset took positions. */
+  #positionsBeforeResetAt: number | undefined;
   #openedAt = 0;
   /** The first `ready` of the current iterator. */
   #readyAt: number | undefined;
@@ -130,7 +132,8 @@ class SimWatcher implements ModelWatcher {
     this.#isReady = false;
     this.#openedAt = this.#now;
     this.#readyAt = undefined;
-    if (cursor === undefined) this.#positionsAt = this.#now;
+    if (cursor === undefined)
+      [this.#positionsAt, this.#positionsBeforeResetAt] = [this.#now, undefined];
     this.#consume(watch, cursor === undefined).catch(async (error: Error & { code?: string }) => {
       const { cluster } = this.#caller.network;
       // A watch ends if it reaches a damaged key of a single node. The application then resumes it.
@@ -187,6 +190,10 @@ class SimWatcher implements ModelWatcher {
     }
     if (!("key" in event)) {
       this.#isReady = event.type === "ready";
+      // In an outage, a reset precedes its positions. A `changesOnly` watch resets again when it has them.
+      if (event.type === "stale")
+        this.#positionsAt = this.#positionsBeforeResetAt ?? this.#positionsAt;
+      if (this.#isReady) this.#positionsBeforeResetAt = undefined;
       if (this.#isReady && this.#readyAt === undefined) this.#checkBacklog();
       if (this.#isReady) this.#readyAt ??= this.#now;
       return;
@@ -213,6 +220,7 @@ class SimWatcher implements ModelWatcher {
       "a needless reset",
       () => !mayReset(model, { bucket: this.#bucket.name, ...this.#selection }, logBytes, from, to),
     );
+    this.#positionsBeforeResetAt = from;
     this.#positionsAt = Math.max(from, to - this.#pausedMsSince(to) - settleMs);
   }
 
