@@ -129,8 +129,11 @@ export class LsmEngine
     }
   }
 
-  [directGet](key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
-    return this.#components.reader.getDirect(key, this.#prepareRead(noOptions));
+  [directGet](
+    key: Uint8Array,
+    borrows: boolean,
+  ): Uint8Array | undefined | Promise<Uint8Array | undefined> {
+    return this.#components.reader.getDirect(key, this.#prepareRead(noOptions), borrows);
   }
 
   [usableSpace](): Promise<number> {

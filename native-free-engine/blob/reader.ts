@@ -7,7 +7,7 @@ import { blobName, blobPath } from "../base/file-names.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { corruptionError, type EngineError, fileReadError, hasCode } from "../errors.ts";
-import { copyRecordValue, recordSeed, validateRecord } from "./record.ts";
+import { recordSeed, recordValue, validateRecord } from "./record.ts";
 import type { BlobReference } from "./reference.ts";
 
 interface BlobReaderOptions {
@@ -28,8 +28,10 @@ export interface RecordRun {
 
 /** Maximum size of a run of several records. */
 export const runBytesMax = 128 << 10;
-/** Shared by the synchronous reads of a thread. A larger record gets its own buffer. */
-const sharedReadBuffer = new Uint8Array(runBytesMax);
+/** A larger record gets its own buffer. */
+const sharedReadBytesMax = 2 << 20;
+/** Shared by the synchronous reads of a thread, because the page faults of new memory cost more than a read. */
+let sharedReadBuffer = new Uint8Array(runBytesMax);
 
 export class BlobReader {
   readonly #options: BlobReaderOptions;
@@ -46,9 +48,14 @@ export class BlobReader {
 
   /** Fills `value`, which has `reference.valueBytes` bytes. Throws CORRUPTION or IO. */
   readSync(reference: BlobReference, value: Uint8Array): void {
+    value.set(this.borrowSync(reference));
+  }
+
+  /** Returns a view of the value, which the thread's next read may overwrite. Throws CORRUPTION or IO. */
+  borrowSync(reference: BlobReference): Uint8Array {
     const { number, offset, recordBytes } = reference;
     const buffer = syncBufferFor(recordBytes);
-    this.#decode(reference, buffer, 0, this.#fillSync(number, offset, recordBytes, buffer), value);
+    return this.#decode(reference, buffer, 0, this.#fillSync(number, offset, recordBytes, buffer));
   }
 
   /** Like `readSync`, but asynchronous. */
@@ -116,29 +123,26 @@ export class BlobReader {
 
   #decodeRun(run: RecordRun, buffer: Uint8Array, end: number): void {
     for (const { reference, value } of run.records)
-      this.#decode(reference, buffer, reference.offset - run.offset, end, value);
+      value.set(this.#decode(reference, buffer, reference.offset - run.offset, end));
   }
 
   /** Decodes the record at `buffer[at]`. The bytes that were read end at `end`. */
-  #decode(
-    reference: BlobReference,
-    buffer: Uint8Array,
-    at: number,
-    end: number,
-    value: Uint8Array,
-  ): void {
+  #decode(reference: BlobReference, buffer: Uint8Array, at: number, end: number): Uint8Array {
     const { number, offset, recordBytes } = reference;
     if (at + recordBytes > end) throw damageAt(reference, "unexpected end of file");
     const seed = recordSeed(this.#options.hashSeed, number, offset);
     const problem = validateRecord(buffer, at, recordBytes, seed);
     if (problem !== undefined) throw damageAt(reference, problem);
-    if (!copyRecordValue(buffer, at, value))
-      throw damageAt(reference, "the record does not match its reference");
+    const value = recordValue(buffer, at, reference.valueBytes);
+    if (value === undefined) throw damageAt(reference, "the record does not match its reference");
+    return value;
   }
 }
 
 function syncBufferFor(bytes: number): Uint8Array {
-  return bytes <= sharedReadBuffer.length ? sharedReadBuffer : new Uint8Array(bytes);
+  if (bytes > sharedReadBytesMax) return new Uint8Array(bytes);
+  if (bytes > sharedReadBuffer.length) sharedReadBuffer = new Uint8Array(sharedReadBytesMax);
+  return sharedReadBuffer;
 }
 
 function damageAt({ number, offset }: BlobReference, problem: string): EngineError {

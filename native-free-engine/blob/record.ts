@@ -93,16 +93,14 @@ export function validateRecord(
 }
 
 /**
- * Copies the value of a validated record into `value`. Returns false unless it decompresses to
- * exactly that length.
+ * Returns the value of a validated record, or undefined unless it decompresses to exactly `length` bytes.
+ * The result may be a view of `bytes`, or of a buffer that the next decompression overwrites.
  */
-export function copyRecordValue(bytes: Uint8Array, at: number, value: Uint8Array): boolean {
+export function recordValue(bytes: Uint8Array, at: number, length: number): Uint8Array | undefined {
   const from = bytes.byteOffset + at + recordHeaderBytes;
   const stored = new Uint8Array(bytes.buffer, from, recordLength(bytes, at) - recordHeaderBytes);
-  const raw = decompressBlob(stored, codecsById[bytes[at + 12]!]!, value.length);
-  if (raw?.length !== value.length) return false;
-  value.set(raw);
-  return true;
+  const raw = decompressBlob(stored, codecsById[bytes[at + 12]!]!, length);
+  return raw?.length === length ? raw : undefined;
 }
 
 function decompressBlob(stored: Uint8Array, codec: Codec, length: number): Uint8Array | undefined {

@@ -6,7 +6,6 @@
  * A cache of up to 128 MiB has one table. A larger cache adds tables as it fills, because rehashing
  * millions of entries would block the event loop.
  */
-import { copyRangeForCaller } from "../base/copy-out.ts";
 import type { BlobReference } from "../blob/reference.ts";
 import type { BlockCache } from "../sstable/block-cache.ts";
 
@@ -24,13 +23,14 @@ export class BlobCache {
     this.#cache = cache;
   }
 
-  /** Returns a copy of the value, or undefined if it is not cached. */
-  get(reference: BlobReference): Uint8Array | undefined {
+  /** Returns a view of the value, which the next insert may overwrite, or undefined if it is not cached. */
+  borrow(reference: BlobReference): Uint8Array | undefined {
     const slot = this.#find(reference);
     if (slot === 0) return undefined;
     const cache = this.#cache;
     cache.hits++;
-    return copyRangeForCaller(cache.bytesAt(slot), cache.offsetAt(slot), cache.touch(slot));
+    const at = cache.offsetAt(slot);
+    return cache.bytesAt(slot).subarray(at, at + cache.touch(slot));
   }
 
   /** Records a miss, and caches a copy of the value if the block cache admits it. */

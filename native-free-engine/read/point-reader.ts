@@ -4,7 +4,7 @@
  * Lookups are synchronous, except for cache misses and blob reads on a slow disk, and for busy files.
  */
 
-import { allocateResultBytes, copyRangeForCaller } from "../base/copy-out.ts";
+import { allocateResultBytes, copyForCaller, copyRangeForCaller } from "../base/copy-out.ts";
 import { isBlobReference, isExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
@@ -93,12 +93,12 @@ export class PointReader {
     return this.#resolveNowOrNextTurn(value, units);
   }
 
-  /** Like `get`, but returns a promise only if the read would block on a slow disk. */
-  getDirect(key: Key, mark: SnapshotMark | undefined): Value | Promise<Value> {
+  /** Like `get`, but returns a promise only if the read would block on a slow disk. See direct-get.ts for `borrows`. */
+  getDirect(key: Key, mark: SnapshotMark | undefined, borrows = false): Value | Promise<Value> {
     try {
       const outcome = this.#find(key, mark, this.#readLatency);
       if (!this.#mustReadAsync(outcome))
-        return outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
+        return outcome === present ? this.#copyValue(sharedResult, mark, borrows) : undefined;
     } catch (error) {
       if (!isBusyError(error)) throw error;
     }
@@ -194,17 +194,17 @@ export class PointReader {
     return outcome;
   }
 
-  #copyValue(result: LookupResult, mark: SnapshotMark | undefined): Value {
+  #copyValue(result: LookupResult, mark: SnapshotMark | undefined, borrows = false): Value {
     if (this.#isDeletedOrExpired(result, mark)) return undefined;
     if (!isBlobReference(result.kind))
       return copyRangeForCaller(result.bytes, result.at, result.length);
     const reference = readReference(result.bytes, result.at);
-    const cached = this.#blobCache.get(reference);
-    if (cached !== undefined) return cached;
-    const value = allocateResultBytes(reference.valueBytes);
-    this.#blobs.readSync(reference, value);
-    this.#blobCache.onRead(reference, value);
-    return value;
+    let value = this.#blobCache.borrow(reference);
+    if (value === undefined) {
+      value = this.#blobs.borrowSync(reference);
+      this.#blobCache.onRead(reference, value);
+    }
+    return borrows ? value : copyForCaller(value);
   }
 
   /** Like `#copyValue`, but does not block on a slow disk. Takes from `result` before any await. */
@@ -218,8 +218,8 @@ export class PointReader {
     if (!readsBlobs) return unreadValue;
     if (this.#readLatency.allowsSyncReads()) return this.#copyValue(result, mark);
     const reference = readReference(result.bytes, result.at);
-    const cached = this.#blobCache.get(reference);
-    if (cached !== undefined) return cached;
+    const cached = this.#blobCache.borrow(reference);
+    if (cached !== undefined) return copyForCaller(cached);
     const value = allocateResultBytes(reference.valueBytes);
     await this.#blobs.read(reference, value);
     this.#blobCache.onRead(reference, value);

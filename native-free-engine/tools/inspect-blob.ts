@@ -1,12 +1,7 @@
 /** Lists the records and corrupt regions of a blob file. Keys are stored only in the tables. */
 import { basename, dirname } from "node:path";
 import type { Codec } from "../api.ts";
-import {
-  codecsById,
-  copyRecordValue,
-  recordHeaderBytes,
-  recordValueBytes,
-} from "../blob/record.ts";
+import { codecsById, recordHeaderBytes, recordValue, recordValueBytes } from "../blob/record.ts";
 import type { Disk } from "../env/disk.ts";
 import { lostDirectory } from "../recovery/lost-directory.ts";
 import { scanBlobFile } from "./blob-records.ts";
@@ -71,12 +66,13 @@ export function describeBlobFile(
 }
 
 function describeRecord(record: Uint8Array, offset: number): DescribedBlobRecord {
-  const value = new Uint8Array(recordValueBytes(record, 0));
+  const valueBytes = recordValueBytes(record, 0);
+  const value = recordValue(record, 0, valueBytes);
   return {
     offset,
     bytes: record.length,
     codec: codecsById[record[recordHeaderBytes - 1]!]!,
-    valueBytes: value.length,
-    ...(copyRecordValue(record, 0, value) && { value: formatValuePreview(value) }),
+    valueBytes,
+    ...(value && { value: formatValuePreview(value) }),
   };
 }

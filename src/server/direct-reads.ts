@@ -84,6 +84,7 @@ export class DirectReads {
     return this.#budget.waitForBudget();
   }
 
+  /** The value is valid only until the next read, so the caller must copy or decode it at once. */
   get(key: Key): { result: ResultOf<"found">; signedContext: Uint8Array } | undefined {
     const { requests, stats, core, store, clock } = this.#deps;
     const startedAt = performance.now();

@@ -1,11 +1,12 @@
 /** The opener that runs the node reads it without a request. */
 import { deepStrictEqual } from "node:assert";
+import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { open } from "../../src/index.ts";
-import { scratch } from "../cli/run-kvctl.ts";
+import { kvctlInProcess, scratch } from "../cli/run-kvctl.ts";
 
 async function opened(location = join(scratch(), "data")) {
   const db = await open(location, { node: { partitions: 4 } });
@@ -180,3 +181,32 @@ test("bad options, an aborted signal and a closed client fail a read", async () 
   await db.close();
   expect(await codeOf(bucket.get("k"))).toBe("CLOSED");
 });
+
+test.each([5_000, 300_000])(
+  "results keep their %i bytes when later reads reuse the engine's buffers",
+  async (size) => {
+    const location = join(scratch(), "data");
+    const values = ["a", "b", "c"].map(() => randomBytes(size / 2).toString("hex"));
+    values.push("compressible".padEnd(size));
+    const keys = values.map((_, i) => `k${i}`);
+    const writer = await opened(location);
+    await writer.setMany(
+      keys.map((key, i) => [key, values[i]]),
+      { valueEncoding: "utf8" },
+    );
+    await writer.close();
+    // Moves the values to a blob file.
+    expect((await kvctlInProcess(["--db", location, "compact"])).code).toBe(0);
+    const db = await opened(location);
+    // The first round reads the file, and the others the cache, which a caller's change must not reach.
+    for (const valueEncoding of ["view", "buffer", "utf8"] as const) {
+      const results = await db.getMany(keys, { valueEncoding });
+      for (const key of keys) results.push(await db.get(key, { valueEncoding }));
+      expect(results.map(({ value }) => Buffer.from(value!).toString())).toEqual([
+        ...values,
+        ...values,
+      ]);
+      for (const { value } of results) if (value instanceof Uint8Array) value.fill(0);
+    }
+  },
+);

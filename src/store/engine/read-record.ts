@@ -6,9 +6,14 @@ import type { Key } from "../../core/base/key.ts";
 import { encodeIndexKey, encodeRecordKey } from "../encoding/keyspace.ts";
 
 /** Returns a promise only if the read waits for a slow disk, or the key may be lost. May throw. */
-export function readRecord(engine: Engine, key: Key, target: NodeId): ReturnType<typeof getDirect> {
+export function readRecord(
+  engine: Engine,
+  key: Key,
+  target: NodeId,
+  borrows = false,
+): ReturnType<typeof getDirect> {
   try {
-    const bytes = getDirect(engine, encodeRecordKey(key, target));
+    const bytes = getDirect(engine, encodeRecordKey(key, target), borrows);
     return bytes instanceof Promise
       ? bytes.catch((error) => confirmAbsent(engine, key, error))
       : bytes;

@@ -115,10 +115,10 @@ export class RecordStore {
 
   /**
    * Reads a record from the engine, bypassing the cache: the engine has every acknowledged
-   * write. Returns a promise only if the read waits for a slow disk, and may throw.
+   * write. Returns a promise only if the read waits for a slow disk, and may throw. See `getDirect` for `borrows`.
    */
-  read(key: Key, target: NodeId): Versions | Promise<Versions> {
-    const record = readRecord(this.#deps.engine, key, target);
+  read(key: Key, target: NodeId, borrows = false): Versions | Promise<Versions> {
+    const record = readRecord(this.#deps.engine, key, target, borrows);
     if (!(record instanceof Promise)) return this.#toVersions(key, target, record);
     return record.then((bytes) => this.#toVersions(key, target, bytes));
   }

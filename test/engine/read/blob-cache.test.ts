@@ -17,7 +17,7 @@ test("a large cache starts with a small table", () => {
   const before = process.memoryUsage().arrayBuffers;
   const blobs = new BlobCache(new BlockCache(cacheBytesMax));
   blobs.onRead(referenceOf(0), new Uint8Array(valueBytes));
-  expect(blobs.get(referenceOf(0))).toHaveLength(valueBytes);
+  expect(blobs.borrow(referenceOf(0))).toHaveLength(valueBytes);
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(8 << 20);
 });
 
@@ -31,7 +31,7 @@ test("a large cache adds a table as it fills, for values whose first slot is tak
     for (let i = 0; i < count; i++) {
       value.writeUInt32LE(i);
       blobs.onRead(referenceOf(i), value);
-      const cached = blobs.get(referenceOf(i));
+      const cached = blobs.borrow(referenceOf(i));
       if (cached === undefined) continue;
       if (!value.equals(cached)) throw new Error(`value ${i} is wrong`);
       hits++;
