@@ -24,6 +24,11 @@ interface FieldIndex {
   readonly ends: number[];
 }
 
+interface ParsedIndex extends FieldIndex {
+  /** True if each name is ASCII without an escape, and no white space surrounds a name or a value. */
+  isCompactAscii: boolean;
+}
+
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const [quote, comma, colon] = [0x22, 0x2c, 0x3a];
@@ -49,12 +54,14 @@ export class JsonObject {
   static parse(bytes: Uint8Array): JsonObject | undefined {
     const index = indexFields(bytes);
     if (index === undefined) return undefined;
-    const isSorted = index.names.every((name, i, names) => i === 0 || names[i - 1]! < name);
-    if (!isSorted) return new JsonObject(bytes, sortedByName(index), false);
+    const { names } = index;
+    for (let i = 1; i < names.length; i++)
+      if (names[i - 1]! >= names[i]!) return new JsonObject(bytes, sortedByName(index), false);
     // Each other form is longer, except for another spelling of an escape.
     const isCanonical =
-      withBraces(fieldBytesIn(index)) === bytes.length &&
-      !index.names.some((name) => name.includes("\\"));
+      index.isCompactAscii ||
+      (withBraces(fieldBytesIn(index)) === bytes.length &&
+        !names.some((name) => name.includes("\\")));
     return new JsonObject(bytes, index, isCanonical);
   }
 
@@ -175,11 +182,12 @@ export function parseFields(bytes: Uint8Array): Fields | undefined {
 }
 
 /** Lists the fields in the order of the text. Returns undefined unless it is a JSON object. */
-function indexFields(bytes: Uint8Array): FieldIndex | undefined {
+function indexFields(bytes: Uint8Array): ParsedIndex | undefined {
   const bounds = findDelimiters(bytes);
   const items = bounds && parseAsArray(bytes, bounds);
   if (bounds === undefined || items === undefined || items.length % 2 !== 0) return undefined;
-  const index: FieldIndex = { names: [], starts: [], ends: [] };
+  const index: ParsedIndex = { names: [], starts: [], ends: [], isCompactAscii: false };
+  let compactBytes = 0;
   for (let i = 0; i < items.length; i += 2) {
     const name = items[i];
     if (typeof name !== "string") return undefined;
@@ -192,7 +200,9 @@ function indexFields(bytes: Uint8Array): FieldIndex | undefined {
     index.names.push(isPlain ? name : JSON.stringify(name).slice(1, -1));
     index.starts.push(start);
     index.ends.push(end);
+    compactBytes += name.length + 4 + end - start;
   }
+  index.isCompactAscii = withBraces(compactBytes) === bytes.length;
   return index;
 }
 

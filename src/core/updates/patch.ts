@@ -7,6 +7,7 @@ import { pnCounter } from "../crdt/pn-counter.ts";
 import { hasCrdtPrefix, hasPnCounterPrefix, hasTaggedArrayPrefix } from "../crdt/prefixes.ts";
 import { BatchWork } from "./batch-work.ts";
 import { type Fields, fieldBytesOf, JsonObject, parseFields, withBraces } from "./json-object.ts";
+import { rememberObject, takeRecentObject } from "./recent-objects.ts";
 
 /** Saves a batch the parse of the object that the previous one produced or read. */
 const parsed = new WeakMap<Uint8Array, JsonObject | undefined>();
@@ -59,6 +60,7 @@ export class ValuePatcher {
     const object = this.#object!.toObject();
     this.#work.addCopy(object.bytes.length, object.size);
     parsed.set(object.bytes, object);
+    rememberObject(object);
     this.#object = undefined;
     return object.bytes;
   }
@@ -161,7 +163,11 @@ export function notAnObject(value: Uint8Array | undefined): Failed {
 
 /** Returns undefined if the stored value is no object, or a counter or CRDT. */
 export function objectOf(value: Uint8Array): JsonObject | undefined {
-  if (!parsed.has(value)) parsed.set(value, isCrdt(value) ? undefined : JsonObject.parse(value));
+  if (!parsed.has(value))
+    parsed.set(
+      value,
+      isCrdt(value) ? undefined : (takeRecentObject(value) ?? JsonObject.parse(value)),
+    );
   return parsed.get(value);
 }
 
