@@ -4,7 +4,6 @@
  * api.ts give callers the type that their encoding produces.
  */
 import { copyForCaller } from "../../native-free-engine/base/copy-out.ts";
-import type { ListMemory } from "../../native-free-engine/base/list-memory.ts";
 import {
   DELETE,
   isThenable,
@@ -55,6 +54,7 @@ import type {
   WatchOptions,
   WriteResult,
 } from "./api.ts";
+import type { DirectReader } from "./connection/transport.ts";
 import {
   boundOptionNames,
   checkExpiry,
@@ -78,6 +78,7 @@ import { checkedKeyName, keyOfName } from "./convert/key-names.ts";
 import {
   applyResolver,
   counterTotalFor,
+  decodedFromScan,
   decodeFound,
   foundFromScan,
   mergedValues,
@@ -154,7 +155,9 @@ export class ClusterBucket
   get(key: BytesInput, options: ReadValueOptions = noOptions): Promise<Found<unknown>> {
     return rejecting(() => {
       checkOptions("get", options);
-      return this.#get(key, copyOf(options));
+      const copy = copyOf(options);
+      if (readsNumbers(copy)) return this.#read(key, copy as ReadOptions, numberFound);
+      return this.#read(key, withByteResolver(copy, this.#codecOf(copy), key), decoded);
     });
   }
 
@@ -373,9 +376,19 @@ export class ClusterBucket
     });
     const refusal = this.#checkRoom("read");
     if (refusal !== undefined && names.length > 0) throw refusal;
-    const reads = await startReads(this.#deps, inputs.length, (i) =>
-      this.#get(inputs[i]!, options, memory, names[i]),
-    );
+    const convert = readsNumbers(options) ? numberFound : countingValues(decoded, memory);
+    const codec = this.#codecOf(options);
+    const reads = await startReads(this.#deps, inputs.length, (i) => {
+      const [key, name] = [inputs[i]!, names[i]!];
+      const ofKey = withByteResolver(options, codec, key);
+      const reader = this.#readerFor(name, ofKey);
+      // Unlike a caller's own loop, one batch must not block the event loop.
+      const found = reader?.hasTimeLeft ? readDirectly(reader, this.#name, name, codec) : undefined;
+      if (found !== undefined) return convert(found, key, codec);
+      const task = new ReadTask<Found<unknown>>(this.#target, key, ofKey, codec, convert, memory);
+      return this.#queue(name, "read", 0, ofKey, task, "batch");
+    });
+    if (!reads.some((read) => read instanceof Promise)) return reads as Found<unknown>[];
     try {
       return await Promise.all(reads);
     } catch (error) {
@@ -454,6 +467,8 @@ export class ClusterBucket
       values ? "entries" : "keys",
       (key, entry, sign) => {
         if (!values) return [key, undefined];
+        const plain = asNumbers ? undefined : decodedFromScan(entry, codec, sign, key);
+        if (plain !== undefined) return [key, plain];
         const resolver = findBucketResolver(this.#deps.ring(), this.#name);
         const found = applyResolver(foundFromScan(entry, codec, sign), resolver);
         if (asNumbers) return [key, numberFound(found, key)];
@@ -498,35 +513,22 @@ export class ClusterBucket
     return new SessionBucket(this.#name, this.#deps, this.#encodings, session);
   }
 
-  /** `batch` is set for a key of `getMany`. */
-  #get(
-    key: BytesInput,
-    options: ReadValueOptions,
-    batch?: ListMemory,
-    name?: string,
-  ): Promise<Found<unknown>> {
-    if (readsNumbers(options))
-      return this.#read(key, options as ReadOptions, numberFound, batch, name);
-    const codec = this.#codecOf(options);
-    const convert = batch ? countingValues(decoded, batch) : decoded;
-    return this.#read(key, withByteResolver(options, codec, key), convert, batch, name);
-  }
-
   #read<T>(
     key: BytesInput,
     options: WithEncoding<GetOptions>,
     convert: ConvertRead<T>,
-    batch?: ListMemory,
-    name = this.#nameOf(key),
   ): Promise<T> {
+    const name = this.#nameOf(key);
     const codec = this.#codecOf(options);
-    const reader = this.#target.session ? undefined : directReaderFor(this.#deps, name, options);
-    // Unlike a caller's own loop, one batch must not block the event loop.
-    const mayRead = reader !== undefined && (batch === undefined || reader.hasTimeLeft);
-    const found = mayRead ? readDirectly(reader, this.#name, name, codec) : undefined;
-    if (found !== undefined) return rejecting(() => reader!.resolve(convert(found, key, codec)));
-    const task = new ReadTask(this.#target, key, options, codec, convert, batch);
-    return this.#queue(name, "read", 0, options, task, batch && "batch");
+    const reader = this.#readerFor(name, options);
+    const found = reader && readDirectly(reader, this.#name, name, codec);
+    if (found !== undefined) return reader!.resolve(convert(found, key, codec));
+    const task = new ReadTask(this.#target, key, options, codec, convert, undefined);
+    return this.#queue(name, "read", 0, options, task);
+  }
+
+  #readerFor(name: string, options: GetOptions): DirectReader | undefined {
+    return this.#target.session ? undefined : directReaderFor(this.#deps, name, options);
   }
 
   async #writeMany(

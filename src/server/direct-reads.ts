@@ -85,19 +85,18 @@ export class DirectReads {
   }
 
   /** The value is valid only until the next read, so the caller must copy or decode it at once. */
-  get(key: Key): { result: ResultOf<"found">; signedContext: Uint8Array } | undefined {
+  get(key: Key): { result: ResultOf<"found">; signVersion: SignVersion } | undefined {
     const { requests, stats, core, store, clock } = this.#deps;
     const startedAt = performance.now();
     if (requests.isDraining || this.#isFull) return undefined;
     const result = core.readDirectly(clock.now(), key, store);
     if (result === undefined) return undefined;
-    const signedContext = sealContext(requests.node, result, key);
     const bytes = result.values[0]?.length ?? 0;
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
     if (this.#isTurnUsedUp) this.#waitingBytes += resultOverheadBytes + bytes;
     stats.get.record("OK", performance.now() - startedAt);
     this.#deps.onRead?.("get");
-    return { result, signedContext };
+    return { result, signVersion: versionSignerOf(requests.node) };
   }
 
   async page(command: CommandOf<"range">): Promise<DirectPage | undefined> {

@@ -25,6 +25,8 @@ export interface StoreClock {
 /** The keys that a quarantine removed, and that no other owner has refilled (healing/unrefilled-keys.ts). */
 export interface UnrefilledKeysView {
   areIn(partition: Partition): boolean;
+  /** The partitions for which `lacksSource` holds. */
+  readonly withoutSource: readonly Partition[];
   /** True if the partition has such keys although its rebuild has ended, so the replica serves listings. */
   lacksSource(partition: Partition): boolean;
   /** Call if a key has no data record. Throws or rejects with CORRUPTION if the record may be lost. */

@@ -1,6 +1,7 @@
 /** Replaces a client's TCP connections, for `open` and the simulator. */
 import type { Key } from "../../core/base/key.ts";
-import type { CommandOf } from "../../core/commands.ts";
+import type { CommandOf, ResultOf } from "../../core/commands.ts";
+import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { dial } from "../../transport/sockets.ts";
 import type { NodeReply } from "./connection.ts";
@@ -19,7 +20,7 @@ export interface DirectReader {
   /** Resolves in a later event-loop turn, in the order of the calls. */
   waitForTime(): Promise<void>;
   /** Returns undefined if the read needs a request. */
-  get(key: Key): NodeReply | undefined;
+  get(key: Key): { result: ResultOf<"found">; signVersion: SignVersion } | undefined;
   /** Resolves with undefined if the page needs a request. Has no timeout. */
   page(command: CommandOf<"range">): Promise<NodeReply | undefined>;
   /** Returns the reply that a write of a batch would have had alone. A batch's result has no contexts. */

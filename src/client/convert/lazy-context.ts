@@ -1,4 +1,4 @@
-/** A context that is signed when its bytes are first read. Signing takes a tenth of the CPU time of a scan. */
+/** A context that is signed when its bytes are first read. Signing takes a tenth of the CPU time of a read. */
 import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
 import { Context } from "../../calls/context.ts";
 import type { Key } from "../../core/base/key.ts";
@@ -17,15 +17,15 @@ const bytesProperty: PropertyDescriptor = {
 };
 
 /** The result has the prototype of `Context`, so that it deeply equals a context that a node has signed. */
-export function lazyContextOf(sign: SignVersion, key: Key, dot: Dot): Context {
+export function lazyContextOf(sign: SignVersion, key: Key, dot: Dot, fastest = 0): Context {
   let bytes: Uint8Array | undefined;
   const readBytes = (): Uint8Array => {
-    bytes ??= copyForCaller(sign(key, dot));
+    bytes ??= copyForCaller(sign(key, dot, fastest));
     return bytes;
   };
   const context = Object.create(Context.prototype);
   Object.defineProperty(context, bytesReaderKey, { value: readBytes, configurable: true });
   Object.defineProperty(context, "bytes", bytesProperty);
-  context.fastest = 0;
+  context.fastest = fastest;
   return context;
 }

@@ -6,7 +6,7 @@ import { copyInputBytes } from "../../calls/arguments.ts";
 import { Context } from "../../calls/context.ts";
 import type { Resolver } from "../../calls/resolvers.ts";
 import { writtenValues } from "../../calls/siblings.ts";
-import type { PageEntry, Result } from "../../core/commands.ts";
+import type { PageEntry, Result, ResultOf } from "../../core/commands.ts";
 import { initialWriter, pnCounter } from "../../core/crdt/pn-counter.ts";
 import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { NumberVerdict } from "../../core/updates/counter.ts";
@@ -14,6 +14,7 @@ import { counterOf, isPnCounter, readNumber } from "../../core/updates/counter.t
 import { isNodeWriter } from "../../core/updates/counter-writers.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
+import type { Sibling } from "../../core/versions/versions.ts";
 import { ClusterError } from "../../errors.ts";
 import type { BytesInput, Found, Stored } from "../api.ts";
 import type { NodeReply } from "../connection/connection.ts";
@@ -21,6 +22,7 @@ import { counterError, withKey } from "./key-errors.ts";
 import { lazyContextOf } from "./lazy-context.ts";
 
 const noBytes = new Uint8Array(0);
+const noExpiry: readonly number[] = [0];
 
 /** `codec` is given if the caller will see only what `decodeFound` makes of the result. */
 export function foundFromReply(
@@ -30,6 +32,15 @@ export function foundFromReply(
 ): Found {
   if (result.kind !== "found") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
+  return foundOf(result, context, key, codec);
+}
+
+export function foundOf(
+  result: ResultOf<"found">,
+  context: Context,
+  key: BytesInput,
+  codec: ValueCodec | undefined,
+): Found {
   return new FoundValues(
     result,
     valuesFor(codec, result.values),
@@ -52,17 +63,46 @@ function valuesFor(
 
 /** Like `foundFromReply`, for a scanned key. */
 export function foundFromScan(
-  { key, versions: { siblings }, signedContext, number }: PageEntry,
+  entry: PageEntry,
   codec: ValueCodec,
   sign: SignVersion | undefined,
 ): Found {
   const values = valuesFor(
     codec,
-    siblings.map(({ value }) => value),
+    entry.versions.siblings.map(({ value }) => value),
   );
-  const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
-  const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  const dot = siblings.at(-1)?.dot;
+  return scannedFound(entry, values, sign, conflictOf(entry.key.bytes, values));
+}
+
+/**
+ * Returns what `decodeFound` makes of `foundFromScan`, without the intermediate result. Returns undefined
+ * for siblings, which may need a resolver, and for a counter.
+ */
+export function decodedFromScan(
+  entry: PageEntry,
+  codec: ValueCodec,
+  sign: SignVersion | undefined,
+  key: BytesInput,
+): Found<unknown> | undefined {
+  const { siblings } = entry.versions;
+  const bytes = siblings[0]?.value;
+  if (bytes === undefined || siblings.length > 1 || isPnCounter(bytes)) return undefined;
+  const value = codec.decode(codec.isText ? bytes : copyForCaller(bytes), key);
+  return scannedFound(entry, [value], sign, undefined);
+}
+
+function scannedFound<V>(
+  { key, versions: { siblings }, signedContext, number }: PageEntry,
+  values: readonly V[],
+  sign: SignVersion | undefined,
+  conflict: PropertyDescriptor | undefined,
+): Found<V> {
+  const last = siblings[siblings.length - 1];
+  const dot = last?.dot;
+  // Saves most keys two calls of `map` and one array.
+  const isPlain = siblings.length === 1 && last!.expiresAt === 0;
+  const written = isPlain ? [writtenOf(last!)] : siblings.map(writtenOf);
+  const expiries = isPlain ? noExpiry : siblings.map(({ expiresAt }) => expiresAt);
   const context =
     sign && dot
       ? lazyContextOf(sign, key, dot)
@@ -73,8 +113,12 @@ export function foundFromScan(
     values,
     context,
     undefined,
-    conflictOf(key.bytes, values),
+    conflict,
   );
+}
+
+function writtenOf({ time, dot }: Sibling): Found["written"][number] {
+  return { time, actor: dot.actor };
 }
 
 export function applyCustomResolver(
@@ -101,10 +145,20 @@ function withMergedValue(found: Found, merged: Uint8Array): Found {
 export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): Found<unknown> {
   const total = counterTotalFor(codec, found);
   if (total !== undefined) return new FoundValues(found, [total], found.context, total, undefined);
-  const values = found.values.map((value) => codec.decode(value, key));
+  const stored = found.values;
+  // Saves most keys a closure, and the search for a conflict.
+  if (stored.length === 1)
+    return new FoundValues(
+      found,
+      [codec.decode(stored[0]!, key)],
+      found.context,
+      undefined,
+      undefined,
+    );
+  const values = stored.map((value) => codec.decode(value, key));
   const merged: Uint8Array | undefined = found instanceof FoundValues ? found.merged : undefined;
   const decoded = merged && codec.decode(merged, key);
-  return new FoundValues(found, values, found.context, decoded, conflictOf(key, found.values));
+  return new FoundValues(found, values, found.context, decoded, conflictOf(key, stored));
 }
 
 /**

@@ -8,7 +8,8 @@ import type { ClientDeps } from "../client-deps.ts";
 import type { DirectReader } from "../connection/transport.ts";
 import { checkedOptionalTimeout, checkedSignal } from "../convert/input.ts";
 import { keyOfName } from "../convert/key-names.ts";
-import { foundFromReply } from "../convert/results.ts";
+import { lazyContextOf } from "../convert/lazy-context.ts";
+import { foundOf } from "../convert/results.ts";
 import { laneOf } from "../timing/lane.ts";
 
 const lane = laneOf(false, true);
@@ -34,5 +35,8 @@ export function readDirectly(
 ): Found | undefined {
   const key = keyOfName(bucket, name);
   const reply = reader.get(key);
-  return reply && foundFromReply(reply, key.bytes, codec);
+  if (reply === undefined) return undefined;
+  const { result, signVersion } = reply;
+  const context = lazyContextOf(signVersion, key, result.context.dots[0]!, result.fastest);
+  return foundOf(result, context, key.bytes, codec);
 }

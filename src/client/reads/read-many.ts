@@ -13,12 +13,12 @@ const postponedCallsMax = 64;
 export async function startReads<T>(
   { queue, directReader }: ClientDeps,
   count: number,
-  start: (index: number) => Promise<T>,
-): Promise<Promise<T>[]> {
-  const reads: Promise<T>[] = [];
+  start: (index: number) => T | Promise<T>,
+): Promise<(T | Promise<T>)[]> {
+  const reads: (T | Promise<T>)[] = [];
   const reader = queue.postponedReads.size < postponedCallsMax ? directReader?.() : undefined;
   let end = count;
-  const tryStart = (index: number): Promise<T> => {
+  const tryStart = (index: number): T | Promise<T> => {
     try {
       return start(index);
     } catch (error) {
@@ -31,7 +31,7 @@ export async function startReads<T>(
       const read = tryStart(reads.length);
       reads.push(read);
       // A read may fail before the caller has them all.
-      if (reader !== undefined) read.catch(ignore);
+      if (reader !== undefined && read instanceof Promise) read.catch(ignore);
     }
   };
   const hasTimeLeft = (): boolean => reader?.hasTimeLeft ?? true;

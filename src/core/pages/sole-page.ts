@@ -69,7 +69,8 @@ export class SolePage {
     const wallTime = snapshot?.time ?? deps.wallTime(now);
     const rule = { now: wallTime, resolver, isConsistent: this.isConsistent };
     const entries: PageEntry[] = [];
-    for (const [at, { key, versions }] of outcome.entries.entries()) {
+    for (let at = 0; at < outcome.entries.length; at++) {
+      const { key, versions } = outcome.entries[at]!;
       // The store's limit counts only the keys that its own clock shows as unexpired.
       if (entries.length === this.command.limit)
         return { kind: "page", entries, next: outcome.entries[at - 1]!.key };

@@ -46,7 +46,7 @@ export interface MacKey {
 }
 
 /** Returns the signed context of a consistent key whose value has this dot. */
-export type SignVersion = (key: Key, dot: Dot) => Uint8Array;
+export type SignVersion = (key: Key, dot: Dot, fastest: NodeId) => Uint8Array;
 
 export type ContextVerification = ({ readonly kind: "context" } & ContextPayload) | Failed;
 

@@ -109,8 +109,8 @@ export function withCountOnly(page: ResultOf<"page">): ResultOf<"page"> {
 export function versionSignerOf(node: Signer): SignVersion {
   const { activeKeys } = node.contextKeys;
   const { clusterId } = node.ring();
-  return (key, dot) =>
-    signContext({ context: contextFor({ dot }), fastest: 0 }, { clusterId, key }, activeKeys);
+  return (key, dot, fastest) =>
+    signContext({ context: contextFor({ dot }), fastest }, { clusterId, key }, activeKeys);
 }
 
 type ResultWithContext = Extract<Result, { context: unknown }>;

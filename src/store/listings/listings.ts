@@ -75,10 +75,9 @@ export async function readRangePage(
   const prefix = indexPrefixOf(bucket);
   const { gte, lt } = rangeOfIndex(bucket, range);
   const wanted = new Uint8Array(context.partitions);
-  for (const partition of partitions) {
-    context.unrefilledKeys?.checkListing(partition, "index");
-    wanted[partition] = 1;
-  }
+  for (const partition of partitions) wanted[partition] = 1;
+  for (const partition of context.unrefilledKeys?.withoutSource ?? [])
+    if (wanted[partition] === 1) context.unrefilledKeys?.checkListing(partition, "index");
   const page = await readPage(context, {
     past,
     scan: context.engine.scan({ gte, lt, reverse, values: keysOnly, snapshot: past?.snapshot }),
@@ -173,8 +172,9 @@ async function readPage(
       size = Math.min(2 * size, keysPerReadMax)
     ) {
       const pairs = await scan.nextMany(size);
-      const keys = pairs.map(([engineKey]) => keyOf(engineKey));
-      for (const [at, key] of keys.entries()) {
+      let key: Key | undefined;
+      for (let at = 0; at < pairs.length; at++) {
+        key = keyOf(pairs[at]![0]);
         if (!isWanted(key)) continue;
         const isFull = liveKeys >= limit || entries.length >= pageKeysMax;
         if (isFull || sentBytes >= bytes || readBytes >= readBytesMax)
@@ -200,9 +200,9 @@ async function readPage(
         sentBytes += key.bytes.length + (keysOnly ? 0 : record.length);
         readBytes += record.length;
       }
-      if (keys.length < size) return { entries, isEnd: true, scannedTo: undefined };
-      scannedTo = keys.at(-1);
-      examinedKeys += keys.length;
+      if (pairs.length < size) return { entries, isEnd: true, scannedTo: undefined };
+      scannedTo = key;
+      examinedKeys += pairs.length;
       if (examinedKeys >= examinedKeysMax) return { entries, isEnd: false, scannedTo };
     }
   } finally {
