@@ -52,6 +52,8 @@ interface Scope {
 
 export interface Field extends Scope {
   readonly tag: number;
+  /** Set if the field carries this property of the message's command or result. */
+  readonly bodyProperty?: PropertyKey;
   /** Writes the field's content. Returns false if the message does not set the field. */
   write(writer: WireWriter, message: Message): boolean;
   /** Returns false, and reads nothing, if the message cannot have the field. */
@@ -60,6 +62,8 @@ export interface Field extends Scope {
 
 /** The object in a message that a field extends. */
 interface Part<T> extends Scope {
+  /** Set for the message's command or result. */
+  readonly isBody?: true;
   of(message: Message): T | undefined;
 }
 
@@ -314,12 +318,13 @@ function property<T, K extends keyof T>(
   name: K,
   codec: NoInfer<FieldCodec<Exclude<T[K], undefined | false>, T>>,
 ): Field {
-  return field(tag, part, (one) => (one[name] ?? false) !== false, {
+  const carrier = field(tag, part, (one) => (one[name] ?? false) !== false, {
     write: (writer, one) => codec.write(writer, one[name] as Exclude<T[K], undefined | false>),
     read: (reader, one) => {
       one[name] = codec.read(reader, one);
     },
   });
+  return part.isBody ? { ...carrier, bodyProperty: name } : carrier;
 }
 
 /** The caller selects fields by their scope, so this part and the next ones need no check. */
@@ -329,7 +334,7 @@ function message<K extends MessageKind>(...kinds: K[]): Part<MessageOf<K>> {
 
 function command<K extends Command["kind"]>(...kinds: K[]): Part<Extract<Command, { kind: K }>> {
   const of = (one: Message) => commandOf(one) as Extract<Command, { kind: K }>;
-  return { kinds: ["request", "forward"], bodyKinds: kinds, of };
+  return { kinds: ["request", "forward"], bodyKinds: kinds, isBody: true, of };
 }
 
 function writeIn(kind: "request" | "forward"): Part<WriteCommand> {
@@ -337,12 +342,12 @@ function writeIn(kind: "request" | "forward"): Part<WriteCommand> {
     const found = commandOf(one);
     return found && isWrite(found) ? found : undefined;
   };
-  return { kinds: [kind], of };
+  return { kinds: [kind], isBody: true, of };
 }
 
 function result<K extends Result["kind"]>(...kinds: K[]): Part<Extract<Result, { kind: K }>> {
   const of = (one: Message) => resultOf(one) as Extract<Result, { kind: K }>;
-  return { kinds: ["result", "forward-reply"], bodyKinds: kinds, of };
+  return { kinds: ["result", "forward-reply"], bodyKinds: kinds, isBody: true, of };
 }
 
 export function resultOf(message: Message): Result | undefined {
