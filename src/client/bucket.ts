@@ -383,7 +383,9 @@ export class ClusterBucket
       const ofKey = withByteResolver(options, codec, key);
       const reader = this.#readerFor(name, ofKey);
       // Unlike a caller's own loop, one batch must not block the event loop.
-      const found = reader?.hasTimeLeft ? readDirectly(reader, this.#name, name, codec) : undefined;
+      const found = reader?.hasTimeLeft
+        ? readDirectly(reader, this.#name, name, key, codec)
+        : undefined;
       if (found !== undefined) return convert(found, key, codec);
       const task = new ReadTask<Found<unknown>>(this.#target, key, ofKey, codec, convert, memory);
       return this.#queue(name, "read", 0, ofKey, task, "batch");
@@ -521,7 +523,7 @@ export class ClusterBucket
     const name = this.#nameOf(key);
     const codec = this.#codecOf(options);
     const reader = this.#readerFor(name, options);
-    const found = reader && readDirectly(reader, this.#name, name, codec);
+    const found = reader && readDirectly(reader, this.#name, name, key, codec);
     if (found !== undefined) return reader!.resolve(convert(found, key, codec));
     const task = new ReadTask(this.#target, key, options, codec, convert, undefined);
     return this.#queue(name, "read", 0, options, task);

@@ -1,9 +1,10 @@
 /** A context that is signed when its bytes are first read. Signing takes a tenth of the CPU time of a read. */
 import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
+import { checkedKey } from "../../calls/arguments.ts";
 import { Context } from "../../calls/context.ts";
-import type { Key } from "../../core/base/key.ts";
 import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { Dot } from "../../core/versions/versions.ts";
+import type { BytesInput } from "../api.ts";
 
 /** Not a private field, which the getter could not read through a Proxy or on a copy of the context. */
 const bytesReaderKey = Symbol("bytesReader");
@@ -16,11 +17,20 @@ const bytesProperty: PropertyDescriptor = {
   },
 };
 
-/** The result has the prototype of `Context`, so that it deeply equals a context that a node has signed. */
-export function lazyContextOf(sign: SignVersion, key: Key, dot: Dot, fastest = 0): Context {
+/**
+ * The result has the prototype of `Context`, so that it deeply equals a context that a node has signed.
+ * Pass `key` as text where the caller has it: its bytes would keep the buffer of other records in memory.
+ */
+export function lazyContextOf(
+  sign: SignVersion,
+  bucket: string,
+  key: BytesInput,
+  dot: Dot,
+  fastest = 0,
+): Context {
   let bytes: Uint8Array | undefined;
   const readBytes = (): Uint8Array => {
-    bytes ??= copyForCaller(sign(key, dot, fastest));
+    bytes ??= copyForCaller(sign(checkedKey(bucket, key), dot, fastest));
     return bytes;
   };
   const context = Object.create(Context.prototype);

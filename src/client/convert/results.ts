@@ -71,7 +71,7 @@ export function foundFromScan(
     codec,
     entry.versions.siblings.map(({ value }) => value),
   );
-  return scannedFound(entry, values, sign, conflictOf(entry.key.bytes, values));
+  return scannedFound(entry, values, sign, entry.key.bytes, conflictOf(entry.key.bytes, values));
 }
 
 /**
@@ -88,13 +88,20 @@ export function decodedFromScan(
   const bytes = siblings[0]?.value;
   if (bytes === undefined || siblings.length > 1 || isPnCounter(bytes)) return undefined;
   const value = codec.decode(codec.isText ? bytes : copyForCaller(bytes), key);
-  return scannedFound(entry, [value], sign, undefined);
+  return scannedFound(
+    entry,
+    [value],
+    sign,
+    typeof key === "string" ? key : entry.key.bytes,
+    undefined,
+  );
 }
 
 function scannedFound<V>(
   { key, versions: { siblings }, signedContext, number }: PageEntry,
   values: readonly V[],
   sign: SignVersion | undefined,
+  signedKey: BytesInput,
   conflict: PropertyDescriptor | undefined,
 ): Found<V> {
   const last = siblings[siblings.length - 1];
@@ -105,7 +112,7 @@ function scannedFound<V>(
   const expiries = isPlain ? noExpiry : siblings.map(({ expiresAt }) => expiresAt);
   const context =
     sign && dot
-      ? lazyContextOf(sign, key, dot)
+      ? lazyContextOf(sign, key.bucket, signedKey, dot)
       : new Context(copyForCaller(signedContext ?? noBytes));
   const version = dot !== undefined && isBallot(dot.actor) ? formatKeyVersion(dot) : undefined;
   return new FoundValues(

@@ -3,7 +3,8 @@
  * coordinator and three event-loop turns.
  */
 import type { ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
-import type { Found, GetOptions } from "../api.ts";
+import { checkedKey } from "../../calls/arguments.ts";
+import type { BytesInput, Found, GetOptions } from "../api.ts";
 import type { ClientDeps } from "../client-deps.ts";
 import type { DirectReader } from "../connection/transport.ts";
 import { checkedOptionalTimeout, checkedSignal } from "../convert/input.ts";
@@ -31,12 +32,20 @@ export function readDirectly(
   reader: DirectReader,
   bucket: string,
   name: string,
+  input: BytesInput,
   codec: ValueCodec,
 ): Found | undefined {
-  const key = keyOfName(bucket, name);
+  // V8 reads `name`, which is a concatenation, several times more slowly than the caller's string.
+  const key = typeof input === "string" ? checkedKey(bucket, input) : keyOfName(bucket, name);
   const reply = reader.get(key);
   if (reply === undefined) return undefined;
   const { result, signVersion } = reply;
-  const context = lazyContextOf(signVersion, key, result.context.dots[0]!, result.fastest);
+  const context = lazyContextOf(
+    signVersion,
+    bucket,
+    key.bytes,
+    result.context.dots[0]!,
+    result.fastest,
+  );
   return foundOf(result, context, key.bytes, codec);
 }
