@@ -103,3 +103,14 @@ test("text is split exactly if JSON.parse reads it as an object", async () => {
     numRuns: 3_000,
   });
 });
+
+test("a patch of a large object is unaffected by a recent object of the same length", () => {
+  const bytesOf = (object) => new TextEncoder().encode(JSON.stringify(object));
+  const patched = (object, patch) =>
+    JSON.parse(Buffer.from(patchValue(bytesOf(object), bytesOf(patch)).value).toString());
+  const pad = "x".repeat(2_000);
+  const first = patched({ a: 1, bb: 2, pad }, { a: 3 });
+  expect(patched({ aa: 3, b: 2, pad }, { b: 4 })).toEqual({ aa: 3, b: 4, pad });
+  expect(patched(first, { bb: 5 })).toEqual({ a: 3, bb: 5, pad });
+  expect(patched(first, { a: null })).toEqual({ bb: 2, pad });
+});
