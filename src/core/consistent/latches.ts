@@ -148,6 +148,11 @@ export class Latch {
         if (terms[index] === undefined) elections.campaign(now, partition);
   }
 
+  /** Call while a script runs. A request that times out then gets the same error as behind a lock. */
+  markWaitingRequests(): void {
+    for (const { tasks } of this.#queues) for (const task of tasks) task.hasMetLock = true;
+  }
+
   /** Stores one change for each key, and releases the latch. May call `done` synchronously. */
   commit(changes: readonly KeyChange[], done: (outcome: CommitOutcome) => void): void {
     const end = (outcome: CommitOutcome): void => {

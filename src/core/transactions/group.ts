@@ -89,8 +89,8 @@ export class Group {
   readonly #lockOrder = new LockOrder();
   #attempt: Attempt | undefined;
   #hasMetLock = false;
-  /** False for scripts, which would keep a latch for long, and once a latch has been refused. */
-  #mayLatch: boolean;
+  /** False once a latch has been refused. */
+  #mayLatch = true;
   #retry: { readonly at: Millis; run(): void } | undefined;
 
   constructor(deps: GroupDeps, scheduler: GroupScheduler, members: readonly Transaction[]) {
@@ -99,7 +99,6 @@ export class Group {
     this.#scheduler = scheduler;
     this.#bucket = members[0]!.command.key.bucket;
     this.#members = new Set(members);
-    this.#mayLatch = !members.some(({ needsThread }) => needsThread);
   }
 
   /** Starts an attempt. */
@@ -150,6 +149,7 @@ export class Group {
   tick(now: Millis): void {
     const [retry, attempt] = [this.#retry, this.#attempt!];
     const { phase, latest } = attempt;
+    if (phase === "evaluating") attempt.latch?.markWaitingRequests();
     if (phase !== "evaluating") this.#checkTimeouts(now, attempt);
     else if (now > latest.deadlineAt && this.#hasWaited(latest)) {
       // The script's result can no longer be committed.

@@ -7,7 +7,6 @@ import type { CallerId, Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { commitMarginMsMax } from "../base/timeouts.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
-import { needsThread } from "../redis/run.ts";
 import { valueBytesIn } from "../updates/atomic.ts";
 import { splitIntoParts } from "../updates/atomic-batch.ts";
 
@@ -27,8 +26,6 @@ export class Transaction {
   readonly operationCount: number;
   /** The size of the values that its operations carry. The Redis listener limits its own memory. */
   readonly valueBytes: number;
-  /** True for Redis commands that run in a thread whatever their values, such as a script. */
-  readonly needsThread: boolean;
   readonly arrivedAt: Millis;
   readonly deadlineAt: Millis;
   /** No lock is requested or awaited for it after this time. */
@@ -55,7 +52,6 @@ export class Transaction {
       redis?.update.transactions.reduce((sum, { commands }) => sum + commands.length, 0) ??
       operations.length;
     this.valueBytes = valueBytesIn(operations);
-    this.needsThread = redis !== undefined && needsThread({ updates: [redis.update], keys: [] });
     this.command = command;
     this.sequence = sequence;
     this.arrivedAt = now;

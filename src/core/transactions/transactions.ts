@@ -16,6 +16,7 @@ import {
 } from "../commands.ts";
 import type { Latches } from "../consistent/latches.ts";
 import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
+import { needsThread } from "../redis/run.ts";
 import { describeLockOutage } from "../requests/outages.ts";
 import { validateCommand } from "../requests/validate.ts";
 import { applyOperations, type TransactionInput } from "../updates/atomic.ts";
@@ -150,7 +151,9 @@ export class Transactions {
   ): Transaction {
     const transaction = new Transaction(arrivedAt, ++this.#lastSequence, command, answer);
     transaction.caller = caller;
-    const mayBeSlow = transaction.needsThread && command.redis!.update.transactions.length === 1;
+    const update = command.redis?.update;
+    const mayBeSlow =
+      update?.transactions.length === 1 && needsThread({ updates: [update], keys: [] });
     if (!mayBeSlow) transaction.groupSizeMax = versionsPerLock;
     return transaction;
   }

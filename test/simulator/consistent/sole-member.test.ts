@@ -6,7 +6,8 @@ import type { Effect } from "../../../src/core/events.ts";
 import { lockSiblingOf } from "../../../src/core/versions/locks.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import { textOf } from "../harness/workload.ts";
-import { keyNamed } from "./recorder.ts";
+import { commandFor, keyNamed } from "./recorder.ts";
+import { redisUpdateFor } from "./redis.ts";
 import { fill, get, increment, Scenario, set } from "./scenario.ts";
 import { disableLatches } from "./without-latches.ts";
 
@@ -60,6 +61,16 @@ function atWrite({ cluster }: Scenario, count: number, action: () => void): void
     const isWrite = effect.kind === "store" && effect.work.kind === "replicate";
     if (node === 1 && isWrite && --remaining === 0) action();
   };
+}
+
+/** Returns the number of syncs of `count` calls, after three calls that elect the leader. */
+async function countSyncs(count: number, call: () => Promise<unknown>): Promise<number> {
+  for (let i = 0; i < 3; i++) await call();
+  const spies = (["sync", "syncSync"] as const).map((one) => vi.spyOn(WalWriter.prototype, one));
+  for (let i = 0; i < count; i++) await call();
+  const syncs = spies.flatMap(({ mock }) => mock.calls).length;
+  for (const spy of spies) spy.mockRestore();
+  return syncs;
 }
 
 describe("reads", () => {
@@ -205,12 +216,7 @@ describe("an expiry", () => {
 describe("a transaction of 3 keys", () => {
   test("costs one sync", async () => {
     const scenario = await startSole();
-    for (let i = 0; i < 3; i++) await transact(scenario);
-    const spies = (["sync", "syncSync"] as const).map((one) => vi.spyOn(WalWriter.prototype, one));
-    for (let i = 0; i < 20; i++) await transact(scenario);
-    const syncs = spies.flatMap(({ mock }) => mock.calls).length;
-    for (const spy of spies) spy.mockRestore();
-    expect(syncs).toBe(20);
+    expect(await countSyncs(20, () => transact(scenario))).toBe(20);
   });
 
   test("survives a power cut after its reply, across memtable switches", async () => {
@@ -403,6 +409,82 @@ describe("a transaction of 3 keys", () => {
     await scenario.cluster.run(100);
     await restart(scenario);
     expect(await scan(scenario)).toEqual([2, 2, 2]);
+  });
+});
+
+describe("a Redis script of 3 keys", () => {
+  const keys = names.map(keyNamed);
+  const source = 'for _, key in ipairs(KEYS) do redis.call("incr", key) end';
+  const commands = [["eval", source, "3", ...keys.map(({ bytes }) => textOf(bytes))]];
+  const transactions = [{ commands, revision: undefined }];
+  const update = { ...redisUpdateFor("", increment), transactions };
+  let nonce = 0;
+
+  function startScript({ cluster }: Scenario): Promise<Result | undefined> {
+    const operations = keys.map((key) => ({ key, update: undefined, condition: undefined }));
+    const id = { at: Math.floor(cluster.timeline.now), nonce: ++nonce, retried: false };
+    const redis = { update, revisions: keys.map(() => undefined) };
+    return cluster.request(1, { ...atomicCommand(operations, id, 8_000), redis });
+  }
+
+  /** Starts a script that takes `runMs`, and returns once it runs. */
+  async function startSlowScript(scenario: Scenario, runMs: number) {
+    const { cluster } = scenario;
+    await transact(scenario);
+    cluster.scriptMs = runMs;
+    const running = startScript(scenario);
+    await cluster.runUntil(() => cluster.scriptRuns.length > 0);
+    cluster.scriptMs = 0;
+    return { running };
+  }
+
+  test("costs one sync", async () => {
+    const scenario = await startSole();
+    scenario.cluster.hasSlowScripts = false;
+    expect(await countSyncs(20, () => scenario.settle(startScript(scenario)))).toBe(20);
+    expect(await readAll(scenario)).toEqual([23, 23, 23]);
+  });
+
+  test.each([0, 0.5, 1])(
+    "is whole or absent after a power cut, if %f of the unsynced data survives",
+    async (survival) => {
+      const scenario = await startSole();
+      await transact(scenario);
+      scenario.cluster.setSyncDelay(1, Infinity);
+      void startScript(scenario);
+      await scenario.cluster.run(1_500);
+      scenario.cluster.crash(1, survival);
+      scenario.cluster.setSyncDelay(1, 0);
+      await scenario.cluster.restart(1);
+      expect([...new Set(await readAll(scenario))]).toBeOneOf([[1], [2]]);
+    },
+  );
+
+  test("takes locks, and applies once, if a join begins while it runs", async () => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    const { running } = await startSlowScript(scenario, 1_900);
+    let atomicCount = 0;
+    cluster.beforeEffect = (_, effect) => {
+      if (effect.kind === "store" && effect.work.kind === "replicate" && effect.work.isAtomic)
+        atomicCount += 1;
+    };
+    await cluster.join(1);
+    expect(await scenario.settle(running)).toMatchObject({ kind: "atomic" });
+    expect(atomicCount).toBe(0);
+    expect(await readAll(scenario)).toEqual([2, 2, 2]);
+  });
+
+  test("is named as the cause by a request that times out behind it", async () => {
+    const scenario = await startSole();
+    const { running } = await startSlowScript(scenario, 1_500);
+    const write = commandFor(scenario.cluster, names[1]!, set(9), 1, 500);
+    expect(await scenario.cluster.runRequest(1, write)).toMatchObject({
+      reason: "lock-timeout",
+      applied: "no",
+    });
+    expect(await scenario.settle(running)).toMatchObject({ kind: "atomic" });
+    expect(await readAll(scenario)).toEqual([2, 2, 2]);
   });
 });
 

@@ -58,6 +58,8 @@ export class SimCluster {
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
   /** Whether some scripts outlast a leader's term, or the deadline of their request. */
   hasSlowScripts = true;
+  /** If set, the time that each script takes. */
+  scriptMs: number | undefined;
   /** True once a single node has run with a damaged table. */
   hasDamagedSoleCopy = false;
   readonly scriptRuns: { readonly at: number; readonly ms: number }[] = [];
@@ -136,7 +138,8 @@ export class SimCluster {
         this.beforeEffect(node, effect);
       },
       onScript: (seed) => {
-        const ms = this.hasSlowScripts && seed % 16 === 0 ? seed % 997 : seed % 3;
+        const isSlow = this.hasSlowScripts && seed % 16 === 0;
+        const ms = this.scriptMs ?? (isSlow ? seed % 997 : seed % 3);
         this.scriptRuns.push({ at: this.timeline.now, ms });
         return ms;
       },
