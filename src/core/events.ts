@@ -28,6 +28,7 @@ import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { BucketResolver, RingState } from "./ring/ring-state.ts";
+import type { Update } from "./updates/update.ts";
 import type { Edit } from "./versions/edit.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
@@ -64,7 +65,7 @@ type EventBody =
   | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
   | { readonly kind: "evaluated"; readonly ticket: Ticket; readonly outcome: RedisOutcome }
   | { readonly kind: "pubsub"; readonly call: PubSubCall }
-  | { readonly kind: "delete-page"; readonly call: PageDelete }
+  | { readonly kind: "write-page"; readonly call: PageWrite }
   /** The event-loop turn is ending. Follows a `schedule-flush` effect. */
   | { readonly kind: "flush" }
   /** The store found unreadable data in the partition. */
@@ -76,13 +77,25 @@ type EventBody =
   /** The node is shutting down, and accepts no more work from peers in this role. */
   | { readonly kind: "drain"; readonly role: DrainRole };
 
-/** Asks a sole member to delete distinct keys of one bucket together (consistent/sole-deletes.ts). */
-export interface PageDelete {
+/** Asks a sole member to write distinct keys of one bucket together (consistent/sole-writes.ts). */
+export interface PageWrite {
   readonly bucket: string;
   readonly keys: readonly Key[];
+  /** A set or a delete without a condition for each key. Default: deletes. */
+  readonly updates?: readonly Update[] | undefined;
   readonly deadlineMs: Millis;
-  /** Receives whether each key was deleted. A key with `false` is unchanged. */
-  done(result: readonly boolean[] | Failed): void;
+  done(result: PageResults | Failed): void;
+}
+
+/** One entry for each key of a page. Undefined for a key that was skipped, and is unchanged. */
+export type PageResults = readonly (Replacement | undefined)[];
+
+/** The outcome of one key's write in a page. */
+export interface Replacement {
+  /** The key's record after the write. */
+  readonly record: Versions;
+  /** Undefined for the delete of a key that had no value. */
+  readonly version: Dot | undefined;
 }
 
 export interface HintAddress {
@@ -187,12 +200,12 @@ export type StoreWork =
       /** Stores all writes or none, even across a crash. No later `save-meta` overtakes them. */
       readonly isAtomic?: true;
     } & MergeRules)
-  /** Replaces consistent values by tombstones. Outcome: `deleted`. */
+  /** Replaces the records of consistent keys, each on its own. Outcome: `replaced`. */
   | {
-      readonly kind: "delete-batch";
-      readonly deletes: readonly StampedDelete[];
-      /** A pure function. Returns `stored` if that has no value, and undefined to skip the key. */
-      tombstoneOf(stored: Versions, stamp: Dot): Versions | undefined;
+      readonly kind: "replace-batch";
+      readonly writes: readonly StampedWrite[];
+      /** A pure function. Returns undefined to skip `writes[index]`. The record `stored` is not written again. */
+      replace(stored: Versions, index: number): Replacement | undefined;
     }
   /** Stores the entry as a hint for each target node. Outcome: `durable`. */
   | ({
@@ -376,9 +389,9 @@ export interface ReplicatedWrite extends Entry {
   readonly ballot?: Actor;
 }
 
-export interface StampedDelete {
+export interface StampedWrite {
   readonly key: Key;
-  /** The stamp of the key's tombstone. */
+  /** The stamp of the key's new record. */
   readonly stamp: Dot;
 }
 
@@ -470,11 +483,8 @@ export type StoreOutcome =
     } & NewlyTooLarge)
   /** Every write that is not in `rejected` is durable. */
   | ({ readonly kind: "replicated"; readonly rejected: readonly RejectedWrite[] } & NewlyTooLarge)
-  /**
-   * Covers the first deletes of a `delete-batch`, and at least one. The store has not tried the others.
-   * A key with `true` is durably absent, and a key with `false` is unchanged.
-   */
-  | { readonly kind: "deleted"; readonly isDeleted: readonly boolean[] }
+  /** Covers the first writes of a `replace-batch`, and at least one. The store has not tried the others. */
+  | { readonly kind: "replaced"; readonly results: PageResults }
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {
       readonly kind: "counts";

@@ -113,7 +113,7 @@ const loggedClockStepMsMin = 1_000;
 const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
   "write-batch",
   "replicate",
-  "delete-batch",
+  "replace-batch",
   "merge",
   "renew-actor",
 ]);
@@ -122,7 +122,7 @@ const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind
 const timedWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
   "write-batch",
   "replicate",
-  "delete-batch",
+  "replace-batch",
   "store-hints",
   "save-meta",
 ]);
@@ -391,7 +391,7 @@ export class Node implements EffectSink {
   }
 
   get hasRequests(): boolean {
-    if (!this.#consistentKeys.soleDeletes.isIdle) return true;
+    if (!this.#consistentKeys.soleWrites.isIdle) return true;
     return this.#coordinator.inFlight > 0 || !this.#transactions.isDrained;
   }
 
@@ -526,11 +526,9 @@ export class Node implements EffectSink {
       case "pubsub":
         this.#pubsub.call(now, event.call);
         break;
-      case "delete-page":
+      case "write-page":
         this.#backgroundBudget.onClientRequest();
-        if (this.#epochs.unsavedRing !== undefined)
-          event.call.done(event.call.keys.map(() => false));
-        else this.#consistentKeys.soleDeletes.start(now, event.call);
+        this.#consistentKeys.soleWrites.start(now, event.call);
         break;
       case "flush":
         this.#pubsub.flush(now);

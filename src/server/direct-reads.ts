@@ -17,17 +17,18 @@ import type { Key } from "../core/base/key.ts";
 import type { CommandOf, ResultOf } from "../core/commands.ts";
 import type { DirectStore } from "../core/consistent/leader.ts";
 import { contextFor } from "../core/consistent/register.ts";
-import type { StoreOutcome } from "../core/events.ts";
+import type { PageResults, Replacement, StoreOutcome } from "../core/events.ts";
 import type { Node } from "../core/node.ts";
 import type { SignVersion } from "../core/protocol/signed-context.ts";
-import { parseKeyVersion } from "../core/versions/ballots.ts";
+import type { Update } from "../core/updates/update.ts";
+import { formatKeyVersion } from "../core/versions/ballots.ts";
 import type { Store } from "../store/store.ts";
 import type { ProtocolStats } from "./metrics/request-metrics.ts";
 import { sealContext, versionSignerOf, withCountOnly } from "./requests/client-results.ts";
 import type { RequestService } from "./requests/request-service.ts";
 
 export interface DirectReadsDeps {
-  readonly requests: Pick<RequestService, "node" | "isDraining" | "deletePage">;
+  readonly requests: Pick<RequestService, "node" | "isDraining" | "writePage">;
   readonly stats: ProtocolStats;
   readonly core: Pick<Node, "readDirectly" | "planDirectPage">;
   readonly store: DirectStore & Pick<Store, "run">;
@@ -119,20 +120,23 @@ export class DirectReads {
     return { result, signedContext: undefined, signVersion };
   }
 
-  writeReply(
-    key: Key,
-    version: string | undefined,
-    hasValue: boolean,
-  ): { result: ResultOf<"stored">; signedContext: Uint8Array } {
-    const { node } = this.#deps.requests;
-    const context = contextFor(hasValue ? { dot: parseKeyVersion(version!) } : undefined);
-    const [fastest, trace] = [node.id, undefined];
-    const result = { kind: "stored", context, fastest, acks: 1, version, trace } as const;
-    return { result, signedContext: sealContext(node, result, key) };
+  writePage(
+    keys: readonly Key[],
+    deadlineMs: number,
+    updates?: readonly Update[],
+  ): Promise<PageResults> | undefined {
+    return this.#deps.requests.writePage(keys, deadlineMs, updates);
   }
 
-  deletePage(keys: readonly Key[], deadlineMs: number): Promise<readonly boolean[]> | undefined {
-    return this.#deps.requests.deletePage(keys, deadlineMs);
+  writeReply(
+    key: Key,
+    { record, version: dot }: Replacement,
+  ): { result: ResultOf<"stored">; signedContext: Uint8Array } {
+    const { node } = this.#deps.requests;
+    const context = contextFor(record.siblings[0]);
+    const [version, fastest, trace] = [dot && formatKeyVersion(dot), node.id, undefined];
+    const result = { kind: "stored", context, fastest, acks: 1, version, trace } as const;
+    return { result, signedContext: sealContext(node, result, key) };
   }
 
   resolve<T>(value: T): Promise<T> {

@@ -13,7 +13,7 @@ import type {
   Effect,
   Event,
   Notice,
-  PageDelete,
+  PageWrite,
   StoreOutcome,
   StoreWork,
 } from "../core/events.ts";
@@ -120,10 +120,10 @@ export class Driver {
     this.#dispatchInBatch({ kind: "request-batch", now: this.#now(), requests });
   }
 
-  onPageDelete(call: PageDelete): void {
+  onPageWrite(call: PageWrite): void {
     this.#deps.counters.requests.increment("batch");
     this.#ticker.markActive();
-    this.#dispatchInBatch({ kind: "delete-page", now: this.#now(), call });
+    this.#dispatchInBatch({ kind: "write-page", now: this.#now(), call });
   }
 
   onPubSubCall(call: PubSubCall): void {

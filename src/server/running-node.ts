@@ -246,7 +246,7 @@ export class NodeServer implements RunningNode {
       ring: () => this.#ring,
       submit: (id, command, by, caller) => this.#driver.onRequest(id, command, by, caller),
       submitBatch: (batch) => this.#driver.onRequestBatch(batch),
-      deletePage: (call) => this.#driver.onPageDelete(call),
+      writePage: (call) => this.#driver.onPageWrite(call),
       handleLocally: (command, by, answer) => runLocalCommand(localNode, command, by, answer),
     });
     this.#peers = new Peers({

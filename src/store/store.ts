@@ -94,7 +94,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read-batch" | "write-batch" | "merge" | "replicate" | "delete-batch")
+  | ("read-batch" | "write-batch" | "merge" | "replicate" | "replace-batch")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark")
   | ("changes" | "end-poll");
 
@@ -366,8 +366,8 @@ export class Store {
         this.#context.horizons.advance();
         this.#writer.replicate(work, done);
         return;
-      case "delete-batch":
-        this.#writer.deleteBatch(work, done);
+      case "replace-batch":
+        this.#writer.replaceBatch(work, done);
         return;
       case "renew-actor":
         // The partition was assigned to this node. Cancel any deletion, which would lose new
@@ -544,8 +544,8 @@ export class Store {
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
       const options = { sync: true, useReservedSpace: true };
-      // A new ring or promise lets a joining node copy the records, so an atomic write must be whole by then.
-      const earlierWrites = this.#writer.waitForAtomicBatches();
+      // A new ring or promise lets a joining node copy the records, so a sole member's writes must precede it.
+      const earlierWrites = this.#writer.waitForUnreplicatedBatches();
       if (earlierWrites !== undefined) await earlierWrites;
       if (name === "ring") await this.#saveRing(bytes, options);
       else await this.#context.engine.put(metaKey(name), bytes, options);

@@ -1,7 +1,7 @@
 /** The opener that runs the node sends a batch's writes in chunks. Other openers send each key alone. */
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { Latches } from "../../src/core/consistent/latches.ts";
+import { SoleWrites } from "../../src/core/consistent/sole-writes.ts";
 import { open } from "../../src/index.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 
@@ -11,9 +11,9 @@ async function opened(location = join(scratch(), "data")) {
   return db;
 }
 
-/** Returns a function that lists the key count of each one-phase commit so far. */
+/** Returns a function that lists the key count of each page so far. */
 function recordChunks(): () => number[] {
-  const spy = vi.spyOn(Latches.prototype, "acquire");
+  const spy = vi.spyOn(SoleWrites.prototype, "start");
   onTestFinished(() => spy.mockRestore());
   return () => spy.mock.calls.map(([, { keys }]) => keys.length);
 }
@@ -83,7 +83,7 @@ test("a key's running modify does not delay the other keys of a batch", async ()
   expect((await db.get("a")).value).toBe(1);
 });
 
-test("a chunk that the node refuses for its old values is written key by key, in call order", async () => {
+test("a chunk replaces large values, in call order", async () => {
   const db = await opened();
   const keys = keysOf(5);
   await db.setMany(keys.map((key) => [key, "x".repeat(1_000_000)]));

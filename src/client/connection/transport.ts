@@ -1,8 +1,10 @@
 /** Replaces a client's TCP connections, for `open` and the simulator. */
 import type { Key } from "../../core/base/key.ts";
 import type { CommandOf, ResultOf } from "../../core/commands.ts";
+import type { PageResults, Replacement } from "../../core/events.ts";
 import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
+import type { Update } from "../../core/updates/update.ts";
 import type { dial } from "../../transport/sockets.ts";
 import type { NodeReply } from "./connection.ts";
 
@@ -23,10 +25,14 @@ export interface DirectReader {
   get(key: Key): { result: ResultOf<"found">; signVersion: SignVersion } | undefined;
   /** Resolves with undefined if the page needs a request. Has no timeout. */
   page(command: CommandOf<"range">): Promise<NodeReply | undefined>;
-  /** Returns the reply that a write of a batch would have had alone. A batch's result has no contexts. */
-  writeReply(key: Key, version: string | undefined, hasValue: boolean): NodeReply;
-  /** Resolves with whether each key was deleted. Returns undefined if each key needs a request. */
-  deletePage(keys: readonly Key[], deadlineMs: number): Promise<readonly boolean[]> | undefined;
+  /** Deletes the keys unless it has `updates`. Returns undefined if each key needs a request. */
+  writePage(
+    keys: readonly Key[],
+    deadlineMs: number,
+    updates?: readonly Update[],
+  ): Promise<PageResults> | undefined;
+  /** Returns the reply that a write of a page would have had alone. */
+  writeReply(key: Key, replacement: Replacement): NodeReply;
   /** Resolves in a later turn if the last read left no time, so that a loop of reads lets timers run. */
   resolve<T>(value: T): Promise<T>;
 }

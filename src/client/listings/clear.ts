@@ -12,14 +12,13 @@
  * for the page, and is sent only if the node has skipped that key.
  */
 import { AsyncResource } from "node:async_hooks";
-import { addAbortListener } from "node:events";
 import { deleteScannedKeys, type KeyPages } from "../../calls/clear.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
+import type { PageResults } from "../../core/events.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
 import type { ClearOptions, Deleted } from "../api.ts";
 import type { ClientDeps, PendingClear } from "../client-deps.ts";
 import { NameRange } from "../convert/key-names.ts";
-import { abortedError } from "../dispatch/call.ts";
 import type { QueuedCall, Task } from "../queue/queued-call.ts";
 import { keylessLane } from "../timing/lane.ts";
 import { bucketPages, toScanSpec, waitForEarlierWrites } from "./scan.ts";
@@ -34,7 +33,7 @@ interface DirectPage {
   readonly keys: readonly Key[];
   /** Computed on first use, because most pages meet no other call. */
   names?: readonly string[];
-  readonly isDeleted: Promise<readonly boolean[]>;
+  readonly results: Promise<PageResults>;
 }
 
 const deletesPerBatch = 256;
@@ -132,16 +131,13 @@ export class Clear implements PendingClear, Task<number> {
     // The one key is the name under which this call is queued.
     const isAlone = queue.busyKeyCount === 1 && this.#earlyDeletes.size === 0;
     const idle = isAlone ? keys : keys.filter((key) => isIdle(toMapKey(key)));
-    const running = node.deletePage(idle, deadline.timeoutMs);
+    const running = node.writePage(idle, deadline.timeoutMs);
     if (running === undefined) return keys;
-    this.#page = { keys: idle, isDeleted: running };
-    const aborted = Promise.withResolvers<never>();
-    using _ =
-      signal && addAbortListener(signal, () => aborted.reject(abortedError(signal, "maybe")));
-    const isDeleted = await Promise.race([running, aborted.promise]);
+    this.#page = { keys: idle, results: running };
+    const results = await queue.waitForPage(call, running);
     deadline.restart();
     let at = 0;
-    return keys.filter((key) => key !== idle[at] || !isDeleted[at++]);
+    return keys.filter((key) => key !== idle[at] || results[at++] === undefined);
   }
 
   async *#pages(call: QueuedCall): KeyPages {
@@ -162,8 +158,8 @@ function isSkippedBy(page: DirectPage, name: string): Promise<boolean> | undefin
   const index = page.names.indexOf(name);
   if (index < 0) return undefined;
   // After a failure, the page may have deleted the key, which must not be deleted twice.
-  return page.isDeleted.then(
-    (isDeleted) => !isDeleted[index],
+  return page.results.then(
+    (results) => results[index] === undefined,
     () => false,
   );
 }

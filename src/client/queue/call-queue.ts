@@ -18,6 +18,7 @@
  */
 
 import { AsyncResource } from "node:async_hooks";
+import { addAbortListener } from "node:events";
 import {
   clearTimeout,
   performance,
@@ -84,6 +85,8 @@ const checkedCallsPerMs = 1_000;
  * function has made no progress for this fraction of the read's timeout.
  */
 const passFraction = 0.75;
+/** Further pages wait for room. This limits the time for which one turn blocks the event loop. */
+const pagesPerLaneMax = 4;
 
 export class CallQueue {
   /** Throws to refuse a call before it is queued. */
@@ -97,6 +100,8 @@ export class CallQueue {
   readonly #lanes = Array.from({ length: laneCount }, () => ({
     ready: new ReadyCalls(),
     memory: new QueueMemory(),
+    /** The running calls that wait in `waitForPage`. */
+    pageCount: 0,
   }));
   /** The blocked and the ready calls, oldest first. */
   readonly #waiting = new Set<QueuedCall>();
@@ -257,6 +262,27 @@ export class CallQueue {
     call.reject(error);
   }
 
+  /**
+   * Waits for a page that the node in this thread writes without a request. As a request does, the page
+   * takes room in the call's lane, and its result restarts the timeouts of the waiting calls.
+   */
+  async waitForPage<T>({ lane, signal }: QueuedCall, page: Promise<T>): Promise<T> {
+    const aborted = Promise.withResolvers<never>();
+    using _ =
+      signal && addAbortListener(signal, () => aborted.reject(abortedError(signal, "maybe")));
+    const startedAt = this.#now();
+    this.#lanes[lane]!.pageCount += 1;
+    try {
+      const result = await Promise.race([page, aborted.promise]);
+      const time = this.#now();
+      this.progressOf(lane).recordReply(time, time - startedAt);
+      return result;
+    } finally {
+      this.#lanes[lane]!.pageCount -= 1;
+      this.#scheduleStart();
+    }
+  }
+
   /** Runs the function of a `modify` or `update`. Its time does not count towards the timeout. */
   async runFunction<T>(call: QueuedCall, run: () => T | Promise<T>): Promise<T> {
     const { clock } = this.#dispatcher;
@@ -359,6 +385,7 @@ export class CallQueue {
 
   #hasRoom(lane: number): boolean {
     const dispatcher = this.#dispatcher;
+    if (this.#lanes[lane]!.pageCount >= pagesPerLaneMax) return false;
     return !dispatcher.isSaturated(lane) && 2 * dispatcher.pendingCount < this.#callsMax;
   }
 

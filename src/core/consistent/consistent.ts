@@ -15,7 +15,7 @@ import { Promises } from "./promises.ts";
 import { RebuildFence } from "./rebuild-fence.ts";
 import { RemoteCopies } from "./remote-copies.ts";
 import { Rounds } from "./rounds.ts";
-import { SoleDeletes } from "./sole-deletes.ts";
+import { SoleWrites } from "./sole-writes.ts";
 
 export interface ConsistentDeps
   extends NodeContext,
@@ -39,7 +39,7 @@ export interface ConsistentDeps
 
 export class ConsistentKeys {
   readonly snapshots: LocalSnapshots;
-  readonly soleDeletes: SoleDeletes;
+  readonly soleWrites: SoleWrites;
   readonly #deps: ConsistentDeps;
   readonly #promises: Promises;
   readonly #acceptor: BallotAcceptor;
@@ -79,6 +79,7 @@ export class ConsistentKeys {
       onElected: () => {
         this.#leader.retryParked();
         this.#leader.latches.onElected();
+        this.soleWrites.onElected();
       },
       ...deps,
     });
@@ -91,7 +92,7 @@ export class ConsistentKeys {
       isComplete,
       ...deps,
     });
-    this.soleDeletes = new SoleDeletes({
+    this.soleWrites = new SoleWrites({
       leader: this.#leader,
       promises,
       elections: this.#elections,
@@ -159,6 +160,7 @@ export class ConsistentKeys {
   }
 
   onFlush(now: Millis): void {
+    this.soleWrites.advance(now);
     this.#leader.startBatches(now);
   }
 
@@ -175,7 +177,7 @@ export class ConsistentKeys {
   tick(now: Millis): void {
     this.snapshots.tick(now);
     this.#rounds.tick(now);
-    this.soleDeletes.tick(now);
+    this.soleWrites.advance(now);
     this.#elections.answerClaims(now);
     this.#leader.checkWriteGroups(now);
     this.#leader.retryParked();

@@ -235,7 +235,7 @@ export class Latch {
       const versions = key.commit(changes[index]!);
       if (versions === undefined) continue;
       const queue = this.#queues[index]!;
-      queue.uncommitted = { versions, waiters: undefined };
+      queue.uncommitted = { stamp: stampOf(versions)!, waiters: undefined };
       writes.push({
         key: queue.key,
         versions,
@@ -247,7 +247,9 @@ export class Latch {
   }
 }
 
-function isSole({ ring, self, hasUnsavedRing }: LatchesDeps): boolean {
+/** Whether this node is a sole member, and is not saving a ring that may have another. */
+export function isSole(deps: Pick<LatchesDeps, "ring" | "self" | "hasUnsavedRing">): boolean {
+  const { ring, self, hasUnsavedRing } = deps;
   return isSoleMember(ring().state, self) && !hasUnsavedRing();
 }
 

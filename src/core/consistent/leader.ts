@@ -204,7 +204,7 @@ export class Leader {
     const term = this.#deps.elections.termOf(this.#deps.ring().partitionOf(key));
     const write = this.#queues.find(key)?.uncommitted;
     if (term === undefined || !isSettled(versions, term.ballot)) done(false);
-    else if (write && stampOf(write.versions)!.counter === stampOf(versions)!.counter) {
+    else if (write && write.stamp.counter === stampOf(versions)!.counter) {
       write.waiters ??= [];
       write.waiters.push(done);
     } else done(true);
@@ -674,7 +674,7 @@ export class Leader {
     }
     for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
     elections.onWriteStarted(partition);
-    queue.uncommitted = { versions, waiters: undefined };
+    queue.uncommitted = { stamp: stampOf(versions)!, waiters: undefined };
     let isCommitted = false;
     // Owners that accept in the first ring do so before a later move fences them, so it copies the write.
     const firstRing = ring();

@@ -301,7 +301,7 @@ export class LockableKey {
 }
 
 /** Returns undefined for a delete. */
-function writtenValueOf(dot: Dot, written: KeyState, time: Millis): Sibling | undefined {
+export function writtenValueOf(dot: Dot, written: KeyState, time: Millis): Sibling | undefined {
   const { values, expiresAt } = written;
   return values[0] && { dot, operation: undefined, time, expiresAt, value: values[0] };
 }

@@ -5,7 +5,7 @@ import type { Key } from "../base/key.ts";
 import { KeyTable } from "../base/key-table.ts";
 import { retryMs } from "../base/timeouts.ts";
 import { isResolve, type OwnerCommand, type Result } from "../commands.ts";
-import type { Versions } from "../versions/versions.ts";
+import type { Dot } from "../versions/versions.ts";
 
 /** A request in the queue of its key. */
 export interface KeyTask {
@@ -37,7 +37,7 @@ export interface KeyQueue {
 }
 
 interface UncommittedWrite {
-  readonly versions: Versions;
+  readonly stamp: Dot;
   waiters: ((isCommitted: boolean) => void)[] | undefined;
 }
 

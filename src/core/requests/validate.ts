@@ -126,7 +126,7 @@ function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Faile
     .find((error) => error !== undefined);
 }
 
-function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
+export function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
   if (update.kind === "delete" || update.kind === "redis" || isStepOrRead(update)) return undefined;
   if (update.kind === "resolve") return undefined;
   if (update.kind === "expire") return validateTtl(update.ttlMs);

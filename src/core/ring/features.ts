@@ -94,8 +94,5 @@ export const orderedIds: Feature = { protocol: 7, release: "0.7.0" };
 /** A write names the uncertain writes that it supersedes (client/dispatch/uncertain-writes.ts). */
 export const replacedIds: Feature = { protocol: 7, release: "0.7.0" };
 
-/** A batch of transactions reports each write as a single request would (updates/atomic.ts). */
-export const batchWriteResults: Feature = { protocol: 7, release: "0.7.0" };
-
 /** A sole member stores one expiry horizon instead of a tombstone for each expired key that it reads. */
 export const expiryHorizons: Feature = { protocol: 7, release: "0.7.0" };

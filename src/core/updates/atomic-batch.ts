@@ -99,7 +99,7 @@ export function applyParts(
     const partKeys = isDisjoint ? keys : keysAfterEarlierParts(part, partSizes.length - 1 - index);
     const outcome =
       checkValueBytes("old", oldValueBytesIn(partKeys)) ??
-      applyOperations(part, { keys: partKeys, now, bucketTtlMs }, true);
+      applyOperations(part, { keys: partKeys, now, bucketTtlMs });
     if (outcome.kind === "failed") {
       results.push(...part.map(() => noResult));
       return { code: outcome.code, message: outcome.message, index: outcome.index };

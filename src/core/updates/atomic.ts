@@ -27,10 +27,7 @@ export interface OperationResult {
   /** Set for a get of a key that has a value. */
   readonly value: Uint8Array | undefined;
   readonly version: string | undefined;
-  /**
-   * The total after an increment. In a batch, also 1 or 0 for whether a deleted key had a value, and 0 for
-   * a set whose value has already expired.
-   */
+  /** The total after an increment. */
   readonly count: number | undefined;
 }
 
@@ -112,7 +109,6 @@ export function groupKeysMaxFor(keyCount: number): number {
 export function applyOperations(
   operations: readonly KeyOperation[],
   { keys, now, bucketTtlMs }: TransactionInput,
-  isInBatch = false,
 ): AppliedOperations | Failed {
   const written = new Map<string, KeyState>();
   const results: OperationResult[] = [];
@@ -128,17 +124,10 @@ export function applyOperations(
       : condition && checkCondition(condition, value !== undefined, context);
     if (outcome?.kind === "failed") return withIndex(outcome, index);
     if (outcome !== undefined && outcome.state !== state) written.set(name, outcome.state);
-    if (condition !== undefined || (update?.kind === "delete" && !isInBatch))
-      results.push(noResult);
-    else if (outcome !== undefined) {
-      const hasExpired = isInBatch && update!.kind === "set" && outcome.state.values.length === 0;
-      const count = hasExpired ? 0 : outcome.count;
-      results.push({
-        value: undefined,
-        version: outcome.state === state ? undefined : version(),
-        count,
-      });
-    } else results.push({ ...noResult, value, version: value && version() });
+    if (condition !== undefined || update?.kind === "delete") results.push(noResult);
+    else if (outcome !== undefined)
+      results.push({ value: undefined, version: version(), count: outcome.count });
+    else results.push({ ...noResult, value, version: value && version() });
   }
   return checkReturnedBytes(results) ?? { kind: "applied", results, written };
 }

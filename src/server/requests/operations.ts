@@ -287,8 +287,8 @@ export class Operations {
     const isForbidden = (key: Key): boolean =>
       authorizeCommand(this.#caller.principal, { ...command, key }) !== undefined;
     if (options.w !== undefined || keys.some(isForbidden)) return keys;
-    const isDeleted = await this.#requests.deletePage(keys, timeoutMsOf(options));
-    return keys.filter((_, index) => !isDeleted?.[index]);
+    const results = await this.#requests.writePage(keys, timeoutMsOf(options));
+    return keys.filter((_, index) => results?.[index] === undefined);
   }
 
   /** Validates and authorizes a key, so that a forbidden write neither buffers its value nor reads. */

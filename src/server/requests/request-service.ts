@@ -30,12 +30,13 @@ import {
   type SendTime,
 } from "../../core/commands.ts";
 import { contextFor } from "../../core/consistent/register.ts";
-import type { BatchedRequest, PageDelete } from "../../core/events.ts";
+import type { BatchedRequest, PageResults, PageWrite } from "../../core/events.ts";
 import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { isSoleMember, type RingState } from "../../core/ring/ring-state.ts";
 import { isDecimal } from "../../core/updates/counter.ts";
+import type { Update } from "../../core/updates/update.ts";
 import { removeUnsupportedMarks } from "../../core/updates/write-marks.ts";
 import { isConsistentContext } from "../../core/versions/ballots.ts";
 import { withoutWatermark } from "../../core/versions/watermark-context.ts";
@@ -88,7 +89,7 @@ export interface ServingNode {
   submit(id: RequestId, command: Command, by: string, caller?: CallerId): void;
   /** Like `submit`, but the core runs the commands as one event. */
   submitBatch(requests: readonly BatchedRequest[]): void;
-  deletePage(call: PageDelete): void;
+  writePage(call: PageWrite): void;
   /** Handles commands that the server intercepts, such as join. Returns false for others. */
   handleLocally(command: CommandOf<"admin">, by: string, answer: ResultCallback): boolean;
 }
@@ -327,25 +328,29 @@ export class RequestService {
   }
 
   /**
-   * Deletes distinct keys of one bucket together, without authorization. Resolves with whether each key was
-   * deleted. Returns undefined unless the node is a sole member, and the bucket is consistent.
+   * Writes distinct keys of one bucket together, without authorization. Deletes them unless it has `updates`.
+   * Returns undefined unless the node is a sole member, and the bucket is consistent.
    */
-  deletePage(keys: readonly Key[], deadlineMs: Millis): Promise<readonly boolean[]> | undefined {
+  writePage(
+    keys: readonly Key[],
+    deadlineMs: Millis,
+    updates?: readonly Update[],
+  ): Promise<PageResults> | undefined {
     const [node, bucket] = [this.#node, keys[0]?.bucket];
     if (node === undefined || bucket === undefined || this.isDraining) return undefined;
     const ring = node.ring();
     if (!isSoleMember(ring, node.id) || !consistentBucketsOf(ring).has(bucket)) return undefined;
     return new Promise((resolve, reject) => {
       const id = ++this.#lastRequestId;
-      const settle: PageDelete["done"] = (result) => {
+      const settle: PageWrite["done"] = (result) => {
         this.release();
         if ("kind" in result) reject(toError(result));
         else resolve(result);
       };
       this.hold();
       this.#directCalls.add(id, settle);
-      const done: PageDelete["done"] = (result) => this.#directCalls.take(id) && settle(result);
-      node.deletePage({ bucket, keys, deadlineMs, done });
+      const done: PageWrite["done"] = (result) => this.#directCalls.take(id) && settle(result);
+      node.writePage({ bucket, keys, updates, deadlineMs, done });
     });
   }
 

@@ -24,6 +24,8 @@ export interface WriteBatch {
   readonly isAbsent?: readonly boolean[] | undefined;
   /** If true, the items are stored together, and the failure of one fails all. */
   readonly isAtomic?: boolean | undefined;
+  /** True for a sole member's write that has no round, and that a joining node therefore gets only by copying. */
+  readonly isUnreplicated?: boolean | undefined;
   /**
    * Changes an item's records with `RecordStore.write`, and may throw. Returns whether the item
    * depends on the records' latest writes, as it does if they already hold its change.
@@ -89,9 +91,9 @@ export class WriteBatches {
     if (this.#queue.length === 1) this.#runQueued();
   }
 
-  /** Returns a promise while an atomic batch has yet to reach the engine, as behind a slow read. */
-  waitForAtomicBatches(): Promise<void> | undefined {
-    if (!this.#queue.some(({ batch }) => batch.isAtomic)) return undefined;
+  /** Returns a promise while an unreplicated batch has yet to reach the engine, as behind a slow read. */
+  waitForUnreplicatedBatches(): Promise<void> | undefined {
+    if (!this.#queue.some(({ batch }) => batch.isUnreplicated)) return undefined;
     return new Promise((resolve) => {
       const batch = { items: [], apply: () => false, onFailure: () => {}, onDone: () => resolve() };
       this.#enqueue(batch, []);

@@ -10,7 +10,6 @@ import type {
   ClientWrite,
   MergeRules,
   RejectedWrite,
-  StampedDelete,
   StoreOutcome,
   StoreWorkOf,
 } from "../../core/events.ts";
@@ -45,9 +44,9 @@ import { selfTarget } from "../encoding/keyspace.ts";
 import type { OutcomeCallback, OutcomeQueue } from "../outcomes.ts";
 import type { StoreContext } from "../store-context.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";
-import { deleteBatch } from "./delete-batch.ts";
 import type { CachedRecord } from "./record-cache.ts";
 import type { RecordStore } from "./record-store.ts";
+import { replaceBatch } from "./replace-batch.ts";
 import { type BatchItem, WriteBatches } from "./write-batches.ts";
 
 export interface StoreWriterDeps extends StoreContext {
@@ -76,8 +75,8 @@ export class StoreWriter {
     return this.#batches.idle();
   }
 
-  waitForAtomicBatches(): Promise<void> | undefined {
-    return this.#batches.waitForAtomicBatches();
+  waitForUnreplicatedBatches(): Promise<void> | undefined {
+    return this.#batches.waitForUnreplicatedBatches();
   }
 
   /** A write that fails does not affect the others. */
@@ -137,6 +136,7 @@ export class StoreWriter {
       items: writes,
       isAbsent,
       isAtomic,
+      isUnreplicated: isAtomic,
       apply: (index, records) => {
         const { key, versions, round, ballot } = writes[index]!;
         now ??= clock.now();
@@ -174,11 +174,14 @@ export class StoreWriter {
     });
   }
 
-  deleteBatch(work: StoreWorkOf<"delete-batch">, done: OutcomeCallback): void {
-    const { records, outcomes } = this.#deps;
-    const isFenced = ({ key, stamp }: StampedDelete): boolean =>
-      stamp.actor < this.#highestCollectedBallot(key);
-    deleteBatch({ records, outcomes, batches: this.#batches, isFenced }, work, done);
+  replaceBatch(work: StoreWorkOf<"replace-batch">, done: OutcomeCallback): void {
+    const { records, outcomes, clock, watermarks, partitions } = this.#deps;
+    const now = clock.now();
+    const collect = (key: Key, stored: Versions): Versions =>
+      applyWatermark(stored, watermarks.effectiveAt(partitionOf(key, partitions), now));
+    const fenceFor = (key: Key, record: Versions): Ballot =>
+      this.#fenceFor(key, record, hasExpiringValue(record) ? clock.now() : now);
+    replaceBatch({ records, outcomes, batches: this.#batches, collect, fenceFor }, work, done);
   }
 
   /** Returns true if the key was not listed yet. */
@@ -390,6 +393,10 @@ export class StoreWriter {
     const message = `hint storage for node ${full} is full; restart or remove that node`;
     throw new ClusterError("HINTS_FULL", message);
   }
+}
+
+function hasExpiringValue({ siblings }: Versions): boolean {
+  return siblings.length > 0 && siblings[0]!.expiresAt !== 0;
 }
 
 function toMerged(rejected: readonly RejectedWrite[], changed: number): StoreOutcome {

@@ -11,6 +11,7 @@ import type { StoreOutcome } from "../../../src/core/events.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import type { Dot, Versions } from "../../../src/core/versions/versions.ts";
 import type { TestWork } from "../../core/harness/single-writes.ts";
+import { replacedEntriesOf } from "../harness/replaced-entries.ts";
 import { includesDot } from "./causality.ts";
 
 /**
@@ -147,6 +148,10 @@ export class DurabilityChecker {
           if (outcome.rejected.every(({ index }) => index !== i))
             this.#recordStored(node, "own", key, versions);
         }
+        break;
+      case "replace-batch":
+        for (const { key, versions } of replacedEntriesOf(work, outcome))
+          this.#recordStored(node, "own", key, versions);
         break;
       case "store-hints":
         if (outcome.kind !== "durable") break;

@@ -321,7 +321,7 @@ export class ClientNetwork {
           ]),
         );
       },
-      deletePage: (call) => {
+      writePage: (call) => {
         // Unlike a real opener, a simulated one outlives its node's process.
         const interrupt = (): void => {
           this.cluster.timeline.markAsyncWork();
@@ -329,7 +329,7 @@ export class ClientNetwork {
         };
         if (host.incarnation !== incarnation) return interrupt();
         listener.resets.push(interrupt);
-        this.cluster.deletePage(host.id, call);
+        this.cluster.writePage(host.id, call);
       },
       handleLocally: ({ name }, _by, answer) => {
         if (name.startsWith("audit-")) answer({ kind: "answer", json: "{}" });

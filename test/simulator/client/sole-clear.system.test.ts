@@ -24,8 +24,8 @@ function recordWrites({ cluster }: BucketScenario, onPage = (): void => {}): str
     if (node !== 1 || effect.kind !== "store") return;
     const { work } = effect;
     if (work.kind === "replicate") writes.push(`${work.writes.length} alone`);
-    if (work.kind !== "delete-batch") return;
-    writes.push(`${work.deletes.length} together`);
+    if (work.kind !== "replace-batch") return;
+    writes.push(`${work.writes.length} together`);
     onPage();
   };
   return writes;
@@ -128,7 +128,8 @@ test("a page skips a key whose increment is in progress, which an ordinary delet
     const increment = other.increment("a");
     await s.cluster.runUntil(() => writes.length > 0);
     const keys = names.map((name) => keyOf(s.kind, Buffer.from(name)));
-    expect(await s.settle(requests.deletePage(keys, 5_000)!)).toEqual([false, true, true, true]);
+    const results = await s.settle(requests.writePage(keys, 5_000)!);
+    expect(results.map(Boolean)).toEqual([false, true, true, true]);
     await s.settle(increment);
     expect(await s.settle(bucket.clear())).toBe(1);
     expect(await valuesOf(s, bucket)).toEqual(absent);
@@ -200,10 +201,10 @@ test("a member of a larger cluster deletes no page", () =>
     for (const node of s.cluster.ids) {
       const result = await s.settle(
         new Promise((done) =>
-          s.cluster.deletePage(node, { bucket: s.kind, keys, deadlineMs: 5_000, done }),
+          s.cluster.writePage(node, { bucket: s.kind, keys, deadlineMs: 5_000, done }),
         ),
       );
-      expect(result).toEqual([false, false, false, false]);
+      expect(result).toEqual(absent);
     }
   }));
 

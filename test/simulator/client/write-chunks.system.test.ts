@@ -1,7 +1,7 @@
 /** The failures of a chunk of `setMany`. The scenario's first client stands for the opener that runs the node. */
 import { expect, test } from "vitest";
+import { keyOf } from "../../../src/core/base/key.ts";
 import { fill } from "../consistent/scenario.ts";
-import { disableLatches } from "../consistent/without-latches.ts";
 import { runInBucket } from "./scenario.ts";
 
 const keys = ["a", "b", "c", "d"];
@@ -34,14 +34,85 @@ test("a chunk whose sync outlasts its timeout reports that each write may be app
     expect(await s.settle(bucket.increment("d"))).toBe(3);
   }));
 
-test("a chunk that must take locks, as during a join, has the same results", () =>
+test("a chunk is one write of the store, also as the first after a start", () =>
   runInBucket("consistent", { nodes: 1 }, async (s) => {
     const bucket = await s.via([1]);
-    disableLatches();
-    const written = await s.settle(bucket.setMany(keys.slice(1).map((key) => [key, 1])));
-    const found = await s.settle(bucket.getMany(keys.slice(1)));
-    expect(written).toMatchObject(found.map(({ version }) => ({ ok: true, version })));
-    expect(await s.settle(bucket.deleteMany(keys))).toMatchObject(
-      keys.map((key) => ({ ok: true, existed: key !== "a" })),
-    );
+    const writes: string[] = [];
+    s.cluster.beforeEffect = (_, effect) => {
+      if (effect.kind === "store" && "writes" in effect.work) writes.push(effect.work.kind);
+    };
+    await s.settle(bucket.setMany(keys.map((key) => [key, 1])));
+    expect(writes).toEqual(["replace-batch"]);
   }));
+
+test("a batch that takes longer than its timeout succeeds while its chunks make progress", () =>
+  runInBucket("consistent", { nodes: 1, memtableBytes: 8 << 20 }, async (s) => {
+    const bucket = await s.via([1]);
+    await s.settle(bucket.setMany(keys.map((key) => [key, 1])));
+    s.cluster.setSyncDelay(1, 300);
+    const entries = Array.from({ length: 4_500 }, (_, i) => [`k${i}`, i] as const);
+    const startedAt = s.cluster.timeline.now;
+    const batch = bucket.setMany(entries, { timeoutMs: 1_000 });
+    expect((await s.settle(batch)).filter(({ ok }) => !ok)).toEqual([]);
+    expect(s.cluster.timeline.now - startedAt).toBeGreaterThan(1_000);
+  }));
+
+test("a watch reports no write of a chunk before its sync", () =>
+  runInBucket("consistent", { nodes: 1 }, async (s) => {
+    const [bucket, other] = [await s.via([1]), await s.via([1])];
+    await s.settle(bucket.setMany(keys.map((key) => [key, 1])));
+    s.cluster.setSyncDelay(1, Infinity);
+    await s.settle(
+      bucket.setMany(
+        keys.map((key) => [key, 2]),
+        { timeoutMs: 300 },
+      ),
+    );
+    const values: unknown[] = [];
+    const watch = other.watch({ key: "a" });
+    const reading = (async () => {
+      for await (const event of watch) if ("value" in event) values.push(event.value);
+    })();
+    await s.cluster.run(1_000);
+    expect(values).not.toContain(2);
+    s.cluster.setSyncDelay(1, 0);
+    await s.cluster.run(3_000);
+    expect(values.at(-1)).toBe(2);
+    await s.settle(Promise.all([watch.return(), reading]));
+  }));
+
+test("a chunk reports an expired value as absent, and the value does not return", () =>
+  runInBucket("consistent", { nodes: 1 }, async (s) => {
+    const bucket = await s.via([1]);
+    await s.settle(
+      bucket.setMany(
+        keys.map((key) => [key, 1]),
+        { ttlMs: 500 },
+      ),
+    );
+    await s.cluster.run(600);
+    expect(await s.settle(bucket.deleteMany(keys))).toMatchObject(
+      keys.map(() => ({ ok: true, existed: false })),
+    );
+    const stored = s.cluster.storeOf(1).readDirectly(keyOf(s.kind, Buffer.from("a")));
+    expect(stored?.siblings).toEqual([]);
+  }));
+
+test.each([0, 20, 60, 150])("a join that begins %i ms before a chunk keeps its writes", (delayMs) =>
+  runInBucket("consistent", { nodes: 1 }, async (s) => {
+    const { cluster } = s;
+    const bucket = await s.via([1]);
+    await s.settle(bucket.setMany(keys.map((key) => [key, 1])));
+    cluster.setSyncDelay(1, 20);
+    const written = new Promise((resolve) =>
+      cluster.timeline.after(delayMs, () => resolve(bucket.setMany(keys.map((key) => [key, 2])))),
+    );
+    await cluster.join(1);
+    expect(await s.settle(written)).toMatchObject(keys.map(() => ({ ok: true })));
+    expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    await cluster.admin(1, "leave", { node: 1 });
+    expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+    const found = await s.settle((await s.via([2])).getMany(keys));
+    expect(found.map(({ value }) => value)).toEqual(keys.map(() => 2));
+  }),
+);

@@ -9,7 +9,7 @@ import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { PubSubCall } from "../../../src/core/base/pubsub-messages.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Command, KeyCommand, Result } from "../../../src/core/commands.ts";
-import type { Effect, Notice, PageDelete } from "../../../src/core/events.ts";
+import type { Effect, Notice, PageWrite } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import {
   currentMemberIds,
@@ -137,6 +137,7 @@ export class SimCluster {
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },
+      onStoreResult: (work, outcome) => this.expirySweeps.recordStoreResult(work, outcome),
       onScript: (seed) => {
         const isSlow = this.hasSlowScripts && seed % 16 === 0;
         const ms = this.scriptMs ?? (isSlow ? seed % 997 : seed % 3);
@@ -504,14 +505,14 @@ export class SimCluster {
     });
   }
 
-  deletePage(id: NodeId, call: PageDelete): void {
+  writePage(id: NodeId, call: PageWrite): void {
     const host = this.#hosts.get(id);
     if (host?.incarnation === undefined) return;
-    const done: PageDelete["done"] = (result) => {
+    const done: PageWrite["done"] = (result) => {
       this.timeline.markAsyncWork();
       call.done(result);
     };
-    this.#driver.step(host, host.incarnation, { kind: "delete-page", call: { ...call, done } });
+    this.#driver.step(host, host.incarnation, { kind: "write-page", call: { ...call, done } });
   }
 
   /** Like `submit`, but passes the commands as one event. */

@@ -40,7 +40,6 @@ function keyCountOf(holder: object): number {
   const list =
     one.requests ??
     one.writes ??
-    one.deletes ??
     one.reads ??
     one.entries ??
     one.operations ??

@@ -5,7 +5,7 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import type { Effect } from "../../../src/core/events.ts";
+import type { Effect, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { RedisRun, runJob, sharesLocks } from "../../../src/core/redis/run.ts";
 import { type Core, Driver } from "../../../src/server/driver.ts";
@@ -34,6 +34,7 @@ export interface SimDriverDeps {
    */
   beforeEffect(node: NodeId, effect: Effect): void;
   onNotice(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
+  onStoreResult(work: StoreWork, outcome: StoreOutcome): void;
   /** Returns the time that the script takes. */
   onScript(seed: number): number;
   onDownChanged(incarnation: SimIncarnation): void;
@@ -89,6 +90,7 @@ export class SimDriver {
             // The store would treat a checker's exception as its own failure.
             try {
               if (host.incarnation === incarnation) monitor.onStoreResult(host.id, work, outcome);
+              this.#deps.onStoreResult(work, outcome);
             } catch (error) {
               timeline.fail(error);
             }
@@ -172,7 +174,7 @@ function deliver(driver: Driver, event: UntimedEvent): void {
     driver.onRequest(event.id, event.command, event.by ?? "", event.caller);
   else if (event.kind === "request-batch") driver.onRequestBatch(event.requests);
   else if (event.kind === "pubsub") driver.onPubSubCall(event.call);
-  else if (event.kind === "delete-page") driver.onPageDelete(event.call);
+  else if (event.kind === "write-page") driver.onPageWrite(event.call);
   else if (event.kind === "damage") driver.onDamage(event.partition);
   else if (event.kind === "drain") driver.drain(event.role);
   else if (event.kind === "link") driver.onLinkChanged(event.peer, event.up);

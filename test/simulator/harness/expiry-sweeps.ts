@@ -1,8 +1,9 @@
 /** Counts the expired keys that tombstone GC may remove. Each removal is an entry of the change log. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../../../src/core/base/key.ts";
-import type { StoreWork, StoreWorkOf } from "../../../src/core/events.ts";
+import type { StoreOutcome, StoreWork, StoreWorkOf } from "../../../src/core/events.ts";
 import type { Entry } from "../../../src/core/versions/versions.ts";
+import { replacedEntriesOf } from "./replaced-entries.ts";
 
 export class ExpirySweeps {
   readonly #partitions: number;
@@ -22,6 +23,11 @@ export class ExpirySweeps {
     if (work.kind === "replicate") this.#recordEntries(work.writes);
     if (work.kind === "write-batch")
       for (const { key, change } of work.writes) this.#recordExpiry(key, change.expiresAt);
+  }
+
+  /** The records of a page are known only from its outcome. */
+  recordStoreResult(work: StoreWork, outcome: StoreOutcome): void {
+    this.#recordEntries(replacedEntriesOf(work, outcome));
   }
 
   /** The most expired keys that one node removed in the sweeps that began during the interval. */

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { tombstoneFor } from "../../../src/core/consistent/sole-deletes.ts";
+import { replacementFor } from "../../../src/core/consistent/sole-writes.ts";
+import type { UpdateContext } from "../../../src/core/updates/update.ts";
 import { ballotOf } from "../../../src/core/versions/ballots.ts";
 import { noVersions, type Sibling } from "../../../src/core/versions/versions.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -28,10 +29,15 @@ test("a batch of deletes skips a lock, a later leader's value, and an ordinary v
   await runWork(store, { kind: "replicate", writes });
   const deletes = writes.map(({ key }, i) => ({ key, stamp: { actor: current, counter: i + 1 } }));
   const receiptLimits = { receiptsMax: 8, restMs: 1_000, clockLagMs: () => 0 };
-  const options = { now: 0, time: 5, receiptLimits, bucketEpoch: 1 };
-  const tombstoneOf = (stored, stamp) => tombstoneFor(stored, stamp, options);
-  const outcome = await runWork(store, { kind: "delete-batch", deletes, tombstoneOf });
-  expect(outcome).toEqual({ kind: "deleted", isDeleted: [true, false, false, false] });
+  const options = { now: 0, receiptLimits, bucketEpoch: 1, context: { now: 5 } as UpdateContext };
+  const update = { kind: "delete", condition: undefined } as const;
+  const outcome = await runWork(store, {
+    kind: "replace-batch",
+    writes: deletes,
+    replace: (stored, index) => replacementFor(stored, { ...deletes[index], update }, options),
+  });
+  const results = [{ version: deletes[0].stamp }, undefined, undefined, undefined];
+  expect(outcome).toMatchObject({ kind: "replaced", results });
   const stored = await Promise.all(writes.map(({ key }) => readVersions(store, key)));
   expect(stored.map(({ siblings }) => siblings.length)).toEqual([0, 2, 1, 1]);
   expect(stored[0].vector).toEqual([{ actor: current, counter: 1, time: 5 }]);
