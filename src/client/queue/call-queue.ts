@@ -86,7 +86,7 @@ const checkedCallsPerMs = 1_000;
  */
 const passFraction = 0.75;
 /** Further pages wait for room. This limits the time for which one turn blocks the event loop. */
-const pagesPerLaneMax = 4;
+const pageCostMax = 1_024;
 
 export class CallQueue {
   /** Throws to refuse a call before it is queued. */
@@ -100,8 +100,8 @@ export class CallQueue {
   readonly #lanes = Array.from({ length: laneCount }, () => ({
     ready: new ReadyCalls(),
     memory: new QueueMemory(),
-    /** The running calls that wait in `waitForPage`. */
-    pageCount: 0,
+    /** The total cost of the calls that wait in `waitForPage`. */
+    pageCost: 0,
   }));
   /** The blocked and the ready calls, oldest first. */
   readonly #waiting = new Set<QueuedCall>();
@@ -264,21 +264,22 @@ export class CallQueue {
 
   /**
    * Waits for a page that the node in this thread writes without a request. As a request does, the page
-   * takes room in the call's lane, and its result restarts the timeouts of the waiting calls.
+   * takes room in the call's lane, and its result restarts the timeouts of the waiting calls. A key with
+   * a small value has a `cost` of 1.
    */
-  async waitForPage<T>({ lane, signal }: QueuedCall, page: Promise<T>): Promise<T> {
+  async waitForPage<T>({ lane, signal }: QueuedCall, page: Promise<T>, cost = 0): Promise<T> {
     const aborted = Promise.withResolvers<never>();
     using _ =
       signal && addAbortListener(signal, () => aborted.reject(abortedError(signal, "maybe")));
     const startedAt = this.#now();
-    this.#lanes[lane]!.pageCount += 1;
+    this.#lanes[lane]!.pageCost += cost;
     try {
       const result = await Promise.race([page, aborted.promise]);
       const time = this.#now();
       this.progressOf(lane).recordReply(time, time - startedAt);
       return result;
     } finally {
-      this.#lanes[lane]!.pageCount -= 1;
+      this.#lanes[lane]!.pageCost -= cost;
       this.#scheduleStart();
     }
   }
@@ -385,7 +386,7 @@ export class CallQueue {
 
   #hasRoom(lane: number): boolean {
     const dispatcher = this.#dispatcher;
-    if (this.#lanes[lane]!.pageCount >= pagesPerLaneMax) return false;
+    if (this.#lanes[lane]!.pageCost >= pageCostMax) return false;
     return !dispatcher.isSaturated(lane) && 2 * dispatcher.pendingCount < this.#callsMax;
   }
 

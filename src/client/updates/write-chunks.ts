@@ -26,6 +26,8 @@ import { KeyUpdate, type Overwritten, type UpdateTarget } from "./update.ts";
 /** These limit the time for which one chunk blocks the event loop. */
 const chunkKeysMax = 256;
 const chunkBytesMax = 1 << 20;
+/** Values of this size take as much room in the lane as one key. */
+const bytesPerCost = chunkBytesMax / chunkKeysMax;
 const lane = laneOf(true, true);
 
 /** Returns undefined if each write of the batch needs its own call. */
@@ -83,7 +85,7 @@ class ChunkSender implements WriteSender {
     const limits = this.#limits;
     const spec = { keys, access: "update", lane, bytes, limits, isInBatch: true } as const;
     try {
-      const task = new ChunkTask(this.#target, writes);
+      const task = new ChunkTask(this.#target, writes, bytes);
       const outcomes = await this.#target.deps.queue.run(spec, task);
       for (let i = 0; i < writes.length; i++) {
         const outcome = outcomes[i]!;
@@ -102,10 +104,12 @@ class ChunkTask implements Task<WriteOutcome[]> {
   readonly isInternal = true;
   readonly #target: UpdateTarget;
   readonly #writes: readonly BatchWrite[];
+  readonly #cost: number;
 
-  constructor(target: UpdateTarget, writes: readonly BatchWrite[]) {
+  constructor(target: UpdateTarget, writes: readonly BatchWrite[], bytes: number) {
     this.#target = target;
     this.#writes = writes;
+    this.#cost = Math.max(writes.length, Math.ceil(bytes / bytesPerCost));
   }
 
   async run(call: QueuedCall): Promise<WriteOutcome[]> {
@@ -117,7 +121,7 @@ class ChunkTask implements Task<WriteOutcome[]> {
     );
     const node = deps.queue.mayWriteDirectly ? deps.directReader?.() : undefined;
     const page = node?.writePage(keys, Math.ceil(call.deadline.remainingMs()), updates);
-    const results = page && (await deps.queue.waitForPage(call, page));
+    const results = page && (await deps.queue.waitForPage(call, page, this.#cost));
     if (results?.some(Boolean)) call.deadline.restart();
     const outcomes: WriteOutcome[] = new Array(writes.length);
     const repeats: Promise<unknown>[] = [];

@@ -57,6 +57,17 @@ test("a batch that takes longer than its timeout succeeds while its chunks make 
     expect(s.cluster.timeline.now - startedAt).toBeGreaterThan(1_000);
   }));
 
+test("small batches that start together share their sync", () =>
+  runInBucket("consistent", { nodes: 1, memtableBytes: 8 << 20 }, async (s) => {
+    const bucket = await s.via([1]);
+    await s.settle(bucket.setMany(keys.map((key) => [key, 1])));
+    s.cluster.setSyncDelay(1, 100);
+    const startedAt = s.cluster.timeline.now;
+    const entriesOf = (i: number) => keys.map((key) => [`${key}${i}`, i] as const);
+    await s.settle(Promise.all(Array.from({ length: 50 }, (_, i) => bucket.setMany(entriesOf(i)))));
+    expect(s.cluster.timeline.now - startedAt).toBeLessThan(500);
+  }));
+
 test("a watch reports no write of a chunk before its sync", () =>
   runInBucket("consistent", { nodes: 1 }, async (s) => {
     const [bucket, other] = [await s.via([1]), await s.via([1])];
