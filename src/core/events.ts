@@ -315,12 +315,16 @@ export type StoreWork =
       readonly partitions: readonly Partition[];
       /** Reads these keys instead of the key index. Each gets an entry, even if it has no record. */
       readonly keys?: readonly Key[] | undefined;
+      /** The page may omit the keys that had expired by this time, and by the store's own clock. */
+      readonly skipsExpiredAt?: Millis | undefined;
       /** A watch will omit the page's expired keys. The outcome then has `wallTime`. */
       readonly isForWatch?: boolean | undefined;
       readonly bytes: number;
     }
   /** Removes each key from the key index if its record is still this committed tombstone. Outcome: `durable`. */
   | { readonly kind: "unindex"; readonly tombstones: readonly Entry[] }
+  /** Lets pages skip each expired key whose record still has this committed stamp. Outcome: `durable`. */
+  | { readonly kind: "skip-expired"; readonly run: readonly Entry[] }
   /** Takes an engine snapshot, which has every durable write. Outcome: `snapshot`. */
   | { readonly kind: "open-snapshot"; readonly handle: number }
   /** Fails if the snapshot is closed, or should be to free disk space. Outcome: `durable`. */

@@ -107,11 +107,15 @@ type ReplicaBody =
       readonly keys?: readonly Key[] | undefined;
       /** Asks for `counted` instead of the entries, if the replica can count without reading records. */
       readonly countRule?: CountRule | undefined;
+      /** The coordinator's time. The replica may omit the keys that had expired by then. */
+      readonly skipsExpiredAt?: Millis | undefined;
       /** Asks for `wallTime`. */
       readonly isForWatch?: boolean | undefined;
     }
   /** A majority has each of these tombstones of consistent keys, so the keys may leave the key index. */
   | { readonly kind: "committed-deletes"; readonly tombstones: readonly Entry[] }
+  /** A majority has the expired value of each of these consecutive keys. Each entry has only its stamp. */
+  | { readonly kind: "committed-expiries"; readonly run: readonly Entry[] }
   | {
       readonly kind: "range-reply";
       readonly entries: readonly Entry[];

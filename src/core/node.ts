@@ -652,6 +652,7 @@ export class Node implements EffectSink {
       case "list":
       case "range":
       case "committed-deletes":
+      case "committed-expiries":
         this.#replicaHandler.receive(now, from, message);
         return;
       case "write":

@@ -28,9 +28,10 @@ import { scanBatches } from "./engine/scan-batches.ts";
 import { storeBytesOf } from "./engine/store-bytes.ts";
 import { countKeys } from "./listings/count-keys.ts";
 import { DiscardedRecords, type SaveDiscarded } from "./listings/discarded-records.ts";
+import { ExpiredRanges } from "./listings/expired-ranges.ts";
 import { hasValue } from "./listings/find-value.ts";
 import { readFilteredPage, readRangePage } from "./listings/listings.ts";
-import { LiveKeys } from "./listings/live-keys.ts";
+import { LiveKeys, type LiveKeysDeps } from "./listings/live-keys.ts";
 import { PageReader } from "./listings/pages.ts";
 import { StoreSnapshots } from "./listings/snapshots.ts";
 import { ManualCompaction } from "./maintenance/manual-compaction.ts";
@@ -123,6 +124,7 @@ export class Store {
   readonly #reader: StoreReader;
   readonly #pageReader: PageReader;
   readonly #liveKeys: LiveKeys;
+  readonly #expiredRanges: ExpiredRanges;
   readonly #snapshots: StoreSnapshots;
   /** Undefined if the store loaded the summary of a clean stop. */
   readonly #startupScan: StartupScan | undefined;
@@ -214,7 +216,7 @@ export class Store {
       this.#reportIfFatal(error);
     };
     const keepTimes = vectorEntriesMax !== undefined;
-    this.#liveKeys = new LiveKeys({
+    const listingDeps: LiveKeysDeps = {
       isSound: () => !this.#isClosed && !this.#hasFailedWrite,
       pendingKeysOf: (bucket) =>
         [...this.#records.cache.records()].flatMap(({ key }) =>
@@ -222,9 +224,20 @@ export class Store {
         ),
       waitForWrites: (bucket) => this.#writer.waitForWrites(bucket),
       ...context,
+    };
+    const isSoleMember = (): boolean => this.#records.unindexedDeletes === "all";
+    const liveKeys = new LiveKeys(listingDeps);
+    const expiredRanges = new ExpiredRanges({ isSoleMember, ...listingDeps });
+    this.#liveKeys = liveKeys;
+    this.#expiredRanges = expiredRanges;
+    this.#records = new RecordStore({
+      actors,
+      onFailure,
+      keepTimes,
+      liveKeys,
+      expiredRanges,
+      ...context,
     });
-    const liveKeys = this.#liveKeys;
-    this.#records = new RecordStore({ actors, onFailure, keepTimes, liveKeys, ...context });
     const [records, outcomes] = [this.#records, this.#outcomes];
     const discarded = new DiscardedRecords(context, options.saveDiscarded);
     this.#discarded = discarded;
@@ -457,9 +470,10 @@ export class Store {
       case "range":
         if (work.snapshot !== undefined) return this.#snapshots.read(work.snapshot, work);
         if (work.isForWatch) return this.#listForWatch(work);
-        return this.#liveKeys.read(work, async () =>
-          this.#whenSynced(await readRangePage(this.#context, work)),
-        );
+        return this.#liveKeys.read(work, () => this.#listRecords(work));
+      case "skip-expired":
+        await this.#expiredRanges.addCommitted(work.run);
+        return { kind: "durable" };
       case "unindex":
         await this.#writer.unindex(work);
         return { kind: "durable" };
@@ -489,6 +503,18 @@ export class Store {
       default:
         return unreachable(work);
     }
+  }
+
+  async #listRecords(work: StoreWorkOf<"range">): Promise<StoreOutcome> {
+    const { skipsExpiredAt, keys, query } = work;
+    if (skipsExpiredAt === undefined || keys !== undefined)
+      return this.#whenSynced(await readRangePage(this.#context, work));
+    const time = Math.min(skipsExpiredAt, this.#context.clock.now());
+    const page = await readRangePage(this.#context, work, undefined, (scan, bounds) =>
+      this.#expiredRanges.skipIn(scan, bounds, query.reverse, time),
+    );
+    await this.#expiredRanges.addPage(page.entries, time);
+    return this.#whenSynced(page);
   }
 
   async #listForWatch(work: StoreWorkOf<"range">): Promise<StoreOutcome> {

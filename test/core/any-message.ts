@@ -531,6 +531,7 @@ const fields: { readonly [K in MessageKind]: Fields<K> } = {
     failure,
   },
   "committed-deletes": { request: safeInteger, tombstones: entries },
+  "committed-expiries": { request: safeInteger, run: entries },
   hints: {
     request: safeInteger,
     entries,

@@ -19,6 +19,7 @@ import {
   noVersions,
   type Versions,
 } from "../versions/versions.ts";
+import { hasOnlyExpiredValues } from "./expired-runs.ts";
 import { type ListingRule, listedRecordOf, pageEntryOf } from "./listed-record.ts";
 
 export interface ReplicaPage {
@@ -72,6 +73,8 @@ export interface MergedPage {
   readonly lacksCopies: boolean;
   /** The tombstones of consistent keys that a majority has. Empty without the option `majorityOf`. */
   readonly committedDeletes: readonly Entry[];
+  /** Likewise, the expired values that a majority has, in runs that no listed key interrupts. */
+  readonly committedExpiries: readonly (readonly Entry[])[];
 }
 
 /** A page ends at this many unconfirmed keys. Their reads run at once, and each returns a whole value. */
@@ -91,6 +94,10 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
   const merged: PageEntry[] = [];
   const unconfirmedAt: number[] = [];
   const committedDeletes: Entry[] = [];
+  const committedExpiries: Entry[][] = [];
+  const committed = { committedDeletes, committedExpiries };
+  /** The number of listed keys before the last run of `committedExpiries`. */
+  let runAt = -1;
   let lacksCopies = false;
   let at = 0;
   let last: Key | undefined;
@@ -98,7 +105,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const { key } = all[at]!;
     if (endKey !== undefined && order(key, endKey) > 0) break;
     if (merged.length === options.limit || unconfirmedAt.length === unconfirmedKeysMax)
-      return { entries: merged, next: last, unconfirmedAt, lacksCopies, committedDeletes };
+      return { entries: merged, next: last, unconfirmedAt, lacksCopies, ...committed };
     const resolver = options.resolverOf(key.bucket);
     const merge = mergerFor(resolver === "lww", now);
     const from = at;
@@ -125,8 +132,13 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const isUnconfirmed =
       isLocked || (majority > 1 && !hasCopies(versions, all.slice(from, at), majority));
     const isTombstone = versions.siblings.length === 0 && stampOf(versions) !== undefined;
-    if (isTombstone && isConsistent && options.majorityOf && !isUnconfirmed)
-      committedDeletes.push({ key, versions });
+    const isCommitted = isConsistent && options.majorityOf !== undefined && !isUnconfirmed;
+    if (isCommitted && isTombstone) committedDeletes.push({ key, versions });
+    else if (isCommitted && hasOnlyExpiredValues(versions, now)) {
+      if (runAt !== merged.length) committedExpiries.push([]);
+      runAt = merged.length;
+      committedExpiries.at(-1)!.push({ key, versions });
+    }
     // An ordinary tombstone may be lost with a minority of the owners, which leaves the others' value.
     const isListed =
       view.values.length > 0 ||
@@ -145,7 +157,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     }
     merged.push(options.keysOnly ? { key, versions: noVersions } : pageEntryOf(key, record, rule));
   }
-  return { entries: merged, next: endKey, unconfirmedAt, lacksCopies, committedDeletes };
+  return { entries: merged, next: endKey, unconfirmedAt, lacksCopies, ...committed };
 }
 
 /** Returns the last key that all pages cover, or undefined if all reach the end of the listing. */

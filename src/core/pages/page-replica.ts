@@ -53,6 +53,7 @@ export function serveRangePage(
     snapshot,
     keys,
     countRule,
+    skipsExpiredAt,
     isForWatch,
   }: MessageOf<"range">,
 ): void {
@@ -79,6 +80,8 @@ export function serveRangePage(
     snapshot,
     keys,
     isForWatch,
+    // Without `omitsDeletes` in the reply, the coordinator would not look up a skipped key.
+    skipsExpiredAt: supports(ring().state, unindexedDeletes) ? skipsExpiredAt : undefined,
     liveKeys: countRule && {
       ...countRule,
       countMax: Math.max(1, countRule.countMax),

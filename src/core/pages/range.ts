@@ -21,6 +21,7 @@ import {
   unindexedDeletes,
 } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
+import { isWorthSkipping, withStampOnly } from "./expired-runs.ts";
 import {
   type KeyOrder,
   type MergedPage,
@@ -101,14 +102,17 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const limit = Math.min(wanted, Math.ceil(expected + 3 * Math.sqrt(expected) + 1));
     const query = this.queryFor(limit);
     const source = this.command.snapshot?.sources.find((one) => one.node === node);
+    const { state } = this.deps.ring();
+    const wallTime = Math.max(0, Math.floor(this.deps.wallTime(this.startedAt)));
+    const maySkipExpired = this.command.watchDc === undefined && supports(state, unindexedDeletes);
     const request = {
       kind: "range",
       request: this.id,
       query,
       partitions,
       keys: lookup?.keys,
-      isForWatch:
-        this.command.watchDc !== undefined && supports(this.deps.ring().state, timedWatchPages),
+      skipsExpiredAt: maySkipExpired ? wallTime : undefined,
+      isForWatch: this.command.watchDc !== undefined && supports(state, timedWatchPages),
     } as const;
     return source === undefined ? request : { ...request, snapshot: source.handle };
   }
@@ -154,15 +158,18 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     });
   }
 
-  /** Tells the owners of each committed delete that its key may leave their key indexes. */
+  /** Tells the owners which deleted keys may leave their key indexes, and which expired keys they may skip. */
   protected override onMerged(
-    { committedDeletes }: MergedPage,
+    { entries, committedDeletes, committedExpiries }: MergedPage,
     sources: readonly PageSource[],
   ): void {
     const ring = this.deps.ring();
     // The start of a watch writes nothing.
     if (this.command.watchDc !== undefined) return;
-    if (committedDeletes.length === 0 || !supports(ring.state, unindexedDeletes)) return;
+    const pageLength = committedExpiries.reduce((sum, run) => sum + run.length, entries.length);
+    const runs = committedExpiries.filter((run) => isWorthSkipping(run.length, pageLength));
+    if (committedDeletes.length + runs.length === 0 || !supports(ring.state, unindexedDeletes))
+      return;
     for (const { node, partitions } of sources) {
       // While a partition moves, a commit also needs a majority of its future owners.
       const settled = new Set(partitions.filter((one) => !ring.pendingOwners(one)?.length));
@@ -171,6 +178,11 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
       );
       if (tombstones.length > 0)
         this.deps.effects.send(node, { kind: "committed-deletes", request: this.id, tombstones });
+      for (const all of runs) {
+        const run = all.filter(({ key }) => settled.has(ring.partitionOf(key))).map(withStampOnly);
+        if (run.length > 0)
+          this.deps.effects.send(node, { kind: "committed-expiries", request: this.id, run });
+      }
     }
   }
 

@@ -49,6 +49,7 @@ export class SolePage {
       query: { bucket, range, reverse, keysOnly, limit: clampLimit(limit) },
       snapshot: snapshot?.sources[0]?.handle,
       liveKeys: keysOnly && snapshot === undefined ? { isConsistent, countMax } : undefined,
+      skipsExpiredAt: Number.POSITIVE_INFINITY,
       partitions: ring.heldPartitions(),
       bytes: scanPageBytesTarget,
     };

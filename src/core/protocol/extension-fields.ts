@@ -224,6 +224,7 @@ export const extensionFields: readonly Field[] = [
   property(64, message("loose"), "unmergedActors", list(actor, 8)),
   property(66, message("range"), "keys", list(peerKey, encodedKeyBytesMin, pageKeysMax)),
   property(66, message("range-reply"), "isLookup", flag),
+  property(67, message("range"), "skipsExpiredAt", varint),
   property(67, message("range-reply"), "gcRounds", varint),
   property(68, message("range-reply"), "omitsDeletes", flag),
   property(69, { ...put, kinds: ["forward"] }, "counterBase", counterBaseCodec),

@@ -21,6 +21,7 @@ export const kinds = {
   "caller-closed": 0x0b,
   "key-contended": 0x0c,
   "committed-deletes": 0x0d,
+  "committed-expiries": 0x0e,
   hints: 0x10,
   "hints-reply": 0x11,
   "no-hints": 0x12,
@@ -136,7 +137,8 @@ export function isInGroup<G extends keyof MessagesByGroup>(
 export function laneOf(kind: MessageKind): Lane {
   // Scan pages are large, so use the bulk connection, where they cannot delay point reads.
   if (kind === "list" || kind === "list-reply") return "bulk";
-  if (kind === "range" || kind === "range-reply" || kind === "committed-deletes") return "bulk";
+  if (kind === "range" || kind === "range-reply") return "bulk";
+  if (kind === "committed-deletes" || kind === "committed-expiries") return "bulk";
   if (kind === "bulk-marker" || kind === "bulk-marker-reply") return "bulk";
   // The receiver may be passed over because its data lane is congested.
   if (kind === "handover-ask") return "control";

@@ -79,6 +79,9 @@ export function writeReplicaMessage(writer: WireWriter, message: ReplicaMessage)
     case "committed-deletes":
       writeEntries(writer, message.tombstones);
       break;
+    case "committed-expiries":
+      writeEntries(writer, message.run);
+      break;
     default:
       unreachable(message);
   }
@@ -144,6 +147,8 @@ export function readReplicaMessage(
       return readRangeReply(reader, request);
     case "committed-deletes":
       return { kind, request, tombstones: readEntries(reader) };
+    case "committed-expiries":
+      return { kind, request, run: readEntries(reader) };
   }
 }
 

@@ -79,6 +79,8 @@ export class ReplicaHandler {
     else if (message.kind === "range") serveRangePage(this.#deps, from, message);
     else if (message.kind === "committed-deletes")
       this.#deps.effects.store({ kind: "unindex", tombstones: message.tombstones }, () => {});
+    else if (message.kind === "committed-expiries")
+      this.#deps.effects.store({ kind: "skip-expired", run: message.run }, () => {});
   }
 
   /** Serves a batch of reads: from data for this node's partitions, and otherwise from hints. */

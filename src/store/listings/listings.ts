@@ -13,6 +13,7 @@ import { applyWatermark, type GcWatermark } from "../../core/versions/gc-waterma
 import { type Entry, isEmpty, isExpired, noVersions } from "../../core/versions/versions.ts";
 import { ClusterError } from "../../errors.ts";
 import {
+  type EngineKeyRange,
   encodeIndexKey,
   encodeRecordKey,
   indexPrefixOf,
@@ -23,6 +24,7 @@ import {
 import { withoutValues } from "../encoding/record.ts";
 import type { Horizon } from "../state/expiry-horizons.ts";
 import type { StoreContext } from "../store-context.ts";
+import type { IndexScan } from "./expired-ranges.ts";
 import { decodeKeyOrThrow } from "./pages.ts";
 
 /** An engine snapshot, and each partition's GC watermark and the expiry horizons at that time. */
@@ -36,7 +38,7 @@ interface Listing {
   /** Default: the current data. */
   readonly past?: PastState | undefined;
   /** Yields engine keys. */
-  readonly scan: Scan;
+  readonly scan: IndexScan;
   /** Returns the header of the key's record, or no bytes if the record must be read. */
   headerOf(key: Key, scannedValue: Uint8Array): Uint8Array | Promise<Uint8Array>;
   keyOf(engineKey: Uint8Array): Key;
@@ -62,11 +64,12 @@ export function checkIndexComplete(context: StoreContext): void {
   }
 }
 
-/** Reads one page of a key range from the key index. */
+/** Reads one page of a key range from the key index. `filter` may omit entries from the scan of the index. */
 export async function readRangePage(
   context: StoreContext,
   work: StoreWorkOf<"range">,
   past?: PastState,
+  filter?: (scan: Scan, bounds: EngineKeyRange) => IndexScan,
 ): Promise<Extract<StoreOutcome, { kind: "entries" }>> {
   if (past === undefined) checkIndexComplete(context);
   if (work.keys !== undefined) return lookUpKeys(context, work, past);
@@ -78,9 +81,16 @@ export async function readRangePage(
   for (const partition of partitions) wanted[partition] = 1;
   for (const partition of context.unrefilledKeys?.withoutSource ?? [])
     if (wanted[partition] === 1) context.unrefilledKeys?.checkListing(partition, "index");
+  const scan = context.engine.scan({
+    gte,
+    lt,
+    reverse,
+    values: keysOnly,
+    snapshot: past?.snapshot,
+  });
   const page = await readPage(context, {
     past,
-    scan: context.engine.scan({ gte, lt, reverse, values: keysOnly, snapshot: past?.snapshot }),
+    scan: filter?.(scan, { gte, lt }) ?? scan,
     // A quarantine of a blob file can remove a record and leave its index entry.
     headerOf: (key, header) =>
       header.length === 0

@@ -66,6 +66,7 @@ import { UnmergedRecords } from "./unmerged-records.ts";
 export interface RecordStoreDeps extends StoreContext {
   readonly actors: ActorTable;
   readonly liveKeys: { invalidate(bucket: string): void };
+  readonly expiredRanges: { onWrite(key: Key, isIndexed: boolean): void };
   /** Called once per failed group commit. */
   onFailure(error: unknown): void;
   /** Whether to store a time with each version vector entry, so truncation can drop the oldest. */
@@ -176,6 +177,7 @@ export class RecordStore {
     if (!usesReserve && !isRemoval) checkSpaceForPut(this.#deps.engine);
     const engineKey = encodeRecordKey(key, cached.target);
     const isIndexed = !isRemoval && !this.#leavesIndex(key, versions);
+    if (cached.target === selfTarget) this.#deps.expiredRanges.onWrite(key, isIndexed);
     const header = isIndexed ? this.#headerOf(key, cached, versions, record) : undefined;
     const changesIndex = this.#changesIndex(key, cached, header);
     const indexKey = changesIndex ? encodeIndexKey(key) : undefined;

@@ -298,6 +298,7 @@ function fixedOutcomeOf(work: StoreWork): StoreOutcome {
     case "promise-round":
     case "install-watermark":
     case "unindex":
+    case "skip-expired":
       return { kind: "durable" };
     default:
       throw new Error(`MemoryStore does not support ${work.kind}`);

@@ -128,6 +128,7 @@ test("scans and repairs use the bulk lane, separate from requests and control me
     "range",
     "range-reply",
     "committed-deletes",
+    "committed-expiries",
     "hints",
     "hints-reply",
     "no-hints",
