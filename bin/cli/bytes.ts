@@ -13,7 +13,9 @@ export type Encoding = "text" | "hex" | "base64";
 
 /** Converts bytes to a string for use as a Map key. Latin-1 keeps distinct inputs distinct. */
 export function toMapKey(bytes: string | Uint8Array): string {
-  return (typeof bytes === "string" ? Buffer.from(bytes) : asBuffer(bytes)).toString("latin1");
+  if (typeof bytes !== "string") return asBuffer(bytes).toString("latin1");
+  // ASCII text needs no copy.
+  return Buffer.byteLength(bytes) === bytes.length ? bytes : Buffer.from(bytes).toString("latin1");
 }
 
 export function parseEncoding(options: { hex?: unknown; base64?: unknown }): Encoding {

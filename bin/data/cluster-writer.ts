@@ -62,7 +62,9 @@ export class ClusterWriter {
   readonly #options: WriterOptions;
   readonly #sets: SetBatcher;
   readonly #lastPutByKey = new Map<string, Promise<void>>();
-  #buckets: Promise<readonly BucketRecord[]> | undefined;
+  #buckets: Promise<ReadonlyMap<string, BucketRecord>> | undefined;
+  /** The result of `#buckets`, once it has arrived. */
+  #knownBuckets: ReadonlyMap<string, BucketRecord> | undefined;
   #putsInFlight = 0;
   #bytesInFlight = 0;
   #wakeCapacityWaiter: (() => void) | undefined;
@@ -112,6 +114,7 @@ export class ClusterWriter {
       return { problem: `${subject}: ${error.message}${remedy}` };
     }
     this.#buckets = undefined;
+    this.#knownBuckets = undefined;
     return undefined;
   }
 
@@ -126,23 +129,41 @@ export class ClusterWriter {
     const before = this.#lastPutByKey.get(name);
     this.#putsInFlight += 1;
     this.#bytesInFlight += bytes;
-    const written = (before ?? Promise.resolve())
-      .then(async () => {
-        if (this.#failure !== undefined) return;
-        await this.#write(bucket, put, isAbsent);
-        this.#counts.imported += 1;
-      })
-      .catch((error: unknown) => {
+    const done = (error: unknown): void => {
+      if (error !== undefined)
         this.#failure ??= { error: prefixErrorMessage(describeKey(put.key, bucket), error) };
-      });
-    const finished = written.then(() => {
-      if (this.#lastPutByKey.get(name) === finished) this.#lastPutByKey.delete(name);
+      else if (isStarted) this.#counts.imported += 1;
+      if (this.#lastPutByKey.get(name) === ended) this.#lastPutByKey.delete(name);
       this.#putsInFlight -= 1;
       this.#bytesInFlight -= bytes;
       this.#wakeCapacityWaiter?.();
-    });
-    this.#lastPutByKey.set(name, finished);
+      this.#wakeCapacityWaiter = undefined;
+    };
+    const live = before === undefined ? this.#plainValueOf(bucket, put) : undefined;
+    let isStarted = live !== undefined;
+    const start = (): Promise<void> | undefined => {
+      isStarted = this.#failure === undefined;
+      return isStarted ? this.#write(bucket, put, isAbsent) : undefined;
+    };
+    const ended =
+      live === undefined
+        ? (before ?? Promise.resolve()).then(start).then(() => done(undefined), done)
+        : this.#sets.add(bucket, {
+            key: put.key,
+            value: live.value,
+            expiresAt: live.expiresAt,
+            done,
+          });
+    this.#lastPutByKey.set(name, ended);
     return this.#isFull || this.#failure !== undefined;
+  }
+
+  /** Returns the value to set, if the entry needs only a set in a consistent bucket, and may start at once. */
+  #plainValueOf(bucket: string, entry: EntryLine): Sibling | undefined {
+    const settings = this.#knownBuckets?.get(bucket);
+    if (!settings?.consistent || entry.isCounter || this.#failure !== undefined) return undefined;
+    const siblings = consistentValues(entry, settings, this.#options.ttlMs);
+    return siblings.length === 1 ? siblings[0] : undefined;
   }
 
   /** Waits until another put may start. Rejects if an earlier put failed. */
@@ -167,8 +188,11 @@ export class ClusterWriter {
 
   async #bucketSettings(bucket: string): Promise<BucketRecord | undefined> {
     if (bucket === "") return undefined;
-    this.#buckets ??= this.#client.buckets();
-    return (await this.#buckets).find(({ name }) => name === bucket);
+    this.#buckets ??= this.#client
+      .buckets()
+      .then((all) => new Map(all.map((one) => [one.name, one])));
+    this.#knownBuckets = await this.#buckets;
+    return this.#knownBuckets.get(bucket);
   }
 
   async #write(name: string, line: EntryLine, isAbsent: boolean): Promise<void> {
@@ -220,8 +244,10 @@ export class ClusterWriter {
     }
     const [{ key }, { name }] = [entry, settings];
     if (siblings.length > 0) {
-      const { value, expiresAt = Number.POSITIVE_INFINITY } = siblings[0]!;
-      return repeatIfUnknown(() => this.#sets.set(name, { key, value, expiresAt }));
+      const { promise, resolve, reject } = Promise.withResolvers<void>();
+      const done = (error: unknown): void => (error === undefined ? resolve() : reject(error));
+      void this.#sets.add(name, { key, ...siblings[0]!, done });
+      return promise;
     }
     if (!isBlind) await repeatIfUnknown(() => this.#client.bucket(name).delete(key, { signal }));
     this.#counts.expired += 1;

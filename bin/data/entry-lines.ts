@@ -373,6 +373,7 @@ function parseJsonFields(
   const fields = {
     key,
     keyBase64,
+    value: undefined,
     valueBase64,
     expiresAt,
     bucket,
@@ -395,7 +396,8 @@ function parseJsonFields(
   }
   if (value === undefined && valueBase64 === undefined)
     return { ...fields, ...parseValueList(parsed) };
-  if (value === undefined || typeof value === "string") return { ...fields, value };
+  // A spread that more fields follow takes V8's slow path.
+  if (value === undefined || typeof value === "string") return Object.assign(fields, { value });
   return { ...fields, value: rawJsonMember(line, "value") };
 }
 

@@ -162,7 +162,10 @@ export async function encoderOf(
 /** Covers everything that a record stores, so that a duplicate of it loses nothing. */
 function checksumOf({ value, source, siblings, expiries }: ImportedEntry): number {
   // The initial value distinguishes the number 5 from the string "5".
-  const checksum = crc32(value, source === "json" ? 1 : 0);
+  const initial = source === "json" ? 1 : 0;
+  // Saves the lines of an export, which mostly have `"expiresAt": null`, a second checksum.
+  if (siblings === undefined && expiries?.[0] === null) return crc32(value, initial + 2);
+  const checksum = crc32(value, initial);
   if (siblings === undefined && expiries === undefined) return checksum;
   const siblingChecksums = siblings?.map((sibling) => crc32(sibling));
   return crc32(`${siblingChecksums};${expiries}`, checksum);

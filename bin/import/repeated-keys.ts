@@ -32,8 +32,7 @@ export class RepeatedKeys {
   }
 
   add(bucket: string, key: string | Uint8Array, checksum: number): Occurrence {
-    const isAscii = typeof key === "string" && Buffer.byteLength(key) === key.length;
-    const bytes = isAscii ? key : toMapKey(key);
+    const bytes = toMapKey(key);
     const text = bucket === "" ? bytes : `${bucket}\u0100${bytes}`;
     let first = 0x811c9dc5;
     let second = text.length;
