@@ -134,7 +134,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const isTombstone = versions.siblings.length === 0 && stampOf(versions) !== undefined;
     const isCommitted = isConsistent && options.majorityOf !== undefined && !isUnconfirmed;
     if (isCommitted && isTombstone) committedDeletes.push({ key, versions });
-    else if (isCommitted && hasOnlyExpiredValues(versions, now)) {
+    else if (isCommitted && view.values.length === 0 && hasOnlyExpiredValues(versions, now)) {
       if (runAt !== merged.length) committedExpiries.push([]);
       runAt = merged.length;
       committedExpiries.at(-1)!.push({ key, versions });
