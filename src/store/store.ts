@@ -226,8 +226,9 @@ export class Store {
       ...context,
     };
     const isSoleMember = (): boolean => this.#records.unindexedDeletes === "all";
+    const isWriting = (): boolean => !this.#records.cache.isEmpty;
     const liveKeys = new LiveKeys(listingDeps);
-    const expiredRanges = new ExpiredRanges({ isSoleMember, ...listingDeps });
+    const expiredRanges = new ExpiredRanges({ isSoleMember, isWriting, ...listingDeps });
     this.#liveKeys = liveKeys;
     this.#expiredRanges = expiredRanges;
     this.#records = new RecordStore({
@@ -510,10 +511,11 @@ export class Store {
     if (skipsExpiredAt === undefined || keys !== undefined)
       return this.#whenSynced(await readRangePage(this.#context, work));
     const time = Math.min(skipsExpiredAt, this.#context.clock.now());
+    const { idleWriteCount } = this.#expiredRanges;
     const page = await readRangePage(this.#context, work, undefined, (scan, bounds) =>
       this.#expiredRanges.skipIn(scan, bounds, query.reverse, time),
     );
-    await this.#expiredRanges.addPage(page.entries, time);
+    await this.#expiredRanges.addPage(page.entries, time, idleWriteCount);
     return this.#whenSynced(page);
   }
 

@@ -32,6 +32,8 @@ export interface ExpiredRangesDeps
     Pick<LiveKeysDeps, "isSound" | "pendingKeysOf"> {
   /** True if this node is its own majority, so that each of its durable writes is committed. */
   isSoleMember(): boolean;
+  /** True while a write batch is unfinished. */
+  isWriting(): boolean;
 }
 
 /** The part of an engine scan that a listing uses. */
@@ -51,13 +53,20 @@ export class ExpiredRanges {
   #ranges: ExpiredRange[] = [];
   /** For each `#addRun` in progress, the index keys of the writes that its reads may have missed. */
   readonly #concurrentWrites = new Set<Uint8Array[]>();
+  #writeCount = 0;
 
   constructor(deps: ExpiredRangesDeps) {
     this.#deps = deps;
   }
 
+  /** The number of writes so far, or undefined while one is pending. Read it before a page, for `addPage`. */
+  get idleWriteCount(): number | undefined {
+    return this.#deps.isWriting() ? undefined : this.#writeCount;
+  }
+
   /** Call before each write of a data record. `isIndexed` is false if the key leaves the key index. */
   onWrite(key: Key, isIndexed: boolean): void {
+    this.#writeCount += 1;
     if (this.#concurrentWrites.size > 0)
       for (const written of this.#concurrentWrites) written.push(encodeIndexKey(key).slice());
     if (isIndexed && this.#ranges.length > 0) this.#exclude(encodeIndexKey(key));
@@ -90,13 +99,22 @@ export class ExpiredRanges {
   }
 
   /** Adds the runs of a page that had expired at `time`, and need no confirmation. Never rejects. */
-  async addPage(entries: readonly Entry[], time: Millis): Promise<void> {
+  async addPage(
+    entries: readonly Entry[],
+    time: Millis,
+    writeCount: number | undefined,
+  ): Promise<void> {
     let start = 0;
     for (let end = 0; end <= entries.length; end++) {
       const versions = entries[end]?.versions;
       if (versions && hasOnlyExpiredValues(versions, time) && this.#isCommitted(versions)) continue;
       if (isWorthSkipping(end - start, entries.length))
-        await this.#addRun(entries.slice(start, end), time, (_, one) => this.#isCommitted(one));
+        await this.#addRun(
+          entries.slice(start, end),
+          time,
+          (_, one) => this.#isCommitted(one),
+          writeCount === this.#writeCount,
+        );
       start = end + 1;
     }
   }
@@ -116,11 +134,12 @@ export class ExpiredRanges {
     return stampOf(versions) === undefined || this.#deps.isSoleMember();
   }
 
-  /** Reads the run again, because its page may be outdated, and omits the keys of other partitions. */
+  /** Reads the run again, because its page omits the keys of other partitions, and may not be current. */
   async #addRun(
     run: readonly Entry[],
     time: Millis,
     isCommitted: (key: Key, versions: Versions) => boolean,
+    isCurrent = false,
   ): Promise<void> {
     const { index, clock, pendingKeysOf, isSound } = this.#deps;
     if (index.state !== "complete") return;
@@ -129,7 +148,7 @@ export class ExpiredRanges {
     const written: Uint8Array[] = pendingKeysOf(bucket).map((key) => Buffer.concat([prefix, key]));
     this.#concurrentWrites.add(written);
     // After an error, the listings keep reading the records, and report the error if they meet it.
-    const found = await this.#readRanges(run, time, isCommitted).catch(() => []);
+    const found = await this.#readRanges(run, time, isCommitted, isCurrent).catch(() => []);
     this.#concurrentWrites.delete(written);
     if (!isSound()) return;
     // A range from a clock that was ahead would pass its expiry time on to the ranges that it touches.
@@ -144,6 +163,7 @@ export class ExpiredRanges {
     run: readonly Entry[],
     time: Millis,
     isCommitted: (key: Key, versions: Versions) => boolean,
+    isCurrent: boolean,
   ): Promise<ExpiredRange[]> {
     const { engine, decode } = this.#deps;
     const { bucket } = run[0]!.key;
@@ -152,9 +172,15 @@ export class ExpiredRanges {
     const [first, last] = ends.sort(compare) as [Uint8Array, Uint8Array];
     const before = { gte: prefix, lt: first, reverse: true, values: false, limit: 1 };
     const [previous] = await engine.scan(before).toArray();
-    const pairs = await engine.scan({ gte: first, lte: last, limit: run.length }).toArray();
+    const scan = engine.scan({ gte: first, lte: last, limit: run.length });
+    const pairs = await scan.nextMany(run.length).finally(() => scan.close());
     const ranges: ExpiredRange[] = [];
     let gte = previous === undefined ? prefix : successorKey(previous[0]);
+    // The index has no other key within the run, so its records need no second read.
+    if (isCurrent && pairs.length === run.length && compare(pairs.at(-1)![0], last) === 0) {
+      const expiredAt = Math.max(...run.map(({ versions }) => lastExpiryOf(versions)));
+      return [{ gte, lt: successorKey(last), expiredAt }];
+    }
     for (const [indexKey, header] of pairs) {
       const key = keyOf(bucket, indexKey.subarray(prefix.length));
       const record =
@@ -162,8 +188,7 @@ export class ExpiredRanges {
       const versions = record && decode(record);
       const lt = successorKey(indexKey);
       if (versions && hasOnlyExpiredValues(versions, time) && isCommitted(key, versions)) {
-        const expiredAt = versions.siblings.reduce((max, one) => Math.max(max, one.expiresAt), 0);
-        const range = { gte, lt, expiredAt };
+        const range = { gte, lt, expiredAt: lastExpiryOf(versions) };
         if (ranges.at(-1)?.lt === gte) ranges.push(unionOf(ranges.pop()!, range));
         else ranges.push(range);
       }
@@ -211,6 +236,10 @@ export class ExpiredRanges {
     }
     return low;
   }
+}
+
+function lastExpiryOf({ siblings }: Versions): Millis {
+  return siblings.reduce((max, one) => Math.max(max, one.expiresAt), 0);
 }
 
 function unionOf(a: ExpiredRange, b: ExpiredRange): ExpiredRange {

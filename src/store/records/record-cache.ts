@@ -103,6 +103,11 @@ export class RecordCache {
     return undefined;
   }
 
+  /** True if no batch is unfinished. */
+  get isEmpty(): boolean {
+    return this.#byHash.size === 0;
+  }
+
   /** False only if no unfinished batch uses a record of the key. */
   mayHave(key: Key): boolean {
     return this.#byHash.get(key.low) !== undefined;

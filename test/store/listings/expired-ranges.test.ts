@@ -51,13 +51,20 @@ test("a page skips no key that is unexpired by its coordinator's clock", async (
   expect(await keysRead(store, false, 999)).toEqual(names);
 });
 
-test("a key that is written while the store reads its run stays in later pages", async () => {
+// The store opens one engine scan for the page, and then two for the run.
+test.each([
+  ["page", 1],
+  ["run", 3],
+])("a key that is written while the store reads its %s stays in later pages", async (_, number) => {
   const { store, engine } = await storeWithExpiredKeys();
-  const get = engine.get.bind(engine);
-  vi.spyOn(engine, "get").mockImplementationOnce(async (key) => {
-    const record = await get(key);
-    await writeDurably(store, keyFrom(names[0]!), change("v"));
-    return record;
+  const openScan = engine.scan.bind(engine);
+  let count = 0;
+  vi.spyOn(engine, "scan").mockImplementation((options) => {
+    const scan = openScan(options);
+    if (++count !== number) return scan;
+    const close = scan.close.bind(scan);
+    scan.close = () => writeDurably(store, keyFrom(names[0]!), change("v")).then(close);
+    return scan;
   });
   await keysRead(store);
   expect(await keysRead(store)).toEqual([names[0]]);
