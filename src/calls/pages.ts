@@ -32,6 +32,7 @@ export function keyOrderCommand(
     readonly range: KeyRange;
     readonly reverse: boolean;
     readonly snapshot?: SnapshotPlan | undefined;
+    readonly allowsAbsentKeys?: boolean | undefined;
   },
   after: Key | undefined,
   bounds: PageBounds,
@@ -47,6 +48,7 @@ export function keyOrderCommand(
     keysOnly,
     wantsContexts,
     countOnly,
+    allowsAbsentKeys: listing.allowsAbsentKeys,
     snapshot,
     r,
     ...bounds,

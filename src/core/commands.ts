@@ -185,6 +185,8 @@ export type Command =
       readonly snapshot?: SnapshotPlan | undefined;
       readonly wantsContexts?: boolean | undefined;
       readonly countOnly?: boolean | undefined;
+      /** Lets a sole member's page of keys include keys without a value. Is not sent to another process. */
+      readonly allowsAbsentKeys?: boolean | undefined;
       /** Makes the listing ask a majority in this data centre, and include each key that may have a value. */
       readonly watchDc?: string | undefined;
       /** Replaces the read quorum of an ordinary bucket. */

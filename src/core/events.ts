@@ -310,6 +310,8 @@ export type StoreWork =
             readonly countMax: number | undefined;
             /** Set if other replicas compare the count. A `live-keys` outcome then has `digest`. */
             readonly needsDigest?: boolean;
+            /** Set if the keys may include some without a value. */
+            readonly allowsAbsentKeys?: boolean | undefined;
           }
         | undefined;
       readonly partitions: readonly Partition[];

@@ -9,12 +9,14 @@
  *
  * A sole member in this thread deletes each page of keys at once, without the queue. The page omits the
  * keys that have a pending call or an early delete. The early delete of a key in the running page waits
- * for the page, and is sent only if the node has skipped that key.
+ * for the page, and is sent only if the node has skipped that key. The node lists such a page from its key
+ * index alone, which may have keys without a value. The clear then counts only the deletes that found one.
  */
 import { AsyncResource } from "node:async_hooks";
 import { deleteScannedKeys, type KeyPages } from "../../calls/clear.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import type { PageResults } from "../../core/events.ts";
+import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
 import type { ClearOptions, Deleted } from "../api.ts";
 import type { ClientDeps, PendingClear } from "../client-deps.ts";
@@ -53,6 +55,9 @@ export class Clear implements PendingClear, Task<number> {
   #page: DirectPage | undefined;
   #lastDeletedName = "";
   #hasDeleted = false;
+  #allowsAbsentKeys = false;
+  /** The listed keys whose deletes have found no value, if `#allowsAbsentKeys` is set. */
+  #absentCount = 0;
 
   constructor(
     deps: ClientDeps,
@@ -111,13 +116,20 @@ export class Clear implements PendingClear, Task<number> {
         if (this.#position.order === "key") this.#lastDeletedName = name;
         const early = this.#earlyDeletes.get(name);
         if (early !== undefined) skippedCount += 1;
-        return early ?? this.#deleteKey(name);
+        return early ?? this.#deleteListedKey(name);
       },
     });
-    this.#hasDeleted = count > 0;
+    this.#hasDeleted = count > this.#absentCount;
     this.#deps.clears.delete(this);
     const early = await Promise.all(this.#earlyDeletes.values());
-    return count - skippedCount + early.filter(({ existed }) => existed).length;
+    const earlyCount = early.filter(({ existed }) => existed).length;
+    return count - this.#absentCount - skippedCount + earlyCount;
+  }
+
+  async #deleteListedKey(name: string): Promise<Deleted> {
+    const deleted = await this.#deleteKey(name);
+    if (this.#allowsAbsentKeys && !deleted.existed) this.#absentCount += 1;
+    return deleted;
   }
 
   /** Returns the keys that need an ordinary delete. */
@@ -136,14 +148,19 @@ export class Clear implements PendingClear, Task<number> {
     this.#page = { keys: idle, results: running };
     const results = await queue.waitForPage(call, running);
     deadline.restart();
+    if (this.#allowsAbsentKeys)
+      for (const result of results) if (result && !result.version) this.#absentCount += 1;
     let at = 0;
     return keys.filter((key) => key !== idle[at] || results[at++] === undefined);
   }
 
   async *#pages(call: QueuedCall): KeyPages {
-    const scan = this.#scan;
-    await waitForEarlierWrites(this.#deps, scan, scan.bucket, call);
-    for await (const { entries } of bucketPages(this.#deps, scan, scan.bucket, this.#position)) {
+    const { bucket } = this.#scan;
+    await waitForEarlierWrites(this.#deps, this.#scan, bucket, call);
+    const ring = this.#mayDeletePages && this.#deps.directReader?.() && this.#deps.ring();
+    this.#allowsAbsentKeys = !!ring && consistentBucketsOf(ring).has(bucket);
+    const scan = { ...this.#scan, allowsAbsentKeys: this.#allowsAbsentKeys };
+    for await (const { entries } of bucketPages(this.#deps, scan, bucket, this.#position)) {
       yield entries;
       if (this.#page === undefined) continue;
       this.#lastDeletedName = toMapKey(entries.at(-1)!.key);

@@ -33,6 +33,8 @@ export interface ScanSpec {
   readonly wantsContexts?: boolean;
   /** Asks the node for the number of keys in each page. */
   readonly countOnly?: boolean;
+  /** Lets a sole member in this thread list keys that have no value. */
+  readonly allowsAbsentKeys?: boolean;
   /** The read quorum of ordinary buckets. Default: that of the bucket. */
   readonly r?: number | undefined;
   /** How many times a page that timed out is requested again. Default 0. */

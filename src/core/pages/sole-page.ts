@@ -36,7 +36,8 @@ export class SolePage {
   }
 
   private constructor(deps: RequestDeps, command: CommandOf<"range">, ring: RingView) {
-    const { bucket, range, reverse, keysOnly, countOnly, limit, snapshot } = command;
+    const { bucket, range, reverse, keysOnly, countOnly, allowsAbsentKeys, limit, snapshot } =
+      command;
     const consistency = consistentBucketsOf(ring.state).get(bucket);
     const isConsistent = snapshot !== undefined || (!!consistency && !consistency.pending);
     const countMax = countOnly ? limit : undefined;
@@ -48,7 +49,10 @@ export class SolePage {
       kind: "range",
       query: { bucket, range, reverse, keysOnly, limit: clampLimit(limit) },
       snapshot: snapshot?.sources[0]?.handle,
-      liveKeys: keysOnly && snapshot === undefined ? { isConsistent, countMax } : undefined,
+      liveKeys:
+        keysOnly && snapshot === undefined
+          ? { isConsistent, countMax, allowsAbsentKeys }
+          : undefined,
       skipsExpiredAt: Number.POSITIVE_INFINITY,
       partitions: ring.heldPartitions(),
       bytes: scanPageBytesTarget,

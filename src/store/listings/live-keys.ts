@@ -7,7 +7,8 @@
  *
  * The index lacks no live key, but it may also list tombstones, or keys without a record. A verification
  * counts the bucket's index entries in the background. If there are as many as live keys, then every entry
- * is a live key. That stays true until a write leaves an entry for a key without a value.
+ * is a live key. That stays true until a write leaves an entry for a key without a value. A `clear`
+ * needs no verification, because its deletes show which keys had a value.
  */
 
 import { compare } from "../../../native-free-engine/base/bytes.ts";
@@ -79,8 +80,11 @@ export class LiveKeys {
       return { kind: "live-keys", keys: [], count: total, digest, scannedTo: undefined };
     }
     const isVerified = this.#statuses.get(bucket)?.isVerified === true;
-    const page = (isVerified && (await this.#readIndex(work))) || (await readRecords());
-    if (page.kind === "entries" && !isVerified) this.#onRecordsRead(work, page.entries.length);
+    const needsNoVerification =
+      work.liveKeys?.allowsAbsentKeys === true && this.#deps.index.state === "complete";
+    const usesIndex = isVerified || needsNoVerification;
+    const page = (usesIndex && (await this.#readIndex(work))) || (await readRecords());
+    if (page.kind === "entries" && !usesIndex) this.#onRecordsRead(work, page.entries.length);
     return page;
   }
 

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
+import { encodeIndexKey } from "../../../src/store/encoding/keyspace.ts";
 import { fill } from "../consistent/scenario.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
@@ -57,6 +58,17 @@ test("a clear writes each page once, counts its keys, and lets later versions ri
       code: "PRECONDITION_FAILED",
     });
     expect((await s.settle(bucket.set("b", 3))).version! > version!).toBe(true);
+  }));
+
+test("a clear does not count a key that the index lists without a value", () =>
+  runSole(async (s, bucket) => {
+    const { engine } = s.cluster.hostOf(1)!.incarnation!;
+    const indexKey = encodeIndexKey(keyOf(s.kind, Buffer.from("stale"))).slice();
+    await s.settle(engine.put(indexKey, new Uint8Array(0)));
+    const writes = recordWrites(s);
+    expect(await s.settle(bucket.clear())).toBe(4);
+    expect(writes).toEqual(["5 together"]);
+    expect(await valuesOf(s, bucket)).toEqual(absent);
   }));
 
 test("a clear reads large values a few at a time", () =>
