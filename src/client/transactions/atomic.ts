@@ -96,10 +96,12 @@ function encodeOperation(bucket: string, input: Input, codec: ValueCodec): KeyOp
     const types = Object.keys(fieldsByType).join(", ");
     throw invalidArgument(`type must be one of ${types}, got ${describeValue(type)}`);
   }
-  const names = ["type", "key", ...fieldsByType[type]];
+  const names = fieldsByType[type];
   for (const name in input)
-    if (!names.includes(name))
-      throw invalidArgument(`${type} has no field ${name}; valid fields: ${names.join(", ")}`);
+    if (name !== "type" && name !== "key" && !names.includes(name))
+      throw invalidArgument(
+        `${type} has no field ${name}; valid fields: type, key, ${names.join(", ")}`,
+      );
   const key = checkedKey(bucket, input.key);
   const condition = checkedCondition(input as Conditions);
   if (input.type === "set") {

@@ -2,7 +2,7 @@
 
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
-import { hasOwnToken, type Key } from "../base/key.ts";
+import { hasOwnToken, isSameKey, type Key } from "../base/key.ts";
 import type { PageEntry } from "../commands.ts";
 import { lockRecord } from "../protocol/transaction.ts";
 import { withOneValue } from "../requests/visible.ts";
@@ -87,10 +87,7 @@ export const unconfirmedKeysMax = 64;
 export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOptions): MergedPage {
   const { order, now } = options;
   const endKey = endKeyOf(pages, order);
-  const all =
-    pages.length === 1
-      ? pages[0]!.entries
-      : pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
+  const all = sortedEntriesOf(pages, order);
   const merged: PageEntry[] = [];
   const unconfirmedAt: number[] = [];
   const committedDeletes: Entry[] = [];
@@ -110,7 +107,7 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     const merge = mergerFor(resolver === "lww", now);
     const from = at;
     let { versions } = all[at]!;
-    for (at += 1; at < all.length && order(all[at]!.key, key) === 0; at++) {
+    for (at += 1; at < all.length && isSameKey(all[at]!.key, key); at++) {
       versions = merge(versions, all[at]!.versions);
     }
     last = key;
@@ -158,6 +155,29 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
     merged.push(options.keysOnly ? { key, versions: noVersions } : pageEntryOf(key, record, rule));
   }
   return { entries: merged, next: endKey, unconfirmedAt, lacksCopies, ...committed };
+}
+
+/** True if every page lists the same keys, as replicas that are up to date do. */
+export function haveSameKeys(pages: readonly ReplicaPage[]): boolean {
+  const first = pages[0]?.entries;
+  return pages.every(
+    ({ entries }) =>
+      entries === first ||
+      (entries.length === first!.length &&
+        entries.every(({ key }, at) => isSameKey(key, first![at]!.key))),
+  );
+}
+
+/** The entries of one key keep the order of their pages. */
+function sortedEntriesOf(pages: readonly ReplicaPage[], order: KeyOrder): readonly Entry[] {
+  if (pages.length === 1) return pages[0]!.entries;
+  if (!haveSameKeys(pages))
+    return pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));
+  // Saves the sort, and the slow `flatMap`.
+  const all: Entry[] = [];
+  for (const at of pages[0]?.entries.keys() ?? [])
+    for (const { entries } of pages) all.push(entries[at]!);
+  return all;
 }
 
 /** Returns the last key that all pages cover, or undefined if all reach the end of the listing. */

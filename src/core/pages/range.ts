@@ -23,6 +23,7 @@ import {
 import type { RingView } from "../ring/ring.ts";
 import { isWorthSkipping, withStampOnly } from "./expired-runs.ts";
 import {
+  haveSameKeys,
   type KeyOrder,
   type MergedPage,
   type MergePagesOptions,
@@ -142,12 +143,10 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
   }
 
   protected override keysToLookUp(queries: readonly PageQuery[]): Key[][] {
-    if (queries.length === 1) return [];
+    const pages = queries.map(({ reply }) => reply!.page!);
+    if (haveSameKeys(pages)) return [];
     const ring = this.deps.ring();
-    const listed = listedKeysOf(
-      queries.map(({ reply }) => reply!.page!),
-      this.#order,
-    );
+    const listed = listedKeysOf(pages, this.#order);
     return queries.map(({ partitions, reply }) => {
       const { page, excluded, omitsDeletes } = reply!;
       if (!omitsDeletes) return [];

@@ -24,6 +24,9 @@ interface FieldSet {
 /** Saves each request and result a test of the fields of all other commands. */
 const fieldsByKinds = new Map<MessageKind, Map<string, FieldSet>>();
 
+/** Testing this many fields takes less time than a pass over the body. */
+const testedFieldsMax = 5;
+
 const scratchBytesMax = 64 << 10;
 /** Holds a field until its length is known. Reusing it saves an allocation in most messages. */
 let scratch = new WireWriter();
@@ -33,8 +36,10 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   const { fields, maskByProperty, otherMask } = fieldSetOf(message);
   let mask = otherMask;
   // One pass over the body saves 4 % of a client's put, compared with a test for each field.
-  for (const name in body)
-    if ((body[name as keyof typeof body] ?? false) !== false) mask |= maskByProperty.get(name) ?? 0;
+  if (maskByProperty.size > 0)
+    for (const name in body)
+      if ((body[name as keyof typeof body] ?? false) !== false)
+        mask |= maskByProperty.get(name) ?? 0;
   for (let i = 0; mask !== 0 && i < fields.length; i++) {
     if ((mask & (1 << i)) === 0) continue;
     const field = fields[i]!;
@@ -91,7 +96,7 @@ function fieldSetOf(message: Message): FieldSet {
   let otherMask = 0;
   // Positions that are 32 apart share a bit, which only costs a needless test.
   for (const [i, { bodyProperty }] of fields.entries()) {
-    if (bodyProperty === undefined) otherMask |= 1 << i;
+    if (bodyProperty === undefined || fields.length <= testedFieldsMax) otherMask |= 1 << i;
     else maskByProperty.set(bodyProperty, (maskByProperty.get(bodyProperty) ?? 0) | (1 << i));
   }
   const set = { fields, maskByProperty, otherMask };
