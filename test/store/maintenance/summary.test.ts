@@ -1,5 +1,7 @@
 /** A clean stop saves the trees and counts, and a start uses them only if the data is unchanged. */
 import { expect, test, vi } from "vitest";
+import { readU32, writeU32 } from "../../../native-free-engine/base/bytes.ts";
+import { checksum } from "../../../native-free-engine/base/hash.ts";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { type Key, partitionOf } from "../../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
@@ -27,6 +29,8 @@ import {
 } from "../store-fixture.ts";
 
 const path = "/db/SUMMARY";
+/** The checksum, the hash and the length precede the JSON object. */
+const jsonOffset = 40;
 const all = Array.from({ length: partitions }, (_, partition) => partition);
 const keys = Array.from({ length: 60 }, (_, i) => keyFrom(`key ${i}`, ["", "shop", "é"][i % 3]));
 const now = 1_700_000_000_000;
@@ -124,6 +128,70 @@ async function editOffline(disk: MemoryDisk, edit: (engine: Engine) => Promise<v
   await engine.close();
 }
 
+/** Returns the JSON object of the summary file, and the bytes that follow it. */
+function readSummary(disk: MemoryDisk) {
+  const file = Buffer.from(disk.bytesOf(path));
+  const end = jsonOffset + readU32(file, jsonOffset - 4);
+  return { header: JSON.parse(file.toString("utf8", jsonOffset, end)), trees: file.subarray(end) };
+}
+
+/** Replaces the summary by one of version 3, which has no bucket digests. */
+async function useEarlierLayout(disk: MemoryDisk): Promise<void> {
+  const { header, trees } = readSummary(disk);
+  header.version = 3;
+  header.scanned.gcStats.bucketDigests = undefined;
+  const json = Buffer.from(JSON.stringify(header));
+  const file = Buffer.concat([disk.bytesOf(path).subarray(0, jsonOffset), json, trees]);
+  writeU32(file, jsonOffset - 4, json.length);
+  writeU32(file, 0, checksum(file, 4, file.length - 4, 0));
+  disk.replace(path, file);
+}
+
+// If the fields change, raise `summaryVersion`. Otherwise a new build would load an earlier build's summary.
+test("version 4 of the summary has a fixed set of fields", async () => {
+  const opened = await openFilled();
+  await stop(opened);
+  const { version, scanned } = readSummary(opened.disk).header;
+  const { gcStats } = scanned;
+  expect({
+    version,
+    scanned: Object.keys(scanned),
+    gcStats: Object.keys(gcStats),
+    partition: Object.keys(gcStats.byPartition[0]),
+    bucketLength: gcStats.buckets[0].length,
+    digestWordCount: gcStats.bucketDigests.length,
+  }).toMatchInlineSnapshot(`
+    {
+      "bucketLength": 9,
+      "digestWordCount": 512,
+      "gcStats": [
+        "byPartition",
+        "markedLeaves",
+        "buckets",
+        "bucketDigests",
+      ],
+      "partition": [
+        "keyCount",
+        "collectableKeyCount",
+        "tombstoneCount",
+        "longVectorCount",
+        "markedLeafCount",
+        "needsSweep",
+        "earliestExpiryAt",
+        "latestExpiryAt",
+        "newestCounters",
+      ],
+      "scanned": [
+        "gcStats",
+        "hints",
+        "swept",
+        "trees",
+      ],
+      "version": 4,
+    }
+  `);
+});
+
 const deleteRecord = (engine: Engine) => engine.delete(encodeRecordKey(keys[1]!, selfTarget));
 
 test.each<[string, (disk: MemoryDisk) => Promise<unknown>]>([
@@ -163,6 +231,7 @@ test.each<[string, (disk: MemoryDisk) => Promise<unknown>]>([
       disk.replace(path, bytes);
     },
   ],
+  ["a build with another layout has written it", useEarlierLayout],
   ["it is truncated", async (disk) => disk.replace(path, disk.bytesOf(path).slice(0, 3))],
 ])("the summary is ignored after %s", async (_, tamper) => {
   const first = await openFilled();
