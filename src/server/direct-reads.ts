@@ -22,6 +22,7 @@ import type { Node } from "../core/node.ts";
 import type { SignVersion } from "../core/protocol/signed-context.ts";
 import type { Update } from "../core/updates/update.ts";
 import { formatKeyVersion } from "../core/versions/ballots.ts";
+import { isClusterError } from "../errors.ts";
 import type { Store } from "../store/store.ts";
 import type { ProtocolStats } from "./metrics/request-metrics.ts";
 import { sealContext, versionSignerOf, withCountOnly } from "./requests/client-results.ts";
@@ -120,12 +121,26 @@ export class DirectReads {
     return { result, signedContext: undefined, signVersion };
   }
 
+  /** The metrics count each key as one request. A skipped key is counted when the caller sends it alone. */
   writePage(
     keys: readonly Key[],
     deadlineMs: number,
     updates?: readonly Update[],
   ): Promise<PageResults> | undefined {
-    return this.#deps.requests.writePage(keys, deadlineMs, updates);
+    const { requests, stats } = this.#deps;
+    const startedAt = performance.now();
+    const record = (code: string, results?: PageResults): void => {
+      const durationMs = performance.now() - startedAt;
+      for (let i = 0; i < keys.length; i++)
+        if (results === undefined || results[i] !== undefined)
+          stats[updates?.[i]?.kind === "set" ? "put" : "delete"].record(code, durationMs);
+    };
+    const page = requests.writePage(keys, deadlineMs, updates);
+    page?.then(
+      (results) => record("OK", results),
+      (error: unknown) => record(isClusterError(error) ? error.code : "INTERNAL"),
+    );
+    return page;
   }
 
   writeReply(

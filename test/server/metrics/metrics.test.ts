@@ -1,6 +1,7 @@
 /** Tests the values that real nodes report at /metrics. All nodes run in this process. */
 import { register } from "prom-client";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
+import { open } from "../../../src/index.ts";
 import { RequestStats } from "../../../src/server/metrics/request-metrics.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { NodeFixture } from "../node-fixture.ts";
@@ -17,7 +18,7 @@ afterEach(() => fixture.close());
 const eventually = (node: RunningNode) => expect.poll(() => scrape(node));
 
 /** Returns the non-zero request counts, by "protocol op code". */
-async function requestCounts(node: RunningNode): Promise<Record<string, number>> {
+async function requestCounts(node: Pick<RunningNode, "address">): Promise<Record<string, number>> {
   const pattern = /requests_total\{protocol="(\w+)",op="(\w+)",code="(\w+)"\} ([1-9]\d*)/g;
   const matches = [...(await scrapeText(node)).matchAll(pattern)];
   return Object.fromEntries(matches.map((one) => [one.slice(1, 4).join(" "), Number(one[4])]));
@@ -53,6 +54,20 @@ test("native requests count once, and only on their own node", async () => {
   expect(register.getMetricsAsArray()).toEqual([]);
   await client.close();
   await eventually(node).toMatchObject({ 'connections{protocol="native"}': 0 });
+});
+
+test("each key of a batch or a clear counts once in the process that holds a directory", async () => {
+  await using db = await open(fixture.path("a"), {
+    node: { listen: "127.0.0.1:0", partitions: 4 },
+  });
+  const { nodes } = (await db.client.admin("status")) as { nodes: { address: string }[] };
+  await db.setMany(["a", "b", "c", "d", "e"].map((key) => [key, 1]));
+  await db.deleteMany(["a", "b"]);
+  expect(await db.clear()).toBe(3);
+  expect(await requestCounts(nodes[0]!)).toMatchObject({
+    "native put OK": 5,
+    "native delete OK": 5,
+  });
 });
 
 test("key counts cover the node, and label only the 100 largest buckets", async () => {
