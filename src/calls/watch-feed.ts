@@ -115,6 +115,8 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   #startedAt = 0;
   /** True from a start until its `reset` event, which waits for the positions. */
   #owesReset = true;
+  /** Set while the watch owes the `reset` for a move to another data centre. */
+  #dcChange: PromiseWithResolvers<void> | undefined;
   /** False until the first event. Only until then does OVERLOADED end the watch. */
   #hasBegun = false;
   #isCaughtUp = false;
@@ -202,6 +204,8 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   }
 
   async read(key: string): Promise<ReadResult<WatchedRead>> {
+    // The new data centre may not have the states that the watch has shown yet.
+    if (this.#dcChange !== undefined) await this.#dcChange.promise;
     const state = await this.#states.read(key, () => this.get(key));
     const { values, written, version, expiries = [] } = state.result;
     if (values.length === 0) return hasFoundRecord(state) ? undefined : "no-record";
@@ -234,6 +238,7 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   close(): void {
     this.#phase = "closed";
     clearTimeout(this.#timer);
+    this.#dcChange?.resolve();
     this.#stopFollowers(true);
   }
 
@@ -286,8 +291,10 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
 
   #takePositions(): void {
     const ring = this.#host.ring();
-    this.#dc =
+    const dc =
       consistentBucketsOf(ring).get(this.#bucket)?.home ?? dcToFollow(ring, this.#host.localDc());
+    if (dc !== this.#dc && this.#owesReset) this.#dcChange ??= Promise.withResolvers();
+    this.#dc = dc;
     this.#epoch = ring.epoch;
     this.#phase = "starting";
     this.#startedAt = performance.now();
@@ -496,6 +503,8 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     this.#owesReset = false;
     this.#hasBegun = true;
     this.#sink.reset();
+    this.#dcChange?.resolve();
+    this.#dcChange = undefined;
   }
 
   #onOutage(): void {
