@@ -667,6 +667,8 @@ export class Node implements EffectSink {
         return;
       case "read-reply":
       case "write-reply":
+      case "list-reply":
+      case "range-reply":
         this.#onReplicaReplies(now, from, [message], epoch);
         return;
       case "read-batch-reply":
@@ -679,8 +681,6 @@ export class Node implements EffectSink {
       case "forward":
       case "caller-closed":
       case "key-contended":
-      case "list-reply":
-      case "range-reply":
         this.#coordinator.receive(now, from, message);
         return;
       case "probe":
