@@ -32,6 +32,8 @@ export function keyOrderCommand(
     readonly range: KeyRange;
     readonly reverse: boolean;
     readonly snapshot?: SnapshotPlan | undefined;
+    readonly isSloppy?: boolean | undefined;
+    readonly strict?: boolean | undefined;
     readonly allowsAbsentKeys?: boolean | undefined;
   },
   after: Key | undefined,
@@ -50,6 +52,8 @@ export function keyOrderCommand(
     countOnly,
     allowsAbsentKeys: listing.allowsAbsentKeys,
     snapshot,
+    isSloppy: listing.isSloppy,
+    strict: listing.strict,
     r,
     ...bounds,
   };

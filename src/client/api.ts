@@ -417,7 +417,7 @@ export interface KeyBounds {
   readonly lte?: BytesInput | undefined;
 }
 
-export interface CountOptions extends ScanOptions, KeyBounds {
+export interface CountOptions extends ScanOptions, KeyBounds, RowReadOptions {
   /** Counts only keys that start with these bytes. Default: all keys of the bucket. */
   readonly prefix?: BytesInput | undefined;
   /** Stops counting keys when the count reaches this number. Default: Infinity. */
@@ -429,7 +429,24 @@ export interface OrderedScanOptions extends ScanOptions, KeyBounds {
   readonly reverse?: boolean | undefined;
 }
 
-export interface KeyScanOptions<K extends KeyEncoding = "view"> extends OrderedScanOptions {
+/** The options of a row read: a listing within one partition key of a bucket whose name ends in `@rows`. */
+export interface RowReadOptions {
+  /**
+   * Counts only the replies of owners, so that the listing fails instead of being degraded. Any listing
+   * that is no row read then fails with INVALID_ARGUMENT. Default: false.
+   */
+  readonly strict?: boolean | undefined;
+  /**
+   * Called once if the listing may lack rows, because too few of their owners answered. It receives the
+   * partition key and its `/`, such as `channel:42/`, in the key encoding of the listing. If it throws,
+   * the listing fails with that error.
+   */
+  readonly onDegraded?: ((prefix: BytesInput) => void) | undefined;
+}
+
+export interface KeyScanOptions<K extends KeyEncoding = "view">
+  extends OrderedScanOptions,
+    RowReadOptions {
   /**
    * Continues where an earlier scan stopped. Pass that scan's `cursor` property, and use the same
    * bucket, key range and direction.

@@ -493,7 +493,7 @@ export class ClusterBucket
 
   async count(options: CountOptions = {}): Promise<number> {
     checkOptions("count", options);
-    return countKeys(this.#deps, this.#name, options);
+    return countKeys(this.#deps, this.#name, options, this.#encodings.keyEncoding);
   }
 
   watch(

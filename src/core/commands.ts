@@ -187,6 +187,10 @@ export type Command =
       readonly countOnly?: boolean | undefined;
       /** Lets a sole member's page of keys include keys without a value. Is not sent to another process. */
       readonly allowsAbsentKeys?: boolean | undefined;
+      /** Lets a row read of an ordinary bucket use fallback nodes. The page may then be degraded. */
+      readonly isSloppy?: boolean | undefined;
+      /** Makes a row read count only owners, and also wait for the pending owners of a moving partition. */
+      readonly strict?: boolean | undefined;
       /** Makes the listing ask a majority in this data centre, and include each key that may have a value. */
       readonly watchDc?: string | undefined;
       /** Replaces the read quorum of an ordinary bucket. */
@@ -324,6 +328,8 @@ export type Result =
       readonly count?: number | undefined;
       /** The next page starts after this key. Undefined at the end of the partition or range. */
       readonly next: Key | undefined;
+      /** True if a row read had too few complete owners, so that the page may lack rows. */
+      readonly degraded?: boolean | undefined;
     }
   | ({ readonly kind: "changes"; readonly report?: StateReport | undefined } & Changes)
   | {

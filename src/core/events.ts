@@ -319,6 +319,8 @@ export type StoreWork =
       readonly keys?: readonly Key[] | undefined;
       /** The page may omit the keys that had expired by this time, and by the store's own clock. */
       readonly skipsExpiredAt?: Millis | undefined;
+      /** Makes a row read list the hints for these nodes, instead of this node's own data. */
+      readonly hintTargets?: readonly NodeId[] | undefined;
       /** A watch will omit the page's expired keys. The outcome then has `wallTime`. */
       readonly isForWatch?: boolean | undefined;
       readonly bytes: number;
@@ -548,6 +550,8 @@ export type StoreOutcome =
       /** The last key that a `range` or a filtered `list` examined, unless `isEnd`. */
       readonly scannedTo?: Key | undefined;
       readonly wallTime?: Millis | undefined;
+      /** Set for a `range` if the disk is too full for a put. */
+      readonly isDiskFull?: true;
       readonly round: number;
     }
   /** Keys that have a durable value and no lock. For a count, `keys` is empty and `count` is set. */

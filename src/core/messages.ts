@@ -111,6 +111,8 @@ type ReplicaBody =
       readonly skipsExpiredAt?: Millis | undefined;
       /** Asks for `wallTime`. */
       readonly isForWatch?: boolean | undefined;
+      /** Asks for a reply to a row read that counts as that to a get. A node without a replica lists its hints. */
+      readonly isVote?: boolean | undefined;
     }
   /** A majority has each of these tombstones of consistent keys, so the keys may leave the key index. */
   | { readonly kind: "committed-deletes"; readonly tombstones: readonly Entry[] }
@@ -131,6 +133,10 @@ type ReplicaBody =
       readonly counted?: PageCount | undefined;
       /** For a watch, the time on the replica's clock when it read the page. */
       readonly wallTime?: Millis | undefined;
+      /** For `isVote`: the replica may have missed recent writes. */
+      readonly isCatchingUp?: boolean | undefined;
+      /** For `isVote`: the replica refuses puts, so other nodes may have newer rows. */
+      readonly isDiskFull?: boolean | undefined;
       /** True if the request had `keys`. */
       readonly isLookup?: boolean | undefined;
       /** True if a later request may succeed, or exclude fewer partitions. */

@@ -11,6 +11,7 @@ import { changeLogBytesDefault } from "../../native-free-engine/base/change-log.
 import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
 import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
+import { lacksSpaceForPut } from "../../native-free-engine/online-repair.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
@@ -30,6 +31,7 @@ import { countKeys } from "./listings/count-keys.ts";
 import { DiscardedRecords, type SaveDiscarded } from "./listings/discarded-records.ts";
 import { ExpiredRanges } from "./listings/expired-ranges.ts";
 import { hasValue } from "./listings/find-value.ts";
+import { readHintedRows } from "./listings/hinted-rows.ts";
 import { readFilteredPage, readRangePage } from "./listings/listings.ts";
 import { LiveKeys, type LiveKeysDeps } from "./listings/live-keys.ts";
 import { PageReader } from "./listings/pages.ts";
@@ -470,6 +472,7 @@ export class Store {
       }
       case "range":
         if (work.snapshot !== undefined) return this.#snapshots.read(work.snapshot, work);
+        if (work.hintTargets) return readHintedRows(this.#context, work, work.hintTargets);
         if (work.isForWatch) return this.#listForWatch(work);
         return this.#liveKeys.read(work, () => this.#listRecords(work));
       case "skip-expired":
@@ -516,7 +519,9 @@ export class Store {
       this.#expiredRanges.skipIn(scan, bounds, query.reverse, time),
     );
     await this.#expiredRanges.addPage(page.entries, time, idleWriteCount);
-    return this.#whenSynced(page);
+    return this.#whenSynced(
+      lacksSpaceForPut(this.#context.engine) ? { ...page, isDiskFull: true } : page,
+    );
   }
 
   async #listForWatch(work: StoreWorkOf<"range">): Promise<StoreOutcome> {

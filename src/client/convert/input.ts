@@ -88,7 +88,13 @@ const readWriteOptionNames = { ...readOptionNames, w: true } as const;
 const valueOptionNames = { ttlMs: true, expiresAt: true, valueEncoding: true } as const;
 export const boundOptionNames = { gt: true, gte: true, lt: true, lte: true } as const;
 const orderedOptionNames = { ...scanOptionNames, ...boundOptionNames, reverse: true } as const;
-const keysOptionNames = { ...orderedOptionNames, cursor: true, keyEncoding: true } as const;
+const rowOptionNames = { strict: true, onDegraded: true } as const;
+const keysOptionNames = {
+  ...orderedOptionNames,
+  ...rowOptionNames,
+  cursor: true,
+  keyEncoding: true,
+} as const;
 const optionNamesByMethod = {
   connect: { ...connectOptionNames, valueEncoding: true, keyEncoding: true },
   open: {
@@ -121,7 +127,7 @@ const optionNamesByMethod = {
   atomic: { timeoutMs: true, signal: true, valueEncoding: true },
   scan: { ...keysOptionNames, values: true, valueEncoding: true, as: true },
   keys: keysOptionNames,
-  count: { ...scanOptionNames, ...boundOptionNames },
+  count: { ...scanOptionNames, ...boundOptionNames, ...rowOptionNames },
   watch: {
     key: true,
     keys: true,

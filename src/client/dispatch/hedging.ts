@@ -58,7 +58,9 @@ export class Hedging {
     const { command } = call.request;
     const { timeoutMs } = call.request.deadline;
     const last = call.attempts.at(-1);
-    const { hedge } = commandTraits[command.kind];
+    // Only a row read among the listings has a position, and is as cheap as a get.
+    const isRowRead = command.kind === "range" && call.request.position !== undefined;
+    const hedge = isRowRead ? "if-slow" : commandTraits[command.kind].hedge;
     if (last === undefined || hedge === "never" || !isRepeatableCall(call)) return undefined;
     if (call.attempts.length >= concurrentAttemptsMax || now < call.nextAttemptAt) return undefined;
 

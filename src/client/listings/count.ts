@@ -1,10 +1,12 @@
 /** Implements `count`: adds up the key counts of a listing's pages. */
 
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
+import type { KeyEncoding } from "../../../native-free-engine/base/value-encoding.ts";
 import type { CountOptions } from "../api.ts";
 import type { ClientDeps } from "../client-deps.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
 import { keylessLane } from "../timing/lane.ts";
+import { rowSpecOf } from "./row-options.ts";
 import { bucketPages, toScanSpec, waitForEarlierWrites } from "./scan.ts";
 import { keyCountOf } from "./scan-pages.ts";
 
@@ -13,11 +15,18 @@ export function countKeys(
   deps: ClientDeps,
   bucket: string,
   options: CountOptions,
+  keyEncoding: KeyEncoding,
 ): Promise<number> {
-  const scan = { ...toScanSpec(bucket, options), keysOnly: true, countOnly: true };
-  const run = async (call: QueuedCall): Promise<number> => {
+  const spec = toScanSpec(bucket, options);
+  const scan = {
+    ...spec,
+    ...rowSpecOf(bucket, spec.range, options, keyEncoding),
+    keysOnly: true,
+    countOnly: true,
+  };
+  const run = async (queued: QueuedCall): Promise<number> => {
     if (scan.limit === 0) return 0;
-    await waitForEarlierWrites(deps, scan, bucket, call);
+    await waitForEarlierWrites(deps, scan, bucket, queued);
     let count = 0;
     for await (const page of bucketPages(deps, scan, bucket, { order: "key", after: undefined })) {
       count += keyCountOf(page);
@@ -26,6 +35,6 @@ export function countKeys(
     }
     return count;
   };
-  const spec = { keys: undefined, access: "read", lane: keylessLane, bytes: 0 } as const;
-  return deps.queue.run({ ...spec, limits: scan }, { run });
+  const call = { keys: undefined, access: "read", lane: keylessLane, bytes: 0 } as const;
+  return deps.queue.run({ ...call, limits: scan }, { run });
 }

@@ -2,9 +2,10 @@
 
 import { keyOrderCommand, tokenOrderCommand } from "../../calls/pages.ts";
 import { retry } from "../../calls/retry.ts";
-import { type Key, partitionOf } from "../../core/base/key.ts";
+import { type Key, keyOf, partitionOf } from "../../core/base/key.ts";
 import type { KeyRange } from "../../core/base/key-range.ts";
 import { countedPageKeysMax, pageKeysMax, partitionsDefault } from "../../core/base/limits.ts";
+import { rowPrefixOf } from "../../core/base/rows.ts";
 import type { SnapshotPlan } from "../../core/base/snapshot.ts";
 import type { Command, ResultOf } from "../../core/commands.ts";
 import { isClusterError } from "../../errors.ts";
@@ -37,6 +38,11 @@ export interface ScanSpec {
   readonly allowsAbsentKeys?: boolean;
   /** The read quorum of ordinary buckets. Default: that of the bucket. */
   readonly r?: number | undefined;
+  /** For a row read: whether it may use fallback nodes, or must wait for pending owners. */
+  readonly isSloppy?: boolean | undefined;
+  readonly strict?: boolean | undefined;
+  /** Called for the first degraded page. */
+  readonly onDegraded?: (() => void) | undefined;
   /** How many times a page that timed out is requested again. Default 0. */
   readonly retries?: number;
   /** The key after which the scan resumes. */
@@ -65,16 +71,23 @@ export function keyCountOf({ count, entries }: Page): number {
 /** Yields a bucket's pages in key order. Fetches the next page while the caller reads one. */
 export async function* keyOrderPages(deps: ClientDeps, scan: ScanSpec, bucket: string): Pages {
   let remaining = scan.limit;
+  let { onDegraded } = scan;
+  const rowPrefix = rowPrefixOf(bucket, scan.range);
+  const position = rowPrefix && keyOf(bucket, rowPrefix);
   const fetchPage = (after: Key | undefined): Promise<Page> => {
     const limit = Math.min(remaining, scan.countOnly ? countedPageKeysMax : pageKeysMax);
     const bounds = { limit, deadlineMs: 0 };
     const command = keyOrderCommand({ ...scan, bucket }, after, bounds);
-    return prefetch(requestPage(deps, scan, command, undefined));
+    return prefetch(requestPage(deps, scan, command, position));
   };
   let pending = remaining > 0 ? fetchPage(scan.after) : undefined;
   while (pending !== undefined) {
     const page = await pending;
     const { next } = page;
+    if (page.degraded) {
+      onDegraded?.();
+      onDegraded = undefined;
+    }
     remaining -= keyCountOf(page);
     pending = next !== undefined && remaining > 0 ? fetchPage(next) : undefined;
     yield page;

@@ -34,6 +34,7 @@ import {
 } from "../convert/input.ts";
 import { NameRange } from "../convert/key-names.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
+import { rowSpecOf } from "./row-options.ts";
 import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
 import {
   keyCountOf,
@@ -61,7 +62,8 @@ export function scanBucket<T>(
   const keysOnly = content === "keys";
   // A spread that adds properties makes V8 create a hidden class for each scan, and for each copy.
   const fields = { bucket, keysOnly, wantsContexts: !keysOnly, after: undefined };
-  const scan = Object.assign(toScanSpec(bucket, options), fields);
+  const spec = toScanSpec(bucket, options);
+  const scan = Object.assign(spec, fields, rowSpecOf(bucket, spec.range, options, keyEncoding));
   const position = parseCursor(scan, options.cursor);
   const progress: ScanProgress<T> = { scan, position, isComplete: false, collected: undefined };
   const items = scanItems(deps, bucket, progress, keyEncoding, convert);
@@ -217,7 +219,8 @@ export async function* bucketPages(
   position: ScanPosition,
 ): Pages {
   const resumed = { ...scan, after: position.after };
-  const needsKeyOrder = (): boolean => scan.needsKeyOrder || position.after !== undefined;
+  const needsKeyOrder = (): boolean =>
+    scan.needsKeyOrder || scan.strict === true || position.after !== undefined;
   if (position.order === "key") {
     let hasYielded = false;
     try {

@@ -43,7 +43,8 @@ export function describeRange({ gte, lt }: KeyRange, reverse: boolean): string {
 }
 
 export function hasPrefix(bytes: Uint8Array, prefix: Uint8Array): boolean {
-  return prefix.every((byte, at) => bytes[at] === byte);
+  for (let at = 0; at < prefix.length; at++) if (bytes[at] !== prefix[at]) return false;
+  return true;
 }
 
 function intersect(a: KeyRange, b: KeyRange): KeyRange {

@@ -1,13 +1,18 @@
 /**
  * Keys and their ring positions. The token is the first 64 bits of MD5(key), or of MD5(bucket, zero
  * byte, key) in a named bucket. Its top bits select the partition.
+ *
+ * In a row bucket (rows.ts), the top 12 bits are those of the partition key's hash. The other bits still
+ * depend on the whole key, so that the rows spread over Merkle leaves, and each has its own token.
  */
 
 import { toBinary } from "./binary.ts";
 import type { Partition } from "./ids.ts";
+import { hasPrefix } from "./key-range.ts";
 import { keyBytesMax } from "./limits.ts";
 import { md5First64 } from "./md5.ts";
 import { memoize } from "./memoize.ts";
+import { isRowBucket, partitionKeyLengthOf, partitionKeyMask } from "./rows.ts";
 
 export interface Key {
   /** "" is the default bucket. */
@@ -19,13 +24,34 @@ export interface Key {
 }
 
 const encoder = new TextEncoder();
-const emptyBytes = new Uint8Array(0);
-const tokenPrefixOf = memoize((bucket) => encoder.encode(`${bucket}\0`));
+
+interface BucketHashing {
+  /** Precedes the key in the hashed bytes. */
+  readonly prefix: Uint8Array;
+  /** In a row bucket, the last partition key and the high word of its hash. Saves most rows a second hash. */
+  readonly rows: { partitionKey: Uint8Array | undefined; high: number } | undefined;
+}
+
+const defaultHashing: BucketHashing = { prefix: new Uint8Array(0), rows: undefined };
+const hashingOf = memoize(
+  (bucket): BucketHashing => ({
+    prefix: encoder.encode(`${bucket}\0`),
+    rows: isRowBucket(bucket) ? { partitionKey: undefined, high: 0 } : undefined,
+  }),
+);
 
 export function keyOf(bucket: string, bytes: Uint8Array): Key {
-  const prefix = bucket === "" ? emptyBytes : tokenPrefixOf(bucket);
+  const { prefix, rows } = bucket === "" ? defaultHashing : hashingOf(bucket);
   const { high, low } = md5First64(prefix, bytes);
-  return { bucket, bytes, high, low };
+  if (rows === undefined) return { bucket, bytes, high, low };
+  const length = partitionKeyLengthOf(bytes);
+  if (rows.partitionKey?.length !== length || !hasPrefix(bytes, rows.partitionKey)) {
+    rows.partitionKey = Uint8Array.from(bytes.subarray(0, length));
+    rows.high = md5First64(prefix, rows.partitionKey).high;
+  }
+  const rowHigh = (rows.high & partitionKeyMask) | (high & ~partitionKeyMask);
+  // With the last bit inverted, no key that release 0.6.0 stored under such a name has its own token.
+  return { bucket, bytes, high: rowHigh >>> 0, low: (low ^ 1) >>> 0 };
 }
 
 /** Returns the key's partition. The partition count is a power of two from 2 to 2^12. */
@@ -52,7 +78,8 @@ export function isSameKey(a: Key, b: Key): boolean {
 
 /**
  * Releases before 0.3.0 removed a leading U+FEFF from the bucket name when they copied a record to
- * another node, but kept its token. No request can read or delete such a copy, so scans omit it.
+ * another node, but kept its token. No request can read or delete such a copy, so scans omit it. The same
+ * holds for the keys that release 0.6.0 stored under the name of a row bucket.
  */
 export function hasOwnToken(key: Key): boolean {
   if (key === lastKeyWithOwnToken) return true;

@@ -10,8 +10,10 @@ import { type Failed, failed } from "../base/failure.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
+import { keyOf } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
+import { rowPrefixOf } from "../base/rows.ts";
 import {
   type CommandOf,
   isKeyCommand,
@@ -40,6 +42,7 @@ import type { Write } from "../quorum/pending-write.ts";
 import { PendingPut } from "../quorum/put.ts";
 import { lacksReplica } from "../quorum/read-replies.ts";
 import { PendingRelay } from "../quorum/relay.ts";
+import { PendingRowRead } from "../quorum/row-read.ts";
 import { coordinateContendedSet, coordinateSet, type SetDeps, toUpdate } from "../quorum/set.ts";
 import { Forwarder } from "../requests/forwarder.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
@@ -647,19 +650,24 @@ export class Coordinator {
 
   #run(now: Millis, command: QuorumCommand, answer: ResultCallback): void {
     if (command.kind === "range") {
-      const [page, id] = [this.planSolePage(command), ++this.#lastRequestId];
-      const Range =
-        !page && mayCountAtReplicas(this.#deps, command) ? PendingRangeCount : PendingRange;
-      const request = page
-        ? new PendingSoleRange(this.#deps, id, page, answer)
-        : new Range(this.#deps, id, command, answer);
-      this.#startRequest(now, request);
+      this.#startRequest(now, this.#rangeRequestFor(command, answer));
     } else if (command.kind === "scan")
       this.#startRequest(now, new PendingScan(this.#deps, ++this.#lastRequestId, command, answer));
     else {
       this.#unansweredCount += 1;
       if (this.#queued.push({ command, answer, admittedAt: now }) === 1) this.#deps.scheduleFlush();
     }
+  }
+
+  #rangeRequestFor(command: CommandOf<"range">, answer: ResultCallback): PendingRequest {
+    const [deps, id, page] = [this.#deps, ++this.#lastRequestId, this.planSolePage(command)];
+    if (page !== undefined) return new PendingSoleRange(deps, id, page, answer);
+    const { bucket, range, snapshot } = command;
+    const rowPrefix = snapshot === undefined ? rowPrefixOf(bucket, range) : undefined;
+    if (rowPrefix !== undefined)
+      return new PendingRowRead(deps, id, command, answer, keyOf(bucket, rowPrefix));
+    const Range = mayCountAtReplicas(deps, command) ? PendingRangeCount : PendingRange;
+    return new Range(deps, id, command, answer);
   }
 
   #startRequest(now: Millis, pending: PendingRequest): void {

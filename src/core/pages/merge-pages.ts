@@ -169,7 +169,7 @@ export function haveSameKeys(pages: readonly ReplicaPage[]): boolean {
 }
 
 /** The entries of one key keep the order of their pages. */
-function sortedEntriesOf(pages: readonly ReplicaPage[], order: KeyOrder): readonly Entry[] {
+export function sortedEntriesOf(pages: readonly ReplicaPage[], order: KeyOrder): readonly Entry[] {
   if (pages.length === 1) return pages[0]!.entries;
   if (!haveSameKeys(pages))
     return pages.flatMap(({ entries }) => entries).sort((a, b) => order(a.key, b.key));

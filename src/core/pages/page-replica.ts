@@ -55,6 +55,7 @@ export function serveRangePage(
     countRule,
     skipsExpiredAt,
     isForWatch,
+    isVote,
   }: MessageOf<"range">,
 ): void {
   // The partitions of a snapshot were checked when it was taken.
@@ -72,6 +73,8 @@ export function serveRangePage(
       wasComplete[partition] = Number(isComplete(partition));
     } else isStarting = true;
   }
+  const voted = isVote ? requested[0] : undefined;
+  const isFallback = voted !== undefined && !ring().holds(voted);
   const clamped = { ...query, limit: clampLimit(query.limit) };
   const work = {
     kind: "range",
@@ -82,6 +85,7 @@ export function serveRangePage(
     isForWatch,
     // Without `omitsDeletes` in the reply, the coordinator would not look up a skipped key.
     skipsExpiredAt: supports(ring().state, unindexedDeletes) ? skipsExpiredAt : undefined,
+    hintTargets: isFallback ? ring().replicas(voted) : undefined,
     liveKeys: countRule && {
       ...countRule,
       countMax: Math.max(1, countRule.countMax),
@@ -94,7 +98,7 @@ export function serveRangePage(
   const gcRoundsBeforePage = keys === undefined ? sumGcRounds() : undefined;
   effects.store(work, (outcome) => {
     // The store removes index entries only once it has saved the ring that this node has now.
-    const omitsDeletes = supports(ring().state, unindexedDeletes);
+    const omitsDeletes = !isFallback && supports(ring().state, unindexedDeletes);
     const page = outcome.kind === "entries" ? outcome : undefined;
     const live = outcome.kind === "live-keys" ? outcome : undefined;
     const failure = errorCodeOf(outcome);
@@ -109,6 +113,8 @@ export function serveRangePage(
       omitsDeletes,
       gcRounds: omitsDeletes ? (gcRoundsBeforePage ?? sumGcRounds()) : undefined,
       isLookup: keys !== undefined,
+      isCatchingUp: voted !== undefined && replicaState.of(voted) !== "current",
+      isDiskFull: isVote && page?.isDiskFull,
       isStarting: isStarting || failure === "INDEX_BUILDING" || failure === "NOT_READY",
       failure,
     });

@@ -80,6 +80,9 @@ export interface PageReply {
   readonly omitsDeletes?: boolean | undefined;
   /** Rises when the replica removes tombstones. */
   readonly gcRounds?: number | undefined;
+  /** For a row read whose replies count as those of a get. */
+  readonly isCatchingUp?: boolean | undefined;
+  readonly isDiskFull?: boolean | undefined;
   /** The count of a page whose entries were not sent (range-count.ts). */
   readonly counted?: PageCount | undefined;
 }
@@ -97,7 +100,9 @@ export interface PageQuery extends PageSource {
 const requestsPerReplicaMax = 3;
 
 export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends PendingCommand<C> {
-  readonly #queries: PageQuery[] = [];
+  /** Names the request in the error for a missing quorum. Default: a listing of every partition. */
+  protected readonly subject: string | undefined = undefined;
+  protected readonly queries: PageQuery[] = [];
   readonly #repliedNodes = new Set<NodeId>();
   #plan: PagePlan = { sources: [], quorums: [] };
   /** The pending owners of each of the plan's partitions that moves. */
@@ -115,7 +120,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   /** Returns, for each answered query, the keys whose records the merge still needs from that owner. */
   protected keysToLookUp?(queries: readonly PageQuery[]): readonly (readonly Key[])[];
   /** Called with the merged page that decides the result, and with the live owners. */
-  protected onMerged?(page: MergedPage, sources: readonly PageSource[]): void;
+  protected onMerged?(page: MergedPage, sources: readonly PageSource[], now: Millis): void;
   /** May end a request that still lacks a quorum, before its deadline. */
   protected earlyFailure?(replies: readonly PageReply[], waitedMs: Millis): Failed | undefined;
 
@@ -129,13 +134,13 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       if (pendingOwners?.length) this.#moves.push(pendingOwners);
     const missing = this.#plan.quorums.map(({ size }) => size);
     for (const { partitions } of this.#plan.sources) subtract(missing, partitions);
-    if (missing.some(isPositive)) this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", missing);
-    else this.#checkQuorum(now);
+    if (missing.some(isPositive)) this.failQuorum("QUORUM_UNAVAILABLE", "can be reached", missing);
+    else this.checkQuorum(now);
     return now + Math.min(timeoutCheckIntervalMs, this.command.deadlineMs);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    const query = this.#queries.find(({ node }) => node === from);
+    const query = this.queries.find(({ node }) => node === from);
     if (this.isDone || query === undefined || query.reply !== undefined) return;
     // At its deadline, a page of an outdated ring is not restarted, and must not complete either.
     if (this.isStrict && (this.#restartIfMoved(now) || this.#ring !== this.deps.ring())) return;
@@ -149,17 +154,29 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     query.reply = reply;
     query.lookup = undefined;
     this.#repliedNodes.add(from);
-    this.#checkQuorum(now);
+    this.checkQuorum(now);
   }
 
   onTimer(now: Millis): Millis {
     const { deadlineMs } = this.command;
     if (this.#restartIfMoved(now)) return now;
-    for (const query of this.#queries) this.#checkTimeout(now, query);
-    this.#checkQuorum(now);
+    for (const query of this.queries) this.#checkTimeout(now, query);
+    this.checkQuorum(now);
     if (!this.isDone && this.deps.loop.hasExpired(now, this.startedAt + deadlineMs))
-      this.#failQuorum("READ_TIMEOUT", `answered within ${deadlineMs} ms`, this.#missingReplies());
+      this.onDeadline(now);
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
+  }
+
+  protected onDeadline(_now: Millis): void {
+    this.failQuorum("READ_TIMEOUT", `answered within ${this.command.deadlineMs} ms`);
+  }
+
+  /** Returns true if `earlyFailure` has ended the request. */
+  protected failEarly(now: Millis): boolean {
+    const replies = this.queries.flatMap(({ reply }) => reply ?? []);
+    const failure = this.earlyFailure?.(replies, now - this.startedAt);
+    if (failure !== undefined) this.reply(failure);
+    return failure !== undefined;
   }
 
   protected override reply(result: Result): void {
@@ -221,9 +238,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   get #mayHaveMoved(): boolean {
     const hasRefused = ({ reply }: PageQuery): boolean => (reply?.excluded.length ?? 0) > 0;
     return (
-      this.#ring !== undefined &&
-      this.#ring.activeMoves.length > 0 &&
-      this.#queries.some(hasRefused)
+      this.#ring !== undefined && this.#ring.activeMoves.length > 0 && this.queries.some(hasRefused)
     );
   }
 
@@ -245,25 +260,22 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     }
   }
 
-  #checkQuorum(now: Millis): void {
+  protected checkQuorum(now: Millis): void {
     const missing = this.#missingReplies();
-    const replies = this.#queries.flatMap(({ reply }) => reply ?? []);
     this.#queryMoreOwners(now, missing.slice());
     if (!missing.some(isPositive)) {
       if (this.#unconfirmedMove !== undefined) return;
-      const owners = this.#queries.filter(
+      const owners = this.queries.filter(
         ({ partitions, reply }) => partitions.length > 0 && reply?.page,
       );
       this.onQuorum(now, owners);
       return;
     }
-    const isWaiting = this.#queries.some(
+    const isWaiting = this.queries.some(
       ({ reply, node }) => (reply?.isStarting ?? true) && this.deps.peers.isUp(node),
     );
-    const failure = this.earlyFailure?.(replies, now - this.startedAt);
-    if (failure !== undefined) this.reply(failure);
-    else if (!isWaiting && !this.#mayHaveMoved)
-      this.#failQuorum("QUORUM_UNAVAILABLE", "answered", missing);
+    if (!this.failEarly(now) && !isWaiting && !this.#mayHaveMoved)
+      this.failQuorum("QUORUM_UNAVAILABLE", "answered", missing);
   }
 
   /** Returns true if an owner was asked again. The new request has the timeouts and retries of a first one. */
@@ -280,7 +292,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   }
 
   #finish(now: Millis, page: MergedPage): void {
-    this.onMerged?.(page, this.#plan.sources);
+    this.onMerged?.(page, this.#plan.sources, now);
     if (page.unconfirmedAt.length === 0) {
       this.reply({ kind: "page", entries: page.entries, next: page.next });
       return;
@@ -306,28 +318,27 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   /** Returns true while another reply is expected. */
   #queryAllOwners(now: Millis): boolean {
     for (const { node, partitions } of this.#plan.sources)
-      if (!this.#queries.some((query) => query.node === node))
-        this.#addQuery(now, node, partitions);
-    return this.#queries.some((query) => this.#isAwaited(query));
+      if (!this.queries.some((query) => query.node === node)) this.addQuery(now, node, partitions);
+    return this.queries.some((query) => this.#isAwaited(query));
   }
 
   /** Queries owners until the replies that are expected would complete every quorum. */
   #queryMoreOwners(now: Millis, missing: number[]): void {
-    for (const query of this.#queries)
+    for (const query of this.queries)
       if (this.#isAwaited(query)) subtract(missing, query.partitions);
     for (const { node, partitions } of this.#plan.sources) {
-      if (this.#queries.some((query) => query.node === node)) continue;
+      if (this.queries.some((query) => query.node === node)) continue;
       if (!partitions.some((partition) => isPositive(missing[partition]))) continue;
       if (!this.#isLate(node)) subtract(missing, partitions);
-      this.#addQuery(now, node, partitions);
+      this.addQuery(now, node, partitions);
     }
     for (const node of this.#unconfirmedMove ?? []) {
-      if (this.#queries.some((query) => query.node === node)) continue;
-      this.#addQuery(now, node, this.#plan.sources.find((one) => one.node === node)?.partitions);
+      if (this.queries.some((query) => query.node === node)) continue;
+      this.addQuery(now, node, this.#plan.sources.find((one) => one.node === node)?.partitions);
     }
   }
 
-  #addQuery(now: Millis, node: NodeId, partitions: readonly Partition[] = []): void {
+  protected addQuery(now: Millis, node: NodeId, partitions: readonly Partition[] = []): void {
     const query = {
       node,
       partitions,
@@ -336,7 +347,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       reply: undefined,
       lookup: undefined,
     };
-    this.#queries.push(query);
+    this.queries.push(query);
     this.#send(now, query);
   }
 
@@ -349,7 +360,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   /** Returns the number of replies that each partition still needs. */
   #missingReplies(): number[] {
     const missing = this.#plan.quorums.map(({ size }) => size);
-    for (const { reply, partitions } of this.#queries) {
+    for (const { reply, partitions } of this.queries) {
       if (reply?.page === undefined) continue;
       const excluded = new Set(reply.excluded);
       subtract(
@@ -367,7 +378,11 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   }
 
   /** Reports the first partition that lacks a quorum. */
-  #failQuorum(code: ClusterCode, condition: string, missing: readonly number[]): void {
+  protected failQuorum(
+    code: ClusterCode,
+    condition: string,
+    missing = this.#missingReplies(),
+  ): void {
     const partition = missing.findIndex(isPositive);
     if (partition < 0) {
       const pending = this.#unconfirmedMove?.join(", ");
@@ -381,7 +396,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     }
     const { owners, size: quorum } = this.#plan.quorums[partition]!;
     const isDamaged = (owner: NodeId): boolean =>
-      this.#queries.some(({ node, reply }) => node === owner && reply?.failure === "CORRUPTION");
+      this.queries.some(({ node, reply }) => node === owner && reply?.failure === "CORRUPTION");
     if (owners.length > 0 && owners.every(isDamaged)) {
       this.reply(damagedOwners(owners));
       return;
@@ -390,9 +405,12 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     const details = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
     const got = quorum - missing[partition]!;
     const shortfall = `${got} of ${quorum} required owners ${condition}${details}`;
-    const problem = `a listing needs every partition, and in one of them ${shortfall}`;
+    const problem =
+      this.subject === undefined
+        ? `a listing needs every partition, and in one of them ${shortfall}`
+        : `in ${this.subject}, ${shortfall}`;
     const remedy = code === "QUORUM_UNAVAILABLE" ? this.#remedyFor(missing) : undefined;
-    const reason = storageReasonOf(this.#queries.map(({ reply }) => reply?.failure));
+    const reason = storageReasonOf(this.queries.map(({ reply }) => reply?.failure));
     this.reply(failed(code, remedy === undefined ? problem : `${problem}; ${remedy}`, { reason }));
   }
 
@@ -401,7 +419,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     const lacking = this.#plan.quorums.filter((_, partition) => isPositive(missing[partition]));
     const owners = new Set(lacking.flatMap(({ owners }) => owners).sort((a, b) => a - b));
     return [...owners].flatMap((node) => {
-      const query = this.#queries.find((one) => one.node === node);
+      const query = this.queries.find((one) => one.node === node);
       if (query?.reply?.failure !== undefined) return `node ${node}: ${query.reply.failure}`;
       if (query?.reply?.excluded.length) return `node ${node} has incomplete data`;
       if (query?.reply !== undefined) return [];

@@ -76,13 +76,35 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     return this.command.snapshot === undefined && this.command.watchDc === undefined;
   }
 
+  protected get r(): number | "majority" {
+    const { bucket, r, watchDc } = this.command;
+    return watchDc === undefined ? (r ?? requestDefaultsOf(this.deps, bucket).r) : "majority";
+  }
+
+  /** These two convert between partitions and the positions of their quorums in the plan. */
+  protected quorumIndexOf(key: Key): number {
+    return this.deps.ring().partitionOf(key);
+  }
+
+  protected partitionAt(quorumIndex: number): Partition {
+    return quorumIndex;
+  }
+
+  /** An owner has its share of the page's keys. The margin covers their uneven distribution. */
+  protected shareOf(limit: number, partitionCount: number): number {
+    const expected = (limit * partitionCount) / this.deps.ring().partitions;
+    return Math.min(limit, Math.ceil(expected + 3 * Math.sqrt(expected) + 1));
+  }
+
+  /** An excluded partition counts towards no quorum, so the merge does not need its tombstones. */
+  protected needsLookupsOf({ partitions, reply }: PageQuery): ReadonlySet<number> {
+    return new Set(partitions).difference(new Set(reply!.excluded));
+  }
+
   #planCurrent(): PagePlan {
     const ring = this.deps.ring();
-    const isForWatch = this.command.watchDc !== undefined;
-    const { r: bucketR } = requestDefaultsOf(this.deps, this.command.bucket);
-    const r = isForWatch ? "majority" : (this.command.r ?? bucketR);
     const home = consistentBucketsOf(ring.state).get(this.command.bucket)?.home;
-    const { quorums, owned } = ownershipIn(ring, r, home);
+    const { quorums, owned } = ownershipIn(ring, this.r, home);
     const nodes = this.deps.peers.order([...owned.keys()], "read");
     return { sources: nodes.map((node) => ({ node, partitions: owned.get(node)! })), quorums };
   }
@@ -97,11 +119,9 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
   }
 
   protected requestFor({ node, partitions, lookup }: PageQuery): MessageOf<"range"> {
-    const wanted = Math.min(this.command.limit, pageKeysMax);
-    // An owner has its share of the page's keys. The margin covers their uneven distribution.
-    const expected = (wanted * partitions.length) / this.deps.ring().partitions;
-    const limit = Math.min(wanted, Math.ceil(expected + 3 * Math.sqrt(expected) + 1));
-    const query = this.queryFor(limit);
+    const query = this.queryFor(
+      this.shareOf(Math.min(this.command.limit, pageKeysMax), partitions.length),
+    );
     const source = this.command.snapshot?.sources.find((one) => one.node === node);
     const { state } = this.deps.ring();
     const wallTime = Math.max(0, Math.floor(this.deps.wallTime(this.startedAt)));
@@ -128,32 +148,41 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     // A request that was sent twice can get its second reply after the next request was sent.
     if ((message.isLookup === true) !== (lookup !== undefined)) return undefined;
     const { entries, scannedTo, failure, excluded, isStarting, omitsDeletes, gcRounds } = message;
-    const { counted, wallTime } = message;
+    const { counted, wallTime, isCatchingUp, isDiskFull } = message;
     const isEnd = scannedTo === undefined;
     const page = failure === undefined ? { entries, isEnd, scannedTo, wallTime } : undefined;
-    const reply = { page, failure, excluded, isStarting, omitsDeletes, gcRounds, counted };
+    const reply = {
+      page,
+      failure,
+      excluded,
+      isStarting,
+      omitsDeletes,
+      gcRounds,
+      counted,
+      isCatchingUp,
+      isDiskFull,
+    };
     if (lookup === undefined) return reply;
     const { earlier } = lookup;
     return {
       ...reply,
-      page: page && withLookup(earlier.page!, page, this.#order),
+      page: page && withLookup(earlier.page!, page, this.order),
       excluded: [...new Set([...earlier.excluded, ...excluded])],
       isStarting: earlier.isStarting || isStarting,
+      isCatchingUp: earlier.isCatchingUp || isCatchingUp,
     };
   }
 
   protected override keysToLookUp(queries: readonly PageQuery[]): Key[][] {
     const pages = queries.map(({ reply }) => reply!.page!);
     if (haveSameKeys(pages)) return [];
-    const ring = this.deps.ring();
-    const listed = listedKeysOf(pages, this.#order);
-    return queries.map(({ partitions, reply }) => {
-      const { page, excluded, omitsDeletes } = reply!;
+    const listed = listedKeysOf(pages, this.order);
+    return queries.map((query) => {
+      const { page, omitsDeletes } = query.reply!;
       if (!omitsDeletes) return [];
-      // An excluded partition counts towards no quorum, so the merge does not need its tombstones.
-      const counted = new Set(partitions).difference(new Set(excluded));
-      const covered = listed.filter((key) => counted.has(ring.partitionOf(key)));
-      return keysMissingFrom(page!, covered, this.#order);
+      const counted = this.needsLookupsOf(query);
+      const covered = listed.filter((key) => counted.has(this.quorumIndexOf(key)));
+      return keysMissingFrom(page!, covered, this.order);
     });
   }
 
@@ -161,6 +190,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
   protected override onMerged(
     { entries, committedDeletes, committedExpiries }: MergedPage,
     sources: readonly PageSource[],
+    _now: Millis,
   ): void {
     const ring = this.deps.ring();
     // The start of a watch writes nothing.
@@ -171,7 +201,11 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
       return;
     for (const { node, partitions } of sources) {
       // While a partition moves, a commit also needs a majority of its future owners.
-      const settled = new Set(partitions.filter((one) => !ring.pendingOwners(one)?.length));
+      const settled = new Set(
+        partitions
+          .map((one) => this.partitionAt(one))
+          .filter((one) => !ring.pendingOwners(one)?.length),
+      );
       const tombstones = committedDeletes.filter(
         ({ key, versions }) => settled.has(ring.partitionOf(key)) && mayLeaveIndex(key, versions),
       );
@@ -185,7 +219,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     }
   }
 
-  get #order(): KeyOrder {
+  protected get order(): KeyOrder {
     return this.command.reverse ? descending : ascending;
   }
 
@@ -203,7 +237,7 @@ export class PendingRange extends PendingPage<CommandOf<"range">> {
     const quorums = home === undefined ? undefined : ownershipIn(ring, "majority", home).quorums;
     return mergePages(pages, {
       majorityOf: quorums && ((key) => quorums[ring.partitionOf(key)]!.size),
-      order: this.#order,
+      order: this.order,
       limit,
       keysOnly,
       isForWatch,

@@ -14,7 +14,6 @@ import { damagedOwners } from "../base/damage.ts";
 import type { ClusterCode } from "../base/error-codes.ts";
 import { failed, storageReasonOf } from "../base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
-import type { Key } from "../base/key.ts";
 import { notReadyRetryMs, peerTimeoutMs } from "../base/timeouts.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
@@ -40,8 +39,9 @@ import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
-import { isEmpty, type Versions } from "../versions/versions.ts";
+import type { Versions } from "../versions/versions.ts";
 import { withWatermark } from "../versions/watermark-context.ts";
+import { sendReadRepair } from "./read-repair.ts";
 import {
   countReplies,
   emptyDigest,
@@ -542,7 +542,7 @@ export class PendingGet extends PendingBatch {
     const found = toFoundResult(merged, options);
     const watermark = command.watermark === "wanted" && watermarkOf(reads, merged);
     answer(watermark ? { ...found, context: withWatermark(found.context, watermark) } : found);
-    for (const { node } of stale) this.#sendReadRepair(node, id, command.key, merged);
+    for (const { node } of stale) sendReadRepair(deps.effects, node, id, command.key, merged);
     return merged;
   }
 
@@ -559,24 +559,8 @@ export class PendingGet extends PendingBatch {
   #repairAfterLateReply(read: ReplicaRead): void {
     const merged = this.merged[0]!;
     if (needsReadRepair(read, mergedDigestOf(this.reads, merged)))
-      this.#sendReadRepair(read.node, this.id, this.#command.key, merged);
+      sendReadRepair(this.deps.effects, read.node, this.id, this.#command.key, merged);
     if (!this.reads.some(isInFlight)) this.end();
-  }
-
-  #sendReadRepair(node: NodeId, request: RequestId, key: Key, versions: Versions): void {
-    if (isEmpty(versions)) return;
-    this.deps.effects.notice({ kind: "read-repair", key, node });
-    this.deps.effects.send(node, {
-      kind: "write",
-      request,
-      key,
-      versions,
-      round: 0,
-      hintFor: [],
-      relay: [],
-      repair: true,
-      deadlineMs: peerTimeoutMs,
-    });
   }
 
   #failQuorum(code: ClusterCode, condition: string, owners: readonly NodeId[]): void {

@@ -41,8 +41,10 @@ export function isUnmerged(read: ReplicaRead): boolean {
   return read.isUnmerged;
 }
 
-/** True for a read reply from a node that is rebuilding the partition, or does not hold it. */
+/** True for a reply to a get or a row read from a node that is rebuilding the partition, or does not hold it. */
 export function lacksReplica(message: ReplicaMessage): boolean {
+  if (message.kind === "range-reply")
+    return message.isCatchingUp === true && message.excluded.length > 0;
   return message.kind === "read-reply" && message.replicaState === "rebuilding";
 }
 

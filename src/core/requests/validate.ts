@@ -13,6 +13,7 @@ import {
   ttlMsMax,
   valueBytesMax,
 } from "../base/limits.ts";
+import { checkPartitionKey, checkRowRange } from "../base/rows.ts";
 import type { SnapshotPlan } from "../base/snapshot.ts";
 import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../commands.ts";
 import { checkTransactionSize, withIndex } from "../updates/atomic.ts";
@@ -66,6 +67,7 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
     case "range":
       return (
         validateBounds(command.range) ??
+        checkRowRange(command.bucket, command.range, command.strict === true) ??
         validateLimit(command.limit) ??
         validateQuorum("r", command.r, limits.n) ??
         validateSnapshot(command.snapshot, limits.partitions)
@@ -90,7 +92,7 @@ function validateKey({ bucket, bytes }: Pick<Key, "bucket" | "bytes">): Failed |
   if (length > keyBytesMax) {
     return failed("KEY_TOO_LARGE", `key is ${length} bytes, limit ${keyBytesMax}`);
   }
-  if (bucket.length <= bucketBytesMax) return undefined;
+  if (bucket.length <= bucketBytesMax) return checkPartitionKey(bucket, bytes);
   return failed("INVALID_ARGUMENT", `bucket name is longer than ${bucketBytesMax} bytes`);
 }
 

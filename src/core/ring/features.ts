@@ -96,3 +96,6 @@ export const replacedIds: Feature = { protocol: 7, release: "0.7.0" };
 
 /** A sole member stores one expiry horizon instead of a tombstone for each expired key that it reads. */
 export const expiryHorizons: Feature = { protocol: 7, release: "0.7.0" };
+
+/** In a bucket whose name ends in `@rows`, the keys with one partition key share their owners (base/rows.ts). */
+export const rowBuckets: Feature = { protocol: 7, release: "0.7.0" };

@@ -9,17 +9,19 @@
  *
  *   user key  token (8), bucket length (1), bucket, key
  *
- * Integers are big-endian, so each partition and each Merkle leaf is a contiguous key range.
+ * Integers are big-endian, so each partition and each Merkle leaf is a contiguous key range. In the hint of a
+ * row, the token has only the 12 bits of its partition key, so that the hints of those rows sort by key.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { prefixEnd } from "../../../native-free-engine/base/bytes.ts";
 import { readU32BE, writeU32BE } from "../../core/base/bytes.ts";
 import type { Hash, NodeId, Partition } from "../../core/base/ids.ts";
-import { type Key, keyOf } from "../../core/base/key.ts";
+import { hasOwnToken, type Key, keyOf } from "../../core/base/key.ts";
 import type { KeyRange } from "../../core/base/key-range.ts";
 import { bucketBytesMax, keyBytesMax } from "../../core/base/limits.ts";
 import { memoize } from "../../core/base/memoize.ts";
+import { isRowBucket, partitionKeyMask } from "../../core/base/rows.ts";
 
 export const kindMeta = 1;
 export const kindActor = 2;
@@ -61,7 +63,9 @@ export function encodeRecordKey(key: Key, target: NodeId): Uint8Array {
     scratch[0] = kindHint;
     offset = writeU32BE(scratch, offset, target);
   }
-  offset = writeU32BE(scratch, writeU32BE(scratch, offset, key.high), key.low);
+  const isHintedRow = target !== selfTarget && isRowBucket(key.bucket) && hasOwnToken(key);
+  offset = writeU32BE(scratch, offset, isHintedRow ? key.high & partitionKeyMask : key.high);
+  offset = writeU32BE(scratch, offset, isHintedRow ? 0 : key.low);
   const length = writeBucketAndKey(scratch, offset, key);
   scratchViews[length] ??= new Uint8Array(scratch.buffer, 0, length);
   return scratchViews[length];
@@ -116,12 +120,13 @@ export function decodeRecordKey(bytes: Uint8Array): Key | undefined {
   if (bytes.length <= keyAt) return undefined;
   const bucket = keyAt === bucketAt ? "" : decodeBucketName(bytes.subarray(bucketAt, keyAt));
   if (bucket === undefined) return undefined;
-  return {
-    bucket,
-    bytes: bytes.subarray(keyAt),
-    high: readU32BE(bytes, offset),
-    low: readU32BE(bytes, offset + 4),
-  };
+  const high = readU32BE(bytes, offset);
+  const low = readU32BE(bytes, offset + 4);
+  const isHintedRow =
+    bytes[0] === kindHint && low === 0 && (high & ~partitionKeyMask) === 0 && isRowBucket(bucket);
+  return isHintedRow
+    ? keyOf(bucket, bytes.subarray(keyAt))
+    : { bucket, bytes: bytes.subarray(keyAt), high, low };
 }
 
 export function decodeHintTarget(bytes: Uint8Array): NodeId {
@@ -158,6 +163,21 @@ export function rangeOfHints(target: NodeId): EngineKeyRange {
   writeU32BE(gte, 1, target);
   writeU32BE(lt, 1, target + 1);
   return { gte, lt };
+}
+
+/** Returns the key range of the hints for node `target` in the range of a row read, which has an end. */
+export function rangeOfHintedRows(
+  target: NodeId,
+  bucket: string,
+  { gte, lt }: KeyRange,
+): EngineKeyRange {
+  const start = Uint8Array.of(
+    kindHint,
+    ...new Uint8Array(12),
+    ...indexPrefixOf(bucket).subarray(1),
+  );
+  writeU32BE(start, writeU32BE(start, 1, target), keyOf(bucket, gte).high & partitionKeyMask);
+  return { gte: Buffer.concat([start, gte]), lt: Buffer.concat([start, lt!]) };
 }
 
 /** Encodes the bucket length, bucket and key bytes at `offset`. Returns the end offset. */

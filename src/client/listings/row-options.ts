@@ -1,0 +1,31 @@
+/** Checks the options that `scan`, `keys` and `count` have for row reads. */
+
+import { describeType } from "../../../native-free-engine/base/text.ts";
+import type { KeyEncoding } from "../../../native-free-engine/base/value-encoding.ts";
+import { throwIfFailed } from "../../calls/transaction-operations.ts";
+import type { KeyRange } from "../../core/base/key-range.ts";
+import { checkRowRange, rowPrefixOf } from "../../core/base/rows.ts";
+import { invalidType } from "../../errors.ts";
+import type { RowReadOptions } from "../api.ts";
+import { checkedFlag } from "../convert/input.ts";
+import type { ScanSpec } from "./scan-pages.ts";
+
+/** Only these three calls may return a degraded page. A `clear`, a watch and an export need every row. */
+export function rowSpecOf(
+  bucket: string,
+  range: KeyRange,
+  options: RowReadOptions,
+  keyEncoding: KeyEncoding,
+): Pick<ScanSpec, "isSloppy" | "strict" | "onDegraded"> {
+  const { onDegraded } = options;
+  const strict = checkedFlag("strict", options.strict);
+  if (onDegraded !== undefined && typeof onDegraded !== "function")
+    throw invalidType(`onDegraded must be a function, got ${describeType(onDegraded)}`);
+  throwIfFailed(checkRowRange(bucket, range, strict));
+  const prefix = rowPrefixOf(bucket, range);
+  const report = (): void =>
+    onDegraded!(
+      keyEncoding === "utf8" ? Buffer.from(prefix!).toString() : Uint8Array.from(prefix!),
+    );
+  return { isSloppy: prefix !== undefined && !strict, strict, onDegraded: onDegraded && report };
+}
