@@ -12,6 +12,16 @@ import type { Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
+import type { MergedPage } from "../pages/merge-pages.ts";
+import {
+  listingQuorumOf,
+  type PagePlan,
+  type PageQuery,
+  type PageReply,
+  type PageSource,
+} from "../pages/pending-page.ts";
+import { PendingRange } from "../pages/range.ts";
+import { staleRowsOf } from "../pages/stale-rows.ts";
 import {
   type RequestDeps,
   requestDefaultsOf,
@@ -22,19 +32,9 @@ import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { noVersions } from "../versions/versions.ts";
-import type { MergedPage } from "./merge-pages.ts";
-import {
-  listingQuorumOf,
-  type PagePlan,
-  type PageQuery,
-  type PageReply,
-  type PageSource,
-} from "./pending-page.ts";
-import { PendingRange } from "./range.ts";
 import { sendReadRepair } from "./read-repair.ts";
 import { emptyDigest, isDegradedRead, type ReplicaRead } from "./read-replies.ts";
 import { isOverdueEarly, lastReadStep, nextReadStep, type ReadQuorum } from "./read-step.ts";
-import { staleRowsOf } from "./stale-rows.ts";
 
 /** The plan has one quorum, so each source lists its index instead of the partition. */
 const onlyQuorum: readonly number[] = [0];
