@@ -6,6 +6,7 @@ import { faultsBenchmark } from "./cluster/faults/suite.ts";
 import { keySizeBenchmark } from "./cluster/key-size.ts";
 import { overloadBenchmark } from "./cluster/overload/suite.ts";
 import { redisBenchmark } from "./cluster/redis/suite.ts";
+import { rowsBenchmark } from "./cluster/rows/suite.ts";
 import { scaleBenchmark } from "./cluster/scale/suite.ts";
 import { scaleOutBenchmark } from "./cluster/scale-out/suite.ts";
 import { speedBenchmark } from "./cluster/speed.ts";
@@ -28,6 +29,7 @@ export const checkoutProgram: BenchProgram = {
     openBenchmark,
     bulkBenchmark,
     speedBenchmark,
+    rowsBenchmark,
     faultsBenchmark,
     overloadBenchmark,
     cpuBenchmark,

@@ -39,6 +39,8 @@ test.runIf(isLongRun).for([
   [`open ${short} --no-peers`, /^scan of 20, 1 at once \(calls\/s\) +[1-9]/m],
   [`bulk ${short} --n 2000`, /^restore \(keys\) +[1-9]/m],
   [`bulk count pop-short ${short} --n 2000 --cluster --no-peers`, /^pop-short \(calls\) +[1-9]/m],
+  [`cluster rows ${short} --channels 1 --no-peers`, /^messages between nodes +2/m],
+  [`cluster rows ${short} --channels 1 --nodes 0 --long 2000`, /^reads per second +[1-9]/m],
   ["key-size --n 1000", /^4096 B values: [\d.]+ B a key on disk/m],
   [`redis pipelines ${warm}`, /^5 nodes, 4 × SET +[1-9]/m],
   [`scale-out get ${warm} --nodes 3 --age 0`, /^3 nodes( +[\d.,]+){11}$/m],

@@ -17,7 +17,7 @@ export const clientTopics = [
   [
     "Scans",
     names(
-      "ResumableScan ScanOptions KeyBounds OrderedScanOptions KeyScanOptions EntryScanOptions CountOptions",
+      "ResumableScan ScanOptions KeyBounds OrderedScanOptions KeyScanOptions RowReadOptions EntryScanOptions CountOptions",
     ),
   ],
   [
