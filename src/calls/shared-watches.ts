@@ -10,6 +10,9 @@
  * behind leaves it, and resumes from its position when it next asks for an event.
  */
 
+import { fromLatin1 } from "../../native-free-engine/base/change-log.ts";
+import { checkPartitionKey } from "../core/base/rows.ts";
+import { throwIfFailed } from "./transaction-operations.ts";
 import { WatchCursors } from "./watch-cursor.ts";
 import {
   Group,
@@ -29,9 +32,11 @@ export class SharedWatches {
     this.#options = options;
   }
 
-  /** Throws if the cursor is invalid. The watch starts at the first `take`. */
+  /** Throws if the cursor or a partition key is invalid. The watch starts at the first `take`. */
   subscribe(target: WatchTarget, cursor: unknown): Subscriber {
     const { host, bucket, selection, changesOnly } = target;
+    for (const key of selection.keys ?? [selection.prefix ?? ""])
+      throwIfFailed(checkPartitionKey(bucket, fromLatin1(key)));
     const cursors = new WatchCursors(bucket, selection);
     const position = cursor === undefined ? undefined : cursors.format(cursors.parse(cursor));
     const name = `${cursors.identity} ${changesOnly} ${host.timeoutMs}`;

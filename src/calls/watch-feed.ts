@@ -32,6 +32,7 @@ import type { NodeId, Partition } from "../core/base/ids.ts";
 import { keyOf, partitionOf } from "../core/base/key.ts";
 import { keyRangeOf } from "../core/base/key-range.ts";
 import { pageKeysMax } from "../core/base/limits.ts";
+import { rowPrefixOf } from "../core/base/rows.ts";
 import { type LogPosition, pollReplyMs } from "../core/base/watch-poll.ts";
 import type { CommandOf, Result, ResultOf } from "../core/commands.ts";
 import { decodeUnverifiedContext } from "../core/protocol/signed-context.ts";
@@ -457,9 +458,13 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   }
 
   #partitionsIn(ring: RingState): Iterable<Partition> {
-    const { keys } = this.#selection;
+    if (this.#partitions !== undefined) return this.#partitions;
+    const { prefix = "" } = this.#selection;
+    // A prefix within one partition key has the partition of its rows.
+    const rowPrefix = rowPrefixOf(this.#bucket, keyRangeOf({ prefix: fromLatin1(prefix) }));
+    const keys = this.#selection.keys ?? (rowPrefix && [prefix]);
     if (keys === undefined) return ring.owners.keys();
-    this.#partitions ??= [...new Set(Array.from(keys, (key) => this.#partitionOf(key, ring)))];
+    this.#partitions = [...new Set(Array.from(keys, (key) => this.#partitionOf(key, ring)))];
     return this.#partitions;
   }
 
