@@ -7,6 +7,7 @@ import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin, type AdminDeps } from "./admin/admin.ts";
 import { type HealthIssue, knownIssues } from "./admin/health-issues.ts";
 import type { ReportDeps } from "./admin/report.ts";
+import { checkRowSupport } from "./admin/row-support.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./base/background-budget.ts";
@@ -69,6 +70,7 @@ import { withMergeRules } from "./requests/merge-rules.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { consistentBucketsOf, homeOwnersOf } from "./ring/consistent-buckets.ts";
+import { isUnsupportedBucket } from "./ring/features.ts";
 import { removedOwnersOf } from "./ring/removals.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { isSoleMember, type RingState } from "./ring/ring-state.ts";
@@ -475,6 +477,7 @@ export class Node implements EffectSink {
   readDirectly(now: Millis, key: Key, store: DirectStore): ResultOf<"found"> | undefined {
     this.#backgroundBudget.onClientRequest();
     if (this.#epochs.unsavedRing !== undefined) return undefined;
+    if (isUnsupportedBucket(this.#ring.state, key.bucket)) return undefined;
     return this.#consistentKeys.readDirectly(now, key, store);
   }
 
@@ -482,6 +485,7 @@ export class Node implements EffectSink {
   planDirectPage(command: CommandOf<"range">): SolePage | undefined {
     this.#backgroundBudget.onClientRequest();
     if (this.#epochs.unsavedRing !== undefined || command.r !== undefined) return undefined;
+    if (isUnsupportedBucket(this.#ring.state, command.bucket)) return undefined;
     const page = this.#coordinator.planSolePage(command);
     return page?.isConsistent ? page : undefined;
   }
@@ -617,12 +621,14 @@ export class Node implements EffectSink {
       this.#backgroundBudget.onClientRequest();
     const state = this.#ring.selfState;
     const refusal = this.#checkUnsavedRing(command);
+    const unsupported = checkRowSupport(this.#ring.state, command);
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));
     } else if (state === "joining") {
       const message = `node ${this.#self} is waiting to join; run "kvctl commit" on a member`;
       answer(failed("NOT_READY", message));
-    } else if (command.kind === "admin") this.#admin.request(command, by, answer);
+    } else if (unsupported !== undefined) answer(unsupported);
+    else if (command.kind === "admin") this.#admin.request(command, by, answer);
     else if (this.#rebalancer.isRetiring) {
       const problem = `node ${this.#self} has handed over its data and is leaving`;
       answer(failed("NOT_READY", `${problem}; retry on another node`));

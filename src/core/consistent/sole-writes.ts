@@ -25,6 +25,7 @@ import type { NodeContext } from "../node-context.ts";
 import { endWrite, type KeyQueue } from "../requests/key-queues.ts";
 import { validateUpdate } from "../requests/validate.ts";
 import { findBucket } from "../ring/buckets.ts";
+import { isUnsupportedBucket } from "../ring/features.ts";
 import { addToDecimal } from "../updates/counter.ts";
 import { absentKey, applyUpdate, type Update, type UpdateContext } from "../updates/update.ts";
 import { stampOf } from "../versions/ballots.ts";
@@ -93,7 +94,8 @@ export class SoleWrites {
   start(now: Millis, call: PageWrite): void {
     const { state } = this.#deps.ring();
     const consistency = findBucket(state, call.bucket)?.consistency;
-    const mayWrite = consistency !== undefined && !consistency.pending && isSole(this.#deps);
+    const isReady = consistency !== undefined && !consistency.pending;
+    const mayWrite = isReady && isSole(this.#deps) && !isUnsupportedBucket(state, call.bucket);
     const page: RunningPage = {
       call,
       startedAt: now,

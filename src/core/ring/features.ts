@@ -10,6 +10,7 @@
  * branch with the old behaviour.
  */
 import { type Failed, failed } from "../base/failure.ts";
+import { isRowBucket } from "../base/rows.ts";
 import type { RingState } from "./ring-state.ts";
 
 export interface Feature {
@@ -99,3 +100,8 @@ export const expiryHorizons: Feature = { protocol: 7, release: "0.7.0" };
 
 /** In a bucket whose name ends in `@rows`, the keys with one partition key share their owners (base/rows.ts). */
 export const rowBuckets: Feature = { protocol: 7, release: "0.7.0" };
+
+/** Whether `bucket` is a row bucket, and the cluster does not support those yet. */
+export function isUnsupportedBucket(ring: RingState, bucket: string): boolean {
+  return !supports(ring, rowBuckets) && isRowBucket(bucket);
+}
