@@ -19,6 +19,7 @@ const sets = [
   "handoff",
   "anti-entropy",
   "ring",
+  "rows",
   "transfer",
   "tombstone-gc",
   "health",

@@ -1,9 +1,12 @@
 /** Listings within one partition key of a row bucket. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import { keyOf } from "../../../src/core/base/key.ts";
+import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
+import { keyRangeOf } from "../../../src/core/base/key-range.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
+import { isolateGroup, type OwnerSwitch, proposedOwnerSwitches } from "../faults/moves.ts";
 import { SimCluster } from "../harness/cluster.ts";
+import { keyFrom } from "../harness/workload.ts";
 import { ClientNetwork } from "./client-network.ts";
 
 const name = "chat@rows";
@@ -102,3 +105,132 @@ test("a side without an owner pages through its hints in both directions", () =>
     await cluster.run(30_000);
     expect(await list(chat)).toEqual({ keys: rowsFrom(1_000, 399), degraded: [] });
   }));
+
+/** Records the messages between nodes whose kind matches. */
+function recordMessages(cluster: SimCluster, kinds: RegExp): string[] {
+  const sent: string[] = [];
+  cluster.onEffect = (node, effect) => {
+    if (effect.kind === "send" && effect.to !== node && kinds.test(effect.message.kind))
+      sent.push(effect.message.kind);
+  };
+  return sent;
+}
+
+const repairCount = ({ notices }: SimCluster): number =>
+  notices.filter(({ notice }) => notice.kind === "read-repair").length;
+
+test.each([3, 9, 30])("the last 50 rows take two messages on %i nodes", (nodes) =>
+  runRows(nodes, {}, async ({ cluster, via, write, list }) => {
+    const chat = await via([1], "aware");
+    await write(chat, rowsFrom(100, 80));
+    await cluster.run(1_000);
+    const sent = recordMessages(cluster, /^(range|read|list|forward)/);
+    expect((await list(chat, { reverse: true, limit: 50 })).keys).toHaveLength(50);
+    expect(sent).toEqual(["range", "range-reply"]);
+  }),
+);
+
+test.each([{}, { consistent: true }])(
+  "a paused owner delays a row read by under 100 ms in %j",
+  (settings) =>
+    runRows(5, settings, async ({ cluster, owners, via, write, list }) => {
+      const chat = await via([owners[0]]);
+      await write(chat, rowsFrom(100, 5));
+      for (const paused of owners.slice(1)) {
+        await cluster.run(15_000);
+        cluster.freeze(paused);
+        for (let i = 0; i < 5; i++) {
+          const startedAt = cluster.timeline.now;
+          expect(await list(chat)).toEqual({ keys: rowsFrom(100, 5), degraded: [] });
+          expect(cluster.timeline.now - startedAt).toBeLessThan(100);
+        }
+        cluster.thaw(paused);
+      }
+    }),
+);
+
+describe("an owner that has missed rows", () => {
+  /** Keeps the rows from the last owner, and then lets it receive only read repairs. */
+  async function missRows({ cluster, owners, via, write }, count: number) {
+    const chat = await via([owners[0]]);
+    cluster.intercept = (_from, to, message) =>
+      to === owners[2] && /^(write|hints|tree)/.test(message.kind) && !message.repair;
+    await write(chat, rowsFrom(100, count));
+    return chat;
+  }
+
+  test("gets at most 64 of them from one row read", () =>
+    runRows(3, {}, async (scenario) => {
+      const { cluster, list } = scenario;
+      const chat = await missRows(scenario, 100);
+      await cluster.run(1_500);
+      for (const expected of [64, 100, 100]) {
+        expect((await list(chat, { r: 3 })).keys).toEqual(rowsFrom(100, 100));
+        await cluster.run(200);
+        expect(repairCount(cluster)).toBe(expected);
+      }
+    }));
+
+  test("gets none from a listing of keys, which has no values", () =>
+    runRows(3, {}, async (scenario) => {
+      const { cluster, settle } = scenario;
+      const chat = await missRows(scenario, 5);
+      await cluster.run(1_500);
+      expect(await settle(chat.keys({ prefix, r: 3 }).toArray())).toEqual(rowsFrom(100, 5));
+      expect(repairCount(cluster)).toBe(0);
+    }));
+
+  test("gets none that were written within the last second", () =>
+    runRows(3, {}, async (scenario) => {
+      const chat = await missRows(scenario, 5);
+      expect((await scenario.list(chat, { r: 3 })).keys).toEqual(rowsFrom(100, 5));
+      expect(repairCount(scenario.cluster)).toBe(0);
+    }));
+});
+
+test("a row read is degraded while its only other owner is catching up", () =>
+  runRows(3, {}, async ({ cluster, owners, via, write, list }) => {
+    const chat = await via([owners[0]]);
+    await write(chat, rowsFrom(100, 5));
+    await cluster.stop(owners[2]);
+    cluster.intercept = (from, _to, message) => {
+      if (message.kind === "range-reply" && from === owners[1])
+        Object.assign(message, { isCatchingUp: true });
+      return false;
+    };
+    await cluster.run(10_000);
+    expect(await list(chat)).toEqual({ keys: rowsFrom(100, 5), degraded: [prefix] });
+  }));
+
+test("old owners that missed the end of a move fail a strict row read", async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 6, partitions: 16 });
+  await cluster.start();
+  let move: OwnerSwitch | undefined;
+  cluster.beforeEffect = (node, effect) => {
+    if (move !== undefined) return;
+    [move] = proposedOwnerSwitches(cluster, node, effect);
+    if (move !== undefined) isolateGroup(cluster, [move.outgoing, move.staying]);
+  };
+  await cluster.join(1);
+  await cluster.runUntil(() => move !== undefined);
+  const partition = partitionOf(keyFrom(move!.key), 16);
+  const moving = Array.from({ length: 200 }, (_, i) => Buffer.from(`channel:${i}/`)).find(
+    (one) => partitionOf(keyOf(name, one), 16) === partition,
+  );
+  const range = keyRangeOf({ prefix: moving });
+  const read = { kind: "range", bucket: name, range, reverse: false, keysOnly: false, limit: 5 };
+  const resultAt = (node: NodeId, options: object) =>
+    cluster.runRequest(node, { ...read, deadlineMs: 2_000, ...options });
+  await cluster.run(200);
+  expect(await resultAt(move!.outgoing, { isSloppy: true })).toMatchObject({ kind: "page" });
+  expect(await resultAt(move!.outgoing, { strict: true })).toMatchObject({ kind: "failed" });
+  // The pending owners reply again, but from an epoch that the old owners cannot fetch.
+  cluster.intercept = (_from, to, message) =>
+    [move!.outgoing, move!.staying].includes(to) && "state" in message;
+  cluster.network.heal();
+  await cluster.run(5_000);
+  expect(await resultAt(move!.outgoing, { strict: true })).toMatchObject({ kind: "failed" });
+  cluster.intercept = () => false;
+  await cluster.run(20_000);
+  expect(await resultAt(move!.staying, { strict: true })).toMatchObject({ kind: "page" });
+});
