@@ -19,7 +19,13 @@ test("random runs send batches of several keys, and split both kinds", async () 
   const splits = [PendingGet, PendingPut].map(({ prototype }) =>
     vi.spyOn(prototype as never, "splitOff"),
   );
-  const run = { nodes: 4, consistent: false, seconds: 4, with: ["contexts", "loss", "crash"] };
+  const run = {
+    nodes: 4,
+    consistent: false,
+    rows: false,
+    seconds: 4,
+    with: ["contexts", "loss", "crash"],
+  };
   const sent = { reads: 0, writes: 0 };
   const hasSplitBoth = () => splits.every(({ mock }) => mock.calls.length > 0);
   for (let seed = 1; seed <= 12 && !hasSplitBoth(); seed++) {

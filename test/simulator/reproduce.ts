@@ -10,6 +10,7 @@ export function reproCommand(options: RunOptions): string {
   if (options.lasting !== undefined) args.push(`--lasting ${options.lasting}`);
   if (options.consistent) args.push("--consistent");
   if (options.sole) args.push("--sole");
+  if (options.rows !== undefined) args.push(options.rows ? "--rows" : "--no-rows");
   if (options.protocol !== undefined) args.push(`--protocol ${options.protocol}`);
   if (options.idleDays !== undefined) args.push(`--idle-days ${options.idleDays}`);
   if (enabled.length > 0) args.push(`--with ${enabled.join(",")}`);

@@ -31,6 +31,8 @@ export interface RunOptions {
   readonly consistent?: boolean | undefined;
   /** Starts with the cluster that `open` creates: one member, n = 3 and consistent buckets. */
   readonly sole?: boolean | undefined;
+  /** Whether most buckets are row buckets. A run that starts at the previous protocol has none. */
+  readonly rows?: boolean | undefined;
   /** The cluster protocol at the start. A run that starts at the previous one switches during its calls. */
   readonly protocol?: number | undefined;
   /** Days without requests between convergence and the final checks. */
@@ -235,6 +237,7 @@ export function chooseSituation(options: RunOptions): Situation {
   const hasConsistent = buckets.includes("consistent") || buckets.includes("redis");
   const hasOverload = !hasLoad && stream("overload").below(10) === 0;
   const operations = override(operationNames, [
+    "row-read",
     pick("write", ["set", "set", "set", "increment", "modify", "setMany"]),
     ...subset(operationNames, usesAllOperations ? 100 : pick("operations", [10, 25, 50])),
     ...(hasOverload ? ["call-burst"] : []),
@@ -286,9 +289,11 @@ export function chooseSituation(options: RunOptions): Situation {
       : pick("seconds", hasSteadyPhase && !focus?.endsWith("remove") ? [4, 6] : [6, 8, 12]));
   const steadySeconds = lasting ? 16 : hasSteadyPhase ? 12 : 0;
   // A single node switches as soon as it starts. One in seven of the others is one seed in eight.
-  const startsAtPrevious = nodes > 1 && stream("previous protocol").below(7) === 0;
+  const startsAtPrevious = nodes > 1 && !options.rows && stream("previous protocol").below(7) === 0;
   const protocol = options.protocol ?? (startsAtPrevious ? protocolVersionMin : protocolVersionMax);
   const switchAfterMs = stream("switch time").below((seconds + steadySeconds) * 1_000 + 1);
+  // Four in seven of the runs that start at the newest protocol are half of all seeds.
+  const hasRows = protocol === protocolVersionMax && (options.rows ?? stream("rows").below(7) < 4);
   return {
     switchAfterMs: protocol === protocolVersionMax ? undefined : switchAfterMs,
     cluster: {
@@ -354,7 +359,8 @@ export function chooseSituation(options: RunOptions): Situation {
     gc,
     buckets,
     allowsOrdinary: gc !== "eager",
-    operations,
+    hasRows,
+    operations: operations.filter((name) => hasRows || name !== "row-read"),
     changes,
     faults,
     focus: focus ?? lasting,
@@ -372,7 +378,7 @@ export function describeSituation({ cluster, buckets, gc, ...rest }: Situation):
   return [
     `nodes in ${dcs.join(" ")}, n=${n}, ${partitions} partitions, durability ${durability}, ${gc} GC, syncs of up to ${cluster.diskMsMax} ms, ${cluster.cpuMsPerKey} ms of CPU time per key`,
     `protocol ${cluster.protocol}${rest.switchAfterMs === undefined ? "" : `, which may switch after ${rest.switchAfterMs} ms`}`,
-    `buckets: ${buckets.join(" ")}; clients' clock: ${rest.clientClockMs} ms`,
+    `buckets: ${buckets.join(" ")}${rest.hasRows ? ", mostly with rows" : ""}; clients' clock: ${rest.clientClockMs} ms`,
     `operations: ${rest.operations.join(" ")}`,
     ...(rest.load ? [`load: ${JSON.stringify(rest.load)}`] : []),
     ...(rest.operations.includes("call-burst") ? [`burst: ${JSON.stringify(rest.burst)}`] : []),

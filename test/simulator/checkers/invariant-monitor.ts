@@ -17,6 +17,7 @@ import { parseFields } from "../../../src/core/updates/json-object.ts";
 import { lockSiblingOf } from "../../../src/core/versions/locks.ts";
 import type { Dot, Versions } from "../../../src/core/versions/versions.ts";
 import { forEachOutcome, type TestWork } from "../../core/harness/single-writes.ts";
+import { keysIn } from "../harness/key-traffic.ts";
 import { Exemptions } from "../model/exemptions.ts";
 import { DurabilityChecker } from "./durability-checker.ts";
 import { OverwriteObserver } from "./overwrite-observer.ts";
@@ -100,7 +101,7 @@ export class InvariantMonitor {
     // A poll waits by design. client/real-clients.ts checks that none outlasts its watch.
     if (!isOrdinary() || command.kind === "changes") return onReply;
     if (command.kind === "put") this.sets.onRequest(command);
-    if ("key" in command) this.strictQuorums.onRequest(node, command.key);
+    for (const key of keysIn(command)) this.strictQuorums.onRequest(node, key);
     const checkReply = this.replies.onRequest(node, command, isOrdinary);
     return (result) => {
       checkReply(result);

@@ -93,9 +93,10 @@ export class StrictQuorums {
     );
   }
 
-  /** Whether the strict quorums of all requests for the key have overlapped so far. */
-  haveOverlapped(key: Key): boolean {
-    const nodes = [...(this.#entryNodes.get(toMapKey(key)) ?? [])];
+  /** Whether the strict quorums of all requests for the key, and of the row reads of `rowPrefix`, have overlapped so far. */
+  haveOverlapped(key: Key, rowPrefix = key): boolean {
+    const requested = [...new Set([key, rowPrefix])];
+    const nodes = requested.flatMap((one) => [...(this.#entryNodes.get(toMapKey(one)) ?? [])]);
     const dcs = new Set(nodes.map((id) => this.#dcs.get(id)));
     return (
       !this.#exemptions.applies("strict-several-dcs", dcs.size > 1) &&

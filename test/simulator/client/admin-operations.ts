@@ -23,12 +23,17 @@ function adminAttempt({ via }: Caller, operation: string): Attempt {
   return { operation, access: "admin", timeoutMs: deadlineMsDefault, via };
 }
 
+function newBucketName(caller: Caller): string {
+  const hasRows = caller.situation.hasRows && caller.chance(85);
+  return `b${caller.model.newId()}${hasRows ? "@rows" : ""}`;
+}
+
 /** Adds the bucket to the model. After a failure its kind is unknown, so it is never used. */
 export async function createBucket(
   caller: Caller,
   operation: string,
   kind: BucketKind,
-  name = kind === "redis" ? "redis0" : `b${caller.model.newId()}`,
+  name = kind === "redis" ? "redis0" : newBucketName(caller),
   keys: ModelKey[] = [],
 ): Promise<ModelBucket | undefined> {
   const { model, network, client } = caller;

@@ -29,6 +29,8 @@ export interface CallMix {
   /** A TTL is 50 ms plus a random time below this. Default: 3,000. */
   readonly ttlSpreadMs?: number;
   readonly buckets: readonly BucketKind[];
+  /** Whether most buckets are row buckets. */
+  readonly hasRows?: boolean;
   readonly operations?: readonly string[];
   /** Whether a bucket may be ordinary when it is created again. */
   readonly allowsOrdinary: boolean;
@@ -47,6 +49,8 @@ export interface CallerDeps {
 }
 
 const hotKeys = 2;
+/** The partition keys of a row bucket. The first is a prefix of the others, whose rows sort before and after its own. */
+export const partitionKeys = ["k", "k5", "k-"];
 
 export class Caller {
   readonly model: Model;
@@ -113,19 +117,44 @@ export class Caller {
     const last = bucket.groups.at(-1);
     if (last?.every((key) => key.hasAmountsLeft)) return last;
     const grouped = bucket.groups.flat();
-    const free = bucket.keys.filter((key) => key.hasAmountsLeft && !grouped.includes(key));
+    const prefix = bucket.hasRows && this.chance(75) ? this.pickRowPrefix(bucket) : undefined;
+    const free = bucket.keys.filter(
+      (key) => key.hasAmountsLeft && !grouped.includes(key) && key.name.startsWith(prefix ?? ""),
+    );
     const length = 3 + this.random.below(3);
-    const group = Array.from({ length }, (_, i) => free[i] ?? this.#addKey(bucket));
+    const group = Array.from(
+      { length },
+      (_, i) => free[i] ?? this.#addKey(bucket, undefined, prefix),
+    );
     bucket.groups.push(group);
     return group;
   }
 
-  #addKey(bucket: ModelBucket, encoding?: Encoding): ModelKey {
+  /** Returns a partition key and its `/`. Prefers that of the bucket's first key, which is a hot key. */
+  pickRowPrefix(bucket: ModelBucket): string {
+    const [hot] = /^.*\//.exec(bucket.keys[0]?.name ?? "") ?? [];
+    return (this.chance(40) ? hot : undefined) ?? `${this.pick(partitionKeys)}/`;
+  }
+
+  /** In a row bucket, one key in ten has no `/`. The first of those is the partition key of other rows. */
+  #newKeyName(bucket: ModelBucket, rowPrefix: string | undefined): string {
+    const name = `k${this.random.below(10)}-${this.model.newId()}`;
+    if (!bucket.hasRows) return name;
+    if (rowPrefix !== undefined || this.chance(90))
+      return (rowPrefix ?? this.pickRowPrefix(bucket)) + name;
+    // A value of a dropped bucket with the same name may have survived.
+    const isUsed = this.model.buckets.some(
+      (one) => one.name === bucket.name && one.keys.some((key) => key.name === partitionKeys[0]),
+    );
+    return isUsed ? name : partitionKeys[0]!;
+  }
+
+  #addKey(bucket: ModelBucket, encoding?: Encoding, rowPrefix?: string): ModelKey {
     const encodings: Encoding[] =
       bucket.kind === "union" ? ["array"] : ["decimal", "decimal", "decimal", "padded"];
     if (isPatchable(bucket) && this.situation.operations?.includes("patch"))
       encodings.push("object", "object");
-    const name = `k${this.random.below(10)}-${this.model.newId()}`;
+    const name = this.#newKeyName(bucket, rowPrefix);
     const added = new ModelKey(name, encoding ?? this.pick(encodings)!);
     bucket.keys.push(added);
     return added;
@@ -153,6 +182,11 @@ export class Caller {
     const timeoutMs = isImpatient ? 100 + this.random.below(900) : usualMs;
     const { isFixedRate } = this.situation;
     return { operation, access, timeoutMs, isFixedRate, via: this.via, dc: this.#dc };
+  }
+
+  /** Makes some writes of an ordinary row bucket strict, because a strict row read must see those. */
+  withStrictness(attempt: Attempt, bucket: ModelBucket): Attempt {
+    return { ...attempt, isStrict: bucket.hasRows && !bucket.isConsistent && this.chance(40) };
   }
 
   handleOf({ name }: ModelBucket): Bucket<string> {

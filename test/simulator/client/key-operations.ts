@@ -53,13 +53,15 @@ export function lastVersionOf({ calls }: ModelKey): string | undefined {
 
 function set(caller: Caller, name: string, bucket: ModelBucket, isConditional = false) {
   const key = caller.pickKey(bucket);
-  const [attempt, amount] = [caller.newAttempt(name, "write"), key.nextAmount()];
+  const attempt = caller.withStrictness(caller.newAttempt(name, "write"), bucket);
+  const amount = key.nextAmount();
   const ttlMs = caller.pickTtlMs();
   const version = caller.chance(50) ? lastVersionOf(key) : undefined;
   const condition = isConditional ? (version === undefined ? "absent" : { version }) : undefined;
   const { timeoutMs } = attempt;
   const options = {
     timeoutMs,
+    strict: attempt.isStrict,
     ttlMs: ttlMs || never,
     ...(isConditional && { ifVersion: version }),
   };
@@ -211,10 +213,15 @@ export const keyOperations: Record<string, Operation> = {
   ),
 
   delete: onKey((caller, name, bucket) => {
-    const [attempt, key] = [caller.newAttempt(name, "delete"), caller.pickKey(bucket)];
+    const attempt = caller.withStrictness(caller.newAttempt(name, "delete"), bucket);
+    const key = caller.pickKey(bucket);
     const version = bucket.isConsistent && caller.chance(30) ? lastVersionOf(key) : undefined;
     const request: KeyRequest = { kind: "delete", condition: version ? { version } : undefined };
-    const options = { timeoutMs: attempt.timeoutMs, ...(version && { ifVersion: version }) };
+    const options = {
+      timeoutMs: attempt.timeoutMs,
+      strict: attempt.isStrict,
+      ...(version && { ifVersion: version }),
+    };
     return caller.call(attempt, [bucket, key], request, async () => ({
       isDegraded: (await caller.handleOf(bucket).delete(key.name, options)).degraded,
     }));

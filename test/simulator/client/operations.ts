@@ -37,6 +37,7 @@ export const operationNames = [...Object.keys(operations), ...Object.keys(worklo
 export function weightOf(name: string): number {
   if (name in adminOperations || name === "clear" || name === "backup") return 1;
   if (name === "atomic-burst") return 4;
+  if (name === "row-read") return 16;
   if (name.endsWith("atomic")) return name === "atomic" ? 16 : 8;
   return name in rangeOperations || name === "watch" || name.startsWith("redis-") ? 4 : 16;
 }

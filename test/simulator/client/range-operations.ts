@@ -1,8 +1,15 @@
 /** The client's calls on ranges of keys: scans, `count`, `clear`, and the reads of an export and a backup. */
-import type { ExportedEntry } from "../../../src/client/api.ts";
+import type { CountOptions, ExportedEntry } from "../../../src/client/api.ts";
+import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { deadlineMsDefault } from "../../../src/core/base/limits.ts";
 import type { Attempt } from "../model/attempt.ts";
-import { type ModelBucket, type ModelKey, numbersIn, type Observation } from "../model/history.ts";
+import {
+  type ModelBucket,
+  type ModelKey,
+  numbersIn,
+  type Observation,
+  rowPrefixIn,
+} from "../model/history.ts";
 import type { Caller } from "./caller.ts";
 import { type Operation, observeFound } from "./key-operations.ts";
 
@@ -18,14 +25,28 @@ export type Listed = ReadonlyMap<string, Observation>;
 
 const utf8 = { keyEncoding: "utf8" } as const;
 
-function pickRange(caller: Caller): Range {
+/** In a row bucket, `rowPercent` of the ranges stay within one partition key. */
+export function pickRange(caller: Caller, bucket: ModelBucket | undefined, rowPercent = 70): Range {
   const bound = `k${caller.random.below(10)}`;
   const limit = 1 + caller.random.below(8);
   const ordered: Range[] = [
     { gte: bound, limit },
     { reverse: true, limit },
   ];
-  return caller.pick<Range>([{}, {}, { prefix: bound }, ...ordered])!;
+  const range = caller.pick<Range>([{}, {}, { prefix: bound }, ...ordered])!;
+  return bucket === undefined ? range : narrowToRows(caller, bucket, range, rowPercent);
+}
+
+/** In a row bucket, moves the range into one partition key with a probability of `percent`. */
+function narrowToRows(caller: Caller, bucket: ModelBucket, range: Range, percent: number): Range {
+  if (!bucket.hasRows || !caller.chance(percent)) return range;
+  const rowPrefix = caller.pickRowPrefix(bucket);
+  const { prefix = "", gte } = range;
+  return {
+    ...range,
+    prefix: rowPrefix + prefix,
+    ...(gte !== undefined && { gte: rowPrefix + gte }),
+  };
 }
 
 function isInRange(name: string, { prefix = "", gte = "" }: Range): boolean {
@@ -46,19 +67,74 @@ async function collect<T>(
   return listed;
 }
 
-/** Runs a listing in key order, and records a read of each key that it covered. */
-export async function list(
-  { model }: Caller,
-  attempt: Attempt,
+/** The options that make a listing strict, and report that it is degraded. */
+type RowOptions = Pick<CountOptions, "strict" | "onDegraded">;
+
+/**
+ * Runs a call on a range. Within one partition key, the progress rules judge a listing as a get of its
+ * rows, and a `clear` by the owners of those rows. Also returns what the call observed of every key.
+ */
+async function attemptOnRange<T>(
+  caller: Caller,
+  given: Attempt,
   bucket: ModelBucket,
   range: Range,
-  perform: () => Promise<Listed>,
+  perform: (options: RowOptions) => Promise<T>,
+) {
+  const { model, network } = caller;
+  const rowPrefix = rowPrefixIn(bucket, range.prefix);
+  const isRowRead = rowPrefix !== undefined && given.access === "read";
+  const isStrict = isRowRead && caller.chance(35);
+  const keys: ModelKey[] = [];
+  const subject = `${given.operation}${isStrict ? " (strict)" : ""} of ${bucket.name} ${JSON.stringify(range)}`;
+  const attempt: Attempt = {
+    ...given,
+    bucket,
+    subject,
+    ...(rowPrefix !== undefined && { rowPrefix, keys }),
+    ...(isRowRead && { kind: "get", isStrict }),
+  };
+  let isDegraded = false;
+  const onDegraded = (prefix: unknown): void => {
+    const isExpected = Buffer.from(prefix as string).toString() === rowPrefix && !isDegraded;
+    if (!isExpected || isStrict || bucket.isConsistent)
+      model.violations.push(`${subject} called onDegraded with ${prefix}`);
+    isDegraded = true;
+  };
+  const { result, ...settled } = await model.holding([bucket], () =>
+    model.attempt(attempt, async () => ({
+      value: await perform({ strict: isStrict, onDegraded }),
+      isDegraded,
+    })),
+  );
+  keys.push(...bucket.keys.filter(({ name }) => isInRange(name, range)));
+  const toKey = (name: string): Key => keyOf(bucket.name, Buffer.from(name));
+  const { strictQuorums } = network.cluster.monitor;
+  const observationOf = (some: readonly ModelKey[]): Observation => ({
+    isDegraded,
+    seesStrictWrites:
+      isStrict &&
+      !bucket.isConsistent &&
+      some.every(({ name }) => strictQuorums.haveOverlapped(toKey(name), toKey(rowPrefix))),
+  });
+  return { ...settled, result: result?.value, attempt, keys, observationOf };
+}
+
+/** Runs a listing in key order, and records a read of each key that it covered. */
+export async function list(
+  caller: Caller,
+  given: Attempt,
+  bucket: ModelBucket,
+  range: Range,
+  perform: (options: RowOptions) => Promise<Listed>,
 ): Promise<void> {
-  const { result, start, end } = await model.holding([bucket], () =>
-    model.attempt(
-      { ...attempt, bucket, subject: `${attempt.operation} of ${bucket.name}` },
-      perform,
-    ),
+  const { model } = caller;
+  const { result, start, end, attempt, keys, observationOf } = await attemptOnRange(
+    caller,
+    given,
+    bucket,
+    range,
+    perform,
   );
   if (result === undefined) return;
   const names = [...result.keys()];
@@ -68,61 +144,79 @@ export async function list(
     model.violations.push(`${attempt.operation} of ${JSON.stringify(range)} returned [${names}]`);
   const last = names.length === range.limit ? names.at(-1) : undefined;
   const isCovered = ({ name }: ModelKey): boolean =>
-    isInRange(name, range) && (last === undefined || (range.reverse ? name >= last : name <= last));
-  for (const key of bucket.keys.filter(isCovered)) {
-    const observation = result.get(key.name) ?? { values: [] };
+    last === undefined || (range.reverse ? name >= last : name <= last);
+  for (const key of keys.filter(isCovered)) {
+    const observation = { ...observationOf([key]), ...(result.get(key.name) ?? { values: [] }) };
     model.record(key, attempt, { kind: "list", start, end, outcome: "ok", ...observation });
   }
 }
 
 /** Runs a call that deletes a range, and records it for each key of the range. */
 export async function clear(
-  { model }: Caller,
-  attempt: Attempt,
+  caller: Caller,
+  given: Attempt,
   bucket: ModelBucket,
   range: Range,
   perform: () => Promise<unknown>,
 ): Promise<void> {
-  const { start, end, outcome } = await model.holding([bucket], () =>
-    model.attempt(
-      { ...attempt, bucket, subject: `${attempt.operation} of ${bucket.name}` },
-      perform,
-    ),
+  const { start, end, outcome, attempt, keys } = await attemptOnRange(
+    caller,
+    { ...given, kind: "clear" },
+    bucket,
+    range,
+    perform,
   );
-  for (const key of bucket.keys.filter(({ name }) => isInRange(name, range)))
-    model.record(key, attempt, { kind: "clear", start, end, outcome });
+  for (const key of keys) caller.model.record(key, attempt, { kind: "clear", start, end, outcome });
 }
 
 export function scan(caller: Caller, name: string, bucket: ModelBucket, range: Range) {
   const attempt = caller.newAttempt(name, "read");
   const options = { ...range, ...utf8, timeoutMs: attempt.timeoutMs };
-  return list(caller, attempt, bucket, range, () =>
-    collect(caller.handleOf(bucket).scan(options), ([key, found]) => [
+  return list(caller, attempt, bucket, range, (rowOptions) =>
+    collect(caller.handleOf(bucket).scan({ ...options, ...rowOptions }), ([key, found]) => [
       key,
       { values: observeFound(bucket, found).values },
     ]),
   );
 }
 
+function listKeys(caller: Caller, name: string, bucket: ModelBucket, range: Range) {
+  const attempt = caller.newAttempt(name, "read");
+  const options = { ...range, ...utf8, timeoutMs: attempt.timeoutMs };
+  return list(caller, attempt, bucket, range, (rowOptions) =>
+    collect(caller.handleOf(bucket).keys({ ...options, ...rowOptions }), (key) => [
+      key,
+      { isListed: true },
+    ]),
+  );
+}
+
 /** Runs a count, and records it with the keys of its range. */
-async function count(caller: Caller, operation: string, bucket: ModelBucket): Promise<void> {
+async function count(
+  caller: Caller,
+  operation: string,
+  bucket: ModelBucket,
+  picked: Range,
+): Promise<void> {
   const { model } = caller;
   // Each key of the model starts with `k`. The check could not account for any other key.
-  const { reverse: _, ...range } = { prefix: "k", ...pickRange(caller) };
-  const attempt = caller.newAttempt(operation, "read");
-  const { result, start, end } = await model.holding([bucket], () =>
-    model.attempt({ ...attempt, bucket, subject: `${operation} of ${bucket.name}` }, () =>
-      caller.handleOf(bucket).count({ ...range, timeoutMs: attempt.timeoutMs }),
-    ),
+  const { reverse: _, ...range } = { prefix: "k", ...picked };
+  const given = caller.newAttempt(operation, "read");
+  const { result, start, end, attempt, keys, observationOf } = await attemptOnRange(
+    caller,
+    given,
+    bucket,
+    range,
+    (rowOptions) =>
+      caller.handleOf(bucket).count({ ...range, ...rowOptions, timeoutMs: given.timeoutMs }),
   );
   if (result === undefined) return;
   const keysOf = (one: ModelBucket) => one.keys.filter(({ name }) => isInRange(name, range));
-  const keys = keysOf(bucket);
   const withDropped = model.buckets.filter(({ name }) => name === bucket.name).flatMap(keysOf);
   const survivorsMax = new Set(withDropped.map(({ name }) => name)).size - keys.length;
-  const { timeoutMs = deadlineMsDefault } = attempt;
-  const call = { operation, timeoutMs, start, end, isFinal: model.isFinal };
-  const listing = { ...call, kind: "list", outcome: "ok" } as const;
+  const { timeoutMs = deadlineMsDefault, isStrict, rowPrefix } = attempt;
+  const call = { operation, timeoutMs, isStrict, rowPrefix, start, end, isFinal: model.isFinal };
+  const listing = { ...call, ...observationOf(keys), kind: "list", outcome: "ok" } as const;
   bucket.counts.push({ listing, count: result, limit: range.limit, keys, survivorsMax });
 }
 
@@ -137,22 +231,25 @@ function observeExported({ kind }: ModelBucket, entry: ExportedEntry): [string, 
 export const rangeOperations: Record<string, Operation> = {
   scan: (caller, name) => {
     const bucket = caller.pickBucket();
-    return bucket && scan(caller, name, bucket, pickRange(caller));
+    return bucket && scan(caller, name, bucket, pickRange(caller, bucket));
   },
 
   keys: (caller, name) => {
-    const [bucket, range] = [caller.pickBucket(), pickRange(caller)];
-    if (bucket === undefined) return undefined;
-    const attempt = caller.newAttempt(name, "read");
-    const options = { ...range, ...utf8, timeoutMs: attempt.timeoutMs };
-    return list(caller, attempt, bucket, range, () =>
-      collect(caller.handleOf(bucket).keys(options), (key) => [key, { isListed: true }]),
-    );
+    const bucket = caller.pickBucket();
+    const range = pickRange(caller, bucket);
+    return bucket && listKeys(caller, name, bucket, range);
   },
 
   count: (caller, name) => {
     const bucket = caller.pickBucket();
-    return bucket && count(caller, name, bucket);
+    return bucket && count(caller, name, bucket, pickRange(caller, bucket));
+  },
+
+  /** A `scan`, `keys` or `count` within one partition key. Every run with row buckets enables it. */
+  "row-read": (caller, name) => {
+    const bucket = caller.pickBucket(({ hasRows }) => hasRows);
+    const read = caller.pick([scan, scan, scan, listKeys, count])!;
+    return bucket && read(caller, name, bucket, pickRange(caller, bucket, 100));
   },
 
   clear: (caller, name) => {
@@ -161,7 +258,8 @@ export const rangeOperations: Record<string, Operation> = {
     const attempt = caller.newAttempt(name, "delete");
     // A prefix often matches no key that has a value, and a sole member then deletes no page.
     const isWhole = caller.chance(caller.network.cluster.ids.length === 1 ? 60 : 20);
-    const range = isWhole ? {} : { prefix: `k${caller.random.below(10)}` };
+    const picked = isWhole ? {} : { prefix: `k${caller.random.below(10)}` };
+    const range = narrowToRows(caller, bucket, picked, 70);
     return clear(caller, attempt, bucket, range, () =>
       caller.handleOf(bucket).clear({ ...range, timeoutMs: attempt.timeoutMs }),
     );

@@ -8,7 +8,7 @@ import { ModelKey } from "../model/history.ts";
 import type { Model, ModelWatcher } from "../model/model.ts";
 import type { Situation } from "../situation.ts";
 import { adminOperations, createBucket } from "./admin-operations.ts";
-import { Caller, type CallerDeps, type Target } from "./caller.ts";
+import { Caller, type CallerDeps, partitionKeys, type Target } from "./caller.ts";
 import type { ClientNetwork } from "./client-network.ts";
 import { keyOperations, readKeys, writeMany } from "./key-operations.ts";
 import { listenerOperations } from "./listener-operations.ts";
@@ -119,9 +119,10 @@ export class RealClients {
     };
     const deps = { ...this.#depsOf("fixed rate"), situation };
     const callers = this.#callers.map((caller) => caller.with(deps));
+    const rowReads = situation.operations.filter((name) => name === "row-read");
     for (let ms = fromMs; ms < toMs; ms += fixedRateIntervalMs) {
       const caller = callers[deps.random.below(callers.length)]!;
-      this.#runAfter(ms, caller, caller.pick(fixedRateOperations)!);
+      this.#runAfter(ms, caller, caller.pick([...fixedRateOperations, ...rowReads])!);
     }
   }
 
@@ -171,6 +172,8 @@ export class RealClients {
     const caller = await this.#newReader();
     for (const bucket of this.#model.openBuckets) {
       await this.#network.settle(scan(caller, "final scan", bucket, {}));
+      for (const key of bucket.hasRows ? partitionKeys : [])
+        await this.#network.settle(scan(caller, "final scan", bucket, { prefix: `${key}/` }));
       const locked = bucket.keys.filter(({ calls }) => calls.some((call) => call.transaction));
       const names = locked.map(({ name }) => `${bucket.name}/${name}`);
       this.#model.violations.push(...(await awaitUnlocked(this.#network.cluster, names)));
@@ -224,7 +227,11 @@ export class RealClients {
   #burstWhenOwnersChange(names: readonly string[]): void {
     const { cluster } = this.#network;
     const keyNames = names.filter(
-      (name) => name in keyOperations || name in listenerOperations || name.endsWith("atomic"),
+      (name) =>
+        name in keyOperations ||
+        name in listenerOperations ||
+        name.endsWith("atomic") ||
+        name === "row-read",
     );
     let [owners, bursts] = [JSON.stringify(cluster.newestRing.owners), 0];
     cluster.onNewRing = () => {

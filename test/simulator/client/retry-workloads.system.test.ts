@@ -8,7 +8,13 @@ import { expectRunToPass } from "../expect-run.ts";
 import { changeNames, faultNames } from "../faults/catalog.ts";
 import { operationNames } from "./operations.ts";
 
-const cluster = { nodes: 3, protocol: protocolVersionMax, consistent: false, seconds: 12 };
+const cluster = {
+  nodes: 3,
+  protocol: protocolVersionMax,
+  consistent: false,
+  seconds: 12,
+  rows: false,
+};
 
 test.each([
   ["owner-sets", [14, 56, 61]],

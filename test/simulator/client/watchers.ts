@@ -44,6 +44,11 @@ async function writeAndResume(caller: Caller, bucket: ModelBucket): Promise<void
   resume();
 }
 
+function pickPrefix(caller: Caller, bucket: ModelBucket): string {
+  const prefix = caller.pick(["", "", "k", `k${caller.random.below(10)}`])!;
+  return bucket.hasRows && caller.chance(75) ? caller.pickRowPrefix(bucket) + prefix : prefix;
+}
+
 interface KeyState {
   /** Undefined after a resume. */
   readonly state: string | undefined;
@@ -91,7 +96,7 @@ class SimWatcher implements ModelWatcher {
     this.#client = caller.client;
     this.#selection = caller.chance(35)
       ? { keys: caller.pickKeys(bucket, 4).map(({ name }) => name) }
-      : { prefix: caller.pick(["", "", "k", `k${caller.random.below(10)}`])! };
+      : { prefix: pickPrefix(caller, bucket) };
     this.#changesOnly = caller.chance(35);
     if (peer !== undefined) {
       [this.#bucket, this.#client] = [peer.#bucket, peer.#client];

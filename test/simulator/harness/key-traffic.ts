@@ -1,6 +1,7 @@
 /** Records which nodes have received a request for each key. They need not be its owners. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
-import { type Key, toMapKey } from "../../../src/core/base/key.ts";
+import { type Key, keyOf, toMapKey } from "../../../src/core/base/key.ts";
+import { rowPrefixOf } from "../../../src/core/base/rows.ts";
 import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import type { Command } from "../../../src/core/commands.ts";
 import type { StoreWork } from "../../../src/core/events.ts";
@@ -17,6 +18,7 @@ const readKinds: readonly (Command | Message)["kind"][] = [
   "read",
   "read-batch",
   "list-reply",
+  "range",
   "range-reply",
 ];
 
@@ -68,7 +70,13 @@ function append<T>(lists: Map<string, T[]>, key: Key, item: T): void {
   list.push(item);
 }
 
-function keysIn(request: Command | Message): Key[] {
+/** The keys that a request names. A row read names its row prefix, such as `k5/`. */
+export function keysIn(request: Command | Message): Key[] {
+  if (request.kind === "range") {
+    const { bucket, range } = "query" in request ? request.query : request;
+    const rowPrefix = rowPrefixOf(bucket, range);
+    return rowPrefix === undefined ? [] : [keyOf(bucket, rowPrefix)];
+  }
   if (request.kind === "write-batch") return request.writes.map(({ key }) => key);
   if (request.kind === "read-batch") return request.reads.map(({ key }) => key);
   if (request.kind === "hints") return request.entries.map(({ key }) => key);

@@ -25,6 +25,8 @@ export interface Attempt {
   readonly bucket?: ModelBucket;
   /** Default: the whole bucket. */
   readonly keys?: readonly ModelKey[];
+  /** The partition key and its `/`, for a row read or a `clear` within one partition key. */
+  readonly rowPrefix?: string | undefined;
   /** The key that stores the response of a write with an idempotency key. The write needs its owners too. */
   readonly responseKeys?: readonly Uint8Array[];
   readonly kind?: KeyRequest["kind"];

@@ -101,7 +101,7 @@ export class Circumstances {
     // Any node can coordinate a snapshot. If it fails, the owners' hold lasts 500 ms.
     const isHeld = this.promise === "latency" && bucket?.isConsistent;
     if (isHeld && this.conditions.endsSnapshotHold(this.call.start, end)) return spans;
-    const nodes = this.#withResponseKeys(linkedKeysOf(this.call)).flatMap((key) =>
+    const nodes = this.#withImpliedKeys(linkedKeysOf(this.call)).flatMap((key) =>
       this.conditions.nodesOf(key, this.#from, end),
     );
     const used = new Set([0, ...via, ...nodes]);
@@ -180,7 +180,8 @@ export class Circumstances {
   }
 
   hasVoterMajority(spans: readonly Span[]): boolean {
-    const call = { ...this.call, access: "admin", keys: [], responseKeys: [] } as const;
+    const withoutKeys = { keys: [], responseKeys: [], rowPrefix: undefined };
+    const call = { ...this.call, ...withoutKeys, access: "admin" } as const;
     return new Circumstances(call, this.promise, this.conditions).hasMajority(spans);
   }
 
@@ -192,12 +193,14 @@ export class Circumstances {
   #partitionsIn({ owners }: RingState): number[] {
     const { keys } = this.call;
     if (keys === undefined) return [...owners.keys()];
-    return this.#withResponseKeys(keys).map((key) => partitionOf(key, owners.length));
+    return this.#withImpliedKeys(keys).map((key) => partitionOf(key, owners.length));
   }
 
-  #withResponseKeys(keys: readonly { readonly name: string }[]): Key[] {
-    const { bucket, responseKeys = [] } = this.call;
+  /** Adds the keys of the call's responses, and its row prefix, which has the owners of every row. */
+  #withImpliedKeys(keys: readonly { readonly name: string }[]): Key[] {
+    const { bucket, responseKeys = [], rowPrefix } = this.call;
     const all = [...keys.map(({ name }) => Buffer.from(name)), ...responseKeys];
+    if (rowPrefix !== undefined) all.push(Buffer.from(rowPrefix));
     return all.map((bytes) => keyOf(bucket!.name, bytes));
   }
 

@@ -5,6 +5,7 @@
  * amount. A set stores its amount, and an increment, a patch or a `modify` adds it. The base-4 digits of a
  * value therefore name the writes that it contains, and a digit above 1 is a write that applied twice.
  */
+import { isRowBucket } from "../../../src/core/base/rows.ts";
 import { isPnCounter, numberOf } from "../../../src/core/updates/counter.ts";
 import type { Call } from "../consistent/model.ts";
 
@@ -43,6 +44,8 @@ export interface Observation extends Pick<Call, "existed" | "version"> {
   /** The result of a listing without values. */
   readonly isListed?: boolean | undefined;
   readonly isDegraded?: boolean | undefined;
+  /** Set for a strict row read if the key's strict quorums had overlapped until its end. */
+  readonly seesStrictWrites?: boolean | undefined;
 }
 
 export interface KeyCall
@@ -51,6 +54,9 @@ export interface KeyCall
     Pick<Call, "start" | "end" | "outcome" | "transaction"> {
   readonly operation: string;
   readonly timeoutMs: number;
+  readonly isStrict?: boolean | undefined;
+  /** The partition key and its `/`, for a row read or a `clear` within one partition key. */
+  readonly rowPrefix?: string | undefined;
   /** A read of converged replicas. */
   readonly isFinal?: boolean | undefined;
 }
@@ -142,9 +148,18 @@ export class ModelBucket {
     this.keys = keys;
   }
 
+  get hasRows(): boolean {
+    return isRowBucket(this.name);
+  }
+
   get isConsistent(): boolean {
     return this.kind === "consistent" || this.kind === "redis";
   }
+}
+
+/** Returns the partition key and its `/`, if all keys with `prefix` are rows of one partition key. */
+export function rowPrefixIn({ name }: { readonly name: string }, prefix = ""): string | undefined {
+  return isRowBucket(name) ? /^[^/]*\//.exec(prefix)?.[0] : undefined;
 }
 
 export function isPatchable({ kind }: ModelBucket): boolean {

@@ -192,7 +192,7 @@ class KeyRules {
    * expiry leaves the key absent.
    */
   #mustSee(read: KeyCall, write: KeyCall, isAbsent: boolean): boolean {
-    if (write.outcome !== "ok" || !this.#isBefore(write, read)) return false;
+    if (!this.#isCommittedBefore(write, read)) return false;
     const isFresh = this.#bucket.isConsistent || read.isFinal || this.#readsCopyOf(read, write);
     const begun = this.#writes.filter(({ start }) => start <= read.end);
     const mayRemove = (other: KeyCall): boolean =>
@@ -212,21 +212,47 @@ class KeyRules {
     );
   }
 
+  /** For a consistent row read, an unacknowledged write has also committed once a get has returned it. */
+  #isCommittedBefore(write: KeyCall, read: KeyCall): boolean {
+    if (write.outcome === "ok" && this.#isBefore(write, read)) return true;
+    if (!this.#bucket.isConsistent || read.rowPrefix === undefined) return false;
+    return this.#key.calls.some(
+      ({ kind, end, values = [] }) =>
+        kind === "get" &&
+        end < read.start &&
+        values.some((value) => countIn(value, write.amount!) > 0),
+    );
+  }
+
   /** Whether the quorum of `read` includes a node that has acknowledged `write`. */
-  #readsCopyOf(read: KeyCall, { start }: KeyCall): boolean {
-    const [conditions, key] = [this.#conditions, this.#storedKey];
-    // Any node may coordinate a listing.
-    if (isListing(read)) return conditions.isHealthy(start, read.end);
-    if (conditions.isHealthyFor(key, start, read.end)) return true;
+  #readsCopyOf(read: KeyCall, { start, isStrict }: KeyCall): boolean {
+    if (this.#isHealthyFor(read, start, read.end)) return true;
+    if (isListing(read) && read.rowPrefix === undefined) return false;
     if (read.isDegraded || this.#losses.overlap(start, read.end)) return false;
-    return conditions.haveQuorumsOverlapped(key, start, read.end);
+    if (read.seesStrictWrites && isStrict) return true;
+    return this.#requestKeysOf(read).every((key) =>
+      this.#conditions.haveQuorumsOverlapped(key, start, read.end),
+    );
+  }
+
+  /** Whether the nodes that may have served `call` had no fault. Any node may serve a listing of a whole bucket. */
+  #isHealthyFor(call: KeyCall, from: number, to: number): boolean {
+    if (isListing(call) && call.rowPrefix === undefined)
+      return this.#conditions.isHealthy(from, to);
+    return this.#requestKeysOf(call).every((key) => this.#conditions.isHealthyFor(key, from, to));
+  }
+
+  /** The requests of a row read are recorded under its row prefix (harness/key-traffic.ts). */
+  #requestKeysOf({ rowPrefix }: KeyCall): Key[] {
+    if (rowPrefix === undefined) return [this.#storedKey];
+    return [this.#storedKey, keyOf(this.#bucket.name, Buffer.from(rowPrefix))];
   }
 
   /** Whether the overwrite `later` has read every attempt of the acknowledged `write`. */
   #hasRead(later: KeyCall, write: KeyCall): boolean {
     const [conditions, until] = [this.#conditions, later.end + replicationMs];
-    if (isListing(later)) return conditions.isHealthy(write.start, until);
-    if (conditions.isHealthyFor(this.#storedKey, write.start, until)) return true;
+    if (this.#isHealthyFor(later, write.start, until)) return true;
+    if (isListing(later)) return false;
     // At protocol 6, a retried set that finds a counter and a newer write overwrites nothing.
     const overlaps = (one: KeyCall): boolean =>
       one !== later &&
@@ -606,6 +632,8 @@ export function describeCall(call: KeyCall): string {
       .join("+");
   return [
     operation,
+    call.isStrict && "strict",
+    call.rowPrefix && `in ${call.rowPrefix}`,
     call.transaction && `T${call.transaction} ${call.kind}`,
     amount && digitsOf(amount),
     call.removes?.map((one) => `-${digitsOf(one)}`).join(" "),

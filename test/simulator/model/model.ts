@@ -149,10 +149,10 @@ export class Model {
 
   record(
     key: ModelKey,
-    { operation, timeoutMs = deadlineMsDefault }: Attempt,
+    { operation, timeoutMs = deadlineMsDefault, isStrict, rowPrefix }: Attempt,
     call: Omit<KeyCall, "operation" | "timeoutMs">,
   ): void {
-    key.calls.push({ isFinal: this.isFinal, ...call, operation, timeoutMs });
+    key.calls.push({ isFinal: this.isFinal, ...call, operation, timeoutMs, isStrict, rowPrefix });
   }
 
   /** Keeps the buckets from being dropped while `run` is pending. */

@@ -98,7 +98,8 @@ export const faultExemptions = {
     applies: (at) => {
       const { call, promise } = at;
       const isPatient = call.timeoutMs >= patientTimeoutMs && call.bucket?.isConsistent === true;
-      if (isPatient && promise === "success" && call.keys !== undefined) return false;
+      if (isPatient && promise === "success" && call.keys !== undefined && call.kind !== "clear")
+        return false;
       const faults = at.atOwnNodes(at.faults);
       // The client repeats these calls on another node, and one failover fits into their timeout.
       const isRepeatable =
@@ -268,9 +269,7 @@ export const latencyExemptions = {
   "many-steps": {
     knownLimit: "waiting-call",
     applies: ({ call }) =>
-      call.bucket === undefined ||
-      call.access === "admin" ||
-      (!call.keys && call.access === "delete"),
+      call.bucket === undefined || call.access === "admin" || call.kind === "clear",
   },
   "busy-key": {
     knownLimit: "waiting-call",
