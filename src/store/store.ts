@@ -79,6 +79,8 @@ export interface StoreOptions {
   /** Connects the store to the repair of damaged tables (healing/healer.ts). */
   readonly healing?: {
     readonly unrefilledKeys: UnrefilledKeysView;
+    /** True while the engine lists keys of which a quarantine has removed the only copy. */
+    hasLostKeys(): boolean;
     onCorruption(error: EngineError): void;
     damagedTables(): readonly DamagedTable[];
     scrub(action: ScrubAction): ScrubReport;
@@ -187,7 +189,11 @@ export class Store {
       trees: new MerkleTrees(partitions),
       gcStats: new GcStatistics(partitions),
       hints: new HintCounts(options.hintBytesMax ?? hintBytesMaxDefault, partitions),
-      index: new KeyIndex(engine, (error) => this.#reportIfFatal(error)),
+      index: new KeyIndex(
+        engine,
+        (error) => this.#reportIfFatal(error),
+        () => options.healing?.hasLostKeys() === true,
+      ),
       changes: new ChangeFeed({
         partitions,
         capacityBytes: options.changeLogBytes ?? changeLogBytesDefault,

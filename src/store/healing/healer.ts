@@ -201,6 +201,7 @@ export class Healer {
   #openStore(options: HealerOptions, unrefilledKeys = this.#state.unrefilledKeys): Promise<Store> {
     const healing = {
       unrefilledKeys,
+      hasLostKeys: () => this.repair.lostKeys.length > 0,
       onCorruption: (error: EngineError) => this.repair.report(error),
       damagedTables: () => this.#damagedTables(),
       scrub: (action: ScrubAction) => this.#scrub(action),

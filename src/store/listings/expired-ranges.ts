@@ -165,7 +165,7 @@ export class ExpiredRanges {
     isCommitted: (key: Key, versions: Versions) => boolean,
     isCurrent: boolean,
   ): Promise<ExpiredRange[]> {
-    const { engine, decode } = this.#deps;
+    const { engine, decode, index } = this.#deps;
     const { bucket } = run[0]!.key;
     const prefix = indexPrefixOf(bucket);
     const ends = [run[0]!, run.at(-1)!].map(({ key }) => encodeIndexKey(key).slice());
@@ -181,10 +181,11 @@ export class ExpiredRanges {
       const expiredAt = Math.max(...run.map(({ versions }) => lastExpiryOf(versions)));
       return [{ gte, lt: successorKey(last), expiredAt }];
     }
-    for (const [indexKey, header] of pairs) {
+    for (const [indexKey, entry] of pairs) {
+      const content = index.contentOf(entry);
       const key = keyOf(bucket, indexKey.subarray(prefix.length));
       const record =
-        header.length > 0 ? header : await engine.get(encodeRecordKey(key, selfTarget));
+        content.length > 0 ? content : await engine.get(encodeRecordKey(key, selfTarget));
       const versions = record && decode(record);
       const lt = successorKey(indexKey);
       if (versions && hasOnlyExpiredValues(versions, time) && isCommitted(key, versions)) {

@@ -1,12 +1,14 @@
 /**
  * Reads the pages of listings. Both kinds scan engine keys, and then read only the records that the
  * page returns. A listing of keys reads a large record's header from the key index instead.
+ * Any listing in key order reads a small row from its copy in the key index (state/row-copies.ts).
  */
 
 import type { Scan, Snapshot } from "../../../native-free-engine/index.ts";
 import { getDirect } from "../../../native-free-engine/online-repair.ts";
 import { hasOwnToken, type Key, keyOf, partitionOf } from "../../core/base/key.ts";
 import { pageKeysMax } from "../../core/base/limits.ts";
+import { isRowBucket } from "../../core/base/rows.ts";
 import { matchesFilter, type ScanFilter } from "../../core/base/scan-filter.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
 import { applyWatermark, type GcWatermark } from "../../core/versions/gc-watermark.ts";
@@ -23,6 +25,7 @@ import {
 } from "../encoding/keyspace.ts";
 import { withoutValues } from "../encoding/record.ts";
 import type { Horizon } from "../state/expiry-horizons.ts";
+import { isCopy } from "../state/row-copies.ts";
 import type { StoreContext } from "../store-context.ts";
 import type { IndexScan } from "./expired-ranges.ts";
 import { decodeKeyOrThrow } from "./pages.ts";
@@ -39,8 +42,8 @@ interface Listing {
   readonly past?: PastState | undefined;
   /** Yields engine keys. */
   readonly scan: IndexScan;
-  /** Returns the header of the key's record, or no bytes if the record must be read. */
-  headerOf(key: Key, scannedValue: Uint8Array): Uint8Array | Promise<Uint8Array>;
+  /** Returns the key's record, or for `keysOnly` its header. Returns no bytes if the record must be read. */
+  readFromIndex(key: Key, scannedValue: Uint8Array): Uint8Array | Promise<Uint8Array>;
   keyOf(engineKey: Uint8Array): Key;
   isWanted(key: Key): boolean;
   readonly keysOnly: boolean;
@@ -81,23 +84,24 @@ export async function readRangePage(
   for (const partition of partitions) wanted[partition] = 1;
   for (const partition of context.unrefilledKeys?.withoutSource ?? [])
     if (wanted[partition] === 1) context.unrefilledKeys?.checkListing(partition, "index");
+  const hasCopies = isRowBucket(bucket);
   const scan = context.engine.scan({
     gte,
     lt,
     reverse,
-    values: keysOnly,
+    values: keysOnly || hasCopies,
     snapshot: past?.snapshot,
   });
   const page = await readPage(context, {
     past,
     scan: filter?.(scan, { gte, lt }) ?? scan,
-    // A quarantine of a blob file can remove a record and leave its index entry.
-    headerOf: (key, header) =>
-      header.length === 0
-        ? noBytes
-        : context.engine
-            .has(encodeRecordKey(key, selfTarget))
-            .then((has) => (has ? header : noBytes)),
+    readFromIndex: (key, entry) => {
+      if (hasCopies && isCopy(entry)) return context.index.contentOf(entry);
+      if (!keysOnly || entry.length === 0) return noBytes;
+      // A quarantine of a blob file can remove a record and leave its header.
+      const recordKey = encodeRecordKey(key, selfTarget);
+      return context.engine.has(recordKey).then((has) => (has ? entry : noBytes));
+    },
     keyOf: (engineKey) => keyOf(bucket, engineKey.subarray(prefix.length)),
     isWanted: (key) => wanted[partitionOf(key, context.partitions)] === 1,
     keysOnly,
@@ -147,13 +151,13 @@ export async function readFilteredPage(
   const { round } = context.watermarks.get(partition);
   const page = await readPage(context, {
     scan: context.engine.scan({ ...start, lt, values: false }),
-    headerOf: (key) => {
+    readFromIndex: (key) => {
       const { engine, index } = context;
-      if (index.state !== "complete" || !hasOwnToken(key)) return noBytes;
-      const header = getDirect(engine, encodeIndexKey(key));
-      return header instanceof Promise
-        ? header.then((bytes) => bytes ?? noBytes)
-        : (header ?? noBytes);
+      if (!filter.keysOnly || index.state !== "complete" || !hasOwnToken(key)) return noBytes;
+      const entry = getDirect(engine, encodeIndexKey(key));
+      return entry instanceof Promise
+        ? entry.then((bytes) => index.contentOf(bytes ?? noBytes))
+        : index.contentOf(entry ?? noBytes);
     },
     keyOf: decodeKeyOrThrow,
     isWanted: (key) => matchesFilter(key, filter),
@@ -166,7 +170,7 @@ export async function readFilteredPage(
 
 async function readPage(
   { engine, decode, watermarks, partitions, clock, unrefilledKeys }: StoreContext,
-  { past, scan, headerOf, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
+  { past, scan, readFromIndex, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
 ): Promise<{ entries: Entry[]; isEnd: boolean; scannedTo: Key | undefined }> {
   const entries: Entry[] = [];
   const now = clock.now();
@@ -192,9 +196,9 @@ async function readPage(
         scannedTo = key;
         // Records are read one at a time, because any of them may fill the page. An `await` for each
         // would add a quarter to the CPU time of small ones.
-        let header = keysOnly ? headerOf(key, pairs[at]![1]) : noBytes;
-        if (header instanceof Promise) header = await header;
-        let record = header.length > 0 ? header : read(encodeRecordKey(key, selfTarget));
+        let indexed = readFromIndex(key, pairs[at]![1]);
+        if (indexed instanceof Promise) indexed = await indexed;
+        let record = indexed.length > 0 ? indexed : read(encodeRecordKey(key, selfTarget));
         if (record instanceof Promise) record = await record;
         const partition = partitionOf(key, partitions);
         if (record === undefined) {

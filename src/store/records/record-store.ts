@@ -30,7 +30,8 @@ import {
   stallQueueOf,
 } from "../../../native-free-engine/online-repair.ts";
 import type { NodeId, Partition } from "../../core/base/ids.ts";
-import { hasOwnToken, type Key, partitionOf } from "../../core/base/key.ts";
+import { hasOwnToken, type Key, keyOf, partitionOf } from "../../core/base/key.ts";
+import { isRowBucket } from "../../core/base/rows.ts";
 import { mayLeaveIndex } from "../../core/pages/unindexed-deletes.ts";
 import { stampOf } from "../../core/versions/ballots.ts";
 import { digestOf } from "../../core/versions/digest.ts";
@@ -52,6 +53,7 @@ import { readRecord } from "../engine/read-record.ts";
 import { isFatal } from "../outcomes.ts";
 import type { Horizon } from "../state/expiry-horizons.ts";
 import { headerRecordBytesMin, type UnindexedDeletes } from "../state/key-index.ts";
+import { encodeCopy } from "../state/row-copies.ts";
 import type { StoreContext } from "../store-context.ts";
 import { AtomicWrite } from "./atomic-write.ts";
 import { PendingCommit } from "./pending-writes.ts";
@@ -175,16 +177,16 @@ export class RecordStore {
     // On a full disk, refuse the write before the cache has its value. A later delete would build on
     // the cached record, and could store that value in the space that is reserved for deletes.
     if (!usesReserve && !isRemoval) checkSpaceForPut(this.#deps.engine);
-    const engineKey = encodeRecordKey(key, cached.target);
     const isIndexed = !isRemoval && !this.#leavesIndex(key, versions);
     if (cached.target === selfTarget) this.#deps.expiredRanges.onWrite(key, isIndexed);
-    const header = isIndexed ? this.#headerOf(key, cached, versions, record) : undefined;
-    const changesIndex = this.#changesIndex(key, cached, header);
+    const entry = isIndexed ? this.#indexEntryOf(cached, versions, record) : undefined;
+    const changesIndex = this.#changesIndex(key, cached, entry);
+    const engineKey = encodeRecordKey(key, cached.target);
     const indexKey = changesIndex ? encodeIndexKey(key) : undefined;
     const options = writeOptionsFor(versions, usesReserve);
     const commit = isRemoval
       ? this.#delete(engineKey, indexKey)
-      : this.#put(engineKey, record, indexKey, header, options);
+      : this.#put(engineKey, record, indexKey, entry, options);
     if (indexKey !== undefined) cached.indexWrite = commit;
     if (!isIndexed && stampOf(versions) !== undefined) this.#trackDelete(commit);
     // The entry of a copy under a wrong token outlasts that record.
@@ -332,10 +334,12 @@ export class RecordStore {
     );
   }
 
-  /** Returns the value of the key index entry: a large record without its values, or else no bytes. */
-  #headerOf(key: Key, cached: CachedRecord, versions: Versions, record: Uint8Array): Uint8Array {
+  /** Returns the value of the key index entry: a small row's copy, a large record's header, or no bytes. */
+  #indexEntryOf({ key, target }: CachedRecord, versions: Versions, record: Uint8Array): Uint8Array {
     const { actors, keepTimes } = this.#deps;
-    if (record.length < headerRecordBytesMin || cached.target !== selfTarget) return noBytes;
+    if (target !== selfTarget) return noBytes;
+    if (record.length < headerRecordBytesMin)
+      return isRowBucket(key.bucket) && hasOwnToken(key) ? encodeCopy(record) : noBytes;
     if (versions.siblings.length === 0) return noBytes;
     if (!hasOwnToken(key)) return noBytes;
     return encodeHeader(versions, actors, { keepTimes, omitsExpirySetAt: this.omitsExpirySetAt });
@@ -347,17 +351,37 @@ export class RecordStore {
     return this.unindexedDeletes === "all" || stampOf(versions) === undefined;
   }
 
-  /** Whether a write must change the key index entry. `header` is undefined if the record gets no entry. */
-  #changesIndex(key: Key, cached: CachedRecord, header: Uint8Array | undefined): boolean {
+  /** Whether a write must change the key index entry. `entry` is undefined if the record gets no entry. */
+  #changesIndex(key: Key, cached: CachedRecord, entry: Uint8Array | undefined): boolean {
     if (cached.target !== selfTarget) return false;
+    if (isRowBucket(key.bucket)) {
+      if (hasOwnToken(key)) return true;
+      // A key that release 0.6.0 stored under this name needs its entry after a rollback. If a row has
+      // the same name, the entry is the row's. In doubt, keep an entry: an empty one is valid for both.
+      const hasRow = this.#hasRecord(keyOf(key.bucket, key.bytes));
+      return entry === undefined ? hasRow === false : hasRow !== true;
+    }
     // An old release's copy under a wrong token (`hasOwnToken`) shares the real record's index entry.
-    if (header === undefined) return hasOwnToken(key);
+    if (entry === undefined) return hasOwnToken(key);
     // The entry may hold the header of the previous record.
-    if (header.length > 0 || cached.state.bytes >= headerRecordBytesMin) return true;
+    if (entry.length > 0 || cached.state.bytes >= headerRecordBytesMin) return true;
     // The previous record is absent or deleted, so it may have no entry.
     if (mayLeaveIndex(key, cached.state.versions) || cached.state.digest === undefined) return true;
     // The write that created the entry may fail while this one succeeds, as on a full disk.
     return cached.indexWrite?.hasSucceeded === false;
+  }
+
+  /** True if the key has a data record or is being written. Undefined if the read would wait, or fails. */
+  #hasRecord(key: Key): boolean | undefined {
+    if (this.cache.find(key, selfTarget) !== undefined) return true;
+    try {
+      const versions = this.read(key, selfTarget);
+      if (!(versions instanceof Promise)) return versions !== noVersions;
+      versions.catch(() => {});
+    } catch {
+      // A read of the key itself reports the error.
+    }
+    return undefined;
   }
 
   /** After a failed sync, the engine keeps showing the delete, so that commit stays in the set. */
@@ -376,12 +400,12 @@ export class RecordStore {
     return this.#trackCommit(engine.batch(deletes));
   }
 
-  /** Deletes the index entry if `indexKey` has no `header`. */
+  /** Deletes the index entry if `indexKey` has no `entry`. */
   #put(
     key: Uint8Array,
     value: Uint8Array,
     indexKey: Uint8Array | undefined,
-    header: Uint8Array | undefined,
+    entry: Uint8Array | undefined,
     options: WriteOptions | undefined,
   ): PendingCommit {
     const { actors } = this.#deps;
@@ -392,7 +416,7 @@ export class RecordStore {
     const puts: BatchOperation[] = [{ type: "put", key, value }];
     if (indexKey !== undefined)
       puts.push(
-        header ? { type: "put", key: indexKey, value: header } : { type: "del", key: indexKey },
+        entry ? { type: "put", key: indexKey, value: entry } : { type: "del", key: indexKey },
       );
     for (const index of unsavedActors) puts.push(actors.putOperationFor(index));
     const commit = this.#trackCommit(engine.batch(puts, options));

@@ -7,7 +7,8 @@
  * The index may also have entries of deleted keys, and entries without a record, which readers skip.
  *
  * An entry is empty, or holds the header of a large record: the record without its values. A listing
- * of keys reads the header instead of the record. The build adds only empty entries.
+ * of keys reads the header instead of the record. The entry of a small row is a copy of its record
+ * (row-copies.ts). The build writes only empty entries, which stay valid if a write of the key overtakes them.
  */
 
 import { parseFileName } from "../../../native-free-engine/base/file-names.ts";
@@ -23,6 +24,7 @@ import {
   type TableLoss,
   type TableRepair,
 } from "../../../native-free-engine/online-repair.ts";
+import { isRowBucket } from "../../core/base/rows.ts";
 import type { IndexState } from "../../core/events.ts";
 import { supports, unindexedDeletes } from "../../core/ring/features.ts";
 import { isSoleMember, type RingState } from "../../core/ring/ring-state.ts";
@@ -35,12 +37,13 @@ import {
   metaKey,
   rangeOfKind,
 } from "../encoding/keyspace.ts";
+import { findStaleCopies, isCopy, recordOfCopy } from "./row-copies.ts";
 
 /** A record of this size gets a header. By default, the engine moves it to a blob file. */
 export const headerRecordBytesMin = 1024;
 
 const progressKey = metaKey("key-index");
-/** The progress record is a position in this list, then the last data key that was indexed. */
+/** The progress record is a position in this list, then the last engine key that the build has passed. */
 const states: readonly IndexState[] = ["building", "rebuilding", "complete"];
 const progressOptions = { useReservedSpace: true };
 const keysPerBatch = 512;
@@ -76,13 +79,15 @@ export class KeyIndex {
   lostKeysError: LostKeysError | undefined;
   readonly #engine: Engine;
   readonly #onError: (error: unknown) => void;
+  readonly #hasLostKeys: () => boolean;
   #state: IndexState = "building";
   #isStopped = false;
   #built: Promise<void> = Promise.resolve();
 
-  constructor(engine: Engine, onError: (error: unknown) => void) {
+  constructor(engine: Engine, onError: (error: unknown) => void, hasLostKeys: () => boolean) {
     this.#engine = engine;
     this.#onError = onError;
+    this.#hasLostKeys = hasLostKeys;
   }
 
   get state(): IndexState {
@@ -92,6 +97,13 @@ export class KeyIndex {
   /** False during a build, and after damage has stopped one. */
   get isIdle(): boolean {
     return this.#state === "complete";
+  }
+
+  /** Returns the record or the header that an entry of a complete index holds, or else no bytes. */
+  contentOf(entry: Uint8Array): Uint8Array {
+    if (!isCopy(entry)) return entry;
+    // While keys are lost, the rebuild that empties the copies of quarantined records has not run yet.
+    return this.#hasLostKeys() ? noBytes : recordOfCopy(entry);
   }
 
   /** Loads the index's state, and resumes its build if it is not complete. */
@@ -117,7 +129,9 @@ export class KeyIndex {
       try {
         // The first write also waits for earlier writes without index entries, so scans see them.
         if (last === undefined) await this.#save([], this.#state, after);
-        last = last === undefined ? after : await this.#indexBatch(last);
+        if (last === undefined) last = after;
+        else if (last[0] === kindIndex) last = await this.#emptyStaleCopies(last);
+        else last = await this.#indexBatch(last);
       } catch (error) {
         if (isEngineError(error, "CLOSED")) return;
         this.#onError(error);
@@ -129,17 +143,33 @@ export class KeyIndex {
     }
   }
 
-  /** Indexes the next data records, and returns the engine key of the last. */
+  /** Indexes the next data records, and returns the engine key after which the build continues. */
   async #indexBatch(after: Uint8Array): Promise<Uint8Array> {
     const { gte, lt } = rangeOfKind(kindData);
     const start = after.length === 0 ? { gte } : { gt: after };
     const scan = this.#engine.scan({ ...start, lt, values: false, lowPriority: true });
     const pairs = await scan.nextMany(keysPerBatch).finally(() => scan.close());
-    const puts = pairs.flatMap(([engineKey]): BatchOperation[] => {
+    const indexKeys: Uint8Array[] = [];
+    for (const [engineKey] of pairs) {
       const key = decodeRecordKey(engineKey);
-      return key ? [{ type: "put", key: encodeIndexKey(key).slice(), value: noBytes }] : [];
-    });
-    const last = pairs.length < keysPerBatch ? noBytes : pairs.at(-1)![0];
+      if (key === undefined) continue;
+      const indexKey = encodeIndexKey(key).slice();
+      if (!isRowBucket(key.bucket) || !isCopy(await this.#engine.get(indexKey)))
+        indexKeys.push(indexKey);
+    }
+    // A rebuild continues in the index itself, because a stale copy may have no record.
+    const afterRecords = this.#state === "rebuilding" ? rangeOfKind(kindIndex).gte : noBytes;
+    return this.#advance(indexKeys, pairs.length < keysPerBatch ? afterRecords : pairs.at(-1)![0]);
+  }
+
+  async #emptyStaleCopies(after: Uint8Array): Promise<Uint8Array> {
+    const { indexKeys, last = noBytes } = await findStaleCopies(this.#engine, after, keysPerBatch);
+    return this.#advance(indexKeys, last);
+  }
+
+  /** Writes an empty entry for each index key, and saves the progress. An empty `last` ends the build. */
+  async #advance(indexKeys: readonly Uint8Array[], last: Uint8Array): Promise<Uint8Array> {
+    const puts = indexKeys.map((key): BatchOperation => ({ type: "put", key, value: noBytes }));
     await this.#save(puts, last.length === 0 ? "complete" : this.#state, last);
     return last;
   }
@@ -152,8 +182,9 @@ export class KeyIndex {
 }
 
 /**
- * Whether the loss can leave a record without its index entry, or with the header of another version.
- * A lost value of a blob file only becomes a tombstone, which brings no older record back.
+ * Whether the loss can leave a record without its index entry, or with the header or copy of another version.
+ * A lost value of a blob file only becomes a tombstone, which brings no older record back. It has no copy
+ * either, because a node's blob files hold only values of `headerRecordBytesMin` or more.
  */
 export function affectsKeyIndex(loss: TableLoss): boolean {
   return parseFileName(loss.file).kind === "blob"

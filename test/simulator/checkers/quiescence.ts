@@ -10,6 +10,7 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import { checkLiveKeys } from "./live-keys-checker.ts";
+import { checkRowCopies } from "./row-copies-checker.ts";
 
 type OutcomeOf<K extends StoreOutcome["kind"]> = Extract<StoreOutcome, { readonly kind: K }>;
 
@@ -37,6 +38,7 @@ export async function checkQuiescence(cluster: SimCluster): Promise<string[]> {
     reasons.push(...(await checkHints(cluster, id)));
     reasons.push(...(await checkPartitions(cluster, id, roots)));
     reasons.push(...(await checkLiveKeys(cluster, id)));
+    reasons.push(...(await checkRowCopies(cluster, id)));
   }
   for (const [partition, found] of roots) {
     if (found.size < 2) continue;

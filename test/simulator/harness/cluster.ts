@@ -3,6 +3,7 @@
  * in-memory disks and a simulated network. The seed determines the whole run.
  */
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
+import type { Engine } from "../../../native-free-engine/index.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
@@ -580,6 +581,12 @@ export class SimCluster {
     const { incarnation } = this.#host(id);
     if (incarnation === undefined) throw new Error(`node ${id} is down`);
     return incarnation.store;
+  }
+
+  engineOf(id: NodeId): Pick<Engine, "get" | "scan" | "snapshot"> {
+    const { incarnation } = this.#host(id);
+    if (incarnation === undefined) throw new Error(`node ${id} is down`);
+    return incarnation.engine;
   }
 
   /** Flushes the memtable of a running node to a table. */
