@@ -7,7 +7,10 @@ import express from "express";
 
 const [url = "everwrite://127.0.0.1:7400", port = 3000] = process.argv.slice(2);
 const cluster = await connect(url);
-const messages = cluster.bucket("chat", { keyEncoding: "utf8", valueEncoding: "json" });
+const messages = cluster.bucket("chat@rows", { keyEncoding: "utf8", valueEncoding: "json" });
+
+/** Each channel is a partition key, so its messages share their owners, and its watch needs only those. */
+const prefixOf = (channel) => `channel:${encodeURIComponent(channel)}/`;
 
 const isText = (value, lengthMax) =>
   typeof value === "string" && value.trim() !== "" && value.length <= lengthMax;
@@ -28,19 +31,24 @@ function runFlushes() {
 
 const app = express();
 
-app.post("/messages", express.json(), async (req, res) => {
+app.param("channel", (_req, res, next, channel) => {
+  if (isText(channel, 40)) next();
+  else res.status(400).json("Give a channel of 1 to 40 characters.");
+});
+
+app.post("/channels/:channel/messages", express.json(), async (req, res) => {
   const { name, text } = req.body ?? {};
   if (!isText(name, 40) || !isText(text, 500)) {
     res.status(400).json("Give a name of 1 to 40 characters and a text of 1 to 500.");
     return;
   }
   // A watch may skip a value that is overwritten, so each message has its own key.
-  const key = `${new Date().toISOString()} ${randomUUID()}`;
+  const key = `${prefixOf(req.params.channel)}${new Date().toISOString()}/${randomUUID()}`;
   await messages.put(key, { name, text }, { ttlMs: 3_600_000 });
   res.status(201).json(key);
 });
 
-app.get("/events", async (req, res) => {
+app.get("/channels/:channel/events", async (req, res) => {
   const closed = new AbortController();
   const { signal } = closed;
   res.on("close", () => closed.abort());
@@ -56,7 +64,7 @@ app.get("/events", async (req, res) => {
   try {
     // A browser reconnects with the last `id`. Any server can resume from that cursor.
     const cursor = req.get("Last-Event-ID") || undefined;
-    const watch = messages.watch({ prefix: "", cursor, signal });
+    const watch = messages.watch({ prefix: prefixOf(req.params.channel), cursor, signal });
     for await (const { type, key, value } of watch) {
       if (unsent === "") scheduleFlush(flush);
       unsent += `data: ${JSON.stringify({ type, key, value })}\nid: ${watch.cursor ?? ""}\n\n`;

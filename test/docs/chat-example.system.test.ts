@@ -71,7 +71,7 @@ describe.skipIf(shouldSkipBrowserTests())("the chat example", () => {
       await messagesOf(page).toEqual([`<b>a</b> ${html}`, "b reply"]);
       expect(await page.locator("img, b").count()).toBe(0);
     }
-    const bucket = client.bucket("chat");
+    const bucket = client.bucket("chat@rows");
     for await (const [key] of bucket.scan()) await bucket.delete(key);
     await messagesOf(second).toEqual([]);
   });
@@ -89,10 +89,22 @@ describe.skipIf(shouldSkipBrowserTests())("the chat example", () => {
     await second.getByText("Live").waitFor();
   });
 
+  test("shows only the messages of its channel", async () => {
+    const other = await browser.newPage();
+    await other.goto(`${first.url()}?channel=general/2`);
+    await other.getByLabel("Name").fill("c");
+    await send(other, "elsewhere");
+    await messagesOf(other).toEqual(["c elsewhere"]);
+    await send(first, "here");
+    await messagesOf(second).toEqual(["<b>a</b> before", "<b>a</b> missed", "<b>a</b> here"]);
+  });
+
   test("refuses a blank message, and clears an invalid cursor", async () => {
     await send(first, " ");
     await first.getByText("a text of 1 to 500").waitFor();
     const headers = { "Last-Event-ID": "wrong" };
-    expect(await (await fetch(`${first.url()}events`, { headers })).text()).toMatch(/^id:$/m);
+    expect(
+      await (await fetch(`${first.url()}channels/general/events`, { headers })).text(),
+    ).toMatch(/^id:$/m);
   });
 });

@@ -4,6 +4,8 @@ const status = document.querySelector("#status");
 const error = document.querySelector("#error");
 const form = document.querySelector("form");
 const items = new Map();
+const channel = new URLSearchParams(location.search).get("channel") || "general";
+const channelPath = `channels/${encodeURIComponent(channel)}`;
 
 function remove(key) {
   items.get(key)?.remove();
@@ -21,7 +23,7 @@ function put(key, { name, text }) {
   const item = document.createElement("li");
   item.dataset.key = key;
   item.append(textOf(name), " ", textOf(text));
-  // Events of different keys have no order, but each key starts with its time.
+  // Events of different keys have no order, but the keys of a channel sort by time.
   let previous = list.lastElementChild;
   while (previous !== null && previous.dataset.key > key)
     previous = previous.previousElementSibling;
@@ -30,7 +32,7 @@ function put(key, { name, text }) {
 }
 
 function follow() {
-  const events = new EventSource("events");
+  const events = new EventSource(`${channelPath}/events`);
   events.onmessage = ({ data }) => {
     const { type, key, value } = JSON.parse(data);
     if (type === "reset") for (const old of items.keys()) remove(old);
@@ -53,7 +55,7 @@ form.onsubmit = async (event) => {
   input.value = error.textContent = "";
   try {
     const headers = { "Content-Type": "application/json" };
-    const response = await fetch("messages", {
+    const response = await fetch(`${channelPath}/messages`, {
       method: "POST",
       headers,
       body: JSON.stringify(message),
@@ -65,4 +67,5 @@ form.onsubmit = async (event) => {
   }
 };
 
+document.querySelector("h1").textContent = `#${channel}`;
 follow();

@@ -68,7 +68,8 @@ async function run() {
   await startServer();
   sendTimer = setInterval(() => sends.push(send(url)), 1_000 / Number(flags.rate));
   await step(`connect ${viewers.length} viewers`, () => {
-    for (const viewer of viewers) void viewer.follow(`${url}/events`, stopViewers.signal);
+    for (const viewer of viewers)
+      void viewer.follow(`${url}/channels/general/events`, stopViewers.signal);
   });
   await step("kill and restart a node", () => killAndRestart(second));
   await step("kill and restart the example's seed node", () => killAndRestart(seed));
@@ -90,7 +91,7 @@ async function run() {
 async function send(url) {
   const text = `message ${sends.length}`;
   try {
-    const response = await fetch(`${url}/messages`, {
+    const response = await fetch(`${url}/channels/general/messages`, {
       method: "POST",
       headers: { "Content-Type": "application/json" },
       body: JSON.stringify({ name: "campaign", text }),
