@@ -1,4 +1,4 @@
-/** Tests that a directory of `open` keeps its data as `kvctl serve` grows it into three nodes. */
+/** Tests that a directory of `open` keeps its data as `kvctl serve` grows it into a cluster. */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -117,4 +117,84 @@ test("a database beside other files grows into three nodes", async () => {
   expect(existsSync(join(data, "everwrite-node"))).toBe(hasUnixModes());
   await writeAndGrow(data, expected);
   expect(readFileSync(join(data, "seed.json"), "utf8")).toBe("{}");
+});
+
+const rowOptions = { ...options, bucket: "chat@rows" };
+
+/** The rows of each channel, oldest first. A row's value is its key. */
+type Channels = Map<string, string[]>;
+
+/**
+ * Posts to each channel until `isDone`, and checks its last rows after every post. Each post also
+ * increments the channel's counter, and every fifth deletes the oldest row.
+ */
+async function runChat(location: string, channels: Channels, isDone: () => boolean): Promise<void> {
+  await using db = await open<string>(location, rowOptions);
+  async function runChannel([channel, rows]: [string, string[]]): Promise<void> {
+    let count = await db.getNumber(channel);
+    do {
+      count = (count ?? 0) + 1;
+      const key = `${channel}/${String(count).padStart(6, "0")}`;
+      const deleted = count % 5 === 0 ? rows.splice(0, 1) : [];
+      await db.atomic([
+        { type: "set", key, value: key },
+        { type: "increment", key: channel },
+        ...deleted.map((oldest) => ({ type: "delete" as const, key: oldest })),
+      ]);
+      rows.push(key);
+      const last = await db.scan({ prefix: `${channel}/`, reverse: true, limit: 50 }).toArray();
+      expect(last.map(([, { value }]) => value)).toEqual(rows.slice(-50).reverse());
+    } while (!isDone());
+  }
+  await Promise.all([...channels].map(runChannel));
+}
+
+/** Checks the rows by row reads and by key, and returns every entry of the bucket. */
+async function checkRows(location: string, channels: Channels): Promise<unknown[]> {
+  await using db = await open<string>(location, rowOptions);
+  for (const [channel, rows] of channels) {
+    expect(await db.keys({ prefix: `${channel}/`, strict: true }).toArray()).toEqual(rows);
+    expect((await db.getMany(rows)).map(({ value }) => value)).toEqual(rows);
+  }
+  const entries = await db.scan().toArray();
+  expect(entries).toHaveLength(channels.size + [...channels.values()].flat().length);
+  return entries.map(([key, { value }]) => [key, value]);
+}
+
+test("a directory with rows grows into five nodes under load, and its backup restores whole", async () => {
+  const data = newDataPath();
+  const channels: Channels = new Map(Array.from({ length: 8 }, (_, n) => [`channel:${n}`, []]));
+  await runChat(data, channels, () => channels.values().every((rows) => rows.length > 60));
+
+  const nodes: ServeProcess[] = [];
+  onTestFinished(async () => {
+    await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+  });
+  async function startNode(directory: string, ...args: string[]): Promise<string> {
+    nodes.push(await serve(["--data", directory, "--listen", "127.0.0.1:0", ...args]));
+    return nodes.at(-1)!.address;
+  }
+  async function run(...args: string[]): Promise<void> {
+    expect(await kvctlInProcess(args)).toMatchObject({ code: 0 });
+  }
+  const first = await startNode(data);
+  let hasGrown = false;
+  async function grow(): Promise<void> {
+    for (const n of [2, 3, 4, 5]) await startNode(`${data}-${n}`, "--join", first);
+    await run("-e", first, "status", "--wait", `${timeouts.waitMs}ms`);
+  }
+  await Promise.all([
+    runChat(`everwrite://${first}`, channels, () => hasGrown),
+    grow().finally(() => (hasGrown = true)),
+  ]);
+
+  const backup = `${data}.backup`;
+  await run("-e", first, "backup", "create", backup);
+  // The joined nodes must then serve every row from their own replicas.
+  await nodes[0]!.end();
+  const entries = await checkRows(`everwrite://${nodes[1]!.address}`, channels);
+
+  const target = await startNode(`${data}-restored`);
+  await run("-e", target, "backup", "restore", backup);
+  expect(await checkRows(`everwrite://${target}`, channels)).toEqual(entries);
 });
