@@ -147,7 +147,8 @@ describe("programs", () => {
   });
 
   test.each(programs)("$path prints its documented output", async ({ path, source }) => {
-    expect(source.replace(address, ""), "use 127.0.0.1:7400 to 7402").not.toMatch(/:\d{4,5}\b/);
+    const port = /:\d{4,5}\b(?!-)/; // not the year of a date in a key
+    expect(source.replace(address, ""), "use 127.0.0.1:7400 to 7402").not.toMatch(port);
     const cwd = mkdtempSync(join(directory, "example-"));
     symlinkSync(certs, join(cwd, "certs"), "junction");
     const program = join(directory, "out", path.replace(/ts$/, "js"));
