@@ -6,8 +6,9 @@ import { dateNow, performance } from "../../native-free-engine/base/real-timers.
 import { describeType, describeValue } from "../../native-free-engine/base/text.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
 import { deadlineMsMin, expiresAtMax, keyBytesMax, ttlMsMax } from "../core/base/limits.ts";
+import { checkPartitionKey } from "../core/base/rows.ts";
 import { copyToSlab, slabAllocationBytesMax, tryEncodeAscii } from "../core/base/slab.ts";
-import { ClusterError, invalidType } from "../errors.ts";
+import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
 
 const encoder = new TextEncoder();
 /** Node encodes longer text faster than a loop does: 1,000 characters in a fifth of the time. */
@@ -33,10 +34,10 @@ export function copyInputBytes(input: string | Uint8Array, label: string): Uint8
 }
 
 export function checkedKey(bucket: string, input: string | Uint8Array): Key {
-  return keyOf(bucket, checkedKeyBytes(input));
+  return keyOf(bucket, checkedKeyBytes(input, bucket));
 }
 
-export function checkedKeyBytes(input: string | Uint8Array): Uint8Array {
+export function checkedKeyBytes(input: string | Uint8Array, bucket = ""): Uint8Array {
   const bytes = copyInputBytes(input, "key");
   if (bytes.length === 0) {
     throw new ClusterError("KEY_EMPTY", `key is empty; it must have 1 to ${keyBytesMax} bytes`);
@@ -45,6 +46,8 @@ export function checkedKeyBytes(input: string | Uint8Array): Uint8Array {
     const message = `key is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
     throw new ClusterError("KEY_TOO_LARGE", message);
   }
+  const refusal = checkPartitionKey(bucket, bytes);
+  if (refusal !== undefined) throw invalidArgument(refusal.message);
   return bytes;
 }
 

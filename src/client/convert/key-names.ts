@@ -4,13 +4,15 @@ import { toBinary } from "../../core/base/binary.ts";
 import { type Key, keyOf } from "../../core/base/key.ts";
 import type { KeyRange } from "../../core/base/key-range.ts";
 import { keyBytesMax } from "../../core/base/limits.ts";
+import { isRowBucket } from "../../core/base/rows.ts";
 import { allocateInSlab } from "../../core/base/slab.ts";
 import type { BytesInput } from "../api.ts";
 
 export function checkedKeyName(bucket: string, input: BytesInput): string {
   const isAscii =
     typeof input === "string" && input.length <= keyBytesMax && /^[ -~]+$/.test(input);
-  return `${bucket}\0${isAscii ? input : toBinary(checkedKeyBytes(input))}`;
+  const isValid = isAscii && !(input[0] === "/" && isRowBucket(bucket));
+  return `${bucket}\0${isValid ? input : toBinary(checkedKeyBytes(input, bucket))}`;
 }
 
 export function keyOfName(bucket: string, name: string): Key {

@@ -14,7 +14,9 @@
  */
 import { AsyncResource } from "node:async_hooks";
 import { deleteScannedKeys, type KeyPages } from "../../calls/clear.ts";
+import { throwIfFailed } from "../../calls/transaction-operations.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
+import { checkRowRange } from "../../core/base/rows.ts";
 import type { PageResults } from "../../core/events.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
@@ -67,6 +69,8 @@ export class Clear implements PendingClear, Task<number> {
     mayDeletePages: boolean,
   ) {
     this.#scan = { ...toScanSpec(bucket, options), bucket, keysOnly: true };
+    // A sole member lists its pages without validation.
+    throwIfFailed(checkRowRange(bucket, this.#scan.range, false));
     this.range = new NameRange(bucket, this.#scan.range);
     this.#deps = deps;
     this.#mayDeletePages = mayDeletePages;
