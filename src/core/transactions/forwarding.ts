@@ -4,15 +4,19 @@
  * their primaries would differ. A slow or remote node forwards every transaction, because it would hold
  * the locks for several long round trips. Other transactions stay, because a forwarded one has an
  * unknown outcome if that node fails.
+ *
+ * A transaction within one partition key of a row bucket goes to the leader of that partition key
+ * instead, so that it depends on no node besides the owners.
  */
 
 import { setBounded } from "../base/bounded-map.ts";
 import { allowsTakeover, type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import { keyOf } from "../base/key.ts";
+import { type Key, keyOf } from "../base/key.ts";
 import { requestsMax } from "../base/limits.ts";
+import { isRowBucket, partitionKeyMask } from "../base/rows.ts";
 import { forwardedTimeoutMsMin } from "../base/timeouts.ts";
-import { isReadOnly } from "../commands.ts";
+import { type AtomicCommand, isReadOnly } from "../commands.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { Forward, Forwarder, ForwardOutcome } from "../requests/forwarder.ts";
 import { consistentBucketsOf, homeOwnersOf, servingDcOf } from "../ring/consistent-buckets.ts";
@@ -157,15 +161,25 @@ export class Forwarding {
     return dc !== home && dc !== servingDcOf(ring, ring.owners(ring.partitionOf(key)), home);
   }
 
-  #otherLeaderOf({ command: { key } }: Transaction): NodeId | undefined {
+  #otherLeaderOf({ command }: Transaction): NodeId | undefined {
+    const key = routingKeyOf(command);
     const { self, peers } = this.#deps;
     const ring = this.#deps.ring();
     const home = consistentBucketsOf(ring.state).get(key.bucket)?.home;
     if (home === undefined) return undefined;
-    const partition = ring.partitionOf(keyOf(key.bucket, emptyKey));
+    const partition = ring.partitionOf(key);
     const leader = peers.order(homeOwnersOf(ring, partition, home), "lead")[0] ?? self;
     return leader !== self && peers.isWorthWaiting(leader, "reply") ? leader : undefined;
   }
+}
+
+/** Returns the key whose leader runs a forwarded transaction. */
+function routingKeyOf({ key, operations }: AtomicCommand): Key {
+  const sharesOwners = ({ key: { high } }: { key: Key }): boolean =>
+    ((high ^ key.high) & partitionKeyMask) === 0;
+  return isRowBucket(key.bucket) && operations.every(sharesOwners)
+    ? key
+    : keyOf(key.bucket, emptyKey);
 }
 
 function sendByOf({ command, arrivedAt }: Transaction): Millis {

@@ -1,4 +1,4 @@
-/** Watches of a prefix within one partition key of a row bucket. */
+/** Watches and transactions within one partition key of a row bucket, which need only its owners. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -10,7 +10,7 @@ import { ClientNetwork } from "./client-network.ts";
 const name = "chat@rows";
 const prefix = "channel:42/";
 
-async function runWatch(nodes: number, settings: object, body: (scenario) => Promise<void>) {
+async function runRows(nodes: number, settings: object, body: (scenario) => Promise<void>) {
   const cluster = new SimCluster({ seed: 1, nodes, partitions: 32 });
   const network = new ClientNetwork(cluster, 1);
   await cluster.start();
@@ -43,7 +43,7 @@ test.each([
   { watched: `${prefix}2027-`, nodes: 3 },
   { watched: "channel:42", nodes: 9 },
 ])("a watch of $watched polls $nodes of 9 nodes", ({ watched, nodes }) =>
-  runWatch(9, {}, async ({ cluster, owners, others, settle, via, follow }) => {
+  runRows(9, {}, async ({ cluster, owners, others, settle, via, follow }) => {
     const chat = await via([others[0]]);
     const polled = new Set<NodeId>();
     cluster.beforeEffect = (node, { kind, work }) => {
@@ -63,7 +63,7 @@ describe.each([
   ["a consistent", { consistent: true }],
 ])("in %s bucket", (_, settings) => {
   test("a watch in a split needs only a majority of the partition key's owners", () =>
-    runWatch(5, settings, async ({ cluster, owners, others, settle, via, follow }) => {
+    runRows(5, settings, async ({ cluster, owners, others, settle, via, follow }) => {
       const sides = [owners.slice(1), [owners[0], ...others]];
       const [majority, minority] = [await via(sides[0]), await via(sides[1])];
       await settle(majority.set(`${prefix}1`, 1));
@@ -84,3 +84,29 @@ describe.each([
       await cutOff.until(`put ${prefix}2 2`);
     }));
 });
+
+test("contended transactions within a partition key run on its owners, also in a split", () =>
+  runRows(9, { consistent: true }, async ({ cluster, owners, others, settle, via }) => {
+    const clients = [];
+    for (const node of owners) clients.push(await via([node]));
+    const operations = [1, 2].map((row) => ({ type: "increment", key: `${prefix}${row}`, by: 1 }));
+    const contend = () =>
+      settle(
+        Promise.all(
+          clients.map(async (chat) => {
+            for (let i = 0; i < 10; i++) await chat.atomic(operations);
+          }),
+        ),
+      );
+    const receivers = new Set<NodeId>();
+    cluster.beforeEffect = (_, { kind, to, message }) => {
+      if (kind === "send" && message.kind === "forward" && message.command.kind === "atomic")
+        receivers.add(to);
+    };
+    await contend();
+    expect([...receivers]).toEqual([owners[0]]);
+    cluster.network.partition(owners, others);
+    await contend();
+    const results = await settle(clients[0].atomic(operations));
+    expect(results.map(({ value }) => value)).toEqual([61, 61]);
+  }));
