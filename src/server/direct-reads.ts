@@ -35,8 +35,9 @@ export interface DirectReadsDeps {
   readonly store: DirectStore & Pick<Store, "run">;
   /** The clock of the core's events. */
   readonly clock: { now(): Millis };
-  /** Called for each read that needed no request. */
-  onRead?(kind: "get" | "range"): void;
+  /** These two are called for each get or page that needed no request. */
+  onGet?(): void;
+  onPage?(command: CommandOf<"range">): void;
 }
 
 interface DirectPage {
@@ -97,7 +98,7 @@ export class DirectReads {
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
     if (this.#isTurnUsedUp) this.#waitingBytes += resultOverheadBytes + bytes;
     stats.get.record("OK", performance.now() - startedAt);
-    this.#deps.onRead?.("get");
+    this.#deps.onGet?.();
     return { result, signVersion: versionSignerOf(requests.node) };
   }
 
@@ -117,7 +118,7 @@ export class DirectReads {
     const result = command.countOnly ? withCountOnly(page) : page;
     const signVersion = command.wantsContexts ? versionSignerOf(requests.node) : undefined;
     stats.scan.record("OK", performance.now() - startedAt);
-    this.#deps.onRead?.("range");
+    this.#deps.onPage?.(command);
     return { result, signedContext: undefined, signVersion };
   }
 

@@ -107,7 +107,7 @@ export class Driver {
   }
 
   onRequest(id: RequestId, command: Command, by: string, caller?: CallerId): void {
-    this.#deps.counters.requests.increment(command.kind);
+    this.#deps.counters.recordRequest(command);
     if (command.kind !== "changes") this.#ticker.markActive();
     this.#dispatchInBatch({ kind: "request", now: this.#now(), id, command, by, caller });
   }

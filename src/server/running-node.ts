@@ -315,7 +315,8 @@ export class NodeServer implements RunningNode {
       core,
       store: deps.healer,
       clock,
-      onRead: (kind) => counters.requests.increment(kind),
+      onGet: () => counters.requests.increment("get"),
+      onPage: (command) => counters.recordRequest(command),
     });
     this.#driver = new Driver({
       self,
@@ -351,6 +352,7 @@ export class NodeServer implements RunningNode {
         nativeConnections: this.#clients.connectionCount,
         hintsDelivered: counters.hintsDelivered,
         readRepairs: counters.notices.get("read-repair") ?? 0,
+        listingPages: counters.listingPages,
         partitionsLed: core.leaderCount,
         leaderChanges: counters.notices.get("elected") ?? 0,
         conditionsRefused: counters.notices.get("condition-refused") ?? 0,

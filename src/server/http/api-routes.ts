@@ -112,7 +112,8 @@ const table: readonly ApiRoute[] = [
     summary: "List keys in key order",
     parameters: [
       ...(["prefix", "gt", "gte", "lt", "lte", "reverse", "limit", "cursor"] as const),
-      ...(["values", "details", "as", "valueEncoding", "r", "bucket", "timeoutMs"] as const),
+      ...(["values", "details", "as", "valueEncoding"] as const),
+      ...(["r", "strict", "bucket", "timeoutMs"] as const),
     ],
     responses: responses.list,
     handle: listKeys,

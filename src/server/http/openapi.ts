@@ -229,10 +229,19 @@ export const responses = {
     413: problem("The request has a large body."),
   },
   list: {
-    200: json("Percent-encoded keys. Pass `next` as `cursor` until it is null.", {
-      keys: array({ anyOf: [string, listedKey] }),
-      next: { type: ["string", "null"] },
-    }),
+    200: {
+      ...json("Percent-encoded keys. Pass `next` as `cursor` until it is null.", {
+        keys: array({ anyOf: [string, listedKey] }),
+        next: { type: ["string", "null"] },
+      }),
+      headers: {
+        "Everwrite-Degraded": {
+          description:
+            "Set if the range is within one partition key of a row bucket, and too few of its owners replied. The page may lack rows. With strict=true, the request fails instead.",
+          schema: boolean,
+        },
+      },
+    },
   },
   deletePrefix: {
     200: json("The number of deleted keys.", { deleted: integer }),

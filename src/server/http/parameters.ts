@@ -62,7 +62,11 @@ const bound = {
 const parameters = {
   r: { ...quorum, purpose: "The read quorum" },
   w: { ...quorum, purpose: "The write quorum" },
-  strict: { ...flag, purpose: "Count only the key's owners towards a quorum" },
+  strict: {
+    ...flag,
+    purpose:
+      "Count only the key's owners towards a quorum. GET /v1/kv takes it only for a range within one partition key of a row bucket",
+  },
   blind: { ...flag, purpose: "Write without reading first, and keep existing values as siblings" },
   ttlMs: {
     purpose: "The time to live in milliseconds, by default that of the bucket",
@@ -92,7 +96,8 @@ const parameters = {
     code: "DEADLINE_INVALID",
   },
   bucket: {
-    purpose: "The bucket. Omit it for the default bucket",
+    purpose:
+      "The bucket. Omit it for the default bucket. A name that ends in @rows selects a row bucket, in which the bytes before a key's first / are its partition key",
     decode: (bytes) => (isUtf8(bytes) ? bytes.toString() : undefined),
     schema: z
       .string()

@@ -1,5 +1,7 @@
 /** Handles the listing of keys and the deletion of a prefix. */
+import { keyRangeOf } from "../../core/base/key-range.ts";
 import { pageKeysMax } from "../../core/base/limits.ts";
+import { rowPrefixOf } from "../../core/base/rows.ts";
 import type { PageEntry } from "../../core/commands.ts";
 import type { NumberVerdict } from "../../core/updates/counter.ts";
 import { valueTypeOf } from "../../core/updates/value-type.ts";
@@ -17,11 +19,13 @@ export async function listKeys(
 ): Promise<HttpResponse> {
   const { bucket = "", limit = listLimitDefault } = query;
   const keysOnly = !query.values && !query.details && query.as === undefined;
-  const { entries, next = null } = await operations.listPage({ ...query, bucket, limit, keysOnly });
+  const rowQuorum = query.strict ? "strict" : "sloppy";
+  const page = await operations.listPage({ ...query, bucket, limit, keysOnly, rowQuorum });
+  const { entries, next = null, isDegraded } = page;
   const keys = entries.map((entry) =>
     keysOnly ? percentEncode(entry.key.bytes) : describeEntry(operations, entry, query),
   );
-  return jsonResponse({ keys, next });
+  return jsonResponse({ keys, next }, isDegraded ? { "Everwrite-Degraded": "true" } : undefined);
 }
 
 function describeEntry(operations: Operations, entry: PageEntry, query: Query): object {
@@ -81,7 +85,12 @@ export async function* scanKeys(
   { operations, message }: AuthenticatedRequest,
   query: Query,
 ): AsyncGenerator<readonly PageEntry[]> {
-  const listing = { ...query, bucket: query.bucket ?? "", limit: pageKeysMax, keysOnly: true };
+  const { bucket = "" } = query;
+  // A sloppy listing could omit rows, which would then survive a successful delete. Over several
+  // partition keys, `strict` applies only to the deletes.
+  const isStrict = query.strict && rowPrefixOf(bucket, keyRangeOf(query)) !== undefined;
+  const rowQuorum = isStrict ? "strict" : undefined;
+  const listing = { ...query, bucket, limit: pageKeysMax, keysOnly: true, rowQuorum } as const;
   let cursor: string | undefined;
   do {
     if (message.socket.destroyed) throw new ClusterError("ABORTED", "the connection was closed");

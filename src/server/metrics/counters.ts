@@ -3,6 +3,8 @@
  * counts show how many messages a request needs. Counting is always on and costs about 10 ns.
  */
 
+import { rowPrefixOf } from "../../core/base/rows.ts";
+import type { Command } from "../../core/commands.ts";
 import type { Message } from "../../core/messages.ts";
 
 /** A timer tick that is this late counts as a stall of the event loop. */
@@ -31,6 +33,8 @@ export class NodeCounters {
   readonly notices = new CountsByKind();
   /** By outcome. */
   readonly writesResolved = new CountsByKind();
+  /** The requested pages of row reads, and of all other listings. */
+  readonly listingPages = { rows: 0, cluster: 0 };
   /** Hints that their target acknowledged. `notices` counts only the batches. */
   hintsDelivered = 0;
   /** Messages that ask another replica to read or write one or more keys. */
@@ -42,6 +46,15 @@ export class NodeCounters {
   recordTickDelay(ms: number): void {
     if (ms > stallMsMin) this.#stalls += 1;
     this.#longestDelayMs = Math.max(this.#longestDelayMs, Math.round(ms));
+  }
+
+  recordRequest(command: Command): void {
+    this.requests.increment(command.kind);
+    if (command.kind !== "range" && command.kind !== "scan") return;
+    // A page of a snapshot asks the nodes of its plan, whatever its range.
+    const isCurrentRange = command.kind === "range" && command.snapshot === undefined;
+    const isRowRead = isCurrentRange && rowPrefixOf(command.bucket, command.range) !== undefined;
+    this.listingPages[isRowRead ? "rows" : "cluster"] += 1;
   }
 
   /** Counts a message. The entries of a batch also count under their own kind. */

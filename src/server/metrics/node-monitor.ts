@@ -27,6 +27,7 @@ interface NodeSnapshot extends LocalStatus {
   readonly nativeConnections: number;
   readonly hintsDelivered: number;
   readonly readRepairs: number;
+  readonly listingPages: { readonly rows: number; readonly cluster: number };
   readonly partitionsLed: number;
   readonly leaderChanges: number;
   readonly conditionsRefused: number;
@@ -127,7 +128,7 @@ export class NodeMonitor {
   }
 
   #nodeMetrics(): Metric[] {
-    const read = (field: Exclude<keyof NodeSnapshot, "writesResolved">): number =>
+    const read = (field: Exclude<keyof NodeSnapshot, "writesResolved" | "listingPages">): number =>
       this.#snapshot?.[field] ?? 0;
     return [
       gauge("everwrite_build_info", "Everwrite release. The value is always 1.", () => [
@@ -177,6 +178,15 @@ export class NodeMonitor {
         "everwrite_read_repairs_total",
         "Updates that this node sent to replicas which a read found out of date (read repair), one per replica.",
         () => read("readRepairs"),
+      ),
+      counter(
+        "everwrite_listing_pages_total",
+        "Pages of listings that clients requested from this node. The scope is rows if the range is within one partition key of a row bucket, and needs only that key's owners. It is cluster for every other listing, which needs owners of every partition.",
+        () =>
+          (["rows", "cluster"] as const).map((scope) => ({
+            labels: { scope },
+            value: this.#snapshot?.listingPages[scope] ?? 0,
+          })),
       ),
       gauge(
         "everwrite_snapshots_open",

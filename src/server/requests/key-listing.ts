@@ -12,7 +12,9 @@ import {
   requiresKeyOrder,
   tokenOrderCommand,
 } from "../../calls/pages.ts";
+import { throwIfFailed } from "../../calls/transaction-operations.ts";
 import { describeRange, type KeyBounds, keyRangeOf } from "../../core/base/key-range.ts";
+import { checkRowRange, rowPrefixOf } from "../../core/base/rows.ts";
 import type { CommandOf, ResultOf } from "../../core/commands.ts";
 import { type Entry, payloadBytesOf } from "../../core/versions/versions.ts";
 import { invalidArgument } from "../../errors.ts";
@@ -33,6 +35,11 @@ export interface Listing extends KeyBounds {
   readonly limit: number;
   readonly cursor?: string | undefined;
   readonly r?: number | undefined;
+  /**
+   * The quorum of a row read. Without it, the listing needs r owners, and is never degraded. Any other
+   * listing ignores "sloppy", and refuses "strict".
+   */
+  readonly rowQuorum?: "sloppy" | "strict" | undefined;
   readonly timeoutMs: number;
 }
 
@@ -42,6 +49,8 @@ export interface ListingPage {
   readonly count: number;
   /** The cursor of the next page, or undefined at the end. */
   readonly next: string | undefined;
+  /** True if a sloppy row read had too few owners, so that the page may lack rows. */
+  readonly isDegraded: boolean;
 }
 
 type ReadPage = (command: CommandOf<"scan" | "range">) => Promise<ResultOf<"page">>;
@@ -64,7 +73,10 @@ export async function listPage(
   const content = { bucket, keysOnly: listing.keysOnly, countOnly: listing.countOnly, r };
   const { activeKeys } = node.contextKeys;
   const range = keyRangeOf(listing);
-  const needsKeyOrder = requiresKeyOrder(listing, reverse);
+  const strict = listing.rowQuorum === "strict";
+  throwIfFailed(checkRowRange(bucket, range, strict));
+  const isSloppy = listing.rowQuorum === "sloppy" && rowPrefixOf(bucket, range) !== undefined;
+  const needsKeyOrder = strict || requiresKeyOrder(listing, reverse);
   const tokenOrder: CursorScope = { bucket, prefix };
   const keyOrder: CursorScope = { bucket, prefix, range: describeRange(range, reverse) };
   const remainingMs = deadlineAfter(listing.timeoutMs);
@@ -74,13 +86,14 @@ export async function listPage(
   const fill = async (scope: CursorScope, step: Step, from: ListPosition): Promise<ListingPage> => {
     const entries: Entry[] = [];
     let position: ListPosition | undefined = from;
-    let [count, bytes] = [0, 0];
+    let [count, bytes, isDegraded] = [0, 0, false];
     do {
       const bounds = { limit: listing.limit - count, deadlineMs: remainingMs() };
       const [page, next]: Awaited<ReturnType<Step>> = await step(position, bounds);
       for (const entry of page.entries) bytes += payloadBytesOf(entry);
       entries.push(...page.entries);
       count += page.count ?? page.entries.length;
+      isDegraded ||= page.degraded === true;
       position = next;
     } while (
       position &&
@@ -88,10 +101,12 @@ export async function listPage(
       bytes < pageBytesTarget &&
       performance.now() < stopAt
     );
-    return { entries, count, next: position && encryptCursor(position, scope, activeKeys) };
+    const next = position && encryptCursor(position, scope, activeKeys);
+    return { entries, count, next, isDegraded };
   };
   const stepInKeyOrder: Step = async ({ after }, bounds) => {
-    const page = await read(keyOrderCommand({ ...content, range, reverse }, after, bounds));
+    const ordered = { ...content, range, reverse, isSloppy, strict };
+    const page = await read(keyOrderCommand(ordered, after, bounds));
     return [page, page.next && { partition: 0, after: page.next }];
   };
   const stepInTokenOrder: Step = async ({ partition, after }, bounds) => {

@@ -70,6 +70,18 @@ test("each key of a batch or a clear counts once in the process that holds a dir
   });
 });
 
+test("the pages that the holder of a directory reads directly count by their scope", async () => {
+  const node = { listen: "127.0.0.1:0", partitions: 4 };
+  await using db = await open(fixture.path("a"), { bucket: "chat@rows", node });
+  const { nodes } = (await db.client.admin("status")) as { nodes: { address: string }[] };
+  await db.set("a/1", 1);
+  for (const prefix of ["a/", "b/", "a"]) await db.keys({ prefix }).toArray();
+  expect(await scrape(nodes[0]!)).toMatchObject({
+    'listing_pages_total{scope="rows"}': 2,
+    'listing_pages_total{scope="cluster"}': 1,
+  });
+});
+
 test("key counts cover the node, and label only the 100 largest buckets", async () => {
   const node = await fixture.start("a", { n: 1 });
   const client = await fixture.connect(node);
