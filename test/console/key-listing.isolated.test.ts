@@ -1,20 +1,22 @@
 /** Tests the model of the key list against a node, without a browser. */
-import { afterAll, beforeAll, beforeEach, expect, test, vi } from "vitest";
-import { toChange } from "../../src/console/model/api.ts";
+import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { countKeys, toChange } from "../../src/console/model/api.ts";
 import { parseKey } from "../../src/console/model/bytes.ts";
 import { KeyListing } from "../../src/console/model/key-listing.ts";
 import type { Client } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
+import { startWithOneNodeDown } from "../server/row-fixture.ts";
 
 const fixture = new NodeFixture();
 let client: Client;
 let traffic: { requests: number; bytes: number };
 let failsBatches: boolean;
+let base: URL;
 
 beforeAll(async () => {
   const node = await fixture.start("node", { n: 1 });
   client = await fixture.connect(node);
-  const base = new URL(`http://${node.address}/console/`);
+  base = new URL(`http://${node.address}/console/`);
   const realFetch = fetch;
   vi.stubGlobal("location", base);
   vi.stubGlobal("sessionStorage", { getItem: () => null });
@@ -116,4 +118,26 @@ test("keys are listed although their previews cannot be read", async () => {
   await write("failing", ["a"]);
   failsBatches = true;
   expect((await list("failing")).rows).toMatchObject([{ key: "a", preview: undefined }]);
+});
+
+test("the folders of a row bucket are its partition keys", async () => {
+  await write("tree@rows", ["a", ...numbered("a/", 150), "b/1", "b/2/x", "b/2/y", "b/3"]);
+  expect(keysOf(await list("tree@rows"))).toEqual(["a", "a/", "b/"]);
+  const listing = await list("tree@rows", "b/");
+  expect([keysOf(listing), listing.isDegraded]).toEqual([["b/1", "b/2/", "b/3"], false]);
+});
+
+test("a listing and a count of rows whose owner is down are degraded", async () => {
+  const { node, lost } = await startWithOneNodeDown(fixture);
+  const { host } = base;
+  base.host = node.address;
+  onTestFinished(() => {
+    base.host = host;
+  });
+  await (await fixture.connect(node)).bucket("chat@rows").put(`${lost}2`, "hinted");
+  const listing = await list("chat@rows", lost);
+  expect([keysOf(listing), listing.isDegraded]).toEqual([[`${lost}2`], true]);
+  expect(await Array.fromAsync(countKeys("chat@rows", lost))).toEqual([
+    { keys: 1, isComplete: true, isDegraded: true },
+  ]);
 });

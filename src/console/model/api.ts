@@ -82,6 +82,8 @@ export interface PageRequest {
 interface KeyPage {
   readonly keys: readonly ListedKey[];
   readonly next: string | null;
+  /** True if too few owners of a partition key replied, so that the page may lack rows. */
+  readonly isDegraded: boolean;
 }
 
 export type WatchSelection = KeyName | { readonly bucket: string; readonly prefix: string };
@@ -165,19 +167,26 @@ export async function listKeys(
     limit: `${limit ?? ""}`,
     details: "true",
   });
-  const { keys, next }: KeyPage = await (await request(path)).json();
-  return { keys: keys.map((one) => ({ ...one, key: formatKey(parseKey(one.key)) })), next };
+  const page = await requestPage<ListedKey>(path);
+  return { ...page, keys: page.keys.map((one) => ({ ...one, key: formatKey(parseKey(one.key)) })) };
+}
+
+async function requestPage<Key>(path: string) {
+  const response = await request(path);
+  const page: { keys: Key[]; next: string | null } = await response.json();
+  return { ...page, isDegraded: response.headers.has("Everwrite-Degraded") };
 }
 
 /** Pages through the keys with a prefix, and yields the count so far. */
 export async function* countKeys(bucket: string, prefix: string) {
-  let keys = 0;
+  let [keys, isDegraded] = [0, false];
   for (let cursor: string | null = ""; cursor !== null;) {
     const path = prefixPath(bucket, prefix, { cursor: encodeURIComponent(cursor), limit: "1000" });
-    const page: { keys: unknown[]; next: string | null } = await (await request(path)).json();
+    const page = await requestPage<string>(path);
+    isDegraded ||= page.isDegraded;
     keys += page.keys.length;
     cursor = page.next;
-    yield { keys, isComplete: cursor === null };
+    yield { keys, isComplete: cursor === null, isDegraded };
   }
 }
 

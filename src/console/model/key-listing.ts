@@ -43,6 +43,11 @@ export class KeyListing implements WatchHandlers {
     this.#onUpdate = onUpdate;
   }
 
+  /** True if too few owners of a partition key replied, so that `rows` may be incomplete. */
+  get isDegraded(): boolean {
+    return this.#listing.isDegraded === true;
+  }
+
   onReset(): void {
     this.#changesSinceReset = new Map();
     if (this.#resetCount++ > 0) this.revision += 1;
@@ -111,8 +116,9 @@ export class KeyListing implements WatchHandlers {
 
   async #extend(listing: Page): Promise<Page> {
     if (listing.next === null) return listing;
-    const { keys, next } = await this.#pages.read(listing.next);
-    return { keys: [...listing.keys, ...keys], next };
+    const page = await this.#pages.read(listing.next);
+    const isDegraded = listing.isDegraded === true || page.isDegraded === true;
+    return { keys: [...listing.keys, ...page.keys], next: page.next, isDegraded };
   }
 
   /**
@@ -125,8 +131,9 @@ export class KeyListing implements WatchHandlers {
       const folder = this.#pages.folderOf(sortKey);
       if (folder === undefined || !this.#isDeleted(sortKey) || this.#isClosed) continue;
       const successor = await this.#pages.nextInFolder(listed.key, folder);
-      const keys = this.#listing.keys.flatMap((one) => (one === listed ? (successor ?? []) : one));
-      this.#listing = { ...this.#listing, keys };
+      const keys = this.#listing.keys.flatMap((one) => (one === listed ? successor.keys : one));
+      const isDegraded = this.isDegraded || successor.isDegraded === true;
+      this.#listing = { ...this.#listing, keys, isDegraded };
       this.#update();
     }
   }

@@ -16,6 +16,8 @@ export interface Page {
   readonly keys: readonly PreviewedKey[];
   /** Null at the end of the listing. */
   readonly next: PageRequest | null;
+  /** True if keys may be missing. */
+  readonly isDegraded?: boolean;
 }
 
 export class KeyPages {
@@ -45,22 +47,26 @@ export class KeyPages {
     );
     const isShown = ({ key }: ListedKey) => this.folderOf(sortKeyOf(key)) === undefined;
     const keys = await addPreviews(bucket, kept, isShown);
-    if (page.next === null) return { keys, next: null };
+    const { isDegraded } = page;
+    if (page.next === null) return { keys, next: null, isDegraded };
     const last = folders.at(-1);
     // A cursor is valid only with the bound of its page.
-    if (last === undefined) return { keys, next: { gte: request.gte, cursor: page.next } };
+    if (last === undefined)
+      return { keys, next: { gte: request.gte, cursor: page.next }, isDegraded };
     const limit = kept.length === 1 ? limitAfterLargeFolder : undefined;
-    return { keys, next: { gte: formatPath(folderEnd(last)), limit } };
+    return { keys, next: { gte: formatPath(folderEnd(last)), limit }, isDegraded };
   }
 
-  /** Returns the key that follows `key` in its folder, or undefined if there is none. */
-  async nextInFolder(key: string, folder: SortKey): Promise<ListedKey | undefined> {
+  /** Returns the key that follows `key` in its folder, if there is one. */
+  async nextInFolder(key: string, folder: SortKey): Promise<Omit<Page, "next">> {
+    let isDegraded = false;
     for (let cursor: string | null = ""; cursor !== null;) {
       const request: PageRequest = { gt: key, cursor, limit: 1 };
       const page = await listKeys(this.#scope.bucket, formatPath(folder), request);
-      if (page.keys.length > 0) return page.keys[0];
+      isDegraded ||= page.isDegraded;
+      if (page.keys.length > 0) return { keys: page.keys, isDegraded };
       cursor = page.next;
     }
-    return undefined;
+    return { keys: [], isDegraded };
   }
 }

@@ -1,5 +1,6 @@
 /** The folders and keys of a bucket that start with a prefix, in order. It is live. */
 import { useEffect, useReducer, useRef, useState } from "preact/hooks";
+import { isRowBucket } from "../../../core/base/rows.ts";
 import { Button } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
@@ -24,11 +25,23 @@ interface KeyListProps {
   onDeleted(result: DeleteResult): void;
 }
 
+interface Counted {
+  readonly keys: number;
+  readonly isComplete: boolean;
+  readonly isDegraded: boolean;
+  readonly revision: number;
+}
+
 /** setTimeout fires at once for a delay above 2^31 ms. */
 const timerMsMax = 86_400_000;
 const hints = {
   FORBIDDEN: "Enter a bucket and a prefix that your token allows.",
   INDEX_BUILDING: "Folders need the key index. Choose Flat to list keys without it.",
+};
+const rowHints = {
+  ...hints,
+  QUORUM_UNAVAILABLE:
+    'A prefix that includes the "/", such as channel:42/, needs only the owners of its partition key.',
 };
 
 export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyListProps) {
@@ -36,9 +49,9 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
   const [, render] = useReducer<number, void>((count) => count + 1, 0);
   const isGrouped = route.view !== "flat";
   const [listing] = useState(() => new KeyListing({ bucket, prefix, isGrouped }, render));
-  const { rows, hasMore, revision } = listing;
+  const { rows, hasMore, revision, isDegraded } = listing;
   const { status } = useWatch({ bucket, prefix }, listing);
-  const [counted, setCounted] = useState<{ keys: number; isComplete: boolean; revision: number }>();
+  const [counted, setCounted] = useState<Counted>();
   const { run, isBusy, error } = useAction();
   const isMounted = useRef(true);
   const countAll = async () => {
@@ -57,7 +70,8 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
   // The watch reports the expiry only of keys that it has delivered, so list again when one is due.
   const expiresAt = rows.reduce((min, row) => Math.min(min, row.expiresAt ?? min), Infinity);
   const isForbidden = listing.error instanceof ApiError && listing.error.code === "FORBIDDEN";
-  const relistAt = listing.error !== undefined && !isForbidden ? 0 : expiresAt;
+  const needsRetry = isDegraded || (listing.error !== undefined && !isForbidden);
+  const relistAt = needsRetry ? 0 : expiresAt;
   const [relistCount, setRelistCount] = useState(0);
   useEffect(() => {
     if (relistAt === Infinity || status.type === "polling" || status.type === "refused") return;
@@ -72,13 +86,18 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
   }, [relistAt, relistCount, status.type]);
 
   if (rows.length === 0) {
-    if (listing.error) return <ErrorNotice error={listing.error} hints={hints} />;
+    if (listing.error)
+      return <ErrorNotice error={listing.error} hints={isRowBucket(bucket) ? rowHints : hints} />;
     if (hasMore) return <Loading>Listing keys…</Loading>;
     return (
       <>
-        <Empty title="No keys">
-          {prefix ? "No key starts with this prefix." : "This bucket is empty."}
-        </Empty>
+        {isDegraded ? (
+          <DegradedNotice />
+        ) : (
+          <Empty title="No keys">
+            {prefix ? "No key starts with this prefix." : "This bucket is empty."}
+          </Empty>
+        )}
         {bucket === "" && hasOpenBucket && (
           <Notice tone="warning">
             This is the default bucket. Programs that use <code>open</code> keep their keys in the
@@ -90,7 +109,7 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
     );
   }
   const estimate = prefix === "" && (bucketKeys ?? 0) >= rows.length ? bucketKeys : undefined;
-  const isCounted = counted?.isComplete && counted.revision === revision;
+  const isCounted = counted?.isComplete && !counted.isDegraded && counted.revision === revision;
   let total: Total | undefined;
   if (isCounted) total = { keys: counted.keys, accuracy: "exact" };
   else if (estimate !== undefined) total = { keys: estimate, accuracy: "approximate" };
@@ -100,6 +119,7 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
   const counts = { keys: rows.length - folders, folders, hasMore, total };
   return (
     <>
+      {isDegraded && <DegradedNotice />}
       <KeyTable route={route} rows={rows} />
       <ErrorNotice error={error ?? listing.error} />
       <WatchNotice status={status} />
@@ -120,5 +140,14 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
         <DeletePrefix route={route} total={describeTotal(counts)} onDone={onDeleted} />
       )}
     </>
+  );
+}
+
+function DegradedNotice() {
+  return (
+    <Notice tone="warning">
+      <strong>This listing is degraded.</strong> Too few owners of the partition key replied, so
+      rows may be missing or out of date.
+    </Notice>
   );
 }
