@@ -86,7 +86,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const kvctlImports = new RegExp(
   [
-    "^bin/|^src/(client|calls|files|process|settings)/|^src/(index|open/open|server/(serve|clock)|errors|core/base/(binary|collections|json-(limits|syntax)|limits|quantities|structured-text)|core/admin/command-table|core/updates/(counter|json-object|patch)|server/auth/tokens)\\.ts",
+    "^bin/|^src/(client|calls|files|process|settings)/|^src/(index|open/open|server/(serve|clock)|errors|core/base/(binary|collections|json-(limits|syntax)|key-range|limits|quantities|rows|structured-text)|core/admin/command-table|core/updates/(counter|json-object|patch)|server/auth/tokens)\\.ts",
     "^src/store/(offline/[a-z-]+|encoding/store-format|healing/quarantine-offline)\\.ts",
     "^native-free-engine/(index|inspect|(open|salvage)-local|env/(node-disk|platform)|base/(expiry-unit|file-names|lazy-package|location|make-directory|memory|wrong-type))\\.ts",
   ].join("|"),
@@ -216,6 +216,7 @@ describe("imports", () => {
     expect(loaded).toContain("bin/commands/serve.ts");
     expect(loaded.filter((path) => !path.startsWith("bin/")).sort()).toEqual([
       "native-free-engine/base/assert.ts",
+      "native-free-engine/base/bytes.ts",
       "native-free-engine/base/limits.ts",
       "native-free-engine/base/location.ts",
       "native-free-engine/base/node-markers.ts",
@@ -226,8 +227,10 @@ describe("imports", () => {
       "src/core/base/failure.ts",
       "src/core/base/json-limits.ts",
       "src/core/base/json-syntax.ts",
+      "src/core/base/key-range.ts",
       "src/core/base/limits.ts",
       "src/core/base/quantities.ts",
+      "src/core/base/rows.ts",
       "src/core/base/structured-text.ts",
       "src/core/crdt/crdt.ts",
       "src/core/crdt/pn-counter.ts",

@@ -2,7 +2,11 @@
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client, Found } from "../../src/client/api.ts";
+import { type KeyBounds, keyRangeOf } from "../../src/core/base/key-range.ts";
+import { isRowBucket, rowPrefixOf } from "../../src/core/base/rows.ts";
+import { isClusterError } from "../../src/errors.ts";
 import type { NodeDirectory } from "../../src/store/offline/node-directory.ts";
+import { advice } from "../cli/advice.ts";
 import { parseRange } from "../cli/arguments.ts";
 import { parseEncoding } from "../cli/bytes.ts";
 import { type CommandSpec, flags, type Invocation, targetsCluster } from "../cli/command.ts";
@@ -10,7 +14,12 @@ import { usageError } from "../cli/exit.ts";
 import { type Output, printLines } from "../cli/output.ts";
 import { withOutputFile } from "../cli/output-file.ts";
 import { EntryProgress, printLinesWithProgress } from "../cli/progress.ts";
-import { parseClusterScanOptions, selectBucket, withBulkClient } from "../cluster/connection.ts";
+import {
+  parseClusterScanOptions,
+  selectBucket,
+  warnOfDegradedRead,
+  withBulkClient,
+} from "../cluster/connection.ts";
 import { readDirectory } from "../data/database.ts";
 import { decodedMember, entryFormatter } from "../data/entry-formatter.ts";
 import { withMembers } from "../data/entry-lines.ts";
@@ -30,6 +39,7 @@ export const scanCommand: CommandSpec = {
     flags.bucket,
     flags.defaultBucket,
     flags.readQuorum,
+    ["--strict", "within one partition key of a row bucket: exclude fallback nodes"],
     flags.timeout,
     ...flags.encodings,
     flags.out,
@@ -39,6 +49,7 @@ export const scanCommand: CommandSpec = {
     "kvctl --db data scan --gte 2024-01 --lt 2024-02 --keys-only",
     "kvctl --db data scan --count",
     "kvctl -e localhost:7400 scan --prefix user: --reverse --limit 10",
+    "kvctl -e localhost:7400 scan --bucket chat@rows --prefix channel:42/ --reverse",
   ],
   run: withOutputFile("replace", scan),
 };
@@ -113,7 +124,11 @@ async function scanNodeDirectory(invocation: Invocation, directory: NodeDirector
 async function scanCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const format = entryFormatter(invocation);
-  const range = parseClusterScanOptions(invocation);
+  const range = {
+    ...parseClusterScanOptions(invocation),
+    strict: options["strict"] === true,
+    onDegraded: () => warnOfDegradedRead(output),
+  };
   const { collapseIfEqual, mergedValues, verdictOf } = await import(
     "../../src/client/convert/results.ts"
   );
@@ -126,5 +141,22 @@ async function scanCluster(invocation: Invocation): Promise<void> {
       ? printEntries(invocation, bucket.keys(range), (key) => line(key))
       : printEntries(invocation, bucket.scan(range), ([key, found]) => line(key, found));
   };
-  await withBulkClient(invocation, print, "aware");
+  await withBulkClient(invocation, print, "aware").catch((error: unknown) => {
+    throw withRowHint(error, String(options["bucket"] ?? ""), range);
+  });
+}
+
+/** Tells how a listing of a row bucket can succeed with fewer nodes. */
+function withRowHint(
+  error: unknown,
+  bucket: string,
+  range: KeyBounds & { readonly strict: boolean },
+): unknown {
+  if (!isRowBucket(bucket) || !isClusterError(error, "QUORUM_UNAVAILABLE")) return error;
+  const isRowRead = rowPrefixOf(bucket, keyRangeOf(range)) !== undefined;
+  if (isRowRead && !range.strict) return error;
+  const remedy = isRowRead
+    ? "in an ordinary bucket, omit --strict to list the reachable rows"
+    : 'a --prefix that includes the "/", such as channel:42/, needs only the owners of its partition key';
+  return Object.assign(error, { hint: `${advice[error.code]}; ${remedy}` });
 }

@@ -5,6 +5,7 @@
  */
 
 import { crc32 } from "node:zlib";
+import { checkPartitionKey, isRowBucket } from "../../src/core/base/rows.ts";
 import { describeKey, quote } from "../cli/bytes.ts";
 import type { EntryLimits, InvalidLine } from "../data/entry-lines.ts";
 import type { StoreAs } from "../data/json-values.ts";
@@ -50,7 +51,7 @@ export class ImportPlanner {
   /** Returns the records to write, and the invalid ones. Modifies the entries of `records`. */
   async plan(records: readonly InputRecord[], target: ImportTarget): Promise<InputRecord[]> {
     refuseIgnoredFields(records);
-    const planned = records.map((record) => this.#checkRecord(record, target));
+    const planned = records.map((record) => checkRowKey(this.#checkRecord(record, target), target));
     const { onlyBucket } = target.writer;
     const encoded: [index: number, ImportedEntry, ValueEncoder][] = [];
     for (let index = 0; index < planned.length; index++) {
@@ -184,6 +185,15 @@ function refuseIgnoredFields(records: readonly InputRecord[]): void {
     `these fields would not be stored: ${names.map(quote).join(", ")}`,
     `${consul}pass --ignore-fields ${list} to omit them, or --row-json to store whole records`,
   );
+}
+
+/** Returns an invalid record if a row bucket cannot store the key. */
+function checkRowKey(record: InputRecord, { writer }: ImportTarget): InputRecord {
+  const { line, entry } = record;
+  if (!("key" in entry)) return record;
+  const bucket = writer.onlyBucket ?? entry.bucket ?? "";
+  const refusal = isRowBucket(bucket) && checkPartitionKey(bucket, Buffer.from(entry.key));
+  return refusal ? { line, entry: { problem: refusal.message } } : record;
 }
 
 /** Only the export of a node's directory can go into another bucket than the one that it names. */

@@ -4,6 +4,7 @@
  */
 
 import { resolve } from "node:path";
+import { checkPartitionKey } from "../../../src/core/base/rows.ts";
 import { describeKey } from "../../cli/bytes.ts";
 import { type Invocation, targetsCluster } from "../../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../../cli/exit.ts";
@@ -122,7 +123,7 @@ class LevelDbImport {
         for (const [key, value] of encoder ? batch.map(encode) : batch) {
           if (this.#interrupted) return;
           counts.bytes += key.length + value.length;
-          const error = checkSizes(key, value, limits);
+          const error = checkEntry(bucket, key, value, limits);
           if (error !== undefined) this.#skipOrThrow(error);
           else if (writer.add({ type: "put", key, value })) await writer.waitForCapacity();
         }
@@ -163,8 +164,13 @@ class LevelDbImport {
   }
 }
 
-/** Returns an error if the target cannot store a key or value of this size. */
-function checkSizes(key: Buffer, value: Buffer, limits: EntryLimits): CommandError | undefined {
+/** Returns an error if the target cannot store the key or the value. */
+function checkEntry(
+  bucket: string,
+  key: Buffer,
+  value: Buffer,
+  limits: EntryLimits,
+): CommandError | undefined {
   const { keyBytesMin = 0, keyBytesMax: keyMax, valueBytesMax: valueMax } = limits;
   if (key.length < keyBytesMin) {
     return entryError("KEY_EMPTY", key, "a cluster cannot store an empty key");
@@ -172,6 +178,8 @@ function checkSizes(key: Buffer, value: Buffer, limits: EntryLimits): CommandErr
   if (key.length > keyMax) {
     return entryError("KEY_TOO_LARGE", key, `key is ${key.length} bytes, limit ${keyMax}`);
   }
+  const refusal = checkPartitionKey(bucket, key);
+  if (refusal !== undefined) return entryError(refusal.code, key, refusal.message);
   if (value.length <= valueMax) return undefined;
   return entryError("VALUE_TOO_LARGE", key, `value is ${value.length} bytes, limit ${valueMax}`);
 }
