@@ -24,7 +24,7 @@ import type { ScanFilter } from "./base/scan-filter.ts";
 import type { KeyName, UnmergedEntry } from "./base/unmerged-keys.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
-import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
+import type { DigestRange, KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { RedisJob, RedisOutcome } from "./redis/run.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { BucketResolver, RingState } from "./ring/ring-state.ts";
@@ -276,8 +276,13 @@ export type StoreWork =
     }
   /** Finds the non-empty Merkle leaves. Outcome: `occupied`. */
   | { readonly kind: "occupied"; readonly partition: Partition }
-  /** Reads the digest of every key in the given Merkle leaves. Outcome: `leaf`. */
-  | { readonly kind: "leaf"; readonly partition: Partition; readonly leaves: readonly number[] }
+  /** Reads the key digests of the Merkle leaves: all of them, or one page. Outcome: `leaf`. */
+  | {
+      readonly kind: "leaf";
+      readonly partition: Partition;
+      readonly leaves: readonly number[];
+      readonly page?: DigestRange | undefined;
+    }
   /** Looks up entries by token. Outcome: `entries`. */
   | {
       readonly kind: "by-token";
@@ -542,7 +547,12 @@ export type StoreOutcome =
       readonly root: Hash;
       readonly leaves: Uint8Array;
     }
-  | { readonly kind: "leaf"; readonly digests: readonly KeyDigest[] }
+  /** `next` is the first token that did not fit in the page. */
+  | {
+      readonly kind: "leaf";
+      readonly digests: readonly KeyDigest[];
+      readonly next?: Hash | undefined;
+    }
   | {
       readonly kind: "entries";
       readonly entries: readonly Entry[];

@@ -275,6 +275,13 @@ export type HintMessage =
 /** Anti-entropy: two replicas compare a partition's Merkle trees and exchange differing keys. */
 export type TreeMessage = { readonly exchange: number; readonly partition: Partition } & TreeBody;
 
+/** Selects the first `limit` key digests whose tokens are at least `from` and below `before`. */
+export interface DigestRange {
+  readonly from: Hash;
+  readonly before: Hash | undefined;
+  readonly limit: number;
+}
+
 export type TreeBody =
   | { readonly kind: "tree-open"; readonly round: number; readonly root: Hash }
   | {
@@ -288,6 +295,12 @@ export type TreeBody =
       readonly kind: "tree-leaves";
       readonly leaves: readonly number[];
       readonly digests: readonly KeyDigest[];
+      /** Limits a request to one page. `hash` covers the sender's own digests in that range. */
+      readonly page?: (DigestRange & { readonly hash: Hash }) | undefined;
+      /** In a reply, the first token of the range that did not fit in the page. */
+      readonly next?: Hash | undefined;
+      /** In a reply, true if the digests have the request's hash. The reply then omits them. */
+      readonly isEqual?: boolean | undefined;
     }
   | { readonly kind: "tree-pull"; readonly tokens: readonly Hash[] }
   | { readonly kind: "tree-push"; readonly entries: readonly Entry[]; readonly round: number }

@@ -255,6 +255,8 @@ export class Node implements EffectSink {
     });
     this.#antiEntropy = new Exchanges({
       replicaState: this.#rebalancer.rebuildView,
+      digestsPerPageMax:
+        options.quorumTuning?.digestsPerPageMax ?? quorumDefaults.digestsPerPageMax,
       isRebuilding: (node) => (this.#gossip.heartbeatOf(node)?.rebuilding ?? 0) > 0,
       isCatchingUp: () => replicaState.isCatchingUp,
       onRoundMismatch: (now, peer, theirs) => watermarks.reconcile(now, peer, theirs),

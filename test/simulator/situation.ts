@@ -321,6 +321,8 @@ export function chooseSituation(options: RunOptions): Situation {
         ...(receipts === "few" && { receiptsMax: 2 }),
         // A batch then ends after two or three updates of small values.
         ...pick("batch-work", [{}, {}, {}, { batchWorkBytesMax: 66 << 10 }]),
+        // Anti-entropy then needs several pages for a few keys.
+        ...pick("digest-page", lasting || hasOverload ? [{}] : [{}, { digestsPerPageMax: 2 }]),
       },
     },
     seconds,

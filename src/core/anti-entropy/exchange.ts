@@ -25,6 +25,7 @@ import { maintenanceIntervalMs } from "../base/timeouts.ts";
 import type { TreeMessage } from "../messages.ts";
 import type { RebuildView } from "../node-context.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { pagedDigests, supports } from "../ring/features.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { ExchangeResult } from "./channel.ts";
 import { KeySyncSizes } from "./key-sync.ts";
@@ -68,6 +69,7 @@ const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;
 
 export interface ExchangeDeps extends ResponderDeps {
   readonly replicaState: RebuildView;
+  readonly digestsPerPageMax: number;
   /** True if the node last reported that it is rebuilding any replica. */
   isRebuilding(node: NodeId): boolean;
   /** True from this node's start until it has received its hints. */
@@ -299,6 +301,7 @@ export class Exchanges {
     if (this.#countExchangesWith(peer) >= tuning.exchangesPerPeerMax) return false;
     const { isExhaustive, isUnthrottled, isRebuild = false, isPushOnly = false } = options;
     const shareMax = isRebuild ? tuning.rebuildShareMax : 1;
+    const isPaged = supports(this.#deps.ring().state, pagedDigests);
     const comparison: TreeComparison = new TreeComparison({
       peer,
       partition,
@@ -306,6 +309,7 @@ export class Exchanges {
       isRebuild,
       isPushOnly,
       sizes: options.sizes ?? new KeySyncSizes(),
+      digestsPerPage: isPaged ? this.#deps.digestsPerPageMax : undefined,
       effects,
       markers,
       random,

@@ -4,14 +4,16 @@
  * merge determines which versions are newer. A key that cannot be merged does not stop the others.
  *
  * A digest is a hash of a key's versions. Requests name a key by its token, which is its position
- * on the ring.
+ * on the ring. This node reads a page of its digests, and sends the page's token range and hash. The
+ * peer returns its digests in that range, unless they have the same hash. One lost key therefore
+ * costs one page of digests on the network, however large its leaf is.
  *
  * Example: in one leaf, this node has keys a and b. The peer has key c and different versions of b.
  * This node pulls and merges b and c, and pushes a. It pushes b only if the merged digest differs
  * from the peer's, which means that this node has a version that the peer lacks.
  */
 
-import type { Actor, Hash, Millis, Partition } from "../base/ids.ts";
+import { type Actor, type Hash, type Millis, type Partition, zeroHash } from "../base/ids.ts";
 import { toMapKey } from "../base/key.ts";
 import { pageBytesTarget } from "../base/limits.ts";
 import type { UnmergedEntry } from "../base/unmerged-keys.ts";
@@ -20,6 +22,7 @@ import { actorsOf } from "../versions/actors.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
 import type { ExchangeChannel, ExchangeResult } from "./channel.ts";
+import { hashOfDigests, isBefore, sumDigests } from "./digest-page.ts";
 
 export interface KeySyncDeps {
   /** If true, pulls nothing and pushes the local versions of every differing key. */
@@ -27,6 +30,8 @@ export interface KeySyncDeps {
   /** If true, continues after a refused push, so that a peer with a full disk remains a source. */
   readonly isRebuild: boolean;
   readonly sizes: KeySyncSizes;
+  /** Undefined before protocol 7, where a message has all digests of the requested leaves. */
+  readonly digestsPerPage: number | undefined;
   partitionOf(entry: Entry): Partition;
 }
 
@@ -52,6 +57,15 @@ export class KeySyncSizes {
   keysPerBatch = keysPerBatchInitial;
 }
 
+/** The Merkle leaves whose digests are being compared. */
+interface Listing {
+  readonly leaves: readonly number[];
+  /** The token at which the next page starts. */
+  from: Hash;
+  /** Number of keys in the pages so far. */
+  keyCount: number;
+}
+
 type OnSynced = (now: Millis, result: ExchangeResult) => void;
 
 export class KeySync {
@@ -59,6 +73,7 @@ export class KeySync {
   readonly #channel: ExchangeChannel;
   readonly #onSynced: OnSynced;
   readonly #remainingLeaves: number[];
+  #listing: Listing | undefined;
   #tokensToPull: readonly Hash[] = [];
   #tokensToPush: readonly Hash[] = [];
   readonly #sizes: KeySyncSizes;
@@ -86,32 +101,63 @@ export class KeySync {
 
   start(now: Millis): void {
     this.#channel.beginPage(now);
-    this.#compareNextLeaves(now);
+    this.#compareNextPage(now);
   }
 
-  #compareNextLeaves(now: Millis): void {
-    const leaves = this.#remainingLeaves.splice(0, this.#sizes.leavesPerListing);
+  #compareNextPage(now: Millis): void {
+    this.#listing ??= {
+      leaves: this.#remainingLeaves.splice(0, this.#sizes.leavesPerListing),
+      from: zeroHash,
+      keyCount: 0,
+    };
+    const listing = this.#listing;
+    const { leaves, from } = listing;
     if (leaves.length === 0) {
       this.#end(now);
       return;
     }
-    const request = { kind: "tree-leaves", leaves, digests: [] } as const;
-    this.#channel.request(now, request, "tree-leaves", ({ digests: remote }) => {
-      const work = { kind: "leaf", partition: this.#channel.partition, leaves } as const;
-      this.#channel.store(work, "leaf", ({ digests: local }, later) => {
-        const keysPerLeaf = Math.max(1, local.length, remote.length) / leaves.length;
-        const nextSize = Math.max(1, Math.floor(keysPerListingTarget / keysPerLeaf));
-        this.#sizes.leavesPerListing = Math.min(leavesPerListingMax, nextSize);
-        const { pull, shared, push } = differingKeys(local, remote);
-        const { isPushOnly } = this.#deps;
-        const existsLocally = (token: Hash): boolean => shared.has(tokenMapKey(token));
-        this.#tokensToPull = isPushOnly ? [] : pull;
-        this.#tokensOnBothSides = shared;
-        this.#tokensToPush = isPushOnly ? [...pull.filter(existsLocally), ...push] : push;
-        this.#peerDigests.clear();
-        this.#pullNext(later);
+    const limit = this.#deps.digestsPerPage;
+    const range = limit === undefined ? undefined : { from, before: undefined, limit };
+    const work = { kind: "leaf", partition: this.#channel.partition, leaves, page: range } as const;
+    this.#channel.store(work, "leaf", ({ digests: local, next: before }, later) => {
+      const page = range && { ...range, before, hash: hashOfDigests(local) };
+      const request = { kind: "tree-leaves", leaves, digests: [], page } as const;
+      this.#channel.request(later, request, "tree-leaves", (reply, at) => {
+        // The comparison ends where the shorter of the two pages does.
+        const next = reply.next ?? before;
+        if (!isBefore(from, next)) {
+          this.#channel.fail(at, "refused");
+          return;
+        }
+        const compared = local.filter(({ token }) => isBefore(token, next));
+        this.#advance(listing, Math.max(compared.length, reply.digests.length), next);
+        this.#syncDifferences(at, reply.isEqual ? [] : compared, reply.digests);
       });
     });
+  }
+
+  /** Moves past a page of `keyCount` keys. After the listing's last page, sizes the next listing. */
+  #advance(listing: Listing, keyCount: number, next: Hash | undefined): void {
+    listing.keyCount += keyCount;
+    if (next !== undefined) {
+      listing.from = next;
+      return;
+    }
+    this.#listing = undefined;
+    const keysPerLeaf = Math.max(1, listing.keyCount) / listing.leaves.length;
+    const nextSize = Math.max(1, Math.floor(keysPerListingTarget / keysPerLeaf));
+    this.#sizes.leavesPerListing = Math.min(leavesPerListingMax, nextSize);
+  }
+
+  #syncDifferences(now: Millis, local: readonly KeyDigest[], remote: readonly KeyDigest[]): void {
+    const { pull, shared, push } = differingKeys(local, remote);
+    const { isPushOnly } = this.#deps;
+    const existsLocally = (token: Hash): boolean => shared.has(tokenMapKey(token));
+    this.#tokensToPull = isPushOnly ? [] : pull;
+    this.#tokensOnBothSides = shared;
+    this.#tokensToPush = isPushOnly ? [...pull.filter(existsLocally), ...push] : push;
+    this.#peerDigests.clear();
+    this.#pullNext(now);
   }
 
   #end(now: Millis): void {
@@ -172,7 +218,7 @@ export class KeySync {
   #pushNext(now: Millis): void {
     const tokens = this.#tokensToPush.slice(0, this.#sizes.keysPerBatch);
     if (tokens.length === 0) {
-      this.#channel.endPage(now, (later) => this.#compareNextLeaves(later));
+      this.#channel.endPage(now, (later) => this.#compareNextPage(later));
       return;
     }
     const { partition } = this.#channel;
@@ -259,12 +305,8 @@ function digestsByToken(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
     const collision = byToken.get(name);
     byToken.set(
       name,
-      collision ? { token: each.token, digest: sumDigests(collision, each) } : each,
+      collision ? { token: each.token, digest: sumDigests(collision.digest, each.digest) } : each,
     );
   }
   return byToken;
-}
-
-function sumDigests({ digest: a }: KeyDigest, { digest: b }: KeyDigest): Hash {
-  return { high: (a.high + b.high) >>> 0, low: (a.low + b.low) >>> 0 };
 }

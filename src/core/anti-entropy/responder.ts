@@ -5,12 +5,13 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import { pageBytesTarget } from "../base/limits.ts";
+import { digestsPerPageMax, pageBytesTarget } from "../base/limits.ts";
 import { rootOf, rootQuery, type StoreOutcome, type StoreWork } from "../events.ts";
 import type { MessageOf, PartitionRound, TreeBody, TreeMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
+import { hashOfDigests } from "./digest-page.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
 
 /** Limit on concurrent store operations. Further requests are answered with `busy`. */
@@ -58,9 +59,7 @@ export class Responder {
         this.#sendHashes(partition, message.level, message.parents, reply);
         return;
       case "tree-leaves":
-        this.#runStoreOp({ kind: "leaf", partition, leaves: message.leaves }, (outcome) => {
-          reply(outcome.kind === "leaf" ? { ...message, digests: outcome.digests } : "busy");
-        });
+        this.#sendDigests(message, reply);
         return;
       case "tree-pull": {
         const { tokens } = message;
@@ -123,6 +122,18 @@ export class Responder {
     });
   }
 
+  #sendDigests({ kind, partition, leaves, page }: MessageOf<"tree-leaves">, reply: Reply): void {
+    this.#runStoreOp({ kind: "leaf", partition, leaves, page }, (outcome) => {
+      if (outcome.kind !== "leaf") {
+        reply("busy");
+        return;
+      }
+      const { digests, next } = outcome;
+      const isEqual = page !== undefined && isSameHash(page.hash, hashOfDigests(digests));
+      reply({ kind, leaves, digests: isEqual ? [] : digests, next, isEqual });
+    });
+  }
+
   #runStoreOp(work: StoreWork, done: (outcome: StoreOutcome, now: Millis) => void): void {
     this.#pendingStoreOps += 1;
     this.#deps.effects.store(work, (outcome, now) => {
@@ -138,8 +149,10 @@ function isValidRequest(message: TreeMessage, ring: RingView): boolean {
   switch (message.kind) {
     case "tree-nodes":
       return message.level === 0 || areInRange(message.parents, fanOut);
-    case "tree-leaves":
-      return areInRange(message.leaves, leavesPerTree);
+    case "tree-leaves": {
+      const limit = message.page?.limit ?? 1;
+      return limit >= 1 && limit <= digestsPerPageMax && areInRange(message.leaves, leavesPerTree);
+    }
     case "tree-pull":
       return message.tokens.length <= tokensPerPullMax;
     case "tree-push":

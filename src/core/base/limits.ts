@@ -116,3 +116,6 @@ export const keyReceiptBytesMax = 32 << 10;
 /** The largest result that a receipt keeps for one write, and for a batch of them. */
 export const receiptBytesMax = 4 << 10;
 export const batchReceiptBytesMax = 24 << 10;
+
+/** Limit on the key digests in one message of anti-entropy, from protocol 7. */
+export const digestsPerPageMax = 4_096;

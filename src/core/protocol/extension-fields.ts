@@ -90,6 +90,7 @@ const countRule = struct({
   isConsistent: oneOf([false, true], "consistency flag"),
   countMax: varint,
 });
+const digestPage = struct({ from: hash, before: optional(hash, "end flag"), limit: varint, hash });
 const reservation = struct({ id: varint, durationMs: varint, ageMs: varint });
 const olderSibling = struct({ expiresAt: varint, value: block });
 
@@ -237,6 +238,9 @@ export const extensionFields: readonly Field[] = [
   property(72, result("page"), "degraded", flag),
   property(73, command("range"), "isSloppy", flag),
   property(73, message("range-reply"), "isDiskFull", flag),
+  property(74, message("tree-leaves"), "page", digestPage),
+  property(75, message("tree-leaves"), "next", hash),
+  property(76, message("tree-leaves"), "isEqual", flag),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),
   property(84, { ...command("atomic"), kinds: ["forward"] }, "redis", redisAtomic),

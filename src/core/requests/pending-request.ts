@@ -4,7 +4,7 @@ import type { Failed } from "../base/failure.ts";
 import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { CallerId, Millis, NodeId, Partition, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import { hedgeOneIn, receiptsMax, requestsMax } from "../base/limits.ts";
+import { digestsPerPageMax, hedgeOneIn, receiptsMax, requestsMax } from "../base/limits.ts";
 import { peerTimeoutMs } from "../base/timeouts.ts";
 import type { AtomicCommand, Command, CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
@@ -39,6 +39,8 @@ export const quorumDefaults = {
   receiptsMax,
   /** Limit on the work of one batch of updates (updates/batch-work.ts). */
   batchWorkBytesMax,
+  /** Limit on the key digests in one message of anti-entropy. */
+  digestsPerPageMax,
   /** Maximum requests that may keep waiting for replicas after the client has its result. */
   backgroundRequestsMax: 8_192,
   /** See `BacklogTuning`. */

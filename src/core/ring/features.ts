@@ -105,3 +105,6 @@ export const rowBuckets: Feature = { protocol: 7, release: "0.7.0" };
 export function isUnsupportedBucket(ring: RingState, bucket: string): boolean {
   return !supports(ring, rowBuckets) && isRowBucket(bucket);
 }
+
+/** Anti-entropy compares the key digests of Merkle leaves in pages (anti-entropy/digest-page.ts). */
+export const pagedDigests: Feature = { protocol: 7, release: "0.7.0" };

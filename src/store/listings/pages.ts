@@ -2,11 +2,11 @@
 
 import { compare, successorKey } from "../../../native-free-engine/base/bytes.ts";
 import type { Pair, ScanOptions } from "../../../native-free-engine/index.ts";
+import { DigestPage, isBefore } from "../../core/anti-entropy/digest-page.ts";
 import type { MerkleTree } from "../../core/anti-entropy/merkle.ts";
-import type { Hash } from "../../core/base/ids.ts";
+import { type Hash, zeroHash } from "../../core/base/ids.ts";
 import { type Key, partitionOf } from "../../core/base/key.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
-import type { KeyDigest } from "../../core/messages.ts";
 import { digestOf } from "../../core/versions/digest.ts";
 import { applyWatermark } from "../../core/versions/gc-watermark.ts";
 import { type Entry, isEmpty } from "../../core/versions/versions.ts";
@@ -80,22 +80,21 @@ export class PageReader {
     return { kind: "entries", entries: page.entries, isEnd, round };
   }
 
-  async readLeafDigests({ partition, leaves }: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
+  async readLeafDigests(work: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
     const { engine, trees } = this.#context;
-    const tree = trees.treeOf(partition);
-    const digests: KeyDigest[] = [];
-    if (tree === undefined) return { kind: "leaf", digests };
-    await this.#readRanges(rangesOfLeaves(tree, leaves), async (range) => {
+    const tree = trees.treeOf(work.partition);
+    if (tree === undefined) return { kind: "leaf", digests: [] };
+    const page = new DigestPage(work.page);
+    await this.#readRanges(rangesOfLeaves(tree, work.leaves, work.page?.from), async (range) => {
       for await (const pairs of scanBatches(engine.scan(range), scanBatchMax)) {
         for (const pair of pairs) {
           const { key, versions } = this.#decodeEntry(pair);
-          if (isEmpty(versions)) continue;
-          digests.push({ token: { high: key.high, low: key.low }, digest: digestOf(versions) });
+          if (!isEmpty(versions) && !page.add(key, digestOf(versions))) return false;
         }
       }
       return true;
     });
-    return { kind: "leaf", digests };
+    return { kind: "leaf", digests: page.digests, next: page.next };
   }
 
   async readHintPage(work: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
@@ -184,15 +183,20 @@ export function decodeKeyOrThrow(engineKey: Uint8Array): Key {
   throw new ClusterError("CORRUPTION", "the store contains a malformed key");
 }
 
-/** Returns the engine key ranges of the Merkle leaves, merging adjacent leaves into one range. */
-export function rangesOfLeaves(tree: MerkleTree, leaves: readonly number[]): EngineKeyRange[] {
+/** Returns the engine key ranges of the Merkle leaves, from the token `from` on. Adjacent leaves share a range. */
+export function rangesOfLeaves(
+  tree: MerkleTree,
+  leaves: readonly number[],
+  from: Hash = zeroHash,
+): EngineKeyRange[] {
   const ranges: { first: Hash; last: Hash }[] = [];
   let previous = Number.NaN;
   for (const leaf of [...new Set(leaves)].sort((a, b) => a - b)) {
     const { first, last } = tree.rangeOf(leaf);
+    if (isBefore(last, from)) continue;
     const open = ranges.at(-1);
     if (open !== undefined && leaf === previous + 1) open.last = last;
-    else ranges.push({ first, last });
+    else ranges.push({ first: isBefore(first, from) ? from : first, last });
     previous = leaf;
   }
   return ranges.map(({ first, last }) => rangeOfTokens(first, last));

@@ -3,6 +3,7 @@
  * completes a GC round. The test controls failures and when writes become durable.
  */
 
+import { DigestPage, isBefore } from "../../../src/core/anti-entropy/digest-page.ts";
 import { MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
 import type { Hash, NodeId, Partition } from "../../../src/core/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../../../src/core/base/key.ts";
@@ -99,7 +100,7 @@ export class MemoryStore {
       case "tree":
         return this.#tree(work);
       case "leaf":
-        return { kind: "leaf", digests: this.#leaf(work.partition, new Set(work.leaves)) };
+        return this.#leaf(work);
       case "by-token":
         return this.#byToken(work.tokens, work.bytes);
       case "list":
@@ -216,14 +217,15 @@ export class MemoryStore {
     return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupiedLeaves() };
   }
 
-  #leaf(partition: Partition, leaves: ReadonlySet<number>) {
+  #leaf({ partition, leaves, page: range }: StoreWorkOf<"leaf">): StoreOutcome {
     const tree = this.#treeOf(partition);
-    return this.#entriesIn(partition)
-      .filter(({ key }) => leaves.has(tree.leafOf(key)))
-      .map(({ key: { high, low }, versions }) => ({
-        token: { high, low },
-        digest: digestOf(versions),
-      }));
+    const wanted = new Set(leaves);
+    const page = new DigestPage(range);
+    this.#entriesIn(partition)
+      .filter(({ key }) => wanted.has(tree.leafOf(key)) && !(range && isBefore(key, range.from)))
+      .sort((a, b) => compareKeys(a.key, b.key))
+      .every(({ key, versions }) => page.add(key, digestOf(versions)));
+    return { kind: "leaf", digests: page.digests, next: page.next };
   }
 
   #byToken(tokens: readonly Hash[], bytes: number): StoreOutcome {

@@ -6,6 +6,7 @@
 import { Exchanges } from "../../../src/core/anti-entropy/exchange.ts";
 import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf, partitionOf } from "../../../src/core/base/key.ts";
+import { digestsPerPageMax } from "../../../src/core/base/limits.ts";
 import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
@@ -45,6 +46,7 @@ export interface ReplicaClusterOptions extends NetworkOptions {
   readonly n?: number;
   readonly partitions?: number;
   readonly transfers?: Partial<TransferTuning>;
+  readonly digestsPerPage?: number;
 }
 
 interface NodeServices {
@@ -72,6 +74,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
   /** Overrides the epoch that a node reports to its peers. */
   readonly epochs = new Map<NodeId, number>();
   readonly #transfers: TransferTuning;
+  readonly #digestsPerPage: number;
   #counter = 0;
   /**
    * Number of wiped stores so far. Actor IDs include this count, so that a node that lost its data
@@ -83,6 +86,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
     super(options);
     const { nodes, n = 3, partitions = 4 } = options;
     this.#transfers = { ...transferDefaults, ...options.transfers };
+    this.#digestsPerPage = options.digestsPerPage ?? digestsPerPageMax;
     const members = membersOf(nodes);
     const owners = Array.from({ length: partitions }, (_, partition) =>
       members.slice(0, n).map((_member, i) => 1 + ((partition + i) % nodes)),
@@ -229,6 +233,7 @@ export class ReplicaCluster extends Network<ClusterNode> {
       ...common,
       share,
       replicaState: exchangeState,
+      digestsPerPageMax: this.#digestsPerPage,
       isCatchingUp: () => replicaState.isCatchingUp,
       onRoundMismatch: () => {},
     });
