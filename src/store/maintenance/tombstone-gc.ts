@@ -11,6 +11,7 @@ import { leavesPerTree, type MerkleTree } from "../../core/anti-entropy/merkle.t
 import type { Actor, Millis, Partition } from "../../core/base/ids.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWorkOf } from "../../core/events.ts";
+import { countSetLeaves } from "../../core/rebalance/leaves.ts";
 import { actorsOf } from "../../core/versions/actors.ts";
 import {
   advanceWatermark,
@@ -125,11 +126,17 @@ export class StoreGc {
     return storeBytesOf(engine.stats()) / Math.max(1, keyCount);
   }
 
-  /** Estimates the number of keys in the partition's marked Merkle leaves. */
+  /**
+   * Estimates the number of keys in the partition's marked Merkle leaves. The rows of one partition key
+   * occupy only some of the leaves, so the mean size of a leaf must ignore the empty ones.
+   */
   #sweptKeyCount(partition: Partition): number {
     const { keyCount, collectableKeyCount, markedLeafCount } = this.#deps.gcStats.get(partition);
     const otherKeyCount = keyCount - collectableKeyCount;
-    return collectableKeyCount + (otherKeyCount * markedLeafCount) / leavesPerTree;
+    if (otherKeyCount === 0 || markedLeafCount === 0) return collectableKeyCount;
+    const occupiedCount = countSetLeaves(this.#deps.trees.treeOf(partition)!.occupiedLeaves());
+    // A leaf stays marked after its last key is removed.
+    return collectableKeyCount + otherKeyCount * Math.min(1, markedLeafCount / occupiedCount);
   }
 
   /**

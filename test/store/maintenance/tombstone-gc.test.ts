@@ -164,6 +164,24 @@ describe("GC sweep", () => {
   });
 });
 
+test("the estimate of a sweep counts all rows in the marked leaves", async () => {
+  const opened = await openStore();
+  const { store } = opened;
+  const rows = Array.from({ length: 200 }, (_, i) => keyFrom(`device:7/${i}`, "readings@rows"));
+  const target = partitionOf(rows[0]!, partitions);
+  const write = (keys: readonly Key[]) =>
+    Promise.all(keys.map((key) => writeDurably(store, key, change("value"))));
+  await write(rows);
+  const whole = await readGcState(store, target);
+  await runGcRound(store, 1, 0, target);
+  // With 16 partitions, the rows occupy 4 leaves. These writes mark all of them.
+  await write(rows.slice(0, 20));
+  const state = await readGcState(store, target);
+  expect(state?.reapable).toBe(20);
+  expect(state!.sweepBytes! / whole!.sweepBytes!).toBeGreaterThan(0.8);
+  await closeStore(opened);
+});
+
 describe("a large record", () => {
   const large = "x".repeat(2_000);
   const recordKey = encodeRecordKey(cart, selfTarget).slice();
