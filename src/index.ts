@@ -67,6 +67,7 @@ export { type OrSet, orSet } from "./client/crdt/or-set.ts";
 export type { DescribedVersions } from "./core/admin/describe.ts";
 export type { HealthIssue } from "./core/admin/health-issues.ts";
 export type { KeyCount } from "./core/admin/key-counts.ts";
+export type { LargePartition } from "./core/admin/large-partitions.ts";
 export type { Plan } from "./core/admin/plan.ts";
 export type { RemovalStatus } from "./core/admin/removal-status.ts";
 export type { NodeStatus, NodeUsage, Status } from "./core/admin/status.ts";

@@ -57,6 +57,8 @@ async function status(invocation: Invocation): Promise<number> {
   await invocation.output.result(statusJson(cluster), statusText(cluster) + copies);
   for (const report of cluster.discardedValues ?? [])
     warn(invocation.output, discardedValuesWarning(report));
+  for (const { message, remedy } of cluster.largePartitions ?? [])
+    warn(invocation.output, { code: "LARGE_PARTITION", message: `${message}; ${remedy}` });
   const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !hasWarning(cluster);
   return isOk ? exitCodes.ok : exitCodes.partial;
 }
@@ -82,8 +84,9 @@ function discardedValuesWarning(
   };
 }
 
-function hasWarning({ nodes, healthIssues, discardedValues = [] }: Status): boolean {
-  if (discardedValues.length > 0) return true;
+function hasWarning(cluster: Status): boolean {
+  const { nodes, healthIssues, discardedValues = [], largePartitions = [] } = cluster;
+  if (discardedValues.length > 0 || largePartitions.length > 0) return true;
   return nodes.some(isSkewed) || healthIssues.some(({ severity }) => severity === "warning");
 }
 

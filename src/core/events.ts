@@ -299,6 +299,8 @@ export type StoreWork =
       readonly bytes: number;
       /** Set when a client is waiting. Such reads have priority over partition transfers. */
       readonly isAwaited?: boolean;
+      /** Asks for `keyCount` in the outcome of a list without a filter. */
+      readonly wantsKeyCount?: boolean;
       readonly filter?: ScanFilter | undefined;
     }
   /** Reads one page of a key range in key order, from the given partitions. Outcome: `entries`. */
@@ -557,6 +559,8 @@ export type StoreOutcome =
       readonly kind: "entries";
       readonly entries: readonly Entry[];
       readonly isEnd: boolean;
+      /** The number of keys in the partition, tombstones included, if the store has counted them. */
+      readonly keyCount?: number;
       /** The last key that a `range` or a filtered `list` examined, unless `isEnd`. */
       readonly scannedTo?: Key | undefined;
       readonly wallTime?: Millis | undefined;

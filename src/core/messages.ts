@@ -338,6 +338,8 @@ export type TransferMessage =
       readonly entries: readonly Entry[];
       /** The key to resume after. Undefined at the end of the partition. */
       readonly next: Key | undefined;
+      /** How many keys the source read for this chunk, skipped ones included, and how many it has. */
+      readonly progress?: { readonly read: number; readonly total: number } | undefined;
     }
   | {
       readonly kind: "transfer-close";

@@ -46,7 +46,7 @@ export const otherClientExports = [
   [
     "Replies of `Client.admin`",
     names(
-      "Status NodeStatus NodeUsage RemovalStatus HealthCause HealthIssue KeyCount DamagedTable UnmergedKey DiscardedValues Plan RingState Member DescribedVersions",
+      "Status NodeStatus NodeUsage RemovalStatus LargePartition HealthCause HealthIssue KeyCount DamagedTable UnmergedKey DiscardedValues Plan RingState Member DescribedVersions",
     ),
   ],
   ["States of CRDTs", names("PnCounter GSet OrSet")],

@@ -22,7 +22,12 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
   const fullDisks = nodes.filter(({ diskFull }) => diskFull).length;
   const allUp = nodes.length === 1 ? "The only node is up" : `All ${nodes.length} nodes are up`;
   const liveness = down === 0 ? allUp : `${down} of ${nodes.length} nodes ${be(down)} down`;
-  const { damagedTables = [], unmergedKeys = [], discardedValues = [] } = status;
+  const {
+    damagedTables = [],
+    unmergedKeys = [],
+    discardedValues = [],
+    largePartitions = [],
+  } = status;
   const discardedKeys = discardedValues.reduce((sum, { keys }) => sum + keys, 0);
   const lost = damagedTables.filter((one) => one.hasNoReplica || one.state === "lost").length;
   const problems = (status.healthIssues ?? []).filter(({ severity }) => severity !== "info");
@@ -33,6 +38,7 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
     ...clause(damagedTables.length - lost, "damaged file", "being repaired"),
     ...clause(unmergedKeys.length, "key", "too large to merge"),
     ...clause(discardedKeys, "key", "discarded by a new consistent bucket"),
+    ...clause(largePartitions.length, "partition", "much larger than the others"),
     ...clause(fullDisks, "disk", "full"),
     ...clause(underReplicated, "partition", "under-replicated"),
     ...clause(status.removals?.length ?? 0, "node", "being removed"),
@@ -43,7 +49,7 @@ export function describeHealth(status: Status): { tone: Tone; sentence: string }
   let tone: Tone = details.length === 0 ? "good" : "info";
   if (down > 0 || unhealthy > 0 || underReplicated > 0 || damagedTables.length > 0)
     tone = "warning";
-  if (unmergedKeys.length > 0 || discardedKeys > 0) tone = "warning";
+  if (unmergedKeys.length > 0 || discardedKeys > 0 || largePartitions.length > 0) tone = "warning";
   if (fullDisks > 0 || lost > 0 || down * 2 >= nodes.length) tone = "danger";
   if (details.length === 0) details.push("every partition is fully replicated");
   return { tone, sentence: `${new Intl.ListFormat("en-GB").format([liveness, ...details])}.` };

@@ -52,6 +52,11 @@ export function Overview({ cluster, history, initialKey }: OverviewProps) {
           <strong>{capitalize(message)}.</strong> {capitalize(remedy)}.
         </Notice>
       ))}
+      {status.largePartitions?.map(({ partition, message, remedy }) => (
+        <Notice key={partition} tone="warning">
+          <strong>{capitalize(message)}.</strong> {capitalize(remedy)}.
+        </Notice>
+      ))}
       {status.removals?.map(({ node, waitsFor, message }) => (
         <Notice key={node} tone={waitsFor.length > 0 ? "warning" : "info"}>
           {capitalize(message)}.

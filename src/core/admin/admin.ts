@@ -200,8 +200,8 @@ export class Admin {
     send(required);
   };
 
-  #collectReports: MembershipDeps["collectReports"] = (timeoutMs, onError, done) => {
-    this.#runSurvey({ ask: "state" }, timeoutMs, onError, done);
+  #collectReports: MembershipDeps["collectReports"] = (timeoutMs, onError, done, question) => {
+    this.#runSurvey({ ask: "state", ...question }, timeoutMs, onError, done);
   };
 
   /** Proposes a ring change. Adds the missing voters and a remedy to any quorum error. */

@@ -24,7 +24,7 @@ import { votersOf } from "../consensus/proposer.ts";
 import type { NodeContext, RingCallback } from "../node-context.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { AdminRequest } from "./handler.ts";
-import type { StateReport } from "./report.ts";
+import type { StateQuestion, StateReport } from "./report.ts";
 
 export interface ForceDeps extends NodeContext {
   /** Collects a state report from every live node. Fails if too many admin queries are running. */
@@ -32,6 +32,7 @@ export interface ForceDeps extends NodeContext {
     timeoutMs: Millis,
     onError: (why: Failed) => void,
     done: (reports: Reports) => void,
+    question?: StateQuestion,
   ): void;
   /** Announces the generation to every live node. `done` gets the `required` nodes that did not reply. */
   announceGeneration(announcement: Announcement, done: (silent: readonly NodeId[]) => void): void;

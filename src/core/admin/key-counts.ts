@@ -4,7 +4,8 @@
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { BucketSize, DataSize, KeyCounts } from "../base/key-counts.ts";
-import { extrapolate, sumSizes } from "../base/key-counts.ts";
+import { extrapolate, hasRowBucket, sumSizes } from "../base/key-counts.ts";
+import { isRowBucket } from "../base/rows.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
@@ -19,6 +20,8 @@ export interface KeyCountReport {
   readonly total: KeyCount;
   /** The complete replicas that the node has counted. */
   readonly replicas: readonly ReplicaSize[];
+  /** Set if a counted replica has keys of a row bucket. */
+  readonly hasRows?: boolean;
 }
 
 /** `isCurrent` is false for a replica that may be waiting for hints. */
@@ -55,13 +58,14 @@ export function reportKeyCounts(
   reply: (report: KeyCountReport) => void,
 ): void {
   const held = deps.ring().heldPartitions();
-  countKeys(deps, now, held, ({ partitions }) => {
+  countKeys(deps, now, held, ({ partitions, buckets }) => {
     const replicas = partitions.flatMap(({ partition, keys, bytes }): ReplicaSize[] => {
       const state = deps.replicaState.of(partition);
       return state === "rebuilding" ? [] : [[partition, keys, bytes, state !== "catching-up"]];
     });
-    const total = extrapolate(sumSizes(partitions), partitions.length, held.length);
-    reply({ total: total ?? unknownCount, replicas });
+    const hasRows = hasRowBucket(buckets);
+    const total = extrapolate(sumSizes(partitions), partitions.length, held.length, hasRows);
+    reply({ total: total ?? unknownCount, replicas, ...(hasRows && { hasRows }) });
   });
 }
 
@@ -84,7 +88,27 @@ export function reportBucketSizes(
 /** Returns the size of the whole cluster's data. */
 export function countClusterKeys(state: RingState, reports: KeyCountReports): KeyCount {
   const sizes = chooseReplicas(state, reports).flatMap((chosen) => chosen ?? []);
-  return extrapolate(sumSizes(sizes), sizes.length, state.owners.length) ?? unknownCount;
+  const hasRows = reports.values().some(({ keyCounts }) => keyCounts?.hasRows);
+  return extrapolate(sumSizes(sizes), sizes.length, state.owners.length, hasRows) ?? unknownCount;
+}
+
+/** Returns the number of keys in each partition that an owner has counted. */
+export function countPartitionKeys(
+  state: RingState,
+  reports: KeyCountReports,
+): { partition: Partition; keys: number }[] {
+  return chooseReplicas(state, reports).flatMap((chosen, partition) =>
+    chosen === undefined ? [] : [{ partition, keys: chosen.keys }],
+  );
+}
+
+/** Returns the partition's fraction of a node's keys and values in bytes, if the node has counted both. */
+export function shareOfPartition(
+  report: KeyCountReport | undefined,
+  partition: Partition,
+): number | undefined {
+  const [, , bytes] = report?.replicas.find(([counted]) => counted === partition) ?? [];
+  return bytes === undefined || !report?.total.bytes ? undefined : bytes / report.total.bytes;
 }
 
 export function bucketSizesQuestion(
@@ -104,7 +128,8 @@ export function combineBucketSizes(
   const sizeOf = (name: string): DataSize => sizes.get(name) ?? { keys: 0, bytes: 0 };
   for (const bucket of reports.flatMap(({ buckets }) => buckets))
     sizes.set(bucket.name, sumSizes([sizeOf(bucket.name), bucket]));
-  return (name) => extrapolate(sizeOf(name), counted, state.owners.length) ?? unknownCount;
+  return (name) =>
+    extrapolate(sizeOf(name), counted, state.owners.length, isRowBucket(name)) ?? unknownCount;
 }
 
 /** Chooses for each partition the first owner with a current replica, or else a complete one. */

@@ -18,7 +18,7 @@ import {
   type StagedChange,
 } from "../ring/ring-state.ts";
 import { abortChanges, commitStaged, stageChange, stageJoin } from "../ring/staging.ts";
-import { diagnoseQuorumLoss, type ForceDeps, forceRing } from "./force.ts";
+import { diagnoseQuorumLoss, type ForceDeps, forceRing, type Reports } from "./force.ts";
 import { type AdminArguments, type AdminRequest, quoteArgument } from "./handler.ts";
 import { type CanReceive, canAllOwnersReceive, checkOwnersCanReceive } from "./join-check.ts";
 import { buildPlan, estimateSizes, type Plan, planIdOf } from "./plan.ts";
@@ -148,7 +148,7 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
     answer(invalid);
     return;
   }
-  deps.collectReports(deadlineMs, answer, (reports) => {
+  const preview = (reports: Reports): void => {
     const sizes = estimateSizes(deps.ring(), reports);
     const isLive = (node: NodeId): boolean => deps.peers.isUp(node);
     const mayRegroup = canAllOwnersReceive(deps, reports) === "yes";
@@ -157,7 +157,8 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
     // Without a voter quorum, only `ring force` can remove a node.
     const isForced = diagnoseQuorumLoss({ state: input.state, reports, isLive }) !== null;
     answer(buildPlan(isForced ? { ...input, changes: valid.map(acceptingLoss) } : input));
-  });
+  };
+  deps.collectReports(deadlineMs, answer, preview, { withUsage: true });
 }
 
 function acceptingLoss(change: StagedChange): StagedChange {

@@ -22,6 +22,7 @@ import {
   type StagedChange,
   withoutCertificates,
 } from "../ring/ring-state.ts";
+import { shareOfPartition } from "./key-counts.ts";
 import type { StateReport } from "./report.ts";
 
 export interface PlannedMove {
@@ -71,8 +72,8 @@ export interface PlanInput {
 }
 
 /**
- * Estimates the size of a partition's replica. Computes each owner's average bytes per partition
- * and uses the largest average.
+ * Estimates the size of a partition's replica as its share of an owner's disk use, and uses the
+ * largest estimate. An owner without key counts is assumed to have partitions of equal size.
  */
 export function estimateSizes(
   ring: RingView,
@@ -83,8 +84,10 @@ export function estimateSizes(
   for (const { rebuilding } of reports.values()) rebuildingReplicas += rebuilding;
   const replicaBytes = (partition: Partition): number | undefined => {
     const estimates = ring.owners(partition).flatMap((node) => {
-      const bytes = reports.get(node)?.bytes;
-      return bytes === undefined ? [] : [bytes / Math.max(1, owned.get(node) ?? 0)];
+      const report = reports.get(node);
+      if (report === undefined) return [];
+      const share = shareOfPartition(report.keyCounts, partition);
+      return [report.bytes * (share ?? 1 / Math.max(1, owned.get(node) ?? 0))];
     });
     return estimates.length === 0 ? undefined : Math.max(...estimates);
   };

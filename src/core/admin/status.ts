@@ -20,7 +20,8 @@ import {
 } from "../ring/ring-state.ts";
 import { diagnoseQuorumLoss, type Reports } from "./force.ts";
 import { type HealthIssue, issuesOf, type NodeHealth } from "./health-issues.ts";
-import { countClusterKeys, type KeyCount, unknownCount } from "./key-counts.ts";
+import { countClusterKeys, countPartitionKeys, type KeyCount, unknownCount } from "./key-counts.ts";
+import { findLargePartitions, type LargePartition } from "./large-partitions.ts";
 import { describeRemovals, type RemovalStatus } from "./removal-status.ts";
 import { type CertificateExpiry, estimateRebalanceTime, type StateReport } from "./report.ts";
 
@@ -91,6 +92,11 @@ export interface Status {
    * that is limited to key prefixes.
    */
   readonly unmergedKeys?: readonly UnmergedKey[];
+  /**
+   * The partitions with over a million keys and over ten times the median. Absent if there are none,
+   * and for a token that is limited to key prefixes.
+   */
+  readonly largePartitions?: readonly LargePartition[];
   /** Number of unfinished partition transfers. */
   readonly transfers: number;
   /** Removed or replaced nodes whose partitions are still moving. Absent if there are none. */
@@ -169,6 +175,7 @@ export function buildStatus(
   const running = present.filter(({ id }) => isLive(id) || deps.health.relayFor(id) !== undefined);
   const differing = findDifferingPartitions(state, reports, earlier);
   const removals = describeRemovals(deps.ring(), isLive);
+  const largePartitions = withUsage ? findLargePartitions(countPartitionKeys(state, reports)) : [];
   return {
     clusterId: state.clusterId,
     epoch: state.epoch,
@@ -199,6 +206,7 @@ export function buildStatus(
     hintsPending: [...hintsFor.values()].reduce((sum, keys) => sum + keys, 0),
     hintsUnmerged: [...reports.values()].reduce((sum, one) => sum + (one.hintsUnmerged ?? 0), 0),
     ...(withUsage && { unmergedKeys: unmergedKeysOf(reports) }),
+    ...(largePartitions.length > 0 && { largePartitions }),
     transfers: state.moves.length,
     ...(removals.length > 0 && { removals }),
     timeLeftMs: estimateRebalanceTime(state, estimates),

@@ -173,6 +173,7 @@ const isKeyCountReport = fields({
   replicas: listOf(
     (size) => Array.isArray(size) && size.length >= 4 && size.slice(0, 3).every(isNonNegative),
   ),
+  hasRows: optional(isBoolean),
 });
 
 const isResourceReport = fields({

@@ -1,5 +1,6 @@
 /** The key counts that a store keeps in memory, and estimates from some of the partitions. */
 import type { Partition } from "./ids.ts";
+import { isRowBucket } from "./rows.ts";
 
 export interface DataSize {
   /** Keys with a value. Tombstones are not counted. */
@@ -32,18 +33,24 @@ export function sumSizes(sizes: readonly DataSize[]): DataSize {
   return sum;
 }
 
+export function hasRowBucket(buckets: readonly BucketSize[]): boolean {
+  return buckets.some(({ name }) => isRowBucket(name));
+}
+
 /**
  * Scales the size of `counted` partitions to `total` partitions, which is valid because keys are
- * placed by hash. Returns undefined if the sample is too small.
+ * placed by hash. Returns undefined if the sample is too small, or if it has rows: one partition key
+ * can hold any share of them.
  */
 export function extrapolate(
   sample: DataSize,
   counted: number,
   total: number,
+  hasRows: boolean,
 ): DataSize | undefined {
   const { keys, bytes } = sample;
   if (counted >= total) return { keys, bytes };
-  if (keys < sampleKeysMin) return undefined;
+  if (hasRows || keys < sampleKeysMin) return undefined;
   return {
     keys: Math.round((keys * total) / counted),
     bytes: Math.round((bytes * total) / counted),

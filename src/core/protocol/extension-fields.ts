@@ -240,6 +240,7 @@ export const extensionFields: readonly Field[] = [
   property(73, message("range-reply"), "isDiskFull", flag),
   property(74, message("tree-leaves"), "page", digestPage),
   property(75, message("tree-leaves"), "next", hash),
+  property(75, message("transfer-chunk"), "progress", struct({ read: varint, total: varint })),
   property(76, message("tree-leaves"), "isEqual", flag),
   property(81, message("ping", "pong"), "health", healthReport),
   property(83, message("forward"), "path", forwardPath),

@@ -14,7 +14,7 @@ import { backgroundTimeoutMs } from "../base/timeouts.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
-import { countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
+import { countSetLeaves, fractionBefore, isLeafSet, leavesQuery } from "./leaves.ts";
 import type { TransferThrottle } from "./throttle.ts";
 import type { TransferTuning } from "./transfer-tuning.ts";
 import { limitedChunkMs } from "./transfer-tuning.ts";
@@ -61,6 +61,8 @@ export class InboundTransfer {
   changedKeyCount = 0;
   receivedKeyCount = 0;
   receivedBytes = 0;
+  /** The fraction of the partition's keys up to `resumeAfterKey`, from 0 to 1. */
+  fractionDone = 0;
   #localMerkleRoot: Hash = { high: 0, low: 0 };
   #skippedLeaves: Uint8Array = noLeaves;
   /** The hashes of `#skippedLeaves`, until the source has compared them with its own. */
@@ -223,7 +225,7 @@ export class InboundTransfer {
     });
   }
 
-  #onMerged(now: Millis, request: ChunkRequest, { index, next }: Chunk): void {
+  #onMerged(now: Millis, request: ChunkRequest, { index, next, progress }: Chunk): void {
     assert(index === request.nextChunkIndex, "chunks are merged in order");
     request.nextChunkIndex += 1;
     request.lastActivityAt = now;
@@ -233,6 +235,11 @@ export class InboundTransfer {
       return;
     }
     this.resumeAfterKey = next;
+    // The rows of a partition key have adjacent tokens, so a token's position is only a fallback.
+    this.fractionDone =
+      progress === undefined || progress.total === 0
+        ? fractionBefore(next, this.partition, this.#deps.ring().partitions)
+        : Math.min(1, this.fractionDone + progress.read / progress.total);
     this.#resume(now);
   }
 

@@ -10,6 +10,7 @@ import type { Key } from "../base/key.ts";
 import { rootOf, rootQuery, type StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
+import { rowBuckets, supports } from "../ring/features.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { payloadBytesOf } from "../versions/versions.ts";
 import { compareLeaves, countSetLeaves, isLeafSet, leavesQuery } from "./leaves.ts";
@@ -132,7 +133,8 @@ export class OutboundTransfers {
     const { after } = task;
     task.isReading = true;
     const bytes = Math.min(tuning.chunkBytes, throttle.bytesIn(limitedChunkMs));
-    const bounds = { limit: tuning.chunkKeys, bytes };
+    const wantsKeyCount = supports(this.#deps.ring().state, rowBuckets);
+    const bounds = { limit: tuning.chunkKeys, bytes, wantsKeyCount };
     effects.store({ kind: "list", partition, after, ...bounds }, (outcome, later) => {
       task.isReading = false;
       const lease = this.#leases.get(leaseKey);
@@ -155,7 +157,7 @@ export class OutboundTransfers {
   #sendChunk(task: SendTask, page: Page, isEnd: boolean): number {
     const { transfer, partition, skip } = task.request;
     const tree = new MerkleTree({ partition, partitions: this.#deps.ring().partitions });
-    const { entries: listed, round } = page;
+    const { entries: listed, round, keyCount } = page;
     const entries = listed.filter(({ key }) => !isLeafSet(skip, tree.leafOf(key)));
     const last = listed.at(-1)?.key;
     const next = isEnd ? undefined : last;
@@ -163,7 +165,14 @@ export class OutboundTransfers {
     task.nextChunkIndex += 1;
     task.after = last;
     const header = { transfer, partition, index: nextChunkIndex, round } as const;
-    this.#deps.effects.send(task.to, { kind: "transfer-chunk", ...header, entries, next });
+    const progress = keyCount ? { read: listed.length, total: keyCount } : undefined;
+    this.#deps.effects.send(task.to, {
+      kind: "transfer-chunk",
+      ...header,
+      entries,
+      next,
+      progress,
+    });
     return entries.reduce((sum, entry) => sum + payloadBytesOf(entry), 0);
   }
 

@@ -11,7 +11,6 @@ import { maintenanceIntervalMs, peerPollIntervalMs } from "../base/timeouts.ts";
 import type { TransferMessage } from "../messages.ts";
 import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
 import { type InboundResult, InboundTransfer } from "./inbound.ts";
-import { fractionBefore } from "./leaves.ts";
 import { OutboundTransfers } from "./outbound.ts";
 import { TransferThrottle } from "./throttle.ts";
 import type { TransferTuning } from "./transfer-tuning.ts";
@@ -234,14 +233,11 @@ export class Transfers {
   }
 
   #reportProgress({ inbound, needsStream, isStreamed }: TransferTask): TransferReport {
-    const { partition, source, startedAt, receivedKeyCount: keysDone, resumeAfterKey } = inbound;
-    const covered = resumeAfterKey
-      ? fractionBefore(resumeAfterKey, partition, this.#deps.ring().partitions)
-      : 0;
-    const fraction = isStreamed ? 1 : covered;
+    const { partition, source, startedAt, receivedKeyCount: keysDone } = inbound;
+    const fraction = isStreamed ? 1 : inbound.fractionDone;
     const tookMs = startedAt === undefined ? 0 : this.#now - startedAt;
     const isStreaming = needsStream && source !== undefined;
-    const hasEstimate = isStreamed || (resumeAfterKey !== undefined && fraction > 0);
+    const hasEstimate = fraction > 0;
     return {
       partition,
       source: isStreaming ? source : undefined,

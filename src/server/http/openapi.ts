@@ -306,6 +306,9 @@ export const responses = {
         usage: object(keyCount),
         singleRackPartitions: integer,
         hintsUnmerged: integer,
+        largePartitions: array(
+          object({ partition: integer, keys: integer, message: string, remedy: string }),
+        ),
         discardedValues: array(
           object(
             { node: integer, bucket: string, keys: integer, isComplete: boolean },

@@ -5,9 +5,11 @@ import {
   type BucketSize,
   type DataSize,
   extrapolate,
+  hasRowBucket,
   type KeyCounts,
   sumSizes,
 } from "../../core/base/key-counts.ts";
+import { isRowBucket } from "../../core/base/rows.ts";
 import type { Node } from "../../core/node.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { Store } from "../../store/store.ts";
@@ -76,8 +78,13 @@ export function dataMetrics(read: () => LocalCounts | undefined): Metric[] {
 
 function nodeSize(counts: LocalCounts | undefined): DataSize | undefined {
   if (counts === undefined) return undefined;
-  const { partitions } = counts.held;
-  return extrapolate(sumSizes(partitions), partitions.length, counts.heldCount);
+  const { partitions, buckets } = counts.held;
+  return extrapolate(
+    sumSizes(partitions),
+    partitions.length,
+    counts.heldCount,
+    hasRowBucket(buckets),
+  );
 }
 
 /** Returns the default bucket and the largest named buckets, or the largest of those in `only`. */
@@ -99,7 +106,7 @@ export function bucketSizes(
   // The average over all nodes corrects each node's error, so even a small bucket is scaled.
   const scale = (value: number): number => Math.round((value * ring.owners.length) / heldCount);
   return [defaultBucket!, ...largest].flatMap(({ name, ...sample }) => {
-    const size = extrapolate(sample, counted, heldCount);
+    const size = extrapolate(sample, counted, heldCount, isRowBucket(name));
     return size === undefined ? [] : [{ name, keys: scale(size.keys), bytes: scale(size.bytes) }];
   });
 }

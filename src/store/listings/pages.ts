@@ -67,7 +67,10 @@ export class PageReader {
     const page = new Page(bytes, limit);
     const { round } = this.#context.watermarks.get(partition);
     const isEnd = await this.#fill(page, { ...range, lowPriority: !isAwaited });
-    return { kind: "entries", entries: page.entries, isEnd, round };
+    const { gcStats, trees } = this.#context;
+    const { keyCount } = gcStats.get(partition);
+    const hasCount = work.wantsKeyCount === true && trees.isComplete(partition);
+    return { kind: "entries", entries: page.entries, isEnd, round, ...(hasCount && { keyCount }) };
   }
 
   async readByToken({ partition, tokens, bytes }: StoreWorkOf<"by-token">): Promise<StoreOutcome> {

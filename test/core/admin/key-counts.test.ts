@@ -1,7 +1,16 @@
-/** Key counts when some partitions have no replica that reports a count. */
+/** Key counts when some partitions have no reported count, or are much larger than the others. */
 import { expect, test } from "vitest";
-import { combineBucketSizes, countClusterKeys } from "../../../src/core/admin/key-counts.ts";
+import {
+  combineBucketSizes,
+  countClusterKeys,
+  countPartitionKeys,
+} from "../../../src/core/admin/key-counts.ts";
+import { findLargePartitions } from "../../../src/core/admin/large-partitions.ts";
+import { estimateSizes } from "../../../src/core/admin/plan.ts";
+import type { StateReport } from "../../../src/core/admin/report.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import { membersOf, ringWith } from "../harness/rings.ts";
 
 const ring = { owners: [[1], [2]] } as unknown as RingState;
 const unknown = { keys: null, bytes: null };
@@ -31,4 +40,44 @@ test("a replica on a full disk is counted only if no other owner has a current o
   const reports = new Map([[1, reportOf(10, true)]]);
   expect(countClusterKeys(shared, reports).keys).toBe(10);
   expect(countClusterKeys(shared, reports.set(2, reportOf(30, false))).keys).toBe(30);
+});
+
+test("a count that includes rows is not extrapolated to other partitions", () => {
+  const size = { keys: 5_000, bytes: 5_000 };
+  const keyCounts = { total: size, replicas: [[0, 5_000, 5_000, true] as const], hasRows: true };
+  expect(countClusterKeys(ring, new Map([[1, { keyCounts }]]))).toEqual(unknown);
+  const reports = [{ partitions: 1, buckets: [{ name: "a@rows", ...size }] }];
+  expect(combineBucketSizes(ring, reports)("a@rows")).toEqual(unknown);
+  expect(combineBucketSizes(ring, [...reports, { partitions: 1, buckets: [] }])("a@rows")).toEqual(
+    size,
+  );
+});
+
+test.each([
+  [[0, 1_000_000, 0], []],
+  [[0, 1_000_001, 0], [1]],
+  [[200_000, 2_000_000, 200_000], []],
+  [[200_000, 200_000, 2_000_001], [2]],
+  [
+    [2_000_000, 5, 3_000_000, 5],
+    [2, 0],
+  ],
+  [[2_000_000], []],
+])("of partitions with %j keys, %j are large", (counts, expected) => {
+  const state = { owners: counts.map(() => [1]) } as unknown as RingState;
+  const replicas = counts.map((keys, partition) => [partition, keys, keys, true] as const);
+  const reports = new Map([[1, { keyCounts: { total: unknown, replicas } }]]);
+  const large = findLargePartitions(countPartitionKeys(state, reports));
+  expect(large.map(({ partition }) => partition)).toEqual(expected);
+});
+
+test("a plan divides a node's disk use among its partitions by their size", () => {
+  const view = new Ring(ringWith(membersOf(1), [[1], [1]]), 1);
+  const replicas = [[0, 9, 90, true] as const, [1, 1, 10, true] as const];
+  const sizesWith = (keyCounts: StateReport["keyCounts"]) => {
+    const report = { bytes: 1_000, rebuilding: 0, keyCounts } as StateReport;
+    return [0, 1].map(estimateSizes(view, new Map([[1, report]])).replicaBytes);
+  };
+  expect(sizesWith({ total: { keys: 10, bytes: 100 }, replicas })).toEqual([900, 100]);
+  expect(sizesWith(undefined)).toEqual([500, 500]);
 });

@@ -104,7 +104,10 @@ export class MemoryStore {
       case "by-token":
         return this.#byToken(work.tokens, work.bytes);
       case "list":
-        return this.#list(work);
+        return {
+          ...this.#list(work),
+          ...(work.wantsKeyCount && { keyCount: this.#entriesIn(work.partition).length }),
+        };
       case "drop-partition":
         return this.#drop(work.partition);
       case "load-meta":
