@@ -1,6 +1,7 @@
 /** The reads and writes of both adapters. Keys include the adapter's prefix, and have any length. */
 import type { Found, WriteResult } from "../client/api.ts";
 import { batchKeyOverheadBytes, newBatchMemory } from "../client/queue/queue-memory.ts";
+import { ClusterError } from "../errors.ts";
 import type { Database } from "../open/api.ts";
 import type { Backend } from "./backend.ts";
 import { decodeItem, isHashed, startOf, storedKeyOf, storedValueOf } from "./long-keys.ts";
@@ -109,7 +110,11 @@ export class Items {
 
   /** Reads the values only of long keys. */
   async keys(prefix: string): Promise<string[]> {
-    const options = { prefix: startOf(prefix), keyEncoding: "utf8" } as const;
+    const options = {
+      prefix: startOf(prefix),
+      keyEncoding: "utf8",
+      onDegraded: failListing,
+    } as const;
     const stored = await this.#backend.run((db) => db.keys(options).toArray());
     const unknown = stored.filter(isHashed);
     const items = unknown.length > 0 ? await this.#readStored(unknown) : [];
@@ -124,6 +129,7 @@ export class Items {
       prefix: startOf(prefix),
       keyEncoding: "utf8",
       valueEncoding: "buffer",
+      onDegraded: failListing,
     } as const;
     // The first page is read inside `run`, which reopens a deleted directory.
     const [entries, first] = await this.#backend.run(async (db) => {
@@ -173,4 +179,10 @@ async function itemOf(
 ): Promise<Item | undefined> {
   if ((isStale && (await isStale(found.version))) || found.value === undefined) return undefined;
   return { ...decodeItem(stored, found.value), found };
+}
+
+/** Keyv and unstorage cannot tell their callers that a listing of a row bucket may be incomplete. */
+function failListing(): never {
+  const problem = "too few owners of the partition key replied, so the listing may lack items";
+  throw new ClusterError("QUORUM_UNAVAILABLE", `${problem}; retry when more nodes are up`);
 }

@@ -45,7 +45,13 @@ const pollingReasons: Readonly<Record<string, string>> = {
   OVERLOADED: "the node is overloaded",
 };
 /** Errors that last until the user signs in again or selects other keys. */
-const refusalCodes = ["AUTH_FAILED", "AUTH_REQUIRED", "FORBIDDEN", "KEY_TOO_LARGE"];
+const refusalCodes = [
+  "AUTH_FAILED",
+  "AUTH_REQUIRED",
+  "FORBIDDEN",
+  "INVALID_ARGUMENT",
+  "KEY_TOO_LARGE",
+];
 
 /** Watches while the tab is visible. `restart` discards the changes that are not yet delivered. */
 export function useWatch(selection: WatchSelection, handlers: WatchHandlers) {
