@@ -326,6 +326,8 @@ export type StoreWork =
       readonly keys?: readonly Key[] | undefined;
       /** The page may omit the keys that had expired by this time, and by the store's own clock. */
       readonly skipsExpiredAt?: Millis | undefined;
+      /** Set if the whole range is in `partitions[0]`, and the page only goes to a client. Its keys are `LazyKey`s. */
+      readonly hasLazyKeys?: boolean;
       /** Makes a row read list the hints for these nodes, instead of this node's own data. */
       readonly hintTargets?: readonly NodeId[] | undefined;
       /** A watch will omit the page's expired keys. The outcome then has `wallTime`. */

@@ -67,12 +67,8 @@ export function scanBucket<T>(
   const position = parseCursor(scan, options.cursor);
   const progress: ScanProgress<T> = { scan, position, isComplete: false, collected: undefined };
   const items = scanItems(deps, bucket, progress, keyEncoding, convert);
-  const members = {
-    [progressKey]: { value: progress },
-    cursor: { get: cursorOf },
-    toArray: { value: () => collect(items, progress) },
-  };
-  return Object.defineProperties(items, members) as typeof items & ResumableScan<T>;
+  // `items` inherits `cursor` and `toArray` from `scanItems.prototype`.
+  return Object.defineProperty(items, progressKey, { value: progress }) as ScanItems<T>;
 }
 
 interface ScanProgress<T> {
@@ -85,8 +81,16 @@ interface ScanProgress<T> {
 
 const progressKey = Symbol("progress");
 
-// This and `scanItems` are not closures, because V8 would create a hidden class for each scan.
-function cursorOf(this: { readonly [progressKey]: ScanProgress<unknown> }): string | undefined {
+type ScanItems<T> = AsyncGenerator<T> &
+  ResumableScan<T> & { readonly [progressKey]: ScanProgress<T> };
+
+// Defining these on each scan would take two more calls into the V8 runtime.
+Object.defineProperties(scanItems.prototype, {
+  cursor: { get: cursorOf },
+  toArray: { value: toArray },
+});
+
+function cursorOf(this: ScanItems<unknown>): string | undefined {
   const { isComplete, scan, position } = this[progressKey];
   return isComplete ? undefined : formatCursor(scan, position);
 }
@@ -120,13 +124,13 @@ async function* scanItems<T>(
   progress.isComplete = true;
 }
 
-async function collect<T>(items: AsyncGenerator<T>, progress: ScanProgress<T>): Promise<T[]> {
+async function toArray<T>(this: ScanItems<T>): Promise<T[]> {
   // Pending calls of `next` get their items first.
-  const first = await items.next();
+  const first = await this.next();
   if (first.done) return [];
   const collected = [first.value];
-  progress.collected = collected;
-  await items.next();
+  this[progressKey].collected = collected;
+  await this.next();
   return collected;
 }
 
@@ -137,10 +141,12 @@ export function waitForEarlierWrites(
   bucket: string,
   call?: QueuedCall,
 ): Promise<void> {
-  const range = new NameRange(bucket, scan.range);
+  // Most listings have no pending write to compare with the range, and so save its conversion to names.
+  let range: NameRange | undefined;
+  const rangeOfNames = (): NameRange => (range ??= new NameRange(bucket, scan.range));
   const names = new Set<string>();
-  for (const clear of clears) if (clear.range.overlaps(range)) names.add(clear.name);
-  return queue.waitForWrites((name) => range.has(name) || names.has(name), scan, call);
+  for (const clear of clears) if (clear.range.overlaps(rangeOfNames())) names.add(clear.name);
+  return queue.waitForWrites((name) => rangeOfNames().has(name) || names.has(name), scan, call);
 }
 
 export function exportEntries(

@@ -54,6 +54,34 @@ export function keyOf(bucket: string, bytes: Uint8Array): Key {
   return { bucket, bytes, high: rowHigh >>> 0, low: (low ^ 1) >>> 0 };
 }
 
+/**
+ * A key that computes its token when that is first read, which saves a listing one MD5 hash for each key.
+ * A spread of it has no token, so it must not reach a write.
+ */
+export class LazyKey implements Key {
+  readonly bucket: string;
+  readonly bytes: Uint8Array;
+  #hashed: Key | undefined;
+
+  constructor(bucket: string, bytes: Uint8Array) {
+    this.bucket = bucket;
+    this.bytes = bytes;
+  }
+
+  get high(): number {
+    return this.#token.high;
+  }
+
+  get low(): number {
+    return this.#token.low;
+  }
+
+  get #token(): Key {
+    this.#hashed ??= keyOf(this.bucket, this.bytes);
+    return this.#hashed;
+  }
+}
+
 /** Returns the key's partition. The partition count is a power of two from 2 to 2^12. */
 export function partitionOf(key: Pick<Key, "high">, partitions: number): Partition {
   return Math.floor(key.high / (4294967296 / partitions));

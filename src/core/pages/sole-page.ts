@@ -5,7 +5,9 @@
  */
 
 import type { Millis, Partition } from "../base/ids.ts";
+import { keyOf, partitionOf } from "../base/key.ts";
 import { scanPageBytesTarget } from "../base/limits.ts";
+import { rowPrefixOf } from "../base/rows.ts";
 import type { CommandOf, PageEntry, ResultOf } from "../commands.ts";
 import type { StoreOutcome, StoreWorkOf } from "../events.ts";
 import { type RequestDeps, requestDefaultsOf } from "../requests/pending-request.ts";
@@ -41,6 +43,7 @@ export class SolePage {
     const consistency = consistentBucketsOf(ring.state).get(bucket);
     const isConsistent = snapshot !== undefined || (!!consistency && !consistency.pending);
     const countMax = countOnly ? limit : undefined;
+    const rowPrefix = rowPrefixOf(bucket, range);
     this.#deps = deps;
     this.command = command;
     this.#ring = ring;
@@ -54,7 +57,11 @@ export class SolePage {
           ? { isConsistent, countMax, allowsAbsentKeys }
           : undefined,
       skipsExpiredAt: Number.POSITIVE_INFINITY,
-      partitions: ring.heldPartitions(),
+      partitions: rowPrefix
+        ? [partitionOf(keyOf(bucket, rowPrefix), ring.partitions)]
+        : ring.heldPartitions(),
+      // A `clear` deletes the keys that it has listed without values.
+      hasLazyKeys: rowPrefix !== undefined && !keysOnly,
       bytes: scanPageBytesTarget,
     };
   }

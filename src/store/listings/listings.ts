@@ -6,7 +6,8 @@
 
 import type { Scan, Snapshot } from "../../../native-free-engine/index.ts";
 import { getDirect } from "../../../native-free-engine/online-repair.ts";
-import { hasOwnToken, type Key, keyOf, partitionOf } from "../../core/base/key.ts";
+import type { Partition } from "../../core/base/ids.ts";
+import { hasOwnToken, type Key, keyOf, LazyKey, partitionOf } from "../../core/base/key.ts";
 import { pageKeysMax } from "../../core/base/limits.ts";
 import { isRowBucket } from "../../core/base/rows.ts";
 import { matchesFilter, type ScanFilter } from "../../core/base/scan-filter.ts";
@@ -45,7 +46,8 @@ interface Listing {
   /** Returns the key's record, or for `keysOnly` its header. Returns no bytes if the record must be read. */
   readFromIndex(key: Key, scannedValue: Uint8Array): Uint8Array | Promise<Uint8Array>;
   keyOf(engineKey: Uint8Array): Key;
-  isWanted(key: Key): boolean;
+  /** Returns undefined for a key that the page omits. */
+  wantedPartitionOf(key: Key): Partition | undefined;
   readonly keysOnly: boolean;
   /** The page ends after this many keys with a value. Deleted and expired keys do not count. */
   readonly limit: number;
@@ -76,14 +78,13 @@ export async function readRangePage(
 ): Promise<Extract<StoreOutcome, { kind: "entries" }>> {
   if (past === undefined) checkIndexComplete(context);
   if (work.keys !== undefined) return lookUpKeys(context, work, past);
-  const { query, partitions, bytes } = work;
+  const { query, partitions, bytes, hasLazyKeys } = work;
   const { bucket, range, reverse, keysOnly, limit } = query;
   const prefix = indexPrefixOf(bucket);
   const { gte, lt } = rangeOfIndex(bucket, range);
-  const wanted = new Uint8Array(context.partitions);
-  for (const partition of partitions) wanted[partition] = 1;
+  const isWanted = memberTestOf(partitions, context.partitions);
   for (const partition of context.unrefilledKeys?.withoutSource ?? [])
-    if (wanted[partition] === 1) context.unrefilledKeys?.checkListing(partition, "index");
+    if (isWanted(partition)) context.unrefilledKeys?.checkListing(partition, "index");
   const hasCopies = isRowBucket(bucket);
   const scan = context.engine.scan({
     gte,
@@ -102,13 +103,28 @@ export async function readRangePage(
       const recordKey = encodeRecordKey(key, selfTarget);
       return context.engine.has(recordKey).then((has) => (has ? entry : noBytes));
     },
-    keyOf: (engineKey) => keyOf(bucket, engineKey.subarray(prefix.length)),
-    isWanted: (key) => wanted[partitionOf(key, context.partitions)] === 1,
+    keyOf: (engineKey) => {
+      const keyBytes = engineKey.subarray(prefix.length);
+      return hasLazyKeys ? new LazyKey(bucket, keyBytes) : keyOf(bucket, keyBytes);
+    },
+    wantedPartitionOf: (key) => {
+      if (hasLazyKeys) return partitions[0];
+      const partition = partitionOf(key, context.partitions);
+      return isWanted(partition) ? partition : undefined;
+    },
     keysOnly,
     limit,
     bytes,
   });
   return { kind: "entries", round: 0, ...page };
+}
+
+/** Returns a test for membership in `wanted`. A row read wants one partition, and so saves the table. */
+function memberTestOf(wanted: readonly Partition[], count: number): (one: Partition) => boolean {
+  if (wanted.length === 1) return (one) => one === wanted[0];
+  const flags = new Uint8Array(count);
+  for (const partition of wanted) flags[partition] = 1;
+  return (one) => flags[one] === 1;
 }
 
 /**
@@ -160,7 +176,7 @@ export async function readFilteredPage(
         : index.contentOf(entry ?? noBytes);
     },
     keyOf: decodeKeyOrThrow,
-    isWanted: (key) => matchesFilter(key, filter),
+    wantedPartitionOf: (key) => (matchesFilter(key, filter) ? partition : undefined),
     keysOnly: filter.keysOnly,
     limit,
     bytes,
@@ -169,8 +185,8 @@ export async function readFilteredPage(
 }
 
 async function readPage(
-  { engine, decode, watermarks, partitions, clock, unrefilledKeys }: StoreContext,
-  { past, scan, readFromIndex, keyOf, isWanted, keysOnly, limit, bytes }: Listing,
+  { engine, decode, watermarks, clock, unrefilledKeys }: StoreContext,
+  { past, scan, readFromIndex, keyOf, wantedPartitionOf, keysOnly, limit, bytes }: Listing,
 ): Promise<{ entries: Entry[]; isEnd: boolean; scannedTo: Key | undefined }> {
   const entries: Entry[] = [];
   const now = clock.now();
@@ -189,7 +205,8 @@ async function readPage(
       let key: Key | undefined;
       for (let at = 0; at < pairs.length; at++) {
         key = keyOf(pairs[at]![0]);
-        if (!isWanted(key)) continue;
+        const partition = wantedPartitionOf(key);
+        if (partition === undefined) continue;
         const isFull = liveKeys >= limit || entries.length >= pageKeysMax;
         if (isFull || sentBytes >= bytes || readBytes >= readBytesMax)
           return { entries, isEnd: false, scannedTo };
@@ -200,7 +217,6 @@ async function readPage(
         if (indexed instanceof Promise) indexed = await indexed;
         let record = indexed.length > 0 ? indexed : read(encodeRecordKey(key, selfTarget));
         if (record instanceof Promise) record = await record;
-        const partition = partitionOf(key, partitions);
         if (record === undefined) {
           if (unrefilledKeys?.lacksSource(partition)) await unrefilledKeys.checkMiss(key);
           continue;

@@ -150,7 +150,7 @@ export class RecordStore {
    */
   async waitForSyncs(entries: readonly Entry[]): Promise<void> {
     const commits = new Set(this.#unsyncedDeletes);
-    for (const { key, versions } of entries) {
+    for (const { key, versions } of this.cache.isEmpty ? [] : entries) {
       const write = stampOf(versions) && this.cache.find(key, selfTarget)?.lastWrite;
       if (write) commits.add(write.commit);
     }
