@@ -321,8 +321,9 @@ export class Coordinator {
     for (const reply of replies) {
       const { from, message } = reply;
       const pending = this.#pendingRequests.get(message.request);
-      const isSloppyGet = pending instanceof PendingGet && !pending.isStrict;
-      if (unsavable !== undefined && isSloppyGet && message.kind === "read-reply") {
+      const isRead = pending instanceof PendingGet || pending instanceof PendingRowRead;
+      const isVote = message.kind === "read-reply" || message.kind === "range-reply";
+      if (unsavable !== undefined && isRead && !pending.isStrict && isVote) {
         const newer = unsavable.epoch >= reply.epoch ? unsavable : undefined;
         const mayMiss = pending.mayMissMove(from, message, newer);
         this.receive(now, from, mayMiss ? { ...message, failure: "has a newer ring" } : message);

@@ -17,6 +17,7 @@ import type { PageCount } from "../base/page-count.ts";
 import { notReadyRetryMs } from "../base/timeouts.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import { lacksReplica } from "../quorum/read-replies.ts";
 import { downNodesNote } from "../requests/outages.ts";
 import {
   PendingCommand,
@@ -144,6 +145,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     if (this.isDone || query === undefined || query.reply !== undefined) return;
     // At its deadline, a page of an outdated ring is not restarted, and must not complete either.
     if (this.isStrict && (this.#restartIfMoved(now) || this.#ring !== this.deps.ring())) return;
+    // As for a get, the sender may be a former owner. Its reply would make a sloppy row read degraded.
+    if (lacksReplica(message) && this.#restartIfMoved(now)) return;
     const reply = this.replyOf(message, query);
     if (reply === undefined) return;
     // GC may have removed the tombstone of a value that another replica's older page still has.

@@ -33,7 +33,7 @@ import {
 import { Trace } from "../requests/trace.ts";
 import { toFoundResult } from "../requests/visible.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
-import { isSameSet, unionOf } from "../ring/check-ring.ts";
+import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
@@ -41,6 +41,7 @@ import { isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import type { Versions } from "../versions/versions.ts";
 import { withWatermark } from "../versions/watermark-context.ts";
+import { mayMissMove, type VoteReply } from "./missed-move.ts";
 import { sendReadRepair } from "./read-repair.ts";
 import {
   countReplies,
@@ -183,22 +184,9 @@ export class PendingGet extends PendingBatch {
     return this.hedgeAt === 0 ? next : Math.min(next, this.hedgeAt);
   }
 
-  /**
-   * Whether a reply may hide a value, because its key has other owners in the sender's ring, which is
-   * undefined if unknown. A fallback node's hints always count, because they may be the newest versions.
-   */
-  mayMissMove(from: NodeId, reply: MessageOf<"read-reply">, newer: RingState | undefined): boolean {
+  mayMissMove(from: NodeId, reply: VoteReply, newer: RingState | undefined): boolean {
     const partition = this.ring.partitionOf(this.gets[reply.request - this.id]!.command.key);
-    const owners = this.ring.owners(partition);
-    if (!owners.includes(from) && !isSameHash(reply.digest, emptyDigest)) return false;
-    if (newer === undefined) return true;
-    const newerOwners = newer.owners[partition]!;
-    // A move in a third data centre changes neither the replicas to query nor the sender's data.
-    const dcs = [this.ring.dcOf(this.deps.self), this.ring.dcOf(from)];
-    const matters = (node: NodeId): boolean =>
-      dcs.includes(this.ring.dcOf(node) ?? newer.members.find(({ id }) => id === node)?.dc);
-    if (!owners.some(matters)) return !isSameSet(owners, newerOwners);
-    return !isSameSet(owners.filter(matters), newerOwners.filter(matters));
+    return mayMissMove({ ring: this.ring, self: this.deps.self, partition }, from, reply, newer);
   }
 
   override finishEarly(): void {

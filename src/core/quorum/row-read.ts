@@ -30,8 +30,10 @@ import {
 import { readCandidatesOf, readSubstitutesOf } from "../requests/placement.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import type { RingState } from "../ring/ring-state.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { noVersions } from "../versions/versions.ts";
+import { mayMissMove, type VoteReply } from "./missed-move.ts";
 import { sendReadRepair } from "./read-repair.ts";
 import { emptyDigest, isDegradedRead, type ReplicaRead } from "./read-replies.ts";
 import { isOverdueEarly, lastReadStep, nextReadStep, type ReadQuorum } from "./read-step.ts";
@@ -80,6 +82,11 @@ export class PendingRowRead extends PendingRange {
     const wakeAt = super.onTimer(now);
     if (!this.isDone && this.#hedgeAt !== 0 && now >= this.#hedgeAt) this.#hedge(now);
     return this.#hedgeAt === 0 ? wakeAt : Math.min(wakeAt, this.#hedgeAt);
+  }
+
+  mayMissMove(from: NodeId, reply: VoteReply, newer: RingState | undefined): boolean {
+    const read = { ring: this.deps.ring(), self: this.deps.self, partition: this.#partition };
+    return mayMissMove(read, from, reply, newer);
   }
 
   protected override plan(): PagePlan {
@@ -183,7 +190,9 @@ export class PendingRowRead extends PendingRange {
   }
 
   #answer(now: Millis, quorum: ReadQuorum): void {
-    this.#isDegraded = isDegradedRead(this.#readsAt(now, quorum), noVersions, quorum.size);
+    // An owner that is catching up lacks only hinted writes, which a strict read need not see.
+    this.#isDegraded =
+      !quorum.isStrict && isDegradedRead(this.#readsAt(now, quorum), noVersions, quorum.size);
     this.onQuorum(
       now,
       this.queries.filter(({ reply }) => reply?.page !== undefined),

@@ -200,6 +200,28 @@ test("a row read is degraded while its only other owner is catching up", () =>
     };
     await cluster.run(10_000);
     expect(await list(chat)).toEqual({ keys: rowsFrom(100, 5), degraded: [prefix] });
+    expect(await list(chat, { strict: true })).toEqual({ keys: rowsFrom(100, 5), degraded: [] });
+  }));
+
+test("a row read that reaches a former owner starts again, and is not degraded", () =>
+  runRows(4, {}, async ({ cluster, owners }) => {
+    const range = keyRangeOf({ prefix: Buffer.from(prefix) });
+    const page = { bucket: name, range, reverse: false, keysOnly: false, limit: 5 };
+    const read = { kind: "range", ...page, r: 3, isSloppy: true, deadlineMs: 2_000 };
+    const [coordinator, leaver] = owners.toSorted((a, b) => b - a);
+    const partition = partitionOf(keyOf(name, Buffer.from(prefix)), 32);
+    const isOwnerAt = (node: NodeId) => cluster.ringOf(node).owners[partition].includes(leaver);
+    cluster.intercept = (_from, to, message) =>
+      to === coordinator &&
+      "state" in message &&
+      !message.state.owners?.[partition].includes(leaver);
+    await cluster.admin(leaver, "leave", { node: leaver });
+    await cluster.runUntil(() => !isOwnerAt(leaver));
+    expect(isOwnerAt(coordinator)).toBe(true);
+    cluster.intercept = () => false;
+    const result = await cluster.runRequest(coordinator, read);
+    expect(result.kind).toBe("page");
+    expect(result.degraded).toBeUndefined();
   }));
 
 test("old owners that missed the end of a move fail a strict row read", async () => {
