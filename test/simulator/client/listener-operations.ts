@@ -19,13 +19,15 @@ import {
   type ModelBucket,
   numbersIn,
   type Observation,
+  rowPrefixIn,
 } from "../model/history.ts";
 import type { Caller, Target } from "./caller.ts";
 import { grant } from "./client-network.ts";
 import { choosesIdempotencyKey, sendIdempotently } from "./idempotent-requests.ts";
 import { isCountable, type Operation } from "./key-operations.ts";
-import { clear, list } from "./range-operations.ts";
+import { clear, list, pickRange } from "./range-operations.ts";
 
+const httpPageKeysMax = 100;
 const accessOf = { get: "read", delete: "delete" } as Record<string, Attempt["access"]>;
 
 /** Picks a node, and returns a function that runs a request there as a listener does. */
@@ -176,10 +178,51 @@ export function callOverHttp(
   );
 }
 
+/** Lists a range of a row bucket. Every page goes to the same node. */
+function listOverHttp(caller: Caller, bucket: ModelBucket) {
+  const connection = connect(caller, "http", "get");
+  if (connection === undefined) return undefined;
+  const range = pickRange(caller, bucket);
+  const { prefix, gte, reverse, limit = Infinity } = range;
+  const bounds = {
+    prefix: prefix === undefined ? undefined : Buffer.from(prefix),
+    gte: gte === undefined ? undefined : Buffer.from(gte),
+  };
+  return list(caller, connection.attempt, bucket, range, ({ strict, onDegraded }) =>
+    connection.runHttp(async (operations) => {
+      const rowQuorum = strict ? "strict" : "sloppy";
+      const listing = {
+        ...bounds,
+        bucket: bucket.name,
+        reverse,
+        keysOnly: false,
+        rowQuorum,
+      } as const;
+      const listed = new Map<string, Observation>();
+      let isDegraded = false;
+      let cursor: string | undefined;
+      do {
+        const pageLimit = Math.min(httpPageKeysMax, limit - listed.size);
+        const page = await operations.listPage({ ...listing, cursor, limit: pageLimit });
+        for (const entry of page.entries) {
+          const { value, values } = operations.resolveEntry(entry);
+          const visible = bucket.kind === "lww" && value ? [value] : values;
+          listed.set(Buffer.from(entry.key.bytes).toString(), { values: numbersIn(visible) });
+        }
+        isDegraded ||= page.isDegraded;
+        cursor = page.next;
+      } while (cursor !== undefined && listed.size < limit);
+      if (isDegraded) onDegraded!(rowPrefixIn(bucket, prefix) ?? "");
+      return listed;
+    }),
+  );
+}
+
 export const listenerOperations: Record<string, Operation> = {
   http: (caller) => {
     const bucket = caller.pickBucket();
     if (bucket === undefined) return undefined;
+    if (bucket.hasRows && caller.chance(25)) return listOverHttp(caller, bucket);
     const kinds = ["get", "set", "set", "delete", "increment"] as const;
     const kind = caller.pick(isCountable(bucket) ? kinds : kinds.slice(0, -1))!;
     const key = caller.pickKey(bucket, kind === "increment" ? "decimal" : undefined);

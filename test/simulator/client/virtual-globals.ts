@@ -62,7 +62,10 @@ export class VirtualGlobals {
           return bytes;
         },
       }),
-      replace(nodeCrypto, { randomUUID: () => `${this.#random.below(2 ** 32)}` }),
+      replace(nodeCrypto, {
+        randomUUID: () => `${this.#random.below(2 ** 32)}`,
+        randomBytes: (length: number) => crypto.getRandomValues(Buffer.alloc(length)),
+      }),
       bindToGlobals(),
     ];
     syncBuiltinESMExports();

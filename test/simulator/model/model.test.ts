@@ -186,3 +186,21 @@ test("two increments of a consistent key must not miss each other", () => {
   expect(check("siblings", both)).toBe("");
   expect(check("consistent", both)).toContain("not linearizable");
 });
+
+describe("a row read", () => {
+  const rowRead = (rest = {}): Step => ({ ...list(), rowPrefix: "k/", ...rest });
+
+  test("that is strict must contain a strict write, also during a move with a fault", () => {
+    const [held, strict] = [["moving", "down"] as Condition[], rowRead({ seesStrictWrites: true })];
+    expect(check("siblings", [set(1, { isStrict: true }), strict], held)).toContain("is missing");
+    expect(check("siblings", [set(1), strict], held)).toBe("");
+    expect(check("siblings", [set(1, { isStrict: true }), rowRead()], held)).toBe("");
+  });
+
+  test("of a consistent bucket must contain an unacknowledged write that a get has returned", () => {
+    const write = set(1, { outcome: "unknown" });
+    const get: Step = { kind: "get", values: [1], version: "1" };
+    expect(check("consistent", [write, get, rowRead()])).toContain("is missing");
+    expect(check("consistent", [write, rowRead()])).toBe("");
+  });
+});

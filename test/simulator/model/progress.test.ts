@@ -218,3 +218,16 @@ test("each rival raises the latency bound by four rounds", () => {
   call.keys[0].calls.push(rival, { ...rival });
   expect(checkProgress(call, conditionsWith([]), 20)).toMatch("limit of 545 ms");
 });
+
+test("a row read may fail only for lack of its partition key's owners", () => {
+  const bucket = new ModelBucket("b@rows", "consistent");
+  const read = timedOut({ bucket, kind: "get", access: "read", keys: [], rowPrefix: "k/" });
+  const [ring] = conditionsWith([], 5).ringsDuring(0, 0);
+  const partition = partitionOf(keyOf(bucket.name, Buffer.from("k/")), ring!.owners.length);
+  const owners = ring!.owners[partition]!;
+  const others = [1, 2, 3, 4, 5].filter((id) => !owners.includes(id));
+  const checkWith = (slowNodes: readonly number[]) =>
+    checkProgress(callWith(read), conditionsWith(slowNodes.map(slow), 5), 5);
+  expect(checkWith(others)).toContain("a call failed");
+  expect(checkWith(owners.slice(0, 2))).toBeUndefined();
+});

@@ -3,6 +3,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import type { Poll } from "../../../src/core/base/watch-poll.ts";
 import { type Conditions, faultConditions, settleMs } from "./conditions.ts";
+import { rowPrefixIn } from "./history.ts";
 import type { Model } from "./model.ts";
 
 /** The least size of a change log entry. */
@@ -73,7 +74,7 @@ function isPollOf({ bucket, prefix, keys = [] }: WatchedKeys, poll: Poll): boole
 
 function mayHaveLostMajority(
   conditions: Conditions,
-  { bucket, keys }: WatchedKeys,
+  { bucket, prefix, keys }: WatchedKeys,
   unreached: readonly NodeId[],
   from: number,
   to: number,
@@ -90,8 +91,11 @@ function mayHaveLostMajority(
     unreached.includes(id) ||
     [...faults, ...restarts].some(({ node, peer }) => node === 0 || node === id || peer === id) ||
     rings.some(({ owners }) => !owners[partition]!.includes(id));
+  // A row prefix has the partition of its rows.
+  const rowPrefix = rowPrefixIn({ name: bucket }, prefix);
+  const names = rowPrefix === undefined ? keys : [rowPrefix];
   const isWatched = (partition: number, count: number): boolean =>
-    keys?.some((key) => partitionOf(keyOf(bucket, Buffer.from(key)), count) === partition) ?? true;
+    names?.some((key) => partitionOf(keyOf(bucket, Buffer.from(key)), count) === partition) ?? true;
   return rings.some(({ owners, members }) =>
     owners.some(
       (row, partition) =>
