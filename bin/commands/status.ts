@@ -59,6 +59,10 @@ async function status(invocation: Invocation): Promise<number> {
     warn(invocation.output, discardedValuesWarning(report));
   for (const { message, remedy } of cluster.largePartitions ?? [])
     warn(invocation.output, { code: "LARGE_PARTITION", message: `${message}; ${remedy}` });
+  for (const { bucket, message: problem, remedy } of cluster.reservedBuckets ?? []) {
+    const message = `${problem}; the cluster stays at protocol ${cluster.clusterProtocol}; ${remedy}`;
+    warn(invocation.output, { code: "BUCKET_NAME_RESERVED", message, buckets: [bucket] });
+  }
   const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !hasWarning(cluster);
   return isOk ? exitCodes.ok : exitCodes.partial;
 }
@@ -87,6 +91,7 @@ function discardedValuesWarning(
 function hasWarning(cluster: Status): boolean {
   const { nodes, healthIssues, discardedValues = [], largePartitions = [] } = cluster;
   if (discardedValues.length > 0 || largePartitions.length > 0) return true;
+  if (cluster.reservedBuckets !== undefined) return true;
   return nodes.some(isSkewed) || healthIssues.some(({ severity }) => severity === "warning");
 }
 

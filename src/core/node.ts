@@ -7,7 +7,7 @@ import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin, type AdminDeps } from "./admin/admin.ts";
 import { type HealthIssue, knownIssues } from "./admin/health-issues.ts";
 import type { ReportDeps } from "./admin/report.ts";
-import { checkRowSupport } from "./admin/row-support.ts";
+import { checkRowSupport, needsRowTokens } from "./admin/row-support.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./base/background-budget.ts";
@@ -70,7 +70,7 @@ import { withMergeRules } from "./requests/merge-rules.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { consistentBucketsOf, homeOwnersOf } from "./ring/consistent-buckets.ts";
-import { isUnsupportedBucket } from "./ring/features.ts";
+import { isUnsupportedBucket, rowBuckets, supports } from "./ring/features.ts";
 import { removedOwnersOf } from "./ring/removals.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { isSoleMember, type RingState } from "./ring/ring-state.ts";
@@ -304,7 +304,12 @@ export class Node implements EffectSink {
     });
     this.#coordinator = new Coordinator({
       handovers: this.#handovers,
-      checkForward: (command) => this.#checkUnsavedRing(command),
+      checkForward: (command) =>
+        this.#checkUnsavedRing(command) ??
+        // Only the commands of a single key can run with the tokens of release 0.6.0.
+        (command.kind === "atomic" || command.kind === "changes"
+          ? checkRowSupport(this.#ring.state, command)
+          : undefined),
       unsavableRing: () =>
         this.#epochs.isRingOutdated || context.load.hasStalledDisk
           ? this.#epochs.unsavedRing
@@ -623,7 +628,7 @@ export class Node implements EffectSink {
       this.#backgroundBudget.onClientRequest();
     const state = this.#ring.selfState;
     const refusal = this.#checkUnsavedRing(command);
-    const unsupported = checkRowSupport(this.#ring.state, command);
+    const unsupported = this.#admin.checkRowSupport(command);
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));
     } else if (state === "joining") {
@@ -654,6 +659,13 @@ export class Node implements EffectSink {
     const isRefusal =
       message.kind === "ring" && !message.state.members.some(({ id }) => id === this.#self);
     if (from !== this.#self && !isRefusal) this.#peers.onMessage(now, from, message);
+    const { state } = this.#ring;
+    // The sender may have switched to protocol 7, and this node would compute the tokens of protocol 6.
+    if (epoch > state.epoch && !supports(state, rowBuckets) && needsRowTokens(message)) {
+      this.#heldMessages.add({ at: now, from, epoch, message, needsEpoch: true });
+      this.#epochs.onPeerEpoch(now, from, epoch);
+      return;
+    }
     switch (message.kind) {
       case "read":
       case "read-batch":

@@ -15,6 +15,7 @@ import { lacksSpaceForPut } from "../../native-free-engine/online-repair.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
+import { isRowBucket } from "../core/base/rows.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { decodeRing } from "../core/protocol/ring.ts";
 import { expiryHorizons, omittedExpirySetAt, supports } from "../core/ring/features.ts";
@@ -35,6 +36,7 @@ import { readHintedRows } from "./listings/hinted-rows.ts";
 import { readFilteredPage, readRangePage } from "./listings/listings.ts";
 import { LiveKeys, type LiveKeysDeps } from "./listings/live-keys.ts";
 import { PageReader } from "./listings/pages.ts";
+import { findReservedBuckets } from "./listings/reserved-buckets.ts";
 import { StoreSnapshots } from "./listings/snapshots.ts";
 import { ManualCompaction } from "./maintenance/manual-compaction.ts";
 import { StartupScan } from "./maintenance/startup-scan.ts";
@@ -450,6 +452,8 @@ export class Store {
       case "find-value":
         await this.#writer.waitForWrites(work.bucket);
         return { kind: "value-search", hasValue: await hasValue(this.#context, work) };
+      case "find-reserved":
+        return this.#findReserved(work);
       case "find-discarded":
         await this.#writer.waitForWrites(work.bucket);
         return this.#discarded.find(work);
@@ -540,6 +544,12 @@ export class Store {
   async #whenSynced(page: StoreOutcome): Promise<StoreOutcome> {
     if (page.kind === "entries") await this.#records.waitForSyncs(page.entries);
     return page;
+  }
+
+  async #findReserved(work: StoreWorkOf<"find-reserved">): Promise<StoreOutcome> {
+    const writing = new Set([...this.#records.cache.records()].map(({ key }) => key.bucket));
+    for (const bucket of writing) if (isRowBucket(bucket)) await this.#writer.waitForWrites(bucket);
+    return { kind: "reserved", buckets: await findReservedBuckets(this.#context, work) };
   }
 
   #measureSize(): StoreOutcome {

@@ -6,6 +6,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { performance, setImmediate } from "../../../native-free-engine/base/real-timers.ts";
+import { checkConnectionProtocol } from "../../core/admin/row-support.ts";
 import { EventLoopMonitor } from "../../core/base/event-loop.ts";
 import { failed } from "../../core/base/failure.ts";
 import { deadlineMsMax } from "../../core/base/limits.ts";
@@ -283,6 +284,7 @@ export class Connection {
     const isDelayed = now - this.#firstUnsentAt > stallThresholdMs;
     for (const queued of this.#takeUnsent()) {
       const message = isDelayed ? this.#refreshed(queued, now) : queued;
+      if (message?.kind === "request" && this.#refuseOldNode(message)) continue;
       if (message?.kind === "request" && isKeyCommand(message.command))
         this.#batcher.add(message, message.command);
       else if (message !== undefined) {
@@ -293,6 +295,14 @@ export class Connection {
     }
     this.#batcher.flush();
     this.#sendFrames();
+  }
+
+  /** Fails a request on a row bucket if the node runs 0.6.0, which would treat it as an ordinary bucket. */
+  #refuseOldNode({ request, command }: MessageOf<"request">): boolean {
+    const result = checkConnectionProtocol(this.#socket.version, command, "node");
+    if (result !== undefined)
+      this.#onMessage({ kind: "result", request, result, signedContext: undefined });
+    return result !== undefined;
   }
 
   #takeUnsent(): readonly ClientMessage[] {

@@ -6,14 +6,15 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { documentJsonLimits, exceededJsonLimit } from "../base/json-limits.ts";
+import { describeReservedBucket, reservedBucketRemedy } from "../base/reserved-buckets.ts";
 import { peerTimeoutMs } from "../base/timeouts.ts";
-import type { ResultCallback } from "../commands.ts";
+import type { Command, ResultCallback } from "../commands.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { SurveyMessage } from "../messages.ts";
 import type { Propose } from "../node-context.ts";
 import { fromWireFailure } from "../protocol/failure.ts";
-import { checkSupport } from "../ring/features.ts";
-import type { Member, RingState } from "../ring/ring-state.ts";
+import { checkSupport, rowBuckets } from "../ring/features.ts";
+import { isSoleMember, type Member, type RingState } from "../ring/ring-state.ts";
 import { type BucketCreationDeps, BucketCreations } from "./bucket-creation.ts";
 import type { CommandDeps } from "./command-entry.ts";
 import { adminCommandEntry } from "./command-table.ts";
@@ -23,6 +24,7 @@ import { knownIssues } from "./health-issues.ts";
 import type { MembershipDeps } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { RepeatedCreations } from "./repeated-creations.ts";
+import { checkRowSupport } from "./row-support.ts";
 import { ScriptSharing } from "./script-sharing.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
 import type { AnswerDeps, PassedCommand, SurveyAnswers } from "./survey-schema.ts";
@@ -74,6 +76,7 @@ export class Admin {
       },
       createConsistentBucket: (...args) => this.#bucketCreations.create(...args),
       answerIfBucketExists: (...args) => this.#repeatedCreations.answer(...args),
+      blockingBuckets: () => this.#protocolUpgrade.blockingBuckets,
       shareScripts: (request) => this.#scriptSharing.request(request),
       replyAtEpoch: (epoch, reply) => this.#epochWaiters.waitFor(epoch, reply),
       runForPeer: (command, reply) => {
@@ -94,6 +97,20 @@ export class Admin {
     });
     this.#scriptSharing = new ScriptSharing(this.#handlerDeps);
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
+  }
+
+  /** Refuses a client's call on a row bucket before protocol 7. */
+  checkRowSupport(command: Command): Failed | undefined {
+    const { state, self } = this.#deps.ring();
+    const refusal = checkRowSupport(state, command);
+    if (refusal === undefined) return undefined;
+    // A sole member switches just after its start, so that `open` can use a row bucket at once.
+    if (isSoleMember(state, self) && !this.#protocolUpgrade.hasAttempted)
+      return failed("NOT_READY", `node ${self} is switching to a newer protocol; retry`);
+    const [bucket] = this.#protocolUpgrade.blockingBuckets;
+    if (bucket === undefined) return refusal;
+    const problem = `row buckets need cluster protocol ${rowBuckets.protocol}, but ${describeReservedBucket(bucket)}`;
+    return failed(refusal.code, `${problem}; ${reservedBucketRemedy}`);
   }
 
   request(command: AdminCommand, principal: string, reply: ResultCallback): void {
@@ -175,12 +192,13 @@ export class Admin {
   }
 
   tick(now: Millis): void {
+    // The upgrade reads this tick's time when its survey times out.
+    this.#protocolUpgrade.tick(now);
     this.#surveys.tick(now);
     this.#epochWaiters.tick();
     this.#bucketCreations.tick(now);
     this.#repeatedCreations.tick(now);
     this.#scriptSharing.tick(now);
-    this.#protocolUpgrade.tick(now);
   }
 
   #announceGeneration: MembershipDeps["announceGeneration"] = (announcement, done) => {

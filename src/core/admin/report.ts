@@ -8,6 +8,7 @@ import type { DiscardedValues } from "../base/discarded-values.ts";
 import { type Hash, type Millis, type NodeId, type Partition, wordToHex } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
+import { isRowBucket } from "../base/rows.ts";
 import { type KeyName, nameOfKey, reportedKeysMax } from "../base/unmerged-keys.ts";
 import { type HintAddress, rootOf, rootQuery } from "../events.ts";
 import type { ReplicaStatus } from "../messages.ts";
@@ -15,6 +16,7 @@ import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { HealthView } from "../peers/health.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import { selectActiveMoves } from "../ring/active-moves.ts";
+import { rowBuckets, supports } from "../ring/features.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { ProcessMonitor, ResourceReport } from "./activity.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
@@ -75,6 +77,8 @@ export interface StateReport extends CertificateExpiry {
   readonly hintsUnmerged?: number | undefined;
   /** Absent if the node has found none since it started. */
   readonly discardedValues?: readonly DiscardedValues[] | undefined;
+  /** Before protocol 7, the row bucket names with data of release 0.6.0 that this node knows of. */
+  readonly reservedBuckets?: readonly string[] | undefined;
   /** Estimated time until all inbound transfers finish; null if there is no estimate yet. */
   readonly timeLeftMs: Millis | null;
   /** Merkle root of each requested partition; null while the tree is being built. */
@@ -107,6 +111,8 @@ export interface ReportDeps extends NodeContext {
   transfers(): readonly TransferReport[];
   tooLargeHints?(): readonly HintAddress[];
   discardedValues(): readonly DiscardedValues[];
+  /** The buckets that stopped this node's last attempt to switch the protocol. */
+  blockingBuckets?(): readonly string[];
   readonly transferLimit: { bytesPerSecond: number };
 }
 
@@ -129,7 +135,9 @@ export function reportState(
   };
   let refusedKeys: readonly Key[] = [];
   let keyCounts: KeyCountReport | undefined;
-  let waiting = reported.length + (withUsage ? 3 : 2);
+  const mayHaveReserved = withUsage && !supports(ring.state, rowBuckets);
+  let reservedBuckets: readonly string[] | undefined;
+  let waiting = reported.length + (withUsage ? 3 : 2) + Number(mayHaveReserved);
   const done = (): void => {
     waiting -= 1;
     if (waiting > 0) return;
@@ -150,6 +158,7 @@ export function reportState(
       damagedTables: measured.damagedTables,
       ...reportUnmergedKeys(refusedKeys, deps.tooLargeHints?.() ?? []),
       ...(discardedValues.length > 0 && { discardedValues }),
+      reservedBuckets,
       timeLeftMs: estimateTransferTime(deps.transfers()),
       roots,
       keyCounts,
@@ -170,6 +179,15 @@ export function reportState(
     }
     done();
   });
+  if (mayHaveReserved) {
+    // The counts in memory name a bucket while some members still run 0.6.0, so before any attempt to switch.
+    const work = { kind: "list-buckets", partitions: held, now: deps.wallTime(now) } as const;
+    deps.effects.store(work, (outcome) => {
+      const counted = outcome.kind === "buckets" ? outcome.names.filter(isRowBucket) : [];
+      reservedBuckets = [...(deps.blockingBuckets?.() ?? []), ...counted].slice(0, reportedKeysMax);
+      done();
+    });
+  }
   if (withUsage) {
     reportKeyCounts(deps, now, (report) => {
       keyCounts = report;

@@ -6,7 +6,9 @@
 
 import { failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import { isOldRowKey } from "../base/key.ts";
 import { bucketsMax } from "../base/limits.ts";
+import { describeReservedBucket, reservedBucketRemedy } from "../base/reserved-buckets.ts";
 import type { Result, ResultCallback } from "../commands.ts";
 import type { ScanCommand } from "../pages/scan.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
@@ -53,8 +55,13 @@ export function scanBuckets(
     deadlineMs,
   };
   deps.scan(now, command, (result) => {
-    if (result.kind !== "page" || namesOnly !== true) answer(result);
-    else answer({ ...result, entries: onePerBucket(result.entries) });
+    if (result.kind !== "page") return answer(result);
+    if (namesOnly === true) return answer({ ...result, entries: onePerBucket(result.entries) });
+    // No client can address such a key, and a backup or an export must not omit it.
+    const old = result.entries.find(({ key }) => isOldRowKey(key));
+    if (old === undefined) return answer(result);
+    const problem = describeReservedBucket(old.key.bucket);
+    answer(failed("PROTOCOL_UNSUPPORTED", `${problem}; ${reservedBucketRemedy}`));
   });
 }
 

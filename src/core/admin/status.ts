@@ -2,10 +2,12 @@
  * The result of `kvctl status`, a stable JSON format. It is computed from a fresh survey of the
  * live nodes, so `rootsAgree` compares current Merkle roots.
  */
+
 import type { DamagedTable } from "../base/damage.ts";
 import type { DiscardedValues } from "../base/discarded-values.ts";
 import type { HealthCause } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { describeReservedBucket, reservedBucketRemedy } from "../base/reserved-buckets.ts";
 import { type UnmergedKey, unmergedKeyRemedy } from "../base/unmerged-keys.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { HealthView } from "../peers/health.ts";
@@ -79,6 +81,15 @@ export interface Status {
   readonly epoch: number;
   /** The protocol version in use. It rises once every member supports a newer one. */
   readonly clusterProtocol: number;
+  /**
+   * The buckets whose names end in `@rows`, and that have data from release 0.6.0. The cluster stays at
+   * protocol 6 until they are dropped. Absent if there are none, and for a token that is limited to key prefixes.
+   */
+  readonly reservedBuckets?: readonly {
+    readonly bucket: string;
+    readonly message: string;
+    readonly remedy: string;
+  }[];
   readonly nodes: readonly NodeStatus[];
   readonly n: number;
   readonly r: number;
@@ -180,6 +191,7 @@ export function buildStatus(
     clusterId: state.clusterId,
     epoch: state.epoch,
     clusterProtocol: state.protocol,
+    ...(withUsage && reservedBucketsOf(reports)),
     nodes: present.map(({ id, address, dc, rack, weight, state: role }) => ({
       id,
       address,
@@ -231,6 +243,22 @@ export function buildStatus(
     rootsAgree: owning.every(({ id }) => reports.has(id)) && differing.length === 0,
     differing,
     ...(withUsage && { usage: countClusterKeys(state, reports) }),
+  };
+}
+
+function reservedBucketsOf(reports: Reports): Pick<Status, "reservedBuckets"> {
+  const names = new Set(
+    [...reports.values()].flatMap(({ reservedBuckets = [] }) => reservedBuckets),
+  );
+  if (names.size === 0) return {};
+  return {
+    reservedBuckets: [...names]
+      .sort()
+      .map((bucket) => ({
+        bucket,
+        message: describeReservedBucket(bucket),
+        remedy: reservedBucketRemedy,
+      })),
   };
 }
 

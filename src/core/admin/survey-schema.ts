@@ -15,6 +15,7 @@ import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
 import type { WireFailure } from "../protocol/failure.ts";
 import { findBucket, validateBucketName } from "../ring/buckets.ts";
+import { isUnsupportedBucket } from "../ring/features.ts";
 import {
   type LocalSnapshots,
   type SnapshotQuestion,
@@ -137,6 +138,11 @@ interface QuestionTypes {
     },
     { readonly hasValue: boolean; readonly promised?: Ballot },
   ];
+  /** Asks for the row bucket names under which release 0.6.0 stored data (protocol-upgrade.ts). */
+  "reserved-buckets": [
+    { readonly place: "hints" | "data" },
+    { readonly buckets: readonly string[] },
+  ];
   activity: [ActivityQuestion, ActivityReport];
   /** `compact` starts a full compaction before the report. */
   storage: [{ readonly compact: boolean }, StorageReport];
@@ -211,6 +217,7 @@ const isStateReport = fields({
   unmergedKeys: optional(listOf(fields({ bucket: isBucket, key: isString }))),
   hintsUnmerged: optional(isNonNegative),
   discardedValues: optional(listOf(isDiscardedValues)),
+  reservedBuckets: optional(isBucketList),
   timeLeftMs: nullable(isNonNegative),
   roots: recordOf(nullable(isString)),
   keyCounts: optional(isKeyCountReport),
@@ -329,15 +336,28 @@ export const questions: {
         const ring = deps.ring();
         const partitions = ring.heldPartitions();
         const now = deps.wallTime(deps.now());
+        const hasWholeKeyTokens = isUnsupportedBucket(ring.state, bucket);
+        const work = {
+          kind: "find-value",
+          bucket,
+          place,
+          partitions,
+          now,
+          hasWholeKeyTokens,
+        } as const;
         const findValue = (): void =>
-          effects.store({ kind: "find-value", bucket, place, partitions, now }, (outcome) =>
-            reply({ ...outcome, promised: promises.highest }),
-          );
+          effects.store(work, (outcome) => reply({ ...outcome, promised: promises.highest }));
         const isHome = findBucket(ring.state, bucket)?.consistency?.home === ring.dcOf(self);
         if (fence !== undefined && isHome) promises.raiseAllAbove(fence, findValue);
         else findValue();
       }),
     isAnswer: fields({ hasValue: isBoolean, promised: isOptionalBallot }),
+  },
+  "reserved-buckets": {
+    isValid: fields({ place: oneOf("hints", "data") }),
+    answer: (deps, { place }, reply) =>
+      deps.effects.store({ kind: "find-reserved", place, now: deps.wallTime(deps.now()) }, reply),
+    isAnswer: fields({ buckets: isBucketList }),
   },
   activity: {
     isValid: fields({ lastMs: optional(isNonNegative) }),

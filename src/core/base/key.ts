@@ -117,5 +117,16 @@ export function hasOwnToken(key: Key): boolean {
   return true;
 }
 
+/** Whether release 0.6.0 stored the key under the name of a row bucket. */
+export function isOldRowKey(key: Key): boolean {
+  return isRowBucket(key.bucket) && !hasOwnToken(key);
+}
+
+/** Returns a key of a row bucket with the token that release 0.6.0 gives it. */
+export function withWholeKeyToken({ bucket, bytes }: Pick<Key, "bucket" | "bytes">): Key {
+  const { high, low } = md5First64(hashingOf(bucket).prefix, bytes);
+  return { bucket, bytes, high, low };
+}
+
 /** A delete checks its key three times, and each check would compute an MD5 hash. */
 let lastKeyWithOwnToken: Key | undefined;

@@ -73,6 +73,7 @@ import { WatchRequests, type WatchRequestsDeps } from "../watch/watch-requests.t
 import { admissionOf, commandWaiter, taskWaiter } from "./admission.ts";
 import { type GetOrPut, groupCommands } from "./command-groups.ts";
 import { type Admission, LoadShedder } from "./load-shedding.ts";
+import { withOldTokens, withoutOldCursor } from "./old-row-keys.ts";
 import { TimerWheel } from "./timer-wheel.ts";
 
 /** Number of request start times to keep. They are used to measure the latency of late replies. */
@@ -382,12 +383,15 @@ export class Coordinator {
 
   #admitRequest(
     now: Millis,
-    command: CoordinatedCommand,
-    answer: ResultCallback,
+    given: CoordinatedCommand,
+    reply: ResultCallback,
     origin: Origin,
   ): void {
     this.#advanceTimers(now);
-    const { state, partitions } = this.#deps.ring();
+    const ring = this.#deps.ring();
+    const { state, partitions } = ring;
+    const command = withOldTokens(ring, given);
+    const answer = command.kind === "scan" ? this.#scanCallback(command, reply, origin) : reply;
     const error = validateCommand(command, { n: state.n, partitions });
     if (error !== undefined) answer(error);
     else if (command.kind === "changes") this.watches.poll(now, command, answer, origin.mayForward);
@@ -414,6 +418,12 @@ export class Coordinator {
       if (refusal !== undefined) answer(refusal);
       else this.#route(now, command, release, origin, admission);
     }
+  }
+
+  #scanCallback(command: CommandOf<"scan">, reply: ResultCallback, origin: Origin): ResultCallback {
+    return withoutOldCursor(command, reply, (next) =>
+      this.#admitRequest(Math.max(this.#now, this.#deps.loop.now), next, reply, origin),
+    );
   }
 
   isReserved(key: Key): boolean {

@@ -5,7 +5,7 @@ import { pageKeysMax, scanPageBytesTarget } from "../base/limits.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
-import { supports, unindexedDeletes } from "../ring/features.ts";
+import { isUnsupportedBucket, supports, unindexedDeletes } from "../ring/features.ts";
 
 export interface ReplicaDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
@@ -85,6 +85,7 @@ export function serveRangePage(
     isForWatch,
     // Without `omitsDeletes` in the reply, the coordinator would not look up a skipped key.
     skipsExpiredAt: supports(ring().state, unindexedDeletes) ? skipsExpiredAt : undefined,
+    hasWholeKeyTokens: isUnsupportedBucket(ring().state, query.bucket),
     hintTargets: isFallback ? ring().replicas(voted) : undefined,
     liveKeys: countRule && {
       ...countRule,

@@ -1,6 +1,7 @@
 /**
  * Holds messages from a node that joined in an epoch that this node has not installed yet. If they
- * were dropped, the new node's first requests would wait for their timeouts.
+ * were dropped, the new node's first requests would wait for their timeouts. Also holds a member's
+ * messages that only the sender's epoch can interpret.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import { peerTimeoutMs } from "../base/timeouts.ts";
@@ -14,6 +15,8 @@ export interface HeldMessage {
   /** The sender's epoch. */
   readonly epoch: number;
   readonly message: Message;
+  /** The message also waits until this node has installed `epoch`. */
+  readonly needsEpoch?: boolean;
 }
 
 export class HeldMessages {
@@ -26,14 +29,16 @@ export class HeldMessages {
     return true;
   }
 
-  /** Delivers, in order, the messages whose sender is now a member, and drops the expired ones. */
+  /** Delivers, in order, the messages that the ring now allows, and drops the expired ones. */
   release(
     now: Millis,
-    ring: { isMember(node: NodeId): boolean },
+    ring: { isMember(node: NodeId): boolean; readonly state: { readonly epoch: number } },
     deliver: (held: HeldMessage) => void,
   ): void {
     const recent = this.#held.filter(({ at }) => now - at <= peerTimeoutMs);
-    this.#held = recent.filter(({ from }) => !ring.isMember(from));
-    for (const held of recent) if (ring.isMember(held.from)) deliver(held);
+    const isReady = ({ from, epoch, needsEpoch }: HeldMessage): boolean =>
+      ring.isMember(from) && !(needsEpoch && epoch > ring.state.epoch);
+    this.#held = recent.filter((held) => !isReady(held));
+    for (const held of recent) if (isReady(held)) deliver(held);
   }
 }

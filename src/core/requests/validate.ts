@@ -2,7 +2,7 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../base/failure.ts";
-import type { Key } from "../base/key.ts";
+import { isOldRowKey, type Key, keyOf } from "../base/key.ts";
 import type { KeyRange } from "../base/key-range.ts";
 import {
   bucketBytesMax,
@@ -86,14 +86,18 @@ function validateSnapshot(plan: SnapshotPlan | undefined, count: number): Failed
   return failed("INVALID_ARGUMENT", 'the snapshot plan is invalid; pass one from "snapshot-open"');
 }
 
-function validateKey({ bucket, bytes }: Pick<Key, "bucket" | "bytes">): Failed | undefined {
+function validateKey(key: Key): Failed | undefined {
+  const { bucket, bytes } = key;
   const { length } = bytes;
   if (length === 0) return failed("KEY_EMPTY", `key must be 1..${keyBytesMax} bytes, got 0`);
   if (length > keyBytesMax) {
     return failed("KEY_TOO_LARGE", `key is ${length} bytes, limit ${keyBytesMax}`);
   }
-  if (bucket.length <= bucketBytesMax) return checkPartitionKey(bucket, bytes);
-  return failed("INVALID_ARGUMENT", `bucket name is longer than ${bucketBytesMax} bytes`);
+  if (bucket.length > bucketBytesMax)
+    return failed("INVALID_ARGUMENT", `bucket name is longer than ${bucketBytesMax} bytes`);
+  const error = checkPartitionKey(bucket, bytes);
+  // Release 0.6.0 accepted a leading "/", and must be able to delete such a key.
+  return error && isOldRowKey(key) ? undefined : error;
 }
 
 function validateQuorum(name: string, value: number | undefined, n: number): Failed | undefined {
@@ -177,7 +181,7 @@ function validateBounds({ gte, lt }: KeyRange): Failed | undefined {
 
 function validatePoll({ bucket, prefix, keys }: CommandOf<"changes">): Failed | undefined {
   const selected = prefix === undefined || prefix.length === 0 ? keys : [prefix, ...keys];
-  return selected.map((bytes) => validateKey({ bucket, bytes })).find(Boolean);
+  return selected.map((bytes) => validateKey(keyOf(bucket, bytes))).find(Boolean);
 }
 
 function validateLimit(limit: number): Failed | undefined {

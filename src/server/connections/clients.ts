@@ -4,6 +4,7 @@
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
+import { checkConnectionProtocol } from "../../core/admin/row-support.ts";
 import { type Failed, failed, overloaded } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
 import {
@@ -203,12 +204,15 @@ export class Clients {
     message: MessageOf<"request">,
     receivedAt: number,
   ): void {
+    // An older client computes other owners for a row, so its watch would miss changes.
+    const tooOld = checkConnectionProtocol(connection.protocol, message.command, "client");
     if (message.command.kind === "changes") {
-      this.#poll(connection, client, message.request, message.command);
+      if (tooOld !== undefined) connection.refuse(message.request, tooOld);
+      else this.#poll(connection, client, message.request, message.command);
       return;
     }
     const request = new WebSocketRequest(connection, client, message, receivedAt, this.#deps.stats);
-    const refusal = this.#admitRequest(connection, message.request);
+    const refusal = tooOld ?? this.#admitRequest(connection, message.request);
     if (refusal !== undefined) request.refuse(refusal);
     else if (isReadOnly(message.command)) request.queueRead(this.#deps.requests);
     else this.#deps.requests.run(request);

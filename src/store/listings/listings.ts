@@ -7,7 +7,14 @@
 import type { Scan, Snapshot } from "../../../native-free-engine/index.ts";
 import { getDirect } from "../../../native-free-engine/online-repair.ts";
 import type { Partition } from "../../core/base/ids.ts";
-import { hasOwnToken, type Key, keyOf, LazyKey, partitionOf } from "../../core/base/key.ts";
+import {
+  hasOwnToken,
+  type Key,
+  keyOf,
+  LazyKey,
+  partitionOf,
+  withWholeKeyToken,
+} from "../../core/base/key.ts";
 import { pageKeysMax } from "../../core/base/limits.ts";
 import { isRowBucket } from "../../core/base/rows.ts";
 import { matchesFilter, type ScanFilter } from "../../core/base/scan-filter.ts";
@@ -105,6 +112,7 @@ export async function readRangePage(
     },
     keyOf: (engineKey) => {
       const keyBytes = engineKey.subarray(prefix.length);
+      if (work.hasWholeKeyTokens) return withWholeKeyToken({ bucket, bytes: keyBytes });
       return hasLazyKeys ? new LazyKey(bucket, keyBytes) : keyOf(bucket, keyBytes);
     },
     wantedPartitionOf: (key) => {

@@ -4,7 +4,8 @@
  */
 
 import type { Engine } from "../../../native-free-engine/index.ts";
-import { type Key, keyOf, partitionOf } from "../../core/base/key.ts";
+import { type Key, keyOf, partitionOf, withWholeKeyToken } from "../../core/base/key.ts";
+import { isRowBucket } from "../../core/base/rows.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
 import { viewOf, withOneValue } from "../../core/requests/visible.ts";
 import { bucketRecordsOf, findBucket } from "../../core/ring/buckets.ts";
@@ -100,9 +101,14 @@ export class NodeDirectory {
   }
 
   async get(bucket: string, bytes: Uint8Array): Promise<UserEntry | undefined> {
-    const key = keyOf(bucket, bytes);
-    const record = await this.#engine.get(encodeRecordKey(key, selfTarget));
-    return record === undefined ? undefined : this.#decodeEntry(key, record);
+    const keys = [keyOf(bucket, bytes)];
+    // A directory of release 0.6.0 has other tokens under such a name.
+    if (isRowBucket(bucket)) keys.push(withWholeKeyToken({ bucket, bytes }));
+    for (const key of keys) {
+      const record = await this.#engine.get(encodeRecordKey(key, selfTarget));
+      if (record !== undefined) return this.#decodeEntry(key, record);
+    }
+    return undefined;
   }
 
   /** True if the bucket certainly has no value. */

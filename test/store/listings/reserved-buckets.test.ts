@@ -1,0 +1,34 @@
+/** The search for data that release 0.6.0 stored under the name of a row bucket. */
+import { expect, test } from "vitest";
+import { withWholeKeyToken } from "../../../src/core/base/key.ts";
+import { closeStore, keyFrom, openStore, remoteWrite, runWork } from "../store-fixture.ts";
+
+const oldKey = (name: string, bucket: string) => withWholeKeyToken(keyFrom(name, bucket));
+const keysOf = (count: number, keyAt: (name: string) => object) =>
+  Array.from({ length: count }, (_, n) => keyAt(`a/${n}`));
+
+test("finds old hints and values, also behind several batches of tombstones and other keys", async () => {
+  const opened = await openStore();
+  const { store } = opened;
+  await store.ready();
+  const merge = (keys: object[], versions = remoteWrite("v")) =>
+    runWork(store, { kind: "merge", entries: keys.map((key) => ({ key, versions })), round: 0 });
+  const find = async (place: string) =>
+    (await runWork(store, { kind: "find-reserved", place, now: Date.now() })).buckets;
+  const { siblings } = remoteWrite("v");
+  const tombstone = { ...remoteWrite("v"), siblings: [], dots: siblings.map(({ dot }) => dot) };
+
+  await merge(keysOf(600, (name) => keyFrom(name, "other")));
+  await merge(
+    keysOf(600, (name) => oldKey(name, "x@rows")),
+    tombstone,
+  );
+  await merge([keyFrom("a/1", "y@rows")]);
+  expect([await find("hints"), await find("data")]).toEqual([[], []]);
+
+  await merge([oldKey("z", "x@rows")]);
+  const entry = { key: oldKey("a/1", "hinted@rows"), versions: tombstone };
+  await runWork(store, { kind: "store-hints", targets: [2], entry });
+  expect([await find("hints"), await find("data")]).toEqual([["hinted@rows"], ["x@rows"]]);
+  await closeStore(opened);
+});
