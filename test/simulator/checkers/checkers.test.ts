@@ -5,7 +5,7 @@
 
 import { describe, expect, test } from "vitest";
 import { failed } from "../../../src/core/base/failure.ts";
-import { partitionOf } from "../../../src/core/base/key.ts";
+import { keyOf, partitionOf } from "../../../src/core/base/key.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
@@ -16,6 +16,7 @@ import {
   noVersions,
   type Versions,
 } from "../../../src/core/versions/versions.ts";
+import { encodeIndexKey } from "../../../src/store/encoding/keyspace.ts";
 import type { TestWork } from "../../core/harness/single-writes.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import { buildInitialRing, resolveSimOptions } from "../harness/cluster-options.ts";
@@ -454,6 +455,17 @@ describe("the quiescence check", () => {
     expect(cluster.ringOf(1).epoch).toBeLessThan(cluster.ring.epoch);
     const replicas = await readReplicas(cluster, ["cart"]);
     expect(replicas.get("cart")).toHaveLength(3);
+  });
+
+  test("detects a copy of a row that does not match its record", async () => {
+    const cluster = new SimCluster({ seed: 8, nodes: 3 });
+    await cluster.start();
+    const indexKey = encodeIndexKey(keyOf("chat@rows", Buffer.from("c/1")));
+    void cluster.engineOf(2).put(indexKey, Uint8Array.of(0, 1));
+    await cluster.run(5_000);
+    expect(await checkQuiescence(cluster)).toEqual([
+      'node 2 has a copy of row "c/1" of bucket "chat@rows" that has no record',
+    ]);
   });
 
   test("detects a Merkle tree that does not match its store", async () => {

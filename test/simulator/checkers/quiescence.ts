@@ -1,6 +1,7 @@
 /**
  * Checks that a cluster is quiescent: all nodes have the same valid ring, no hints or requests are
- * pending, former owners have dropped their data, and Merkle trees and key counts match the stores.
+ * pending, former owners have dropped their data, and Merkle trees, key counts and the copies of rows
+ * match the stores.
  */
 
 import { fanOut, leavesPerTree, MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";

@@ -583,7 +583,7 @@ export class SimCluster {
     return incarnation.store;
   }
 
-  engineOf(id: NodeId): Pick<Engine, "get" | "scan" | "snapshot"> {
+  engineOf(id: NodeId): Engine {
     const { incarnation } = this.#host(id);
     if (incarnation === undefined) throw new Error(`node ${id} is down`);
     return incarnation.engine;
