@@ -1,6 +1,7 @@
 /** Sloppy reads and sets while some owners or fallback nodes have full disks. */
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
+import { keyRangeOf } from "../../../src/core/base/key-range.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { fill } from "../consistent/scenario.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
@@ -333,6 +334,14 @@ test("a node that cannot save a ring does not read a moved key from its former o
     await s.settle(bucket.set(moved, 2));
     const get = { kind: "get", key: keyOf(s.kind, Buffer.from(moved)), deadlineMs: 5_000 };
     expect(await s.settle(cluster.request(3, get))).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
+    // A row read of the same partition fails in the same way, and does not wait for the ring.
+    const ring = new Ring(cluster.newestRing, 0);
+    const prefix = Array.from({ length: 1_000 }, (_, i) => Buffer.from(`${i}/`)).find(
+      (one) => ring.partitionOf(keyOf("b@rows", one)) === ring.partitionOf(get.key),
+    );
+    const page = { bucket: "b@rows", range: keyRangeOf({ prefix }), reverse: false, limit: 5 };
+    const read = { kind: "range", ...page, keysOnly: false, isSloppy: true, deadlineMs: 5_000 };
+    expect(await s.settle(cluster.request(3, read))).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
   }));
 
 test("restarted owners get every hint of a node that has no space to delete them", () =>
