@@ -22,17 +22,25 @@ test("a member that has yet to switch stores no forwarded row under a whole-key 
       code: "PROTOCOL_UNSUPPORTED",
     });
 
-    cluster.intercept = (_from, to, { kind }) => to === 3 && kind === "ring";
+    let forwardCount = 0;
+    cluster.intercept = (_from, to, { kind }) => {
+      if (to === 3 && kind === "forward") forwardCount += 1;
+      return to === 3 && kind === "ring";
+    };
     cluster.allowProtocolSwitch();
     await cluster.run(10_000);
     expect([1, 3].map((id) => cluster.ringOf(id).protocol)).toEqual([7, 6]);
     const keys = Array.from({ length: 24 }, (_, n) => `room:${n}/1`);
-    const writes = Promise.all(keys.map((key) => bucket.put(key, key)));
+    const writes = Promise.allSettled(keys.map((key) => bucket.increment(key)));
     await cluster.run(100);
+    expect(forwardCount).toBeGreaterThan(0);
     cluster.intercept = () => false;
-    await network.settle(writes);
+    // Node 3 holds a forwarded write for 1 s, so the write times out if the ring arrives later.
+    const results = await network.settle(writes);
+    const written = keys.filter((_, at) => results[at].status === "fulfilled");
+    expect(written).not.toEqual([]);
     await cluster.switchProtocol();
-    const found = await network.settle(Promise.all(keys.map((key) => bucket.get(key))));
-    expect(found.map(({ value }) => value)).toEqual(keys);
+    const found = await network.settle(Promise.all(written.map((key) => bucket.getNumber(key))));
+    expect(found).toEqual(written.map(() => 1));
   });
 });

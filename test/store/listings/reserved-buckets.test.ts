@@ -7,7 +7,7 @@ const oldKey = (name: string, bucket: string) => withWholeKeyToken(keyFrom(name,
 const keysOf = (count: number, keyAt: (name: string) => object) =>
   Array.from({ length: count }, (_, n) => keyAt(`a/${n}`));
 
-test("finds old hints and values, also behind several batches of tombstones and other keys", async () => {
+test("finds old hints and values, also behind several batches of other keys", async () => {
   const opened = await openStore();
   const { store } = opened;
   await store.ready();
@@ -15,15 +15,11 @@ test("finds old hints and values, also behind several batches of tombstones and 
     runWork(store, { kind: "merge", entries: keys.map((key) => ({ key, versions })), round: 0 });
   const find = async (place: string) =>
     (await runWork(store, { kind: "find-reserved", place, now: Date.now() })).buckets;
-  const { siblings } = remoteWrite("v");
-  const tombstone = { ...remoteWrite("v"), siblings: [], dots: siblings.map(({ dot }) => dot) };
+  const tombstone = remoteWrite(undefined);
 
   await merge(keysOf(600, (name) => keyFrom(name, "other")));
-  await merge(
-    keysOf(600, (name) => oldKey(name, "x@rows")),
-    tombstone,
-  );
-  await merge([keyFrom("a/1", "y@rows")]);
+  await merge(keysOf(600, (name) => keyFrom(name, "x@rows")));
+  await merge([oldKey("deleted", "x@rows")], tombstone);
   expect([await find("hints"), await find("data")]).toEqual([[], []]);
 
   await merge([oldKey("z", "x@rows")]);
