@@ -252,13 +252,11 @@ function reservedBucketsOf(reports: Reports): Pick<Status, "reservedBuckets"> {
   );
   if (names.size === 0) return {};
   return {
-    reservedBuckets: [...names]
-      .sort()
-      .map((bucket) => ({
-        bucket,
-        message: describeReservedBucket(bucket),
-        remedy: reservedBucketRemedy,
-      })),
+    reservedBuckets: [...names].sort().map((bucket) => ({
+      bucket,
+      message: describeReservedBucket(bucket),
+      remedy: reservedBucketRemedy,
+    })),
   };
 }
 
