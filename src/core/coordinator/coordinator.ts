@@ -40,7 +40,6 @@ import { PendingGet } from "../quorum/get.ts";
 import { coordinateLatePut } from "../quorum/late-put.ts";
 import type { Write } from "../quorum/pending-write.ts";
 import { PendingPut } from "../quorum/put.ts";
-import { lacksReplica } from "../quorum/read-replies.ts";
 import { PendingRelay } from "../quorum/relay.ts";
 import { PendingRowRead } from "../quorum/row-read.ts";
 import { coordinateContendedSet, coordinateSet, type SetDeps, toUpdate } from "../quorum/set.ts";
@@ -51,6 +50,7 @@ import { type BatchedCommand, type CommandGroup, PendingBatch } from "../request
 import {
   type CoordinatorDeps,
   forwardTimeoutOf,
+  lacksReplica,
   type PendingRequest,
   quorumDefaults,
   type RequestDeps,

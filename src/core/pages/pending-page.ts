@@ -17,9 +17,9 @@ import type { PageCount } from "../base/page-count.ts";
 import { notReadyRetryMs } from "../base/timeouts.ts";
 import type { CommandOf, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import { lacksReplica } from "../quorum/read-replies.ts";
 import { downNodesNote } from "../requests/outages.ts";
 import {
+  lacksReplica,
   PendingCommand,
   replicaTimeoutOf,
   timeoutCheckIntervalMs,

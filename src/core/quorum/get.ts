@@ -19,6 +19,7 @@ import type { CommandOf, Result } from "../commands.ts";
 import type { MessageOf, ReplicaMessage } from "../messages.ts";
 import { type BatchedCommand, type CommandGroup, PendingBatch } from "../requests/pending-batch.ts";
 import {
+  lacksReplica,
   type RequestDeps,
   replicaTimeoutOf,
   requestDefaultsOf,
@@ -53,7 +54,6 @@ import {
   isDigestResolved,
   isInFlight,
   isUnmerged,
-  lacksReplica,
   mergedDigestOf,
   mergeReplies,
   needsReadRepair,

@@ -1,7 +1,7 @@
 /** Decides which read replies count towards the quorum and which replicas are stale. */
 
 import type { Actor, Hash, Millis, NodeId } from "../base/ids.ts";
-import type { ReplicaMessage, ReplicaStatus } from "../messages.ts";
+import type { ReplicaStatus } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import { holdsValue } from "../versions/sibling.ts";
 import { merge, noVersions, siblingAt, type Versions } from "../versions/versions.ts";
@@ -39,13 +39,6 @@ export function isInFlight({ state }: ReplicaRead): boolean {
 /** Whether the replica knows of values that did not fit in its record, and that the read may lack. */
 export function isUnmerged(read: ReplicaRead): boolean {
   return read.isUnmerged;
-}
-
-/** True for a reply to a get or a row read from a node that is rebuilding the partition, or does not hold it. */
-export function lacksReplica(message: ReplicaMessage): boolean {
-  if (message.kind === "range-reply")
-    return message.isCatchingUp === true && message.excluded.length > 0;
-  return message.kind === "read-reply" && message.replicaState === "rebuilding";
 }
 
 /**

@@ -121,6 +121,13 @@ export function forwardTimeoutOf({ tuning, load }: RequestDeps, deadlineMs: Mill
   return Math.min(Math.max(tuning.forwardTimeoutMs, 2 * load.overloadMs), deadlineMs * 0.4);
 }
 
+/** True for a reply to a get or a row read from a node that is rebuilding the partition, or does not hold it. */
+export function lacksReplica(message: ReplicaMessage): boolean {
+  if (message.kind === "range-reply")
+    return message.isCatchingUp === true && message.excluded.length > 0;
+  return message.kind === "read-reply" && message.replicaState === "rebuilding";
+}
+
 /** The state machine of one request in flight (Dynamo, section 5). */
 export abstract class PendingRequest {
   id: RequestId;
