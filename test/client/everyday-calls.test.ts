@@ -26,6 +26,14 @@ afterAll(async () => {
   await fixture.close();
 });
 
+test("toArray can be destructured from a scan, or called on a proxy of it", async () => {
+  const db = client.bucket("detached");
+  await db.set("a", 1);
+  const { toArray } = db.keys();
+  expect(await toArray()).toEqual(["a"]);
+  expect(await new Proxy(db.keys(), {}).toArray()).toEqual(["a"]);
+});
+
 describe.each([
   ["an ordinary bucket", () => client.bucket("ordinary"), "a/"],
   ["a session", () => client.bucket("ordinary").session(), "b/"],

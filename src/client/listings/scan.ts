@@ -68,7 +68,7 @@ export function scanBucket<T>(
   const progress: ScanProgress<T> = { scan, position, isComplete: false, collected: undefined };
   const items = scanItems(deps, bucket, progress, keyEncoding, convert);
   // `items` inherits `cursor` and `toArray` from `scanItems.prototype`.
-  return Object.defineProperty(items, progressKey, { value: progress }) as ScanItems<T>;
+  return Object.defineProperty(items, stateKey, { value: { items, progress } }) as ScanItems<T>;
 }
 
 interface ScanProgress<T> {
@@ -79,20 +79,29 @@ interface ScanProgress<T> {
   collected: T[] | undefined;
 }
 
-const progressKey = Symbol("progress");
+interface ScanState<T> {
+  readonly items: AsyncGenerator<T>;
+  readonly progress: ScanProgress<T>;
+}
 
-type ScanItems<T> = AsyncGenerator<T> &
-  ResumableScan<T> & { readonly [progressKey]: ScanProgress<T> };
+const stateKey = Symbol("state");
+
+type ScanItems<T> = AsyncGenerator<T> & ResumableScan<T> & { readonly [stateKey]: ScanState<T> };
 
 // Defining these on each scan would take two more calls into the V8 runtime.
 Object.defineProperties(scanItems.prototype, {
   cursor: { get: cursorOf },
-  toArray: { value: toArray },
+  toArray: { get: toArrayOf },
 });
 
 function cursorOf(this: ScanItems<unknown>): string | undefined {
-  const { isComplete, scan, position } = this[progressKey];
+  const { isComplete, scan, position } = this[stateKey].progress;
   return isComplete ? undefined : formatCursor(scan, position);
+}
+
+/** The returned function does not use `this`, so a caller can destructure it or call it on a proxy. */
+function toArrayOf<T>(this: ScanItems<T>): () => Promise<T[]> {
+  return () => collect(this[stateKey]);
 }
 
 async function* scanItems<T>(
@@ -124,13 +133,13 @@ async function* scanItems<T>(
   progress.isComplete = true;
 }
 
-async function toArray<T>(this: ScanItems<T>): Promise<T[]> {
+async function collect<T>({ items, progress }: ScanState<T>): Promise<T[]> {
   // Pending calls of `next` get their items first.
-  const first = await this.next();
+  const first = await items.next();
   if (first.done) return [];
   const collected = [first.value];
-  this[progressKey].collected = collected;
-  await this.next();
+  progress.collected = collected;
+  await items.next();
   return collected;
 }
 
