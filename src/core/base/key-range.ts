@@ -20,10 +20,11 @@ const noBytes = new Uint8Array(0);
 
 /** As in the engine, `gte` overrides `gt`, `lte` overrides `lt`, and `prefix` narrows both. */
 export function keyRangeOf({ prefix = noBytes, gt, gte, lt, lte }: KeyBounds): KeyRange {
-  return intersect(
-    { gte: gte ?? (gt ? successorKey(gt) : noBytes), lt: lte ? successorKey(lte) : lt },
-    { gte: prefix, lt: prefixEnd(prefix) },
-  );
+  const start = gte ?? (gt ? successorKey(gt) : noBytes);
+  const end = prefixEnd(prefix);
+  // An empty range also starts within its prefix, because the start names the partition key of a row read.
+  if (end !== undefined && compare(start, end) >= 0) return { gte: prefix, lt: prefix };
+  return intersect({ gte: start, lt: lte ? successorKey(lte) : lt }, { gte: prefix, lt: end });
 }
 
 /** Returns the part of the range that a scan has left after it has passed `key`. */

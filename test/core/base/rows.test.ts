@@ -44,6 +44,8 @@ test.each([
   [{ prefix: "a/b/" }, "a/"],
   [{ gte: "a/1", lte: "a/9" }, "a/"],
   [{ prefix: "a/", gt: "" }, "a/"],
+  [{ prefix: "a/", gt: "b" }, "a/"],
+  [{ prefix: "a/", gte: "b/1" }, "a/"],
   [{ gte: "a/", lt: "a0" }, "a/"],
   [{ prefix: "a" }, undefined],
   [{ gte: "a/1" }, undefined],

@@ -33,6 +33,11 @@ describe("with one of two nodes down", () => {
     expect(await list("prefix=channel:")).toEqual([unavailable, undefined]);
   });
 
+  test("a bound after the prefix gives an empty row read", async () => {
+    expect(await list(`prefix=${kept}&gt=z`)).toEqual([[], undefined]);
+    expect(await list(`prefix=${kept}&gt=z&strict=true`)).toEqual([[], undefined]);
+  });
+
   test("a delete by prefix needs the owners of its partition key, and no others", async () => {
     expect((await request("DELETE", `prefix=${lost}1`)).outcome).toBe(unavailable);
     expect((await request("DELETE", `prefix=${kept}`)).json).toEqual({ deleted: 1 });
