@@ -65,12 +65,12 @@ export function dataMetrics(read: () => LocalCounts | undefined): Metric[] {
     gauge("everwrite_data_bytes", "Bytes of the keys and values on this node.", ofNode("bytes")),
     gauge(
       "everwrite_bucket_keys",
-      "Keys of a bucket in the whole cluster, estimated from this node's replicas.",
+      "Keys of a bucket in the whole cluster, estimated from this node's replicas. A row bucket has a sample only if this node has counted every partition.",
       ofBuckets("keys"),
     ),
     gauge(
       "everwrite_bucket_bytes",
-      "Bytes of a bucket's keys and values in the whole cluster, estimated from this node's replicas.",
+      "Bytes of a bucket's keys and values in the whole cluster, estimated from this node's replicas. A row bucket has a sample only if this node has counted every partition.",
       ofBuckets("bytes"),
     ),
   ];
@@ -101,6 +101,8 @@ export function bucketSizes(
   const [defaultBucket, ...named] = sizes.values();
   const largest = named
     .filter(({ name }) => only?.includes(name) ?? true)
+    // A partition that this node has not counted can hold any share of a row bucket.
+    .filter(({ name }) => !isRowBucket(name) || counted === ring.owners.length)
     .sort((a, b) => b.bytes - a.bytes)
     .slice(0, labelledBucketsMax - 1);
   // The average over all nodes corrects each node's error, so even a small bucket is scaled.

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { open } from "../../../src/index.ts";
 import { RequestStats } from "../../../src/server/metrics/request-metrics.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
+import { waitUntilSettled } from "../cluster-fixture.ts";
 import { NodeFixture } from "../node-fixture.ts";
 import { SecureCluster } from "../secure-cluster.ts";
 import { probe, scrape, scrapeText } from "./scrape.ts";
@@ -99,6 +100,21 @@ test("key counts cover the node, and label only the 100 largest buckets", async 
       'everwrite_bucket_bytes{bucket="a\\"\\\\"} 8',
     ]),
   );
+});
+
+test("a row bucket has key counts only on a node that holds every partition", async () => {
+  const settings = { n: 1, partitions: 4 };
+  const node = await fixture.start("a", settings);
+  const client = await fixture.connect(node);
+  for (const name of ["chat", "chat@rows"]) await client.createBucket(name);
+  await client.bucket("chat@rows").put("a/1", "v");
+  expect(await scrapeText(node)).toContain('everwrite_bucket_keys{bucket="chat@rows"} 1\n');
+  const nodes = [node, await fixture.start("b", { ...settings, join: [node.address] })];
+  await waitUntilSettled(nodes);
+  for (const one of nodes) {
+    await eventually(one).toHaveProperty(['bucket_keys{bucket="chat"}']);
+    expect(await scrapeText(one)).not.toContain("chat@rows");
+  }
 });
 
 test("HTTP requests count once, even if they need several internal requests", async () => {
