@@ -193,10 +193,7 @@ export class PendingRowRead extends PendingRange {
     // An owner that is catching up lacks only hinted writes, which a strict read need not see.
     this.#isDegraded =
       !quorum.isStrict && isDegradedRead(this.#readsAt(now, quorum), noVersions, quorum.size);
-    this.onQuorum(
-      now,
-      this.queries.filter(({ reply }) => reply?.page !== undefined),
-    );
+    this.onQuorum(now, this.queries.filter(hasAnswered));
   }
 
   #readsAt(now: Millis, quorum: ReadQuorum): ReplicaRead[] {
@@ -269,7 +266,7 @@ export class PendingRowRead extends PendingRange {
 
   #repairStaleRows(): void {
     const { deps, order } = this;
-    const answered = this.queries.filter(({ reply }) => reply?.page !== undefined);
+    const answered = this.queries.filter(hasAnswered);
     const wallTime = deps.wallTime(this.#merged!.at);
     const merge = mergerFor(
       requestDefaultsOf(deps, this.command.bucket).resolver === "lww",
@@ -283,8 +280,14 @@ export class PendingRowRead extends PendingRange {
   }
 }
 
-function stateOf({ reply, isUnresponsive }: PageQuery, isUp: boolean): ReplicaRead["state"] {
-  if (reply?.page !== undefined && !reply.isStarting) return "answered";
+/** A replica that is starting sends an empty page, and would answer each lookup with another. */
+function hasAnswered({ reply }: PageQuery): boolean {
+  return reply?.page !== undefined && !reply.isStarting;
+}
+
+function stateOf(query: PageQuery, isUp: boolean): ReplicaRead["state"] {
+  const { reply, isUnresponsive } = query;
+  if (hasAnswered(query)) return "answered";
   if (!isUp || (reply !== undefined && !reply.isStarting)) return "failed";
   if (reply !== undefined) return "starting";
   return isUnresponsive ? "overdue" : "waiting";
