@@ -256,3 +256,20 @@ test("old owners that missed the end of a move fail a strict row read", async ()
   await cluster.run(20_000);
   expect(await resultAt(move!.staying, { strict: true })).toMatchObject({ kind: "page" });
 });
+
+test("a row read sends no lookups to an owner that is starting", () =>
+  runRows(3, {}, async ({ cluster, owners, via, write, list }) => {
+    const chat = await via([owners[0]]);
+    await write(chat, rowsFrom(100, 5));
+    await cluster.run(1_000);
+    let [lookupCount, startingNode] = [0, 0];
+    cluster.intercept = (from, to, message) => {
+      if (message.kind === "range" && to === startingNode && message.keys) lookupCount += 1;
+      if (message.kind !== "range-reply" || from === owners[0]) return false;
+      startingNode ||= from;
+      if (from === startingNode) Object.assign(message, { entries: [], isStarting: true });
+      return lookupCount > 0;
+    };
+    expect(await list(chat)).toEqual({ keys: rowsFrom(100, 5), degraded: [] });
+    expect([startingNode > 0, lookupCount]).toEqual([true, 0]);
+  }));
