@@ -11,6 +11,7 @@ import { requestsMax } from "../../../src/core/base/limits.ts";
 import type { Command, Result } from "../../../src/core/commands.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import { namedIdsOf } from "../../../src/core/requests/id-order.ts";
+import { isConsistentContext } from "../../../src/core/versions/ballots.ts";
 import { containsOperation } from "../../../src/core/versions/operations.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import type { TestWork } from "../../core/harness/single-writes.ts";
@@ -142,7 +143,8 @@ export class ReplyChecker {
         );
       }
     }
-    if (before.length === 0) return;
+    // After the bucket was dropped and created as a consistent one, a context has no ordinary dots.
+    if (before.length === 0 || isConsistentContext(context)) return;
     // Skip writes that fell below the GC watermark during the read, because tombstone GC may have
     // removed their dots from the context.
     const stillTracked = new Set(this.#durability.acknowledgedWrites(key));
