@@ -35,7 +35,7 @@ export function writeExtensions(writer: WireWriter, message: Message): void {
   const body: object | undefined = commandOf(message) ?? resultOf(message);
   const { fields, maskByProperty, otherMask } = fieldSetOf(message);
   let mask = otherMask;
-  // One pass over the body saves 4 % of a client's put, compared with a test for each field.
+  // Most bodies have few properties, so one pass over them costs less than a test for each field.
   if (maskByProperty.size > 0)
     for (const name in body)
       if ((body[name as keyof typeof body] ?? false) !== false)
