@@ -35,7 +35,8 @@ export class ValueEncoder {
   /** Call it for each entry of a batch, before `encode`. */
   observe({ source, value, isCounter }: ImportedEntry): void {
     if (source === "json") this.#hasTypedValues = true;
-    const isUntyped = source === undefined || source === "cell";
+    // The first document decides the form of lines, which saves the others one of two syntax checks.
+    const isUntyped = source === "cell" || (source === undefined && !this.#kinds.has("document"));
     if (isUntyped && typeof value === "string" && !isCounter) this.#kinds.add(jsonKindOf(value));
   }
 

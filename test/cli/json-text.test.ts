@@ -18,3 +18,9 @@ test("the scanner accepts the same texts as JSON.parse", async () => {
 test("unescapedLength counts each escape sequence as one character", () => {
   expect(unescapedLength(JSON.stringify('a\\u\n\0"'))).toBe(8);
 });
+
+test("the syntax check matches brackets at any depth", () => {
+  const nested = (closing) => `${'{"a":['.repeat(100)}1${closing}`;
+  expect(scanForSyntaxError(nested("]}".repeat(100)))).toBeUndefined();
+  expect(scanForSyntaxError(nested(`${"]}".repeat(99)}}]`))).toMatch(/position 799/);
+});

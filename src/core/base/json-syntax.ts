@@ -56,7 +56,8 @@ function positionAfter(text: string): string {
 
 /** Uses one byte outside the heap per level of nesting. */
 function findErrorOffset(text: string): number | undefined {
-  const isObjectAt = new Uint8Array(text.length);
+  // V8 keeps a typed array of up to 64 bytes in the heap, which saves most texts a native allocation.
+  let isObjectAt = new Uint8Array(64);
   let depth = 0;
   let at = 0;
   const match = (pattern: RegExp): boolean => {
@@ -82,6 +83,11 @@ function findErrorOffset(text: string): number | undefined {
     const isObject = accept("{");
     if (isObject || accept("[")) {
       if (!accept(isObject ? "}" : "]")) {
+        if (depth === isObjectAt.length) {
+          const outer = isObjectAt;
+          isObjectAt = new Uint8Array(text.length);
+          isObjectAt.set(outer);
+        }
         isObjectAt[depth++] = Number(isObject);
         continue;
       }
