@@ -1,4 +1,5 @@
 /** Tests the upgrade of data that release 0.6.0 stored under the name of a row bucket. */
+import { on } from "node:events";
 import { existsSync } from "node:fs";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { connect, open } from "../../src/index.ts";
@@ -115,10 +116,10 @@ test("a directory with such data opens and warns, and has its rows again after e
     await fill(db, rows);
     await fill(db.client.bucket("other"), rows);
   }
-  const warned = new Promise((resolve) => process.once("warning", resolve));
+  const warnings = on(process, "warning");
   {
     await using db = await open(data);
-    expect(await warned).toMatchObject({ code: "EVERWRITE_BUCKET_NAME_RESERVED" });
+    for await (const [{ code }] of warnings) if (code === "EVERWRITE_BUCKET_NAME_RESERVED") break;
     await db.set("key", "value");
     const bucket = db.client.bucket(name);
     const calls = [
