@@ -255,8 +255,11 @@ export const degradationExemptions = {
       const cutOff = at.faults.flatMap(({ node, peer }) =>
         peer === undefined ? [] : [node, peer],
       );
-      const coordinators = cutOff.filter((id) => at.call.via?.includes(id) ?? true);
-      if (incomplete.some(({ node }) => coordinators.includes(node))) return true;
+      // The endpoint forwards a delete to the key's first owner, which then coordinates it.
+      const isForwarded = at.call.kind === "delete";
+      const coordinates = ({ node }: Span): boolean =>
+        cutOff.includes(node) && (isForwarded || (at.call.via?.includes(node) ?? true));
+      if ((isForwarded ? at.atOwnNodes(incomplete) : incomplete).some(coordinates)) return true;
       return !at.hasMajority(
         [...unhealthyIn(at), ...incomplete, ...at.spansOf("rebuilding", "unavailable")],
         at.call.via,
