@@ -185,11 +185,12 @@ export function sortedEntriesOf(pages: readonly ReplicaPage[], order: KeyOrder):
 
 /** Returns the last key that all pages cover, or undefined if all reach the end of the listing. */
 export function endKeyOf(pages: readonly ReplicaPage[], order: KeyOrder): Key | undefined {
-  return pages
-    .flatMap(({ entries, isEnd, scannedTo }) =>
-      isEnd ? [] : (scannedTo ?? entries.at(-1)?.key ?? []),
-    )
-    .sort(order)[0];
+  let end: Key | undefined;
+  for (const { entries, isEnd, scannedTo } of pages) {
+    const last = isEnd ? undefined : (scannedTo ?? entries.at(-1)?.key);
+    if (last !== undefined && (end === undefined || order(last, end) < 0)) end = last;
+  }
+  return end;
 }
 
 function hasAnyValue(copies: readonly Entry[], rule: ListingRule): boolean {

@@ -63,15 +63,15 @@ export function serveRangePage(
   const isComplete = (partition: Partition): boolean =>
     isSnapshot || (ring().holds(partition) && replicaState.of(partition) !== "rebuilding");
   const partitions: Partition[] = [];
-  const wasComplete = new Uint8Array(ring().partitions);
+  const incomplete = new Set<Partition>();
   let isStarting = false;
   for (const partition of requested) {
-    if (!isSnapshot && !ring().holds(partition)) continue;
+    const isHeld = isSnapshot || ring().holds(partition);
     // Any other partition may hold values that were deleted elsewhere and have no tombstone left.
-    if (isSnapshot || watermarks.isCurrent(partition)) {
-      partitions.push(partition);
-      wasComplete[partition] = Number(isComplete(partition));
-    } else isStarting = true;
+    const isRead = isSnapshot || (isHeld && watermarks.isCurrent(partition));
+    if (isRead) partitions.push(partition);
+    else isStarting ||= isHeld;
+    if (!isRead || !isComplete(partition)) incomplete.add(partition);
   }
   const voted = isVote ? requested[0] : undefined;
   const isFallback = voted !== undefined && !ring().holds(voted);
@@ -110,7 +110,9 @@ export function serveRangePage(
       counted: live && { count: live.count!, digest: live.digest! },
       wallTime: page?.wallTime,
       scannedTo: (page ?? live)?.scannedTo,
-      excluded: requested.filter((one) => !wasComplete[one] || !isComplete(one)),
+      excluded: requested.filter(
+        (one) => (incomplete.size > 0 && incomplete.has(one)) || !isComplete(one),
+      ),
       omitsDeletes,
       gcRounds: omitsDeletes ? (gcRoundsBeforePage ?? sumGcRounds()) : undefined,
       isLookup: keys !== undefined,

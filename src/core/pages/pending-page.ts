@@ -97,6 +97,18 @@ export interface PageQuery extends PageSource {
   reply: PageReply | undefined;
 }
 
+/** What a request derives from the quorums of its plan. */
+interface Demand {
+  readonly sizes: readonly number[];
+  readonly isStrict: boolean;
+  /** The pending owners of each partition that moves. */
+  readonly moves: readonly (readonly NodeId[])[];
+}
+
+const noDemand: Demand = { sizes: [], isStrict: false, moves: [] };
+/** The pages of one ring share their quorums, which saves each page several passes over all partitions. */
+const demandsByQuorums = new WeakMap<PagePlan["quorums"], Demand>();
+
 /** A replica that does not reply is queried up to this many times before the deadline. */
 const requestsPerReplicaMax = 3;
 
@@ -106,8 +118,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   protected readonly queries: PageQuery[] = [];
   readonly #repliedNodes = new Set<NodeId>();
   #plan: PagePlan = { sources: [], quorums: [] };
-  /** The pending owners of each of the plan's partitions that moves. */
-  #moves: (readonly NodeId[])[] = [];
+  #demand: Demand = noDemand;
   /** The ring of the plan. */
   #ring: RingView | undefined;
 
@@ -129,11 +140,9 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     this.startedAt = now;
     this.#ring = this.deps.ring();
     this.#plan = this.plan();
-    this.isStrict = this.#plan.quorums.some(({ pendingOwners }) => pendingOwners !== undefined);
-    this.#moves = [];
-    for (const { pendingOwners } of this.#plan.quorums)
-      if (pendingOwners?.length) this.#moves.push(pendingOwners);
-    const missing = this.#plan.quorums.map(({ size }) => size);
+    this.#demand = demandOf(this.#plan.quorums);
+    this.isStrict = this.#demand.isStrict;
+    const missing = this.#demand.sizes.slice();
     for (const { partitions } of this.#plan.sources) subtract(missing, partitions);
     if (missing.some(isPositive)) this.failQuorum("QUORUM_UNAVAILABLE", "can be reached", missing);
     else this.checkQuorum(now);
@@ -176,7 +185,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
 
   /** Returns true if `earlyFailure` has ended the request. */
   protected failEarly(now: Millis): boolean {
-    const replies = this.queries.flatMap(({ reply }) => reply ?? []);
+    const replies = this.queries.map(({ reply }) => reply).filter((one) => one !== undefined);
     const failure = this.earlyFailure?.(replies, now - this.startedAt);
     if (failure !== undefined) this.reply(failure);
     return failure !== undefined;
@@ -357,19 +366,16 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   /** The pending owners of a partition, if fewer than a majority of them have replied. */
   get #unconfirmedMove(): readonly NodeId[] | undefined {
     const hasReplied = (node: NodeId): boolean => this.#repliedNodes.has(node);
-    return this.#moves.find((nodes) => nodes.filter(hasReplied).length < majorityOf(nodes));
+    return this.#demand.moves.find((nodes) => nodes.filter(hasReplied).length < majorityOf(nodes));
   }
 
   /** Returns the number of replies that each partition still needs. */
   #missingReplies(): number[] {
-    const missing = this.#plan.quorums.map(({ size }) => size);
+    const missing = this.#demand.sizes.slice();
     for (const { reply, partitions } of this.queries) {
       if (reply?.page === undefined) continue;
-      const excluded = new Set(reply.excluded);
-      subtract(
-        missing,
-        excluded.size > 0 ? partitions.filter((one) => !excluded.has(one)) : partitions,
-      );
+      const excluded = reply.excluded.length > 0 ? new Set(reply.excluded) : undefined;
+      subtract(missing, excluded ? partitions.filter((one) => !excluded.has(one)) : partitions);
     }
     return missing;
   }
@@ -443,6 +449,20 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       return "a partition has no available owner, so no r can list its keys; start or reconnect its owners";
     return `list with r=${reachedMin}, which can miss recent writes`;
   }
+}
+
+function demandOf(quorums: PagePlan["quorums"]): Demand {
+  const known = demandsByQuorums.get(quorums);
+  if (known !== undefined) return known;
+  const pending = quorums.map((one) => one.pendingOwners).filter((one) => one !== undefined);
+  const demand = {
+    sizes: quorums.map(({ size }) => size),
+    isStrict: pending.length > 0,
+    moves: pending.filter(({ length }) => length > 0),
+  };
+  // A plan of one partition is not shared.
+  if (quorums.length > 1) demandsByQuorums.set(quorums, demand);
+  return demand;
 }
 
 function subtract(missing: number[], partitions: readonly Partition[]): void {

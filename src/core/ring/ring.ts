@@ -45,6 +45,8 @@ export class Ring {
   /** Partitions with the same owners share one array, which then stays in the CPU cache. */
   readonly #distinctOwners = new Map<string, readonly NodeId[]>();
   readonly #replicas: (readonly NodeId[])[] = [];
+  /** A page of a listing asks several times for each partition. */
+  readonly #isHeld: boolean[] = [];
   readonly #preferenceLists: (readonly NodeId[])[] = [];
   readonly #localOwners: (readonly NodeId[])[] = [];
   readonly #remoteReplicas: (readonly (readonly NodeId[])[])[] = [];
@@ -129,7 +131,9 @@ export class Ring {
 
   /** Whether this node is an owner or a pending owner. False for a partition out of range. */
   holds(partition: Partition): boolean {
-    return partition < this.partitions && this.replicas(partition).includes(this.self);
+    if (!(partition < this.partitions)) return false;
+    this.#isHeld[partition] ??= this.replicas(partition).includes(this.self);
+    return this.#isHeld[partition];
   }
 
   /** Returns the partitions of which this node is an owner or a pending owner. */

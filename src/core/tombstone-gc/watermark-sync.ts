@@ -68,7 +68,10 @@ export class WatermarkSync {
 
   /** Like `roundOf`, but counts a watermark from the start of its write to the store. */
   latestRoundOf(partition: Partition): number {
-    return Math.max(this.roundOf(partition), this.#installingRounds.get(partition) ?? 0);
+    const installing = this.#installingRounds;
+    // A page asks for every partition, and mostly no round is being installed.
+    if (installing.size === 0) return this.roundOf(partition);
+    return Math.max(this.roundOf(partition), installing.get(partition) ?? 0);
   }
 
   /** True if this node missed a GC round of the partition and is still rebuilding as a result. */

@@ -99,7 +99,7 @@ export class ChangeFeed {
 
   /** Logs a write that has changed the key to `versions`. */
   record(key: Key, versions: Versions): void {
-    if (this.#log !== undefined) this.#append(key, kindOf(versions));
+    if (this.#log !== undefined) this.#append(key, changeKindOf(versions));
   }
 
   #append(key: Key, kind: ChangeKind): void {
@@ -220,7 +220,9 @@ export class ChangeFeed {
         // A record can be newer than the log. The watcher skips later reports of the same record.
         kinds: kinds.map((kind, index) => {
           const versions = records?.[index]?.versions;
-          return versions && !lockSiblingOf(versions) ? combineKinds(kind, kindOf(versions)) : kind;
+          return versions && !lockSiblingOf(versions)
+            ? combineKinds(kind, changeKindOf(versions))
+            : kind;
         }),
         records,
         position: { log: id, offset: page?.position ?? log.head },
@@ -341,7 +343,7 @@ export class ChangeFeed {
   }
 }
 
-function kindOf(versions: Versions): ChangeKind {
+export function changeKindOf(versions: Versions): ChangeKind {
   const { siblings } = withoutLock(versions);
   if (!siblings.some(holdsValue)) return changeKinds.removal;
   const expires = siblings.some(({ expiresAt }) => expiresAt !== 0);
