@@ -7,7 +7,7 @@ import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin, type AdminDeps } from "./admin/admin.ts";
 import { type HealthIssue, knownIssues } from "./admin/health-issues.ts";
 import type { ReportDeps } from "./admin/report.ts";
-import { checkRowSupport, needsRowTokens } from "./admin/row-support.ts";
+import { checkRowSupport, needsRowTokens } from "./admin/protocol-support.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./base/background-budget.ts";

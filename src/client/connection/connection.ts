@@ -6,7 +6,7 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { performance, setImmediate } from "../../../native-free-engine/base/real-timers.ts";
-import { checkConnectionProtocol } from "../../core/admin/row-support.ts";
+import { checkConnectionProtocol } from "../../core/admin/protocol-support.ts";
 import { EventLoopMonitor } from "../../core/base/event-loop.ts";
 import { failed } from "../../core/base/failure.ts";
 import { deadlineMsMax } from "../../core/base/limits.ts";

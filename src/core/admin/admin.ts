@@ -24,7 +24,7 @@ import { knownIssues } from "./health-issues.ts";
 import type { MembershipDeps } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { RepeatedCreations } from "./repeated-creations.ts";
-import { checkRowSupport } from "./row-support.ts";
+import { checkRowSupport } from "./protocol-support.ts";
 import { ScriptSharing } from "./script-sharing.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
 import type { AnswerDeps, PassedCommand, SurveyAnswers } from "./survey-schema.ts";

@@ -4,7 +4,7 @@
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
-import { checkConnectionProtocol } from "../../core/admin/row-support.ts";
+import { checkConnectionProtocol } from "../../core/admin/protocol-support.ts";
 import { type Failed, failed, overloaded } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
 import {
