@@ -29,7 +29,7 @@ import type {
   KeyEncodingOption,
   ValueOf,
 } from "./client/api.ts";
-import type { Database, OpenOptions, Scanned } from "./open/api.ts";
+import type { Database, Keyspace, OpenOptions, OrdinaryKeyspace, Scanned } from "./open/api.ts";
 import { locationOf } from "./open/location.ts";
 import type { NodeConfig } from "./server/config/config.ts";
 import type { RunningNode } from "./server/server.ts";
@@ -64,6 +64,7 @@ export {
 export type * from "./client/api.ts";
 export { type GSet, gSet } from "./client/crdt/g-set.ts";
 export { type OrSet, orSet } from "./client/crdt/or-set.ts";
+export type * from "./client/transaction-api.ts";
 export type { DescribedVersions } from "./core/admin/describe.ts";
 export type { HealthIssue } from "./core/admin/health-issues.ts";
 export type { KeyCount } from "./core/admin/key-counts.ts";
@@ -89,8 +90,10 @@ export type {
   Database,
   Engine,
   EngineOptions,
+  Keyspace,
   NodeConfig,
   OpenOptions,
+  OrdinaryKeyspace,
   Restored,
   RestoreOptions,
   RunningNode,

@@ -63,6 +63,13 @@ export function toWireTtl(input: number | undefined, name = "ttlMs"): number | u
   throw new ClusterError("TTL_INVALID", `${name} must be ${expected}, got ${describeValue(input)}`);
 }
 
+/** As `toWireTtl`, for the TTL of an `expire`. */
+export function requiredWireTtl(input: number | undefined): number {
+  const ttlMs = toWireTtl(input);
+  if (ttlMs !== undefined) return ttlMs;
+  throw new ClusterError("TTL_INVALID", "ttlMs is missing; pass Infinity to remove the expiry");
+}
+
 /** Converts an expiry time to its wire form, in which 0 means never. */
 export function toWireExpiry(input: number | undefined): number {
   if (input === undefined || input === Number.POSITIVE_INFINITY) return 0;

@@ -2,35 +2,62 @@
 
 import type { Failed } from "../core/base/failure.ts";
 import type { Key } from "../core/base/key.ts";
+import { checkLogName } from "../core/updates/append.ts";
 import type { KeyOperation } from "../core/updates/atomic.ts";
-import type { Condition, Update } from "../core/updates/update.ts";
+import type { Condition } from "../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterCode, isError } from "../errors.ts";
-import { toWireTtl } from "./arguments.ts";
+import { requiredWireTtl, toWireTtl } from "./arguments.ts";
 import { type Expiry, wireExpiryOf } from "./writes.ts";
+
+type KeptExpiry = Expiry & { initialTtlMs: number | undefined };
 
 export type OperationFields =
   | { type: "get" | "check" | "delete"; condition: Condition | undefined }
   | ({ type: "set"; value: Uint8Array; condition: Condition | undefined } & Expiry)
-  | ({ type: "increment"; by: number; initialTtlMs: number | undefined } & Expiry);
+  | ({ type: "increment"; by: number } & KeptExpiry)
+  | ({ type: "patch"; fields: Uint8Array; condition: Condition | undefined } & KeptExpiry)
+  | { type: "expire"; ttlMs: number }
+  | ({ type: "append"; value: Uint8Array } & Expiry);
 
 export function toKeyOperation(key: Key, fields: OperationFields): KeyOperation {
+  if (fields.type === "append") throwIfFailed(checkLogName(key.bytes));
   if (fields.type !== "check") return { key, update: updateOf(fields), condition: undefined };
-  if (fields.condition === undefined) throw invalidArgument("a check needs ifVersion or ifAbsent");
+  if (fields.condition === undefined)
+    throw invalidArgument("a check needs ifVersion, ifAbsent or ifPresent");
   return { key, update: undefined, condition: fields.condition };
 }
 
-function updateOf(fields: OperationFields): Update | undefined {
-  if (fields.type === "increment") {
-    const [by, initialTtlMs] = [fields.by, toWireTtl(fields.initialTtlMs, "initialTtlMs")];
-    if (initialTtlMs !== undefined && (fields.ttlMs ?? fields.expiresAt) !== undefined)
-      throw invalidArgument("pass only one of initialTtlMs, ttlMs and expiresAt");
-    return { kind: "increment", by, initialTtlMs, ...checkedExpiry(fields) };
+function updateOf(fields: OperationFields): KeyOperation["update"] {
+  switch (fields.type) {
+    case "get":
+    case "check":
+      return undefined;
+    case "delete":
+      return { kind: "delete", condition: fields.condition };
+    case "set": {
+      const { ttlMs, expiresAt } = checkedExpiry(fields);
+      return { kind: "set", value: fields.value, ttlMs, expiresAt, condition: fields.condition };
+    }
+    case "append": {
+      const { ttlMs, expiresAt } = checkedExpiry(fields);
+      return { kind: "append", value: fields.value, ttlMs, expiresAt };
+    }
+    case "increment":
+      return { kind: "increment", by: fields.by, ...checkedKeptExpiry(fields) };
+    case "patch": {
+      const { condition } = fields;
+      return { kind: "patch", fields: fields.fields, condition, ...checkedKeptExpiry(fields) };
+    }
+    case "expire":
+      return { kind: "expire", ttlMs: requiredWireTtl(fields.ttlMs) };
   }
-  const { condition } = fields;
-  if (fields.type !== "set")
-    return fields.type === "get" ? undefined : { kind: "delete", condition };
-  const { ttlMs, expiresAt } = checkedExpiry(fields);
-  return { kind: "set", value: fields.value, ttlMs, expiresAt, condition };
+}
+
+function checkedKeptExpiry(expiry: KeptExpiry): Required<KeptExpiry> {
+  const initialTtlMs = toWireTtl(expiry.initialTtlMs, "initialTtlMs");
+  if (initialTtlMs !== undefined && (expiry.ttlMs ?? expiry.expiresAt) !== undefined)
+    throw invalidArgument("pass only one of initialTtlMs, ttlMs and expiresAt");
+  return { initialTtlMs, ...checkedExpiry(expiry) };
 }
 
 function checkedExpiry(expiry: Expiry): Required<Expiry> {
@@ -50,5 +77,6 @@ export function atIndex<T>(index: number, build: () => T): T {
 
 export function throwIfFailed(failure: Failed | undefined): void {
   if (failure === undefined) return;
-  throw new ClusterError(isClusterCode(failure.code) ? failure.code : "INTERNAL", failure.message);
+  const { code, message, index } = failure;
+  throw new ClusterError(isClusterCode(code) ? code : "INTERNAL", message, { index });
 }

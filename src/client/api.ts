@@ -25,6 +25,7 @@ import type { DroppedBucket } from "../calls/drop-bucket.ts";
 import type { ResolverName } from "../calls/resolvers.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import type { Applied, ClusterCode, ClusterError } from "../errors.ts";
+import type { AppendOptions, LogReader, ReadLogOptions, Transactional } from "./transaction-api.ts";
 
 export type { DroppedBucket };
 
@@ -234,6 +235,8 @@ export interface Conditions {
   readonly ifVersion?: string | undefined;
   /** Writes only if the key is absent. */
   readonly ifAbsent?: boolean | undefined;
+  /** Writes only if the key has a value, so that a late write cannot recreate a deleted key. */
+  readonly ifPresent?: boolean | undefined;
 }
 
 export type SetOptions = ReadOptions & Omit<PutOptions, "context"> & Conditions;
@@ -251,7 +254,20 @@ export interface IncrementOptions extends GetOptions, PutOptions {
 }
 
 /** Options of `patch`. Without `ttlMs` or `expiresAt`, an existing key keeps its expiry time. */
-export type PatchOptions = Omit<IncrementOptions, "context" | "resolve">;
+export type PatchOptions = Omit<IncrementOptions, "context" | "resolve"> &
+  Pick<Conditions, "ifPresent">;
+
+/**
+ * Some fields of the value type `V`, for a `patch`. `null` removes a field. Any field is allowed if
+ * `V` is unknown, text or bytes.
+ */
+export type PatchFields<V> = unknown extends V
+  ? Readonly<Record<string, unknown>>
+  : V extends string | Uint8Array
+    ? Readonly<Record<string, unknown>>
+    : V extends object
+      ? { readonly [F in keyof V]?: Exclude<V[F], undefined> | null }
+      : never;
 
 /** Options of `expire` and `deleteMany`, which read each key and then write it. */
 export type ReadWriteOptions = ReadOptions & Pick<PutOptions, "w">;
@@ -529,7 +545,7 @@ export type AtomicOptions = Pick<CallOptions, "timeoutMs" | "signal">;
 
 /**
  * One operation of `atomic`. It sees the effects of the earlier ones. As in `set`, an `ifVersion` that
- * is undefined requires an absent key. A `check` needs `ifVersion` or `ifAbsent`. `by` defaults to 1.
+ * is undefined requires an absent key. A `check` needs a condition. `by` defaults to 1. The `key` of an `append` is its log's name.
  */
 export type AtomicOperation<V = Uint8Array> = { readonly key: BytesInput } & (
   | { readonly type: "get" }
@@ -540,7 +556,16 @@ export type AtomicOperation<V = Uint8Array> = { readonly key: BytesInput } & (
       readonly ttlMs?: number | undefined;
       readonly expiresAt?: number | undefined;
     } & Conditions)
-  | ({ readonly type: "delete" } & Pick<Conditions, "ifVersion">)
+  | ({ readonly type: "delete" } & Omit<Conditions, "ifAbsent">)
+  | ({ readonly type: "patch"; readonly fields: PatchFields<V> } & Omit<Conditions, "ifAbsent"> &
+      Pick<IncrementOptions, "initialTtlMs" | "ttlMs" | "expiresAt">)
+  | { readonly type: "expire"; readonly ttlMs: number }
+  | {
+      readonly type: "append";
+      readonly value: ValueInput<V>;
+      readonly ttlMs?: number | undefined;
+      readonly expiresAt?: number | undefined;
+    }
   | ({ readonly type: "increment"; readonly by?: number | undefined } & Pick<
       IncrementOptions,
       "initialTtlMs" | "ttlMs" | "expiresAt"
@@ -554,9 +579,11 @@ export type AtomicOperation<V = Uint8Array> = { readonly key: BytesInput } & (
  */
 export type EncodedAtomicOperation =
   | (Extract<AtomicOperation, { type: "get" }> & EncodingOption)
-  | (Extract<AtomicOperation, { type: "increment" }> & EncodingOption<"json" | "structured">)
-  | (Extract<AtomicOperation, { type: "set" }> & EncodingOption<"view" | "buffer" | "utf8">)
-  | (Extract<AtomicOperation<unknown>, { type: "set" }> &
+  | (Extract<AtomicOperation, { type: "increment" | "patch" }> &
+      EncodingOption<"json" | "structured">)
+  | (Extract<AtomicOperation, { type: "set" | "append" }> &
+      EncodingOption<"view" | "buffer" | "utf8">)
+  | (Extract<AtomicOperation<unknown>, { type: "set" | "append" }> &
       EncodingOption<"json" | "structured" | CustomEncoding<unknown>>);
 
 /** The result of each type of operation. `value` and `version` are undefined for an absent key. */
@@ -574,6 +601,12 @@ export interface AtomicResultByType<V = Uint8Array> {
   readonly delete: Record<never, never>;
   /** A transaction's `increment` returns the counter's new total and version. */
   readonly increment: { readonly value: number; readonly version: string };
+  /** A transaction's `patch` returns the key's new version, or undefined if it only removed fields of an absent key. */
+  readonly patch: { readonly version: string | undefined };
+  /** A transaction's `expire` returns whether the key had a value, and if so, its new version. */
+  readonly expire: { readonly existed: boolean; readonly version: string | undefined };
+  /** A transaction's `append` returns the number of the log's new entry. */
+  readonly append: { readonly number: number };
 }
 
 /** One result for each operation in `O`. */
@@ -649,7 +682,12 @@ export interface ExportedSibling {
  * Every call that reads or writes values also takes a `valueEncoding`, and a type argument that is
  * not verified, as in `get<Todo>(key)`.
  */
-export interface Bucket<V = Uint8Array, K = Uint8Array> {
+export interface Bucket<V = Uint8Array, K = Uint8Array> extends Transactional<V> {
+  /**
+   * Returns a view of the keys that start with `prefix`, whose values have the type `T`. The view adds the
+   * prefix to each key and bound, and strips it from results and events. Views nest, and hold no resources.
+   */
+  prefix<T = V>(prefix: BytesInput): Bucket<T, K>;
   set<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     value: ValueInput<ValueOf<T, E>>,
@@ -718,7 +756,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
   clear(options?: ClearOptions): Promise<number>;
   setMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     entries: Iterable<WriteEntry<ValueOf<T, E>, SetOptions>>,
-    options: Omit<SetOptions, "ifVersion"> & EncodingOption<E>,
+    options: Omit<SetOptions, "ifVersion" | "ifPresent"> & EncodingOption<E>,
   ): Promise<WriteResult[]>;
   /**
    * Calls `set` for each entry, and returns a result for each in input order. The batch is not
@@ -726,7 +764,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    */
   setMany<T extends V = V>(
     entries: Iterable<WriteEntry<NoInfer<T>, SetOptions>>,
-    options?: Omit<SetOptions, "ifVersion">,
+    options?: Omit<SetOptions, "ifVersion" | "ifPresent">,
   ): Promise<WriteResult[]>;
   putMany<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     entries: Iterable<WriteEntry<ValueOf<T, E>>>,
@@ -834,9 +872,9 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
    * 1 MiB, with VALUE_ENCODING for a field that cannot be encoded, and with INVALID_ARGUMENT if the
    * bucket uses `lww`.
    */
-  patch(
+  patch<T extends V = V>(
     key: BytesInput,
-    fields: Readonly<Record<string, unknown>>,
+    fields: PatchFields<NoInfer<T>>,
     options?: PatchOptions & Partial<EncodingOption>,
   ): Promise<Stored>;
   /**
@@ -868,6 +906,33 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> {
     operations: O,
     options?: AtomicOptions,
   ): Promise<AtomicResults<O, V>>;
+  append<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    log: BytesInput,
+    value: ValueInput<ValueOf<T, E>>,
+    options: AppendOptions & EncodingOption<E>,
+  ): Promise<number>;
+  /**
+   * Adds an entry to a log in a consistent bucket, and returns its number. Numbers start at 1, have no
+   * gaps, and follow the order of commits. It applies once, also if a node fails.
+   *
+   * The key `log`, of at most 1,007 bytes, holds the last number. Entry 42 is the key `log/0000000000000042`.
+   * Rejects with WRONG_TYPE if the key `log` holds another value, and with PRECONDITION_FAILED if the
+   * next entry already exists.
+   */
+  append<T extends V = V>(
+    log: BytesInput,
+    value: NoInfer<ValueInput<T>>,
+    options?: AppendOptions,
+  ): Promise<number>;
+  readLog<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    log: BytesInput,
+    options: ReadLogOptions & EncodingOption<E>,
+  ): LogReader<ValueOf<T, E>>;
+  /**
+   * Yields the number and value of each entry of a log, in order. A reader that resumes `after` its last
+   * number misses no entry that still exists. Deleted and expired entries are skipped.
+   */
+  readLog<T extends V = V>(log: BytesInput, options?: ReadLogOptions): LogReader<NoInfer<T>>;
   putSiblings<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
     key: BytesInput,
     siblings: readonly SiblingInput<ValueOf<T, E>>[],

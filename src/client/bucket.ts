@@ -17,11 +17,13 @@ import {
   type ValueCodec,
   viewCodec,
 } from "../../native-free-engine/base/value-encoding.ts";
-import { toWireTtl } from "../calls/arguments.ts";
+import { requiredWireTtl } from "../calls/arguments.ts";
 import { isCustomResolver, lww, resolverNameOf } from "../calls/resolvers.ts";
 import { findBucketResolver } from "../calls/siblings.ts";
+import { throwIfFailed } from "../calls/transaction-operations.ts";
 import type { Key } from "../core/base/key.ts";
-import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
+import { checkSupport, extendedTransactions } from "../core/ring/features.ts";
+import { type ClusterError, invalidArgument, invalidType } from "../errors.ts";
 import type {
   AtomicOperation,
   AtomicOptions,
@@ -94,18 +96,23 @@ import {
   runBatch,
 } from "./keys/batch.ts";
 import { type Outcome, reportIfDegraded } from "./keys/degraded.ts";
+import { KeyPrefix } from "./keys/key-prefix.ts";
 import { KeyRequests, type ReadWriter } from "./keys/key-requests.ts";
+import { type KeyScope, scopeKey } from "./keys/key-scope.ts";
 import { ClusterSession } from "./keys/session.ts";
 import { Clear, type DeleteKey } from "./listings/clear.ts";
 import { countKeys } from "./listings/count.ts";
 import { scanBucket } from "./listings/scan.ts";
+import { ClientLogReader } from "./logs/read-log.ts";
 import { batchKeyOverheadBytes, newBatchMemory } from "./queue/queue-memory.ts";
 import type { Access, QueuedCall, Task } from "./queue/queued-call.ts";
 import { directReaderFor, readDirectly } from "./reads/direct-reads.ts";
 import { startReads } from "./reads/read-many.ts";
 import { type ConvertRead, countingValues, ReadTask } from "./reads/read-task.ts";
 import { laneOf } from "./timing/lane.ts";
-import { runAtomic } from "./transactions/atomic.ts";
+import type { AppendOptions, LogReader, ReadLogOptions } from "./transaction-api.ts";
+import { runAppend, runAtomic } from "./transactions/atomic.ts";
+import { runTransaction, type TransactionFunction } from "./transactions/transaction-function.ts";
 import { incrementCombiner } from "./updates/increment-combiner.ts";
 import { valueToModify } from "./updates/modify.ts";
 import { overwriteCombiner } from "./updates/overwrite.ts";
@@ -135,20 +142,61 @@ export interface Encodings {
 }
 
 export class ClusterBucket
-  implements Omit<Bucket<unknown>, "get" | "getMany" | "scan" | "keys" | "watch" | "atomic">
+  implements
+    Omit<
+      Bucket<unknown>,
+      | "get"
+      | "getMany"
+      | "scan"
+      | "keys"
+      | "watch"
+      | "atomic"
+      | "prefix"
+      | "transaction"
+      | "readLog"
+    >
 {
   readonly #deps: UpdateDeps;
   readonly #name: string;
   readonly #encodings: Encodings;
   readonly #requests: ReadWriter;
   readonly #target: UpdateTarget;
+  readonly #session: ClusterSession | undefined;
+  readonly #prefix: KeyPrefix;
+  #scope: KeyScope | undefined;
 
-  constructor(name: string, deps: UpdateDeps, encodings: Encodings, session?: ClusterSession) {
+  constructor(
+    name: string,
+    deps: UpdateDeps,
+    encodings: Encodings,
+    session?: ClusterSession,
+    prefix: KeyPrefix = KeyPrefix.none,
+  ) {
     this.#name = name;
     this.#deps = deps;
     this.#encodings = encodings;
     this.#requests = session ?? new KeyRequests(name, deps);
     this.#target = { deps, bucket: name, requests: this.#requests, session };
+    this.#session = session;
+    this.#prefix = prefix;
+  }
+
+  get [scopeKey](): KeyScope {
+    this.#scope ??= {
+      deps: this.#deps,
+      bucket: this.#name,
+      prefix: this.#prefix,
+      codec: this.#encodings.codec,
+      read: (key, limits) =>
+        rejecting(() => this.#readWholeKey(key, key, limits, viewCodec, (found) => found)),
+      isConsistent: ({ context }) => this.#requests.isConsistent || isFromConsistentKey(context),
+    };
+    return this.#scope;
+  }
+
+  prefix(prefix: BytesInput): ClusterBucket {
+    const whole = this.#prefix.extend(this.#name, prefix);
+    return new ClusterBucket(this.#name, this.#deps, this.#encodings, this.#session, whole);
   }
 
   // Most calls are not async functions, which saves about 300 bytes for each waiting call.
@@ -227,11 +275,7 @@ export class ClusterBucket
   expire(key: BytesInput, ttlMs: number, options: ReadWriteOptions = noOptions): Promise<boolean> {
     return rejecting(() => {
       checkOptions("expire", options);
-      if (toWireTtl(ttlMs) === undefined)
-        throw new ClusterError(
-          "TTL_INVALID",
-          "ttlMs is missing; pass Infinity to remove the expiry",
-        );
+      requiredWireTtl(ttlMs);
       return this.#runUpdate(key, "update", options, (update) => update.expire(ttlMs)).then(
         bareValue,
       );
@@ -328,6 +372,7 @@ export class ClusterBucket
       const name = this.#nameOf(key);
       checkOptions("patch", options);
       checkOwnerUpdate(options);
+      checkedCondition(options);
       const codec = checkedOwnerCodec("patch", options.valueEncoding, this.#encodings.codec);
       const patch = checkedPatch(key, fields, codec);
       const task = new CombinableTask(this.#target, patchCombiner, patch, copyOf(options));
@@ -342,7 +387,33 @@ export class ClusterBucket
     options: WithEncoding<AtomicOptions> = {},
   ): Promise<object[]> {
     checkOptions("atomic", options);
-    return runAtomic(this.#deps, this.#name, operations, options, this.#codecOf(options));
+    return runAtomic(this[scopeKey], operations, options, this.#codecOf(options));
+  }
+
+  transaction(fn: TransactionFunction, options: AtomicOptions = noOptions): Promise<unknown> {
+    return rejecting(() => {
+      checkOptions("transaction", options);
+      if (typeof fn === "function") return runTransaction(this[scopeKey], fn, options);
+      const problem = `transaction takes a function, got ${describeType(fn)}`;
+      throw invalidType(`${problem}; use atomic() for a list of operations`);
+    });
+  }
+
+  append(
+    log: BytesInput,
+    value: unknown,
+    options: WithEncoding<AppendOptions> = noOptions,
+  ): Promise<number> {
+    return rejecting(() => {
+      checkOptions("append", options);
+      const input = { ...copyOf(options), type: "append", key: log, value } as const;
+      return runAppend(this[scopeKey], input, options);
+    });
+  }
+
+  readLog(log: BytesInput, options: WithEncoding<ReadLogOptions> = noOptions): LogReader {
+    checkOptions("readLog", options);
+    return new ClientLogReader(this[scopeKey], log, options, this.#codecOf(options));
   }
 
   async putSiblings(
@@ -384,7 +455,7 @@ export class ClusterBucket
       const reader = this.#readerFor(name, ofKey);
       // Unlike a caller's own loop, one batch must not block the event loop.
       const found = reader?.hasTimeLeft
-        ? readDirectly(reader, this.#name, name, key, codec)
+        ? readDirectly(reader, this.#name, name, this.#prefix.add(key), codec)
         : undefined;
       if (found !== undefined) return convert(found, key, codec);
       const task = new ReadTask<Found<unknown>>(this.#target, key, ofKey, codec, convert, memory);
@@ -436,13 +507,14 @@ export class ClusterBucket
           `option ${name} is undefined; to delete every key, call clear() without it`,
         );
     }
-    const copy = copyOf(options);
+    const copy = this.#prefix.addToRange(copyOf(options));
     const deleteKey: DeleteKey = (name, isNeeded) => {
       const task = new CombinableTask(this.#target, overwriteCombiner, undefined, copy);
       const run = async (call: QueuedCall) =>
         (await isNeeded) ? task.run(call) : { existed: false };
       const deleted = this.#queue(name, "update", 0, copy, isNeeded ? { run } : task, "clear");
-      return reportIfDegraded(deleted as Promise<Deleted>, keyOfName(this.#name, name).bytes, copy);
+      const key = this.#prefix.strip(keyOfName(this.#name, name).bytes);
+      return reportIfDegraded(deleted as Promise<Deleted>, key, copy);
     };
     // A session must learn each tombstone, and only a request validates `w`.
     const mayDeletePages = this.#target.session === undefined && copy.w === undefined;
@@ -464,12 +536,15 @@ export class ClusterBucket
     return scanBucket(
       this.#deps,
       this.#name,
+      this.#prefix,
       options,
       this.#keyEncodingOf(options),
       values ? "entries" : "keys",
       (key, entry, sign) => {
         if (!values) return [key, undefined];
-        const plain = asNumbers ? undefined : decodedFromScan(entry, codec, sign, key);
+        const plain = asNumbers
+          ? undefined
+          : decodedFromScan(entry, codec, sign, key, this.#prefix);
         if (plain !== undefined) return [key, plain];
         const resolver = findBucketResolver(this.#deps.ring(), this.#name);
         const found = applyResolver(foundFromScan(entry, codec, sign), resolver);
@@ -484,6 +559,7 @@ export class ClusterBucket
     return scanBucket(
       this.#deps,
       this.#name,
+      this.#prefix,
       options,
       this.#keyEncodingOf(options),
       "keys",
@@ -493,7 +569,8 @@ export class ClusterBucket
 
   async count(options: CountOptions = {}): Promise<number> {
     checkOptions("count", options);
-    return countKeys(this.#deps, this.#name, options, this.#encodings.keyEncoding);
+    const range = this.#prefix.addToRange(options);
+    return countKeys(this.#deps, this.#name, range, this.#encodings.keyEncoding);
   }
 
   watch(
@@ -504,15 +581,17 @@ export class ClusterBucket
       codec: this.#codecOf(options),
       keyEncoding: this.#keyEncodingOf(options),
       asNumbers: readsNumbers(options),
+      prefixLength: this.#prefix.length,
     };
-    return this.#deps.watches.open(this.#deps, this.#name, options, encodings);
+    const selection = this.#prefix.addToSelection(options);
+    return this.#deps.watches.open(this.#deps, this.#name, selection, encodings);
   }
 
   session(token?: string): SessionBucket {
     const { ring } = this.#deps;
     const n = (): number => ring()?.n ?? 1;
     const session = new ClusterSession({ bucket: this.#requests, n }, token);
-    return new SessionBucket(this.#name, this.#deps, this.#encodings, session);
+    return new SessionBucket(this.#name, this.#deps, this.#encodings, session, this.#prefix);
   }
 
   #read<T>(
@@ -520,10 +599,20 @@ export class ClusterBucket
     options: WithEncoding<GetOptions>,
     convert: ConvertRead<T>,
   ): Promise<T> {
-    const name = this.#nameOf(key);
-    const codec = this.#codecOf(options);
+    return this.#readWholeKey(this.#prefix.add(key), key, options, this.#codecOf(options), convert);
+  }
+
+  /** `key` is as the caller passed it, and `wholeKey` has the view's prefix. */
+  #readWholeKey<T>(
+    wholeKey: BytesInput,
+    key: BytesInput,
+    options: GetOptions,
+    codec: ValueCodec,
+    convert: ConvertRead<T>,
+  ): Promise<T> {
+    const name = checkedKeyName(this.#name, wholeKey);
     const reader = this.#readerFor(name, options);
-    const found = reader && readDirectly(reader, this.#name, name, key, codec);
+    const found = reader && readDirectly(reader, this.#name, name, wholeKey, codec);
     if (found !== undefined) return reader!.resolve(convert(found, key, codec));
     const task = new ReadTask(this.#target, key, options, codec, convert, undefined);
     return this.#queue(name, "read", 0, options, task);
@@ -566,12 +655,18 @@ export class ClusterBucket
     const name = this.#nameOf(input);
     const bytes = checkedValue(this.#codecOf(options).encode(value, input));
     checkExpiry(options);
-    checkedCondition(options);
+    if (checkedCondition(options)?.kind === "present") this.#checkIfPresentSupport();
     const send = () =>
       method === "set"
         ? this.#overwrite(name, bytes, options, origin)
         : this.#put(name, bytes, options, origin);
     return { method, name, value: bytes, options, send };
+  }
+
+  /** A node cannot tell this condition from HTTP's `If-Match: *`. One in this thread switches at its start. */
+  #checkIfPresentSupport(): void {
+    const ring = this.#deps.hasNodeInThread?.() ? undefined : this.#deps.ring();
+    throwIfFailed(ring && checkSupport(ring, extendedTransactions, "ifPresent"));
   }
 
   #put(
@@ -652,7 +747,7 @@ export class ClusterBucket
   }
 
   #nameOf(input: BytesInput): string {
-    return checkedKeyName(this.#name, input);
+    return checkedKeyName(this.#name, this.#prefix.add(input));
   }
 
   #keyOf(call: QueuedCall): Key {
@@ -672,8 +767,14 @@ export class ClusterBucket
 export class SessionBucket extends ClusterBucket {
   readonly #session: ClusterSession;
 
-  constructor(name: string, deps: UpdateDeps, encodings: Encodings, session: ClusterSession) {
-    super(name, deps, encodings, session);
+  constructor(
+    name: string,
+    deps: UpdateDeps,
+    encodings: Encodings,
+    session: ClusterSession,
+    prefix: KeyPrefix,
+  ) {
+    super(name, deps, encodings, session, prefix);
     this.#session = session;
   }
 

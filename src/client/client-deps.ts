@@ -17,6 +17,8 @@ export interface PendingClear {
   /** The key under which it is queued. */
   readonly name: string;
   readonly range: NameRange;
+  /** Its place in the call order. */
+  readonly sequence: number;
   /** Must precede the queueing of each other call of a key. */
   beforeCall(name: string): void;
 }

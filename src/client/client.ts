@@ -71,6 +71,7 @@ import { requireConsistent } from "./keys/consistent-check.ts";
 import { bucketsWithData, exportEntries } from "./listings/scan.ts";
 import { CallQueue, type CallSpec } from "./queue/call-queue.ts";
 import { ConnectionPool } from "./routing/pool.ts";
+import { RerunQueues } from "./transactions/rerun-queues.ts";
 import type { UpdateDeps } from "./updates/update.ts";
 import { ClientWatches } from "./watch/watch.ts";
 
@@ -186,6 +187,7 @@ class ClusterClient
       hasNodeInThread,
       checkClock: () => pool.clock.check(),
       watches: new ClientWatches(pool, local),
+      reruns: new RerunQueues(),
       wallTime: local?.wallTime,
     };
     super("", deps, encodings);

@@ -6,8 +6,8 @@
 import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin, type AdminDeps } from "./admin/admin.ts";
 import { type HealthIssue, knownIssues } from "./admin/health-issues.ts";
+import { checkCommandSupport, needsRowTokens } from "./admin/protocol-support.ts";
 import type { ReportDeps } from "./admin/report.ts";
-import { checkRowSupport, needsRowTokens } from "./admin/protocol-support.ts";
 import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./base/background-budget.ts";
@@ -308,7 +308,7 @@ export class Node implements EffectSink {
         this.#checkUnsavedRing(command) ??
         // Only the commands of a single key can run with the tokens of release 0.6.0.
         (command.kind === "atomic" || command.kind === "changes"
-          ? checkRowSupport(this.#ring.state, command)
+          ? checkCommandSupport(this.#ring.state, command)
           : undefined),
       unsavableRing: () =>
         this.#epochs.isRingOutdated || context.load.hasStalledDisk
@@ -628,7 +628,7 @@ export class Node implements EffectSink {
       this.#backgroundBudget.onClientRequest();
     const state = this.#ring.selfState;
     const refusal = this.#checkUnsavedRing(command);
-    const unsupported = this.#admin.checkRowSupport(command);
+    const unsupported = this.#admin.checkCommandSupport(command);
     if (state === undefined || state === "left") {
       answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));
     } else if (state === "joining") {

@@ -7,6 +7,7 @@ import type {
 } from "../../native-free-engine/base/value-encoding.ts";
 import type {
   Bucket,
+  BytesInput,
   Client,
   ConnectOptions,
   EncodingFor,
@@ -16,6 +17,7 @@ import type {
   KeyEncodingOption,
   KeyOf,
   KeyScanOptions,
+  NewBucketProperties,
   NumberOption,
   ResumableScan,
   ValueOf,
@@ -48,19 +50,33 @@ export interface OpenOptions extends ConnectOptions {
   readonly node?: WithFileUrls<Omit<NodeConfig, "data">, PathSetting> | undefined;
 }
 
-/** The result for a key in a scan of a `Database`. A scan yields no absent key, so `value` is defined. */
+/** The result for a key in a scan of a `Keyspace`. A scan yields no absent key, so `value` is defined. */
 export interface Scanned<V = unknown> extends Found<V> {
   /** The key's value. It is never undefined, because a scan yields only keys that have a value. */
   readonly value: V;
 }
 
 /**
- * A consistent bucket at any location. Its calls are the client's, except that `setMany` and
- * `deleteMany` reject if any key failed. The error's `results` then has each key's outcome.
+ * The keys of an ordinary bucket, or a view of them. Its calls are the client's, except that `setMany`
+ * and `deleteMany` reject if any key failed. The error's `results` then has each key's outcome.
  */
-export interface Database<V = unknown, K = string>
-  extends Omit<Bucket<V, K>, "put" | "putMany" | "putSiblings" | "update" | "del" | "scan">,
-    AsyncDisposable {
+export interface OrdinaryKeyspace<V = unknown, K = string>
+  extends Omit<
+    Bucket<V, K>,
+    | "put"
+    | "putMany"
+    | "putSiblings"
+    | "update"
+    | "del"
+    | "scan"
+    | "prefix"
+    | "transaction"
+    | "atomic"
+    | "append"
+    | "readLog"
+  > {
+  /** As `Bucket.prefix`. */
+  prefix<T = V>(prefix: BytesInput): OrdinaryKeyspace<T, K>;
   scan<F extends KeyEncoding = KeyEncodingFor<K>>(
     options: KeyScanOptions<F> & { readonly values: false },
   ): ResumableScan<[key: KeyOf<F>, found: undefined]>;
@@ -87,9 +103,31 @@ export interface Database<V = unknown, K = string>
   ): ResumableScan<[key: K, found: Scanned<NoInfer<T>>]>;
   /** As `Bucket.scan`, but the type of each result's `value` excludes undefined. */
   scan(options?: EntryScanOptions<KeyEncodingFor<K>>): ResumableScan<[key: K, found: Scanned<V>]>;
+}
+
+/** The keys of a consistent bucket, or a view of them. It also has transactions and logs. */
+export interface Keyspace<V = unknown, K = string>
+  extends OrdinaryKeyspace<V, K>,
+    Pick<Bucket<V, K>, "transaction" | "atomic" | "append" | "readLog"> {
+  /** As `Bucket.prefix`. */
+  prefix<T = V>(prefix: BytesInput): Keyspace<T, K>;
+}
+
+/** The result of `open`: the keys of one consistent bucket at any location, and access to the other buckets. */
+export interface Database<V = unknown, K = string> extends Keyspace<V, K>, AsyncDisposable {
   /**
-   * The client that this database uses, as `connect` would return it. Use it to reach other buckets
-   * and to run admin commands. It closes with the database.
+   * Returns the keys of another bucket, with this database's encodings. Creates a missing bucket, as a
+   * consistent one unless `settings` has `consistent: false`. Rejects with BUCKET_EXISTS if the bucket differs
+   * in its kind or in a given setting. A read-only database rejects with BUCKET_UNKNOWN instead of creating it.
+   */
+  openBucket<T = V>(
+    name: string,
+    settings?: NewBucketProperties & { readonly consistent?: true | undefined },
+  ): Promise<Keyspace<T, K>>;
+  openBucket<T = V>(name: string, settings: NewBucketProperties): Promise<OrdinaryKeyspace<T, K>>;
+  /**
+   * The client that this database uses, as `connect` would return it. Use it for sessions, siblings
+   * and admin commands. It closes with the database.
    */
   readonly client: Client<V, K>;
   /**

@@ -1,85 +1,122 @@
-/** Implements `Database`: passes each call to a bucket, and lets `close` wait for the pending ones. */
-import type { Client, WriteResult } from "../client/api.ts";
+/** Implements `Database` and `Keyspace`: passes each call to a bucket, and lets `close` wait for the pending ones. */
+import type {
+  Bucket,
+  BytesInput,
+  Client,
+  NewBucketProperties,
+  WriteResult,
+} from "../client/api.ts";
 import { waitForCalls } from "../client/client.ts";
 import { checkOptions } from "../client/convert/input.ts";
+import { scopeKey } from "../client/keys/key-scope.ts";
 import { ClusterError } from "../errors.ts";
-import type { Database } from "./api.ts";
+import type { Database, Keyspace } from "./api.ts";
+import { prepareBucket } from "./prepare-bucket.ts";
 
-type Call = Exclude<keyof Database, "client" | "close" | Listing | symbol>;
-type Listing = "scan" | "keys" | "watch";
-type Method = (...args: unknown[]) => Promise<unknown>;
+type Call = Exclude<keyof Keyspace, "prefix">;
+type Method = (...args: unknown[]) => unknown;
+
+/** What a database shares with its bucket handles and views. */
+interface Shared {
+  readonly isLocal: boolean;
+  closing: Promise<void> | undefined;
+}
 
 /** A local database accepts these options, but has no replicas, so its errors do not suggest them. */
 const replicationOptions = ["r", "w", "strict", "onDegraded"];
 
-export function databaseOf(client: Client, name: string, isLocal: boolean): Database {
-  const bucket = client.bucket(name, { consistent: true });
-  let closing: Promise<void> | undefined;
-  const bound = (call: Call | Listing): ((...args: unknown[]) => unknown) => {
-    const method = (bucket[call] as Method).bind(bucket);
-    return isLocal ? withLocalOptions(call, method) : method;
-  };
-  const forward = (call: Call, finish?: (results: WriteResult[]) => WriteResult[]): Method => {
-    const method = bound(call) as Method;
-    return (...args) => {
-      if (closing !== undefined)
-        return Promise.reject(new ClusterError("CLOSED", "the database was closed"));
-      const result = method(...args);
-      return finish ? (result as Promise<WriteResult[]>).then(finish) : result;
-    };
+/** For each call, the position of its options among its arguments. */
+const optionsIndexes: Readonly<Record<Call, number>> = {
+  get: 1,
+  getMany: 1,
+  getNumber: 1,
+  has: 1,
+  ttl: 1,
+  set: 2,
+  setMany: 1,
+  delete: 1,
+  deleteMany: 1,
+  count: 0,
+  clear: 0,
+  expire: 2,
+  modify: 2,
+  increment: 2,
+  patch: 2,
+  scan: 0,
+  keys: 0,
+  watch: 0,
+  atomic: 1,
+  transaction: 1,
+  append: 2,
+  readLog: 1,
+};
+const allCalls = Object.keys(optionsIndexes) as readonly Call[];
+const consistentOnlyCalls: readonly Call[] = ["atomic", "transaction", "append", "readLog"];
+const ordinaryCalls = allCalls.filter((call) => !consistentOnlyCalls.includes(call));
+/** These return an iterator, and the other calls a promise. */
+const listings: readonly Call[] = ["scan", "keys", "watch", "readLog"];
+
+export function databaseOf(
+  client: Client,
+  name: string,
+  { isLocal, isReadOnly }: { readonly isLocal: boolean; readonly isReadOnly: boolean },
+): Database {
+  const shared: Shared = { isLocal, closing: undefined };
+  const handleOf = (bucket: string, consistent: boolean): object =>
+    keyspaceOf(
+      client.bucket(bucket, { consistent }),
+      consistent ? allCalls : ordinaryCalls,
+      shared,
+    );
+  const openBucket = async (
+    bucket: string,
+    settings: NewBucketProperties = {},
+  ): Promise<object> => {
+    if (shared.closing !== undefined) throw closedError();
+    return handleOf(bucket, await prepareBucket(client, bucket, settings, !isReadOnly));
   };
   const close = (): Promise<void> => {
-    closing ??= waitForCalls(client).then(() => client.close());
-    return closing;
+    shared.closing ??= waitForCalls(client).then(() => client.close());
+    return shared.closing;
   };
-  const calls: Record<Call, Method> = {
-    get: forward("get"),
-    getMany: forward("getMany"),
-    getNumber: forward("getNumber"),
-    has: forward("has"),
-    ttl: forward("ttl"),
-    set: forward("set"),
-    setMany: forward("setMany", requireAllWritten),
-    delete: forward("delete"),
-    deleteMany: forward("deleteMany", requireAllWritten),
-    count: forward("count"),
-    clear: forward("clear"),
-    expire: forward("expire"),
-    modify: forward("modify"),
-    increment: forward("increment"),
-    patch: forward("patch"),
-    atomic: forward("atomic"),
-  };
-  const database = {
-    ...calls,
-    scan: bound("scan"),
-    keys: bound("keys"),
-    watch: bound("watch"),
-    client,
-    close,
-    [Symbol.asyncDispose]: close,
-  };
+  const own = { openBucket, client, close, [Symbol.asyncDispose]: close };
   // The client's encodings determine the types at run time. The overloads of `open` declare them.
-  return database as unknown as Database;
+  return Object.assign(handleOf(name, true), own) as unknown as Database;
 }
 
-function optionsIndexOf(call: string): number {
-  if (["set", "expire", "modify", "increment", "patch"].includes(call)) return 2;
-  return ["count", "clear", "scan", "keys", "watch"].includes(call) ? 0 : 1;
+/** The calls do not use `this`, so a caller can destructure them. */
+function keyspaceOf(bucket: Bucket, calls: readonly Call[], shared: Shared): object {
+  const keyspace: Record<string, unknown> = {
+    prefix: (prefix: BytesInput) => keyspaceOf(bucket.prefix(prefix), calls, shared),
+  };
+  for (const call of calls) keyspace[call] = methodOf(bucket, call, shared);
+  return Object.defineProperty(keyspace, scopeKey, { value: Reflect.get(bucket, scopeKey) });
 }
 
-function withLocalOptions(
-  call: Call | Listing,
-  method: (...args: unknown[]) => unknown,
-): typeof method {
-  const optionsIndex = optionsIndexOf(call);
+function methodOf(bucket: Bucket, call: Call, shared: Shared): Method {
+  const bound = (bucket[call] as Method).bind(bucket);
+  const method = shared.isLocal ? withLocalOptions(call, bound) : bound;
+  if (listings.includes(call)) return method;
+  const isBatch = call === "setMany" || call === "deleteMany";
+  return (...args) => {
+    if (shared.closing !== undefined) return Promise.reject(closedError());
+    const result = method(...args);
+    return isBatch ? (result as Promise<WriteResult[]>).then(requireAllWritten) : result;
+  };
+}
+
+function closedError(): ClusterError {
+  return new ClusterError("CLOSED", "the database was closed");
+}
+
+function withLocalOptions(call: Call, method: Method): Method {
+  const optionsIndex = optionsIndexes[call];
   return (...args) => {
     const options = args[optionsIndex];
     try {
       if (options !== undefined) checkOptions(call, options, replicationOptions);
     } catch (error) {
-      // These three return an iterator, and the other calls a promise.
-      if (call === "scan" || call === "keys" || call === "watch") throw error;
+      if (listings.includes(call)) throw error;
       return Promise.reject(error);
     }
     return method(...args);

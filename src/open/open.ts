@@ -2,7 +2,6 @@
 import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
-import { warnOnce } from "../../native-free-engine/base/warnings.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
 import { checkCalls, openClient } from "../client/client.ts";
 import {
@@ -16,12 +15,13 @@ import {
   resolveConnectOptions,
 } from "../client/convert/input.ts";
 import type { OutageRetries } from "../client/dispatch/outage-retries.ts";
-import { ClusterError, invalidArgument, invalidType } from "../errors.ts";
+import { invalidArgument, invalidType } from "../errors.ts";
 import type { Database, OpenOptions } from "./api.ts";
 import { databaseOf } from "./database.ts";
 import { SharedDirectory } from "./directory.ts";
 import type { Location } from "./location.ts";
 import { openInMemory } from "./memory.ts";
+import { prepareBucket } from "./prepare-bucket.ts";
 import { ReadOnlyDirectory } from "./read-only-directory.ts";
 
 export async function open(location: Location, rawOptions: OpenOptions = {}): Promise<Database> {
@@ -39,35 +39,13 @@ export async function open(location: Location, rawOptions: OpenOptions = {}): Pr
   const mayCreate = !isReadOnly || location.kind === "memory";
   const client = await connectTo(location, { ...options, readOnly: !mayCreate }, node);
   try {
-    const record = (await client.buckets()).find(({ name }) => name === bucket);
-    if (record === undefined && !mayCreate) {
-      const problem = `bucket ${JSON.stringify(bucket)} does not exist`;
-      const remedy = "check the option bucket, or open it once without readOnly";
-      throw new ClusterError("BUCKET_UNKNOWN", `${problem}; ${remedy}`);
-    }
-    if (record !== undefined && !record.consistent) {
-      const problem = `bucket ${JSON.stringify(bucket)} is not consistent`;
-      throw new ClusterError("BUCKET_EXISTS", `${problem}; use db.client.bucket(name) for it`);
-    }
-    // The list may come from a node that has missed the bucket's drop.
-    if (mayCreate)
-      await client.createBucket(
-        bucket,
-        { consistent: true },
-        { onDegraded: warnOfUnconfirmedBucket },
-      );
+    await prepareBucket(client, bucket, {}, mayCreate);
     if (isReadOnly && mayCreate) await makeReadOnly(client);
-    return databaseOf(client, bucket, location.kind !== "cluster");
+    return databaseOf(client, bucket, { isLocal: location.kind !== "cluster", isReadOnly });
   } catch (error) {
     await client.close().catch(() => undefined);
     throw error;
   }
-}
-
-function warnOfUnconfirmedBucket(bucket: string): void {
-  const problem = `open reached no majority of the cluster's voters, so bucket ${JSON.stringify(bucket)} may have been dropped`;
-  const remedy = "if calls fail with BUCKET_UNKNOWN, open the database again";
-  warnOnce("EVERWRITE_BUCKET_UNCONFIRMED", `${problem}; ${remedy}`);
 }
 
 /** Closing the client also stops a node that it runs. */

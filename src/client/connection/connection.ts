@@ -297,7 +297,7 @@ export class Connection {
     this.#sendFrames();
   }
 
-  /** Fails a request on a row bucket if the node runs 0.6.0, which would treat it as an ordinary bucket. */
+  /** Fails a request that needs protocol 7 if the node runs 0.6.0, which would treat a row bucket as an ordinary one. */
   #refuseOldNode({ request, command }: MessageOf<"request">): boolean {
     const result = checkConnectionProtocol(this.#socket.version, command, "node");
     if (result !== undefined)

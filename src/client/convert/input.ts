@@ -86,6 +86,12 @@ const connectOptionNames: OptionNames<ConnectOptions> = {
 };
 const readWriteOptionNames = { ...readOptionNames, w: true } as const;
 const valueOptionNames = { ttlMs: true, expiresAt: true, valueEncoding: true } as const;
+const conditionNames: OptionNames<Conditions> = {
+  ifVersion: true,
+  ifAbsent: true,
+  ifPresent: true,
+};
+const limitOptionNames = { timeoutMs: true, signal: true } as const;
 export const boundOptionNames = { gt: true, gte: true, lt: true, lte: true } as const;
 const orderedOptionNames = { ...scanOptionNames, ...boundOptionNames, reverse: true } as const;
 const rowOptionNames = { strict: true, onDegraded: true } as const;
@@ -113,7 +119,7 @@ const optionNamesByMethod = {
   ttl: readOptionNames,
   put: { ...putOptionNames, valueEncoding: true },
   putMany: { ...callOptionNames, w: true, ...valueOptionNames },
-  set: { ...readWriteOptionNames, ...valueOptionNames, ifVersion: true, ifAbsent: true },
+  set: { ...readWriteOptionNames, ...valueOptionNames, ...conditionNames },
   setMany: { ...readWriteOptionNames, ...valueOptionNames, ifAbsent: true },
   expire: readWriteOptionNames,
   delete: deleteOptionNames,
@@ -123,8 +129,26 @@ const optionNamesByMethod = {
   update: { ...getOptionNames, ...putOptionNames, valueEncoding: true },
   modify: { ...getOptionNames, w: true, ...valueOptionNames },
   increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true, valueEncoding: true },
-  patch: { ...readWriteOptionNames, ...valueOptionNames, initialTtlMs: true },
-  atomic: { timeoutMs: true, signal: true, valueEncoding: true },
+  patch: { ...readWriteOptionNames, ...valueOptionNames, initialTtlMs: true, ifPresent: true },
+  atomic: { ...limitOptionNames, valueEncoding: true },
+  transaction: limitOptionNames,
+  "tx.get": { valueEncoding: true, as: true },
+  "tx.getMany": { valueEncoding: true, as: true },
+  "tx.set": { ...valueOptionNames, ...conditionNames },
+  "tx.delete": { ifVersion: true, ifPresent: true },
+  "tx.increment": { ...valueOptionNames, initialTtlMs: true },
+  "tx.patch": { ...valueOptionNames, initialTtlMs: true, ifVersion: true, ifPresent: true },
+  "tx.append": valueOptionNames,
+  append: { ...valueOptionNames, ...limitOptionNames },
+  readLog: {
+    after: true,
+    before: true,
+    reverse: true,
+    limit: true,
+    follow: true,
+    valueEncoding: true,
+    ...limitOptionNames,
+  },
   scan: { ...keysOptionNames, values: true, valueEncoding: true, as: true },
   keys: keysOptionNames,
   count: { ...scanOptionNames, ...boundOptionNames, ...rowOptionNames },
@@ -192,6 +216,10 @@ export function checkedContext(input: Context | undefined): Context | undefined 
 export function checkedCondition(options: Conditions & PutOptions): Condition | undefined {
   const { ifVersion } = options;
   const ifAbsent = checkedFlag("ifAbsent", options.ifAbsent);
+  if (checkedFlag("ifPresent", options.ifPresent)) {
+    if (!ifAbsent && !("ifVersion" in options)) return { kind: "present" };
+    throw invalidArgument("pass only one of ifVersion, ifAbsent and ifPresent");
+  }
   if (!("ifVersion" in options)) return ifAbsent ? { kind: "absent" } : undefined;
   if (options.context) throw invalidArgument("pass either ifVersion or context, not both");
   if (ifVersion === undefined) return { kind: "absent" };

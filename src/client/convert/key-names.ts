@@ -36,6 +36,11 @@ export class NameRange {
     return name >= this.#gte && name < this.#lt;
   }
 
+  /** Whether the range has a name from `first` to `last`, both included. */
+  hasAnyOf(first: string, last: string): boolean {
+    return this.#gte <= last && first < this.#lt;
+  }
+
   overlaps(other: NameRange): boolean {
     return this.#gte < other.#lt && other.#gte < this.#lt;
   }

@@ -1,6 +1,7 @@
 /** Converts node replies to the public `Found` and `Stored` results, and applies resolvers. */
 
 import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
+import { dateNow } from "../../../native-free-engine/base/real-timers.ts";
 import type { ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
 import { copyInputBytes } from "../../calls/arguments.ts";
 import { Context } from "../../calls/context.ts";
@@ -12,12 +13,14 @@ import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { NumberVerdict } from "../../core/updates/counter.ts";
 import { counterOf, isPnCounter, readNumber } from "../../core/updates/counter.ts";
 import { isNodeWriter } from "../../core/updates/counter-writers.ts";
+import type { KeyState } from "../../core/updates/update.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import type { Sibling } from "../../core/versions/versions.ts";
 import { ClusterError } from "../../errors.ts";
 import type { BytesInput, Found, Stored } from "../api.ts";
 import type { NodeReply } from "../connection/connection.ts";
+import type { KeyPrefix } from "../keys/key-prefix.ts";
 import { counterError, withKey } from "./key-errors.ts";
 import { lazyContextOf } from "./lazy-context.ts";
 
@@ -83,6 +86,7 @@ export function decodedFromScan(
   codec: ValueCodec,
   sign: SignVersion | undefined,
   key: BytesInput,
+  prefix: KeyPrefix,
 ): Found<unknown> | undefined {
   const { siblings } = entry.versions;
   const bytes = siblings[0]?.value;
@@ -92,7 +96,7 @@ export function decodedFromScan(
     entry,
     [value],
     sign,
-    typeof key === "string" ? key : entry.key.bytes,
+    typeof key === "string" ? prefix.add(key) : entry.key.bytes,
     undefined,
   );
 }
@@ -146,6 +150,13 @@ export function applyResolver(found: Found, resolver: Resolver | undefined): Fou
 
 function withMergedValue(found: Found, merged: Uint8Array): Found {
   return new FoundValues(found, found.values, found.context, copyForCaller(merged), undefined);
+}
+
+/** Returns the result of a read as a transaction's own writes have changed it. The new value has no version yet. */
+export function withState({ context }: Found, { values, expiresAt }: KeyState): Found {
+  const written = values.map(() => ({ time: dateNow(), actor: "" }));
+  const expiries = values.map(() => expiresAt);
+  return new FoundValues({ written, expiries }, values, context, undefined, undefined);
 }
 
 /** Decodes the siblings and the resolved value. `key` is used in error messages. */

@@ -47,6 +47,7 @@ export class Clear implements PendingClear, Task<number> {
   /** No key has this name, because it lacks the zero byte. */
   readonly name = `clear ${clearCount++}`;
   readonly range: NameRange;
+  readonly sequence: number;
   readonly #deps: ClientDeps;
   readonly #scan: ScanSpec & { readonly bucket: string };
   readonly #deleteKey: DeleteKey;
@@ -72,6 +73,7 @@ export class Clear implements PendingClear, Task<number> {
     // A sole member lists its pages without validation.
     throwIfFailed(checkRowRange(bucket, this.#scan.range, false));
     this.range = new NameRange(bucket, this.#scan.range);
+    this.sequence = deps.queue.nextSequence;
     this.#deps = deps;
     this.#mayDeletePages = mayDeletePages;
     // A delete must not count as a call of the function whose call has caused it.

@@ -33,6 +33,8 @@ import {
   checkOptions,
 } from "../convert/input.ts";
 import { NameRange } from "../convert/key-names.ts";
+import type { KeyPrefix } from "../keys/key-prefix.ts";
+import { mayAppendTo } from "../logs/append-order.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
 import { rowSpecOf } from "./row-options.ts";
 import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
@@ -54,6 +56,7 @@ const exportRetries = 2;
 export function scanBucket<T>(
   deps: ClientDeps,
   bucket: string,
+  prefix: KeyPrefix,
   options: KeyScanOptions<KeyEncoding>,
   keyEncoding: KeyEncoding,
   content: "keys" | "entries",
@@ -62,11 +65,11 @@ export function scanBucket<T>(
   const keysOnly = content === "keys";
   // A spread that adds properties makes V8 create a hidden class for each scan, and for each copy.
   const fields = { bucket, keysOnly, wantsContexts: !keysOnly, after: undefined };
-  const spec = toScanSpec(bucket, options);
+  const spec = toScanSpec(bucket, prefix.addToRange(options));
   const scan = Object.assign(spec, fields, rowSpecOf(bucket, spec.range, options, keyEncoding));
   const position = parseCursor(scan, options.cursor);
   const progress: ScanProgress<T> = { scan, position, isComplete: false, collected: undefined };
-  const items = scanItems(deps, bucket, progress, keyEncoding, convert);
+  const items = scanItems(deps, bucket, prefix, progress, keyEncoding, convert);
   // `items` inherits `cursor` and `toArray` from `scanItems.prototype`.
   return Object.defineProperty(items, stateKey, { value: { items, progress } }) as ScanItems<T>;
 }
@@ -107,6 +110,7 @@ function toArrayOf<T>(this: ScanItems<T>): () => Promise<T[]> {
 async function* scanItems<T>(
   deps: ClientDeps,
   bucket: string,
+  prefix: KeyPrefix,
   progress: ScanProgress<T>,
   keyEncoding: KeyEncoding,
   convert: ConvertEntry<T>,
@@ -120,7 +124,7 @@ async function* scanItems<T>(
   for await (const { entries, signVersion } of bucketPages(deps, withNextKey, bucket, position)) {
     for (const entry of entries) {
       if (count === scan.limit) return;
-      const { bytes } = entry.key;
+      const bytes = prefix.strip(entry.key.bytes);
       const key =
         keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : copyForCaller(bytes);
       const item = convert(key, entry, signVersion);
@@ -155,7 +159,9 @@ export function waitForEarlierWrites(
   const rangeOfNames = (): NameRange => (range ??= new NameRange(bucket, scan.range));
   const names = new Set<string>();
   for (const clear of clears) if (clear.range.overlaps(rangeOfNames())) names.add(clear.name);
-  return queue.waitForWrites((name) => rangeOfNames().has(name) || names.has(name), scan, call);
+  const matches = (name: string): boolean =>
+    rangeOfNames().has(name) || names.has(name) || mayAppendTo(rangeOfNames(), name);
+  return queue.waitForWrites(matches, scan, call);
 }
 
 export function exportEntries(

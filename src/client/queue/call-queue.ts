@@ -70,7 +70,9 @@ export interface CallSpec {
   /** The call starts at the end of the turn or later, so that the turn's other calls can share its request. */
   readonly isDeferred?: boolean;
   /** Replaces `limits.timeoutMs`. */
-  readonly deadline?: Deadline;
+  readonly deadline?: Deadline | undefined;
+  /** For a read of one key: it passes the waiting calls that are later than this `sequence`. */
+  readonly place?: number | undefined;
   /** Set for a call of one request. */
   readonly command?: Command;
 }
@@ -148,6 +150,11 @@ export class CallQueue {
     return this.#pendingCount === 0;
   }
 
+  /** The `sequence` of the next call. */
+  get nextSequence(): number {
+    return this.#sequence;
+  }
+
   /** The current time of the call clock. */
   get time(): number {
     return this.#now();
@@ -194,7 +201,7 @@ export class CallQueue {
     call.isInBatch = isInBatch;
     call.sequence = this.#sequence++;
     call.parent = enclosingCall();
-    if (typeof keys === "string") this.#order.add(call, keys, access !== "read");
+    if (typeof keys === "string") this.#order.add(call, keys, access !== "read", spec.place);
     else for (const [name, isWrite] of keys ?? []) this.#order.add(call, name, isWrite);
     call.parent?.runningFunction?.calls.add(call);
     this.#pendingCount += 1;
@@ -285,18 +292,26 @@ export class CallQueue {
   }
 
   /** Runs the function of a `modify` or `update`. Its time does not count towards the timeout. */
-  async runFunction<T>(call: QueuedCall, run: () => T | Promise<T>): Promise<T> {
+  runFunction<T>(call: QueuedCall, run: () => T | Promise<T>): Promise<T> {
+    return this.runUntimed(call, () => runFunctionOf(call, this.#now(), run));
+  }
+
+  /** Runs a caller's function. Of its time, only `countedMs` counts towards the call's timeout. */
+  async runUntimed<T>(
+    call: QueuedCall,
+    run: () => T | Promise<T>,
+    countedMs?: () => number,
+  ): Promise<T> {
     const { clock } = this.#dispatcher;
     const remainingMs = call.deadline.remainingMs();
-    const time = this.#now();
     // A function that never returns must not keep the process alive.
     clock.release();
     try {
-      return await runFunctionOf(call, time, run);
+      return await run();
     } finally {
       const now = performance.now();
       clock.retain(now);
-      call.deadline.setRemaining(now, remainingMs);
+      call.deadline.setRemaining(now, remainingMs - (countedMs?.() ?? 0));
     }
   }
 
@@ -337,7 +352,10 @@ export class CallQueue {
           .flatMap(namesWrittenBy)
           .filter(matches)
       : this.#order.writtenBefore(sequence, matches);
-    for (const name of names) await this.run({ ...spec, keys: name, isInBatch: true }, noTask);
+    // A later append may be waiting for the `clear` that is `call`.
+    const place = nested ? undefined : sequence;
+    for (const name of names)
+      await this.run({ ...spec, keys: name, isInBatch: true, place }, noTask);
   }
 
   /** Resolves once all calls made so far have ended. */

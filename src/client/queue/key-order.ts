@@ -40,13 +40,14 @@ export class KeyOrder {
     return this.#queues.has(name);
   }
 
-  /** Raises `call.blockedCount` if the call must wait for the key. */
-  add(call: QueuedCall, name: string, isWrite: boolean): void {
+  /** Raises `call.blockedCount` if the call must wait for the key. See `CallSpec` for `place`. */
+  add(call: QueuedCall, name: string, isWrite: boolean, place?: number): void {
     const queue = this.#queues.findOrAdd(name, call.sequence);
     const entry = new KeyEntry(call, queue, isWrite);
     call.entry = entry;
     if (isWrite) this.#writeCount += 1;
-    link(entry, call.parent && placeOfNestedCall(call, queue));
+    if (place !== undefined) link(entry, firstEntryAfter(place, queue));
+    else link(entry, call.parent && placeOfNestedCall(call, queue));
     entry.isGranted = mayGrant(entry);
     if (!entry.isGranted) call.blockedCount += 1;
   }
@@ -187,6 +188,13 @@ function unlink({ queue, previous, next }: KeyEntry): void {
   else previous.next = next;
   if (next === undefined) queue.last = previous;
   else next.previous = previous;
+}
+
+function firstEntryAfter(sequence: number, queue: KeyQueue): KeyEntry | undefined {
+  let first: KeyEntry | undefined;
+  for (let entry = queue.last; entry && entry.call.sequence >= sequence; entry = entry.previous)
+    first = entry;
+  return first;
 }
 
 /** A call that a function makes goes before the first entry that waits for that function. */

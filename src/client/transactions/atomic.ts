@@ -1,46 +1,34 @@
-/** Implements `atomic`: checks and encodes the operations, and decodes their results. */
+/** Implements `atomic` and `append`: queues the operations as one call, and decodes their results. */
 import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
-import { describeType, describeValue } from "../../../native-free-engine/base/text.ts";
+import { describeType } from "../../../native-free-engine/base/text.ts";
 import type { ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
-import { checkedKey } from "../../calls/arguments.ts";
-import { atIndex, throwIfFailed, toKeyOperation } from "../../calls/transaction-operations.ts";
+import { atIndex, throwIfFailed } from "../../calls/transaction-operations.ts";
 import { toMapKey } from "../../core/base/key.ts";
 import {
+  checkHeadWrites,
   checkOperationCount,
   checkTransactionSize,
   checkValueBytes,
   type KeyOperation,
   type OperationResult,
+  valueBytesOf,
 } from "../../core/updates/atomic.ts";
-import { ClusterError, invalidArgument, invalidType, isClusterError } from "../../errors.ts";
-import type { AtomicOperation, AtomicOptions, Conditions, EncodingOption } from "../api.ts";
+import { ClusterError, invalidType, isClusterError } from "../../errors.ts";
+import type { AtomicOptions } from "../api.ts";
 import type { ClientDeps } from "../client-deps.ts";
-import {
-  checkedCodec,
-  checkedCondition,
-  checkedOwnerCodec,
-  checkedValue,
-  checkIncrement,
-  isOptionsObject,
-} from "../convert/input.ts";
+import { checkedCodec } from "../convert/input.ts";
+import { withKey } from "../convert/key-errors.ts";
+import type { KeyScope } from "../keys/key-scope.ts";
+import { addAppendKeys } from "../logs/append-order.ts";
 import { callOverheadBytes } from "../queue/queue-memory.ts";
+import type { Deadline } from "../timing/deadline.ts";
 import { laneOf } from "../timing/lane.ts";
+import { checkOperationFields, encodeOperation, type OperationInput } from "./operations.ts";
 import { TransactionTask } from "./transaction-task.ts";
 
-type Input = AtomicOperation<unknown> & Partial<EncodingOption>;
-
-const fieldsByType: Readonly<Record<Input["type"], readonly string[]>> = {
-  get: ["valueEncoding"],
-  check: ["ifVersion", "ifAbsent"],
-  set: ["value", "ttlMs", "expiresAt", "ifVersion", "ifAbsent", "valueEncoding"],
-  delete: ["ifVersion"],
-  increment: ["by", "initialTtlMs", "ttlMs", "expiresAt", "valueEncoding"],
-};
-
 export async function runAtomic(
-  deps: ClientDeps,
-  bucket: string,
-  inputs: readonly Input[],
+  scope: KeyScope,
+  inputs: readonly OperationInput[],
   options: AtomicOptions,
   codec: ValueCodec,
 ): Promise<object[]> {
@@ -49,9 +37,12 @@ export async function runAtomic(
   throwIfFailed(checkOperationCount(inputs.length));
   let valueBytes = 0;
   const operations = Array.from(inputs, (input, index) => {
-    const operation = atIndex(index, () => encodeOperation(bucket, input, codec));
+    const operation = atIndex(index, () => {
+      checkOperationFields(input);
+      return encodeOperation(scope, input, codec);
+    });
     // Without this check, a transaction could copy 1 GiB before it is refused.
-    if (operation.update?.kind === "set") valueBytes += operation.update.value.length;
+    valueBytes += valueBytesOf(operation);
     throwIfFailed(checkValueBytes("new", valueBytes));
     return operation;
   });
@@ -60,69 +51,87 @@ export async function runAtomic(
     key,
     codec: atIndex(index, () => checkedCodec(valueEncoding, codec)),
   }));
-  throwIfFailed(checkTransactionSize(operations));
-  const keys = new Map<string, boolean>();
-  let bytes = valueBytes;
-  for (const { key, update } of operations) {
-    const name = toMapKey(key);
-    keys.set(name, update !== undefined || keys.get(name) === true);
-    bytes += callOverheadBytes + 2 * name.length;
-    for (const clear of deps.clears) clear.beforeCall(name);
-  }
-  const hasWritten = operations.some(({ update }) => update !== undefined);
-  const access = hasWritten ? "write" : "read";
-  const lane = laneOf(hasWritten, true);
-  const spec = { keys, access, lane, bytes, limits: options, isDeferred: hasWritten } as const;
-  const results = await deps.queue.run<readonly OperationResult[]>(
-    spec,
-    new TransactionTask(deps, operations),
-  );
+  throwIfFailed(checkTransactionSize(operations) ?? checkHeadWrites(operations));
+  const results = await queueOperations(scope.deps, operations, options);
   return results.map((result, index) => {
     try {
       return decodeResult(sent[index]!, result);
     } catch (cause) {
       const message = `operation ${index}: ${(cause as Error).message}`;
       const code = isClusterError(cause) ? cause.code : "VALUE_ENCODING";
-      throw new ClusterError(code, message, { cause, index, applied: hasWritten ? "yes" : "no" });
+      const applied = operations.some(({ update }) => update) ? "yes" : "no";
+      throw new ClusterError(code, message, { cause, index, applied });
     }
   });
 }
 
-function encodeOperation(bucket: string, input: Input, codec: ValueCodec): KeyOperation {
-  if (!isOptionsObject(input))
-    throw invalidType(`an operation is an object with type and key, got ${describeType(input)}`);
-  const { type } = input;
-  if (typeof type !== "string" || !Object.hasOwn(fieldsByType, type)) {
-    const types = Object.keys(fieldsByType).join(", ");
-    throw invalidArgument(`type must be one of ${types}, got ${describeValue(type)}`);
+/** Returns the entry's number. */
+export async function runAppend(
+  scope: KeyScope,
+  input: OperationInput,
+  options: AtomicOptions,
+): Promise<number> {
+  const operations = [encodeOperation(scope, input, scope.codec)];
+  try {
+    return (await queueOperations(scope.deps, operations, options))[0]!.count!;
+  } catch (error) {
+    throw withKeyOfOperation(error, operations);
   }
-  const names = fieldsByType[type];
-  for (const name in input)
-    if (name !== "type" && name !== "key" && !names.includes(name))
-      throw invalidArgument(
-        `${type} has no field ${name}; valid fields: type, key, ${names.join(", ")}`,
-      );
-  const key = checkedKey(bucket, input.key);
-  const condition = checkedCondition(input as Conditions);
-  if (input.type === "set") {
-    const value = checkedValue(
-      checkedCodec(input.valueEncoding, codec).encode(input.value, input.key),
-    );
-    const { ttlMs, expiresAt } = input;
-    return toKeyOperation(key, { type: "set", value, ttlMs, expiresAt, condition });
+}
+
+/** Throws synchronously if the call is refused. `deadline` replaces `limits.timeoutMs`. */
+export function queueOperations(
+  deps: ClientDeps,
+  operations: readonly KeyOperation[],
+  limits: AtomicOptions,
+  deadline?: Deadline,
+): Promise<readonly OperationResult[]> {
+  const keys = new Map<string, boolean>();
+  let bytes = 0;
+  let hasWrites = false;
+  for (const operation of operations) {
+    const { key, update } = operation;
+    const name = toMapKey(key);
+    hasWrites ||= update !== undefined;
+    keys.set(name, update !== undefined || keys.get(name) === true);
+    if (update?.kind === "append") addAppendKeys(keys, name, deps);
+    bytes += callOverheadBytes + 2 * name.length + valueBytesOf(operation);
+    for (const clear of deps.clears) clear.beforeCall(name);
   }
-  if (input.type !== "increment") return toKeyOperation(key, { type: input.type, condition });
-  const { by = 1, initialTtlMs, ttlMs, expiresAt } = input;
-  checkIncrement(by, {});
-  checkedOwnerCodec("increment", input.valueEncoding, codec);
-  return toKeyOperation(key, { type: "increment", by, initialTtlMs, ttlMs, expiresAt });
+  const access = hasWrites ? "write" : "read";
+  const lane = laneOf(hasWrites, true);
+  return deps.queue.run(
+    { keys, access, lane, bytes, limits, deadline, isDeferred: hasWrites },
+    new TransactionTask(deps, operations),
+  );
+}
+
+/** For a caller that passed no list of operations, names the failed operation's key instead of its index. */
+export function withKeyOfOperation(error: unknown, operations: readonly KeyOperation[]): unknown {
+  if (!isClusterError(error) || error.index === undefined) return error;
+  const { code, message, applied, index } = error;
+  const problem = message.replace(`operation ${index}: `, "");
+  return new ClusterError(code, withKey(operations[index]!.key.bytes, problem), { applied });
 }
 
 function decodeResult(
-  { type, key, codec }: Pick<Input, "type" | "key"> & { readonly codec: ValueCodec },
+  { type, key, codec }: Pick<OperationInput, "type" | "key"> & { readonly codec: ValueCodec },
   { value, version, count }: OperationResult,
 ): object {
-  if (type === "get") return { value: value && codec.decode(copyForCaller(value), key), version };
-  if (type === "increment") return { value: count, version };
-  return type === "set" ? { version } : {};
+  switch (type) {
+    case "get":
+      return { value: value && codec.decode(copyForCaller(value), key), version };
+    case "increment":
+      return { value: count, version };
+    case "set":
+    case "patch":
+      return { version };
+    case "expire":
+      return { existed: count === 1, version };
+    case "append":
+      return { number: count };
+    case "check":
+    case "delete":
+      return {};
+  }
 }

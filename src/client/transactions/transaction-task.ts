@@ -19,9 +19,11 @@ import {
   transactionLimits,
 } from "../../core/base/limits.ts";
 import { atomicCommand, type ResultOf } from "../../core/commands.ts";
+import { appendCountOf } from "../../core/updates/append.ts";
 import {
   groupKeysMaxFor,
   type KeyOperation,
+  keyCountOf,
   type OperationResult,
   valueBytesIn,
 } from "../../core/updates/atomic.ts";
@@ -99,7 +101,8 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
 
   #takeBatch(first: QueuedCall): Part[] {
     const names = new Set(namesOf(first));
-    const keysMax = groupKeysMaxFor(names.size);
+    let appendCount = appendCountOf(this.operations);
+    const keysMax = groupKeysMaxFor(names.size + appendCount);
     const { timeoutMs, isHard } = first.deadline;
     let [partCount, operationCount] = [1, this.operations.length];
     let valueBytes = valueBytesIn(this.operations);
@@ -113,14 +116,16 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
       const newNames = namesOf(call).filter((name) => !names.has(name));
       const bytes = valueBytesIn(task.operations);
       const addedResultBytes = resultBytesEstimateOf(task.operations);
+      const addedAppendCount = appendCountOf(task.operations);
       const fits =
         resultBytes + addedResultBytes <= resultBytesMax &&
         partCount < groupTransactionsMax &&
         operationCount + task.operations.length <= groupOperationsMax &&
-        names.size + newNames.length <= keysMax &&
+        names.size + newNames.length + appendCount + addedAppendCount <= keysMax &&
         valueBytes + bytes <= transactionLimits.valueBytes;
       if (!fits) return false;
       partCount += 1;
+      appendCount += addedAppendCount;
       operationCount += task.operations.length;
       valueBytes += bytes;
       resultBytes += addedResultBytes;
@@ -192,7 +197,7 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     const command = atomicCommand(operations, newOperation(), 0);
     const { result } = await this.#deps.calls.run({
       command: partSizes === undefined ? command : { ...command, partSizes },
-      keyCount: new Set(operations.map(({ key }) => toMapKey(key))).size,
+      keyCount: keyCountOf(operations),
       position: command.key,
       bucket: new KeyRequests(command.key.bucket, this.#deps),
       signedContext: undefined,

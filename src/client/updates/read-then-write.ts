@@ -353,13 +353,15 @@ export class ReadThenWrite {
   backOff(roundStartedAt: number, yields = false): Promise<void> {
     const roundMs = performance.now() - roundStartedAt;
     this.#backoffCount += 1;
-    const ms = roundMs * Math.min(backoffFactorMax, 2 ** this.#backoffCount);
-    return this.#deps.queue.sleep(
-      this.#call,
-      Math.random() * Math.min(ms, backoffFractionMax * this.remainingMs()),
-      yields,
-    );
+    const ms = contentionBackoffMs(roundMs, this.#backoffCount, this.remainingMs());
+    return this.#deps.queue.sleep(this.#call, ms, yields);
   }
+}
+
+/** Returns a random delay after the `count`th failed round. It is a small share of `availableMs` at most. */
+export function contentionBackoffMs(roundMs: number, count: number, availableMs: number): number {
+  const ms = roundMs * Math.min(backoffFactorMax, 2 ** count);
+  return Math.random() * Math.min(ms, backoffFractionMax * availableMs);
 }
 
 export function isFromConsistentKey({ bytes }: Context): boolean {

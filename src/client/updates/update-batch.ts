@@ -8,7 +8,7 @@
  * then sent as one increment of 5. The reply has the total 6, so they return 3 and 6.
  */
 
-import type { IncrementOptions } from "../api.ts";
+import type { Conditions, IncrementOptions } from "../api.ts";
 import { abortedError } from "../dispatch/call.ts";
 import type { QueuedCall, Task } from "../queue/queued-call.ts";
 import { AbortWatch } from "../timing/abort-watch.ts";
@@ -29,7 +29,7 @@ export interface Combiner<Change, Result> {
 
 /** Calls are combined only if these options are equal. Each call keeps its own signal. */
 const sharedOptions = ["r", "w", "strict", "trace", "timeoutMs"] as const;
-const expiryOptions = ["ttlMs", "expiresAt", "initialTtlMs"] as const;
+const changeOptions = ["ttlMs", "expiresAt", "initialTtlMs", "ifPresent"] as const;
 /** Limits the time for which one batch blocks the event loop. */
 const batchSizeMax = 16_384;
 
@@ -37,7 +37,7 @@ export class CombinableTask<Change, Result> implements Task<Result> {
   readonly isInternal = true;
   readonly target: UpdateTarget;
   readonly change: Change;
-  readonly options: IncrementOptions;
+  readonly options: IncrementOptions & Conditions;
   readonly #combiner: Combiner<Change, Result>;
 
   constructor(
@@ -102,7 +102,7 @@ export function batchByShare<Change, Result>(
     return ({ change, options }) => {
       filled += shareOf(change);
       if (filled > 1 || first.options.context || options.context) return false;
-      return expiryOptions.every((name) => options[name] === first.options[name]);
+      return changeOptions.every((name) => options[name] === first.options[name]);
     };
   };
 }

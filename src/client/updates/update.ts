@@ -24,12 +24,13 @@ import type { Condition, Update } from "../../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
 import type { Found, IncrementOptions, Stored } from "../api.ts";
 import type { ClientDeps } from "../client-deps.ts";
-import { checkedContext, checkedQuorum } from "../convert/input.ts";
+import { checkedCondition, checkedContext, checkedQuorum } from "../convert/input.ts";
 import { conflictError, counterError } from "../convert/key-errors.ts";
 import { keyOfName } from "../convert/key-names.ts";
 import type { Outcome } from "../keys/degraded.ts";
 import type { ReadWriter, UpdateResult } from "../keys/key-requests.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
+import type { RerunQueues } from "../transactions/rerun-queues.ts";
 import type { ClientWatches } from "../watch/watch.ts";
 import {
   type ChangeFunction,
@@ -40,6 +41,7 @@ import {
 
 export interface UpdateDeps extends ClientDeps {
   readonly watches: ClientWatches;
+  readonly reruns: RerunQueues;
   /** Returns false if the client's wall clock is too far from that of the nodes for `readFirst`. */
   checkClock(): boolean;
   /** The clock by which values expire. Default: the real one. */
@@ -140,7 +142,8 @@ export class KeyUpdate {
   /** `fields` is a JSON object. */
   async patch(fields: Uint8Array): Promise<Stored> {
     const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
-    const update = { kind: "patch", fields, initialTtlMs, ...wireExpiryOf(this.#options) } as const;
+    const [condition, expiry] = [checkedCondition(this.#options), wireExpiryOf(this.#options)];
+    const update = { kind: "patch", fields, condition, initialTtlMs, ...expiry } as const;
     return (await this.#applyAtOwner(update)).stored;
   }
 

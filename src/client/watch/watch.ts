@@ -47,6 +47,8 @@ interface Encodings {
   readonly keyEncoding: KeyEncoding;
   /** Replaces the values with the total of the counter, whatever the codec. */
   readonly asNumbers: boolean;
+  /** The length of a view's prefix, which events omit. */
+  readonly prefixLength?: number;
 }
 
 interface RunningWatch {
@@ -184,11 +186,12 @@ function decodeEvent(
   { ring }: ClientDeps,
   bucket: string,
   event: SharedEvent,
-  { codec, keyEncoding, asNumbers }: Encodings,
+  { codec, keyEncoding, asNumbers, prefixLength = 0 }: Encodings,
 ): WatchEvent<unknown, BytesInput> {
   if (event.type !== "put" && event.type !== "delete") return event;
+  const name = event.key.slice(prefixLength);
   // Decoding a small array would first allocate an ArrayBuffer for it. A Buffer uses Node's pool.
-  const bytes = keyEncoding === "utf8" ? Buffer.from(event.key, "latin1") : fromLatin1(event.key);
+  const bytes = keyEncoding === "utf8" ? Buffer.from(name, "latin1") : fromLatin1(name);
   const key = keyEncoding === "utf8" ? decodeUtf8Key(bytes, ClusterError) : bytes;
   if (event.type === "delete") return { type: "delete", key };
   const { result, context: signedContext } = event.state;

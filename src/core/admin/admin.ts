@@ -22,9 +22,9 @@ import { diagnoseQuorumLoss } from "./force.ts";
 import { type AdminCommand, isObject, toResult, tryParseJson } from "./handler.ts";
 import { knownIssues } from "./health-issues.ts";
 import type { MembershipDeps } from "./membership.ts";
+import { checkCommandSupport } from "./protocol-support.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { RepeatedCreations } from "./repeated-creations.ts";
-import { checkRowSupport } from "./protocol-support.ts";
 import { ScriptSharing } from "./script-sharing.ts";
 import { EpochWaiters, Surveys } from "./survey.ts";
 import type { AnswerDeps, PassedCommand, SurveyAnswers } from "./survey-schema.ts";
@@ -99,17 +99,17 @@ export class Admin {
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
   }
 
-  /** Refuses a client's call on a row bucket before protocol 7. */
-  checkRowSupport(command: Command): Failed | undefined {
+  /** Refuses a client's call that needs protocol 7, until the switch. */
+  checkCommandSupport(command: Command): Failed | undefined {
     const { state, self } = this.#deps.ring();
-    const refusal = checkRowSupport(state, command);
+    const refusal = checkCommandSupport(state, command);
     if (refusal === undefined) return undefined;
-    // A sole member switches just after its start, so that `open` can use a row bucket at once.
+    // A sole member switches just after its start, so that `open` can use every feature at once.
     if (isSoleMember(state, self) && !this.#protocolUpgrade.hasAttempted)
       return failed("NOT_READY", `node ${self} is switching to a newer protocol; retry`);
     const [bucket] = this.#protocolUpgrade.blockingBuckets;
     if (bucket === undefined) return refusal;
-    const problem = `row buckets need cluster protocol ${rowBuckets.protocol}, but ${describeReservedBucket(bucket)}`;
+    const problem = `the call needs cluster protocol ${rowBuckets.protocol}, but ${describeReservedBucket(bucket)}`;
     return failed(refusal.code, `${problem}; ${reservedBucketRemedy}`);
   }
 

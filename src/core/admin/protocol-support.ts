@@ -1,16 +1,18 @@
 /**
- * Refuses calls on a row bucket unless the cluster, the client and the node all speak protocol 7.
+ * Refuses a call that needs protocol 7, unless the cluster, the client and the node all speak it.
  *
- * Release 0.6.0 treats such a name as any other, and hashes the whole key. Until the switch, a node still
- * serves the reads and writes of its peers (coordinator/old-row-keys.ts), so that 0.6.0 can export and drop the bucket.
+ * Release 0.6.0 treats the name of a row bucket as any other, and hashes the whole key. Until the switch, a node
+ * still serves the reads and writes of its peers (coordinator/old-row-keys.ts), so that 0.6.0 can export and drop the bucket.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
+import { protocolVersionMax } from "../base/protocol-version.ts";
 import { isRowBucket } from "../base/rows.ts";
 import type { Command } from "../commands.ts";
 import type { Message } from "../messages.ts";
-import { checkSupport, rowBuckets, supports } from "../ring/features.ts";
+import { checkSupport, extendedTransactions, type Feature, rowBuckets } from "../ring/features.ts";
 import type { RingState } from "../ring/ring-state.ts";
+import { conditionOf } from "../updates/update.ts";
 import { isObject, tryParseJson } from "./handler.ts";
 
 /** The argument that names the bucket of an admin command. */
@@ -23,28 +25,53 @@ const bucketArguments: ReadonlyMap<string, string> = new Map([
   ["versions", "bucket"],
 ]);
 
-/** Returns PROTOCOL_UNSUPPORTED if the command uses a row bucket, and the cluster does not support those. */
-export function checkRowSupport(ring: RingState, command: Command): Failed | undefined {
-  const bucket = supports(ring, rowBuckets) ? undefined : rowBucketOf(command);
-  if (bucket === undefined) return undefined;
-  const { code, message } = checkSupport(ring, rowBuckets, `row bucket ${JSON.stringify(bucket)}`)!;
+/** A feature, and the name of what the caller used. */
+type Use = readonly [Feature, subject: string];
+
+/** Returns PROTOCOL_UNSUPPORTED if the command uses a feature that the cluster does not support. */
+export function checkCommandSupport(ring: RingState, command: Command): Failed | undefined {
+  const use = unsupportedUseOf(command, ring.protocol);
+  if (use === undefined) return undefined;
+  const { code, message } = checkSupport(ring, ...use)!;
   return failed(code, `${message}; if the protocol stays at ${ring.protocol}, run "kvctl status"`);
 }
 
-/** Refuses a command on a row bucket if the other end of a client connection speaks an older `protocol`. */
+/** Refuses a command if the other end of a client connection speaks a `protocol` without its feature. */
 export function checkConnectionProtocol(
   protocol: number,
   command: Command,
   otherEnd: "client" | "node",
 ): Failed | undefined {
-  const bucket = protocol >= rowBuckets.protocol ? undefined : rowBucketOf(command);
-  if (bucket === undefined) return undefined;
-  const problem = `row bucket ${JSON.stringify(bucket)} needs protocol ${rowBuckets.protocol}, but the ${otherEnd} speaks protocol ${protocol}`;
-  const subject = otherEnd === "client" ? "the client" : "every node";
-  return failed(
-    "PROTOCOL_UNSUPPORTED",
-    `${problem}; upgrade ${subject} to ${rowBuckets.release} or later`,
-  );
+  const use = unsupportedUseOf(command, protocol);
+  if (use === undefined) return undefined;
+  const [feature, subject] = use;
+  const problem = `${subject} needs protocol ${feature.protocol}, but the ${otherEnd} speaks protocol ${protocol}`;
+  const remedy = `upgrade ${otherEnd === "client" ? "the client" : "every node"} to ${feature.release} or later`;
+  return failed("PROTOCOL_UNSUPPORTED", `${problem}; ${remedy}`);
+}
+
+function unsupportedUseOf(command: Command, protocol: number): Use | undefined {
+  if (protocol === protocolVersionMax) return undefined;
+  const bucket = rowBucketOf(command);
+  if (bucket !== undefined) return [rowBuckets, `row bucket ${JSON.stringify(bucket)}`];
+  const subject = extendedOperationOf(command);
+  return subject === undefined ? undefined : [extendedTransactions, subject];
+}
+
+/** Protocol 6 has the condition `present` only for HTTP's `If-Match: *`, in a set or delete of one key. */
+function extendedOperationOf(command: Command): string | undefined {
+  if (command.kind === "update")
+    return command.update.kind === "patch" && command.update.condition ? "ifPresent" : undefined;
+  if (command.kind !== "atomic") return undefined;
+  for (const { update, condition = update && conditionOf(update) } of command.operations) {
+    const kind = update?.kind;
+    if (command.idempotency?.isKeyWrite)
+      return kind === "patch" && condition ? "ifPresent" : undefined;
+    if (kind === "append") return kind;
+    if (kind === "patch" || kind === "expire") return `${kind} in a transaction`;
+    if (condition?.kind === "present") return "ifPresent";
+  }
+  return undefined;
 }
 
 /** Whether a peer's message has keys of a row bucket, whose tokens depend on the cluster's protocol. */

@@ -54,7 +54,10 @@ export interface LatchRequest {
   readonly keys: readonly Key[];
   /** The number of versions to reserve for each key. */
   readonly versionCount: number;
-  /** Called once, with the states of `keys`, or with undefined if the latch is refused and released. */
+  /**
+   * Called with the states of `keys`, and again with those of each `Latch.add`. Called with undefined if
+   * the latch is refused and released.
+   */
   onRead(locked: readonly LockedKey[] | undefined): void;
 }
 
@@ -78,7 +81,7 @@ export class Latches {
   acquire(now: Millis, request: LatchRequest): Latch | undefined {
     if (!isSole(this.#deps)) return undefined;
     const latch = new Latch(this.#deps, this.#acquiring, request, now);
-    latch.advance(now);
+    latch.add(now, request.keys);
     return latch;
   }
 
@@ -97,31 +100,40 @@ export class Latch {
   readonly #acquiring: Set<Latch>;
   readonly #request: LatchRequest;
   readonly #refusedAt: Millis;
-  readonly #partitions: readonly Partition[];
+  readonly #keys: Key[] = [];
+  readonly #partitions: Partition[] = [];
   /** In the order of the keys. Shorter if another latch has one of them. */
   readonly #queues: KeyQueue[] = [];
   /** The queues that the leader is still serving. */
   readonly #awaited = new Set<KeyQueue>();
-  /** Set when the read starts. */
-  #terms: readonly Term[] | undefined;
+  /** One for each key whose read has started. */
+  readonly #terms: Term[] = [];
   readonly #records: { readonly key: LockableKey; readonly gcRound: number }[] = [];
 
   constructor(deps: LatchesDeps, acquiring: Set<Latch>, request: LatchRequest, now: Millis) {
-    const ring = deps.ring();
     this.#deps = deps;
-    this.#acquiring = acquiring.add(this);
+    this.#acquiring = acquiring;
     this.#request = request;
     this.#refusedAt = now + acquireMsMax;
-    this.#partitions = request.keys.map((key) => ring.partitionOf(key));
-    for (const key of request.keys) {
-      const busy = deps.queues.find(key);
+  }
+
+  /** Takes further keys, after the earlier ones have been read. May call `onRead` synchronously. */
+  add(now: Millis, keys: readonly Key[]): void {
+    const { queues } = this.#deps;
+    const ring = this.#deps.ring();
+    this.#acquiring.add(this);
+    this.#keys.push(...keys);
+    for (const key of keys) {
+      const busy = queues.find(key);
       // Two latches could wait for each other.
       if (busy?.latch !== undefined) break;
-      const queue = busy ?? deps.queues.create(key);
+      const queue = busy ?? queues.create(key);
       queue.latch = this;
       this.#queues.push(queue);
+      this.#partitions.push(ring.partitionOf(key));
       if (busy !== undefined) this.#awaited.add(busy);
     }
+    this.advance(now);
   }
 
   /** Called by the leader instead of starting the queue's next batch. */
@@ -134,17 +146,16 @@ export class Latch {
   advance(now: Millis): void {
     const { elections, promises, mayWaitFor } = this.#deps;
     let mayContinue =
-      now < this.#refusedAt &&
-      this.#queues.length === this.#request.keys.length &&
-      isSole(this.#deps);
+      now < this.#refusedAt && this.#queues.length === this.#keys.length && isSole(this.#deps);
     for (const queue of this.#awaited) mayContinue &&= mayWaitFor(queue);
     if (!mayContinue) this.#refuse();
-    if (!mayContinue || this.#awaited.size > 0 || this.#terms !== undefined) return;
-    const terms = this.#partitions.map((partition) => elections.termOf(partition));
+    if (!mayContinue || this.#awaited.size > 0 || this.#terms.length === this.#keys.length) return;
+    const partitions = this.#partitions.slice(this.#terms.length);
+    const terms = partitions.map((partition) => elections.termOf(partition));
     if (terms.every((term) => term !== undefined)) this.#read(terms);
     else if (promises.saveFailure !== undefined) this.#refuse();
     else
-      for (const [index, partition] of this.#partitions.entries())
+      for (const [index, partition] of partitions.entries())
         if (terms[index] === undefined) elections.campaign(now, partition);
   }
 
@@ -185,7 +196,7 @@ export class Latch {
   get #isLeading(): boolean {
     const { elections, isComplete } = this.#deps;
     const isLed = (partition: Partition, index: number): boolean =>
-      elections.termOf(partition) === this.#terms![index] && isComplete(partition);
+      elections.termOf(partition) === this.#terms[index] && isComplete(partition);
     return isSole(this.#deps) && this.#partitions.every(isLed);
   }
 
@@ -195,8 +206,8 @@ export class Latch {
   }
 
   #read(terms: readonly Term[]): void {
-    const reads = this.#request.keys.map((key) => ({ key, targets: noTargets }));
-    this.#terms = terms;
+    const reads = this.#keys.slice(this.#terms.length).map((key) => ({ key, targets: noTargets }));
+    this.#terms.push(...terms);
     this.#deps.effects.store({ kind: "read-batch", reads }, (outcome, now) => {
       if (!this.#acquiring.delete(this)) return;
       const locked =
@@ -209,12 +220,13 @@ export class Latch {
   /** Returns undefined if a key needs the leader's own handling, which a `lock` step gets. */
   #statesOf(now: Millis, results: readonly StoreOutcome[]): LockedKey[] | undefined {
     const { self: leader, receiptLimits, dueExpiries, isReserved, ring } = this.#deps;
-    const { keys, versionCount } = this.#request;
+    const [keys, { versionCount }] = [this.#keys, this.#request];
     const wallTime = this.#deps.wallTime(now);
     const bucketEpoch = findBucket(ring().state, keys[0]!.bucket)?.consistency?.createdIn ?? 0;
     const locked: LockedKey[] = [];
-    for (const [index, stored] of results.entries()) {
-      const [key, term] = [keys[index]!, this.#terms![index]!];
+    for (const stored of results) {
+      const index = this.#records.length;
+      const [key, term] = [keys[index]!, this.#terms[index]!];
       if (stored.kind !== "versions" || stored.mayBeUnsynced) return undefined;
       const { versions, round } = stored;
       // The store's merge would keep a record of a higher ballot, and discard the new one.
@@ -240,7 +252,7 @@ export class Latch {
         key: queue.key,
         versions,
         round: gcRound,
-        ballot: this.#terms![index]!.ballot,
+        ballot: this.#terms[index]!.ballot,
       });
     }
     return writes;

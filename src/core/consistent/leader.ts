@@ -545,7 +545,10 @@ export class Leader {
     queue.tasks = [...waiting, ...queue.tasks];
     if (isAtHead) return this.#evaluate(now, batch, stored, options);
     for (const task of waiting) task.hasMetLock = true;
-    const hasMetLock = waiting.length > 0 || tasks.some(isRead);
+    // Nothing reads beyond a log's head, so only a refused lock can meet the stale lock of a next entry.
+    const hasMetLock =
+      waiting.length > 0 ||
+      tasks.some((one) => isRead(one) || stepOf(one.command)?.kind === "lock");
     if (lock !== undefined && hasMetLock && isStale(lock, options.wallTime))
       this.#deps.onStaleLock(now, queue.key, lock);
     if (record !== undefined) this.#write(now, batch, outcome, record, stored.round);

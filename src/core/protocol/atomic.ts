@@ -13,7 +13,7 @@ import type { WireReader } from "./reader.ts";
 import {
   readCondition,
   readInteger,
-  readUpdate,
+  readOperationUpdate,
   writeCondition,
   writeInteger,
   writeUpdate,
@@ -66,7 +66,8 @@ function readKeyOperation(reader: WireReader, bucket: string): KeyOperation {
   const key = keyOf(bucket, reader.block());
   if (reader.u8Below(2, "update flag") === 0)
     return { key, update: undefined, condition: readCondition(reader) };
-  const update = readUpdate(reader);
-  if (isValueUpdate(update)) return { key, update, condition: undefined };
+  const update = readOperationUpdate(reader);
+  if (update.kind === "append" || isValueUpdate(update))
+    return { key, update, condition: undefined };
   return reader.fail(`a transaction may not contain an update of kind ${update.kind}`);
 }

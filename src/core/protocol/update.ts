@@ -2,8 +2,9 @@
 
 import { conditionVersionsMax } from "../base/limits.ts";
 import type { UpdateCommand } from "../commands.ts";
+import type { Append } from "../updates/append.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
-import type { Condition } from "../updates/update.ts";
+import type { Condition, Update } from "../updates/update.ts";
 import { kindsByCode } from "./kinds.ts";
 import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readRedisUpdate, writeRedisUpdate } from "./redis.ts";
@@ -23,12 +24,16 @@ const updateCodes = {
   read: 9,
   patch: 10,
   resolve: 11,
+  "conditional-patch": 12,
+  append: 13,
 } as const;
 const updateKinds = kindsByCode(updateCodes);
 const conditionKinds = [undefined, "absent", "present", "version", "unchanged"] as const;
 
-export function writeUpdate(writer: WireWriter, update: UpdateCommand["update"]): void {
-  writer.u8(updateCodes[update.kind]);
+export function writeUpdate(writer: WireWriter, update: UpdateCommand["update"] | Append): void {
+  const patchCondition = update.kind === "patch" ? update.condition : undefined;
+  writer.u8(updateCodes[patchCondition ? "conditional-patch" : update.kind]);
+  if (patchCondition) writeCondition(writer, patchCondition);
   if (isStepOrRead(update)) writeStep(writer, update);
   if (update.kind === "resolve") {
     writeId.write(writer, update.id);
@@ -36,19 +41,29 @@ export function writeUpdate(writer: WireWriter, update: UpdateCommand["update"])
   }
   if (update.kind === "redis") writeRedisUpdate(writer, update);
   if (update.kind === "set" || update.kind === "delete") writeCondition(writer, update.condition);
-  if (update.kind === "set") writer.block(update.value);
+  if (update.kind === "set" || update.kind === "append") writer.block(update.value);
   if (update.kind === "expire") writer.varint(update.ttlMs);
   if (update.kind === "increment") writeInteger(writer, update.by);
   if (update.kind === "patch") writer.block(update.fields);
   if (update.kind === "increment" || update.kind === "patch")
     writeOptional(writer, update.initialTtlMs);
-  if (update.kind === "set" || update.kind === "increment" || update.kind === "patch") {
+  if (
+    update.kind === "set" ||
+    update.kind === "increment" ||
+    update.kind === "patch" ||
+    update.kind === "append"
+  ) {
     writeOptional(writer, update.ttlMs);
     writeOptional(writer, update.expiresAt);
   }
 }
 
 export function readUpdate(reader: WireReader): UpdateCommand["update"] {
+  const update = readOperationUpdate(reader);
+  return update.kind === "append" ? reader.fail("only a transaction may append") : update;
+}
+
+export function readOperationUpdate(reader: WireReader): UpdateCommand["update"] | Append {
   const code = reader.u8();
   const kind = updateKinds.get(code);
   switch (kind) {
@@ -73,10 +88,17 @@ export function readUpdate(reader: WireReader): UpdateCommand["update"] {
         expiresAt: readOptional(reader),
       };
     case "patch":
+      return readPatch(reader);
+    case "conditional-patch": {
+      const condition = readCondition(reader);
+      if (condition === undefined || condition.kind === "unchanged")
+        reader.fail("a conditional patch needs the condition of a consistent key");
+      return { ...readPatch(reader), condition };
+    }
+    case "append":
       return {
         kind,
-        fields: reader.block(),
-        initialTtlMs: readOptional(reader),
+        value: reader.block(),
         ttlMs: readOptional(reader),
         expiresAt: readOptional(reader),
       };
@@ -94,6 +116,16 @@ export function readUpdate(reader: WireReader): UpdateCommand["update"] {
     case undefined:
       throw new UnsupportedError(reader.offset, `unknown update ${code}`);
   }
+}
+
+function readPatch(reader: WireReader): Extract<Update, { kind: "patch" }> {
+  return {
+    kind: "patch",
+    fields: reader.block(),
+    initialTtlMs: readOptional(reader),
+    ttlMs: readOptional(reader),
+    expiresAt: readOptional(reader),
+  };
 }
 
 export function writeCondition(writer: WireWriter, condition: Condition | undefined): void {

@@ -16,7 +16,8 @@ import {
 import { checkPartitionKey, checkRowRange } from "../base/rows.ts";
 import type { SnapshotPlan } from "../base/snapshot.ts";
 import type { Command, CommandOf, ExpiringValue, UpdateCommand } from "../commands.ts";
-import { checkTransactionSize, withIndex } from "../updates/atomic.ts";
+import { type Append, checkLogName } from "../updates/append.ts";
+import { checkHeadWrites, checkTransactionSize, withIndex } from "../updates/atomic.ts";
 import { checkBatchSize } from "../updates/atomic-batch.ts";
 import { isMergedObject } from "../updates/patch.ts";
 import { isStepOrRead } from "../updates/transaction-step.ts";
@@ -132,12 +133,12 @@ function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Faile
     .find((error) => error !== undefined);
 }
 
-export function validateUpdate(update: UpdateCommand["update"]): Failed | undefined {
+export function validateUpdate(update: UpdateCommand["update"] | Append): Failed | undefined {
   if (update.kind === "delete" || update.kind === "redis" || isStepOrRead(update)) return undefined;
   if (update.kind === "resolve") return undefined;
   if (update.kind === "expire") return validateTtl(update.ttlMs);
   const error =
-    update.kind === "set"
+    update.kind === "set" || update.kind === "append"
       ? validateValue(update.value)
       : (validateValue(update.kind === "patch" ? update.fields : undefined) ??
         validateTtl(update.initialTtlMs));
@@ -146,19 +147,21 @@ export function validateUpdate(update: UpdateCommand["update"]): Failed | undefi
 
 function validateAtomic(command: CommandOf<"atomic">): Failed | undefined {
   const { operations, partSizes, idempotency } = command;
-  if (idempotency?.isKeyWrite && (operations.length > 1 || !operations[0]?.update))
+  const first = operations[0]?.update;
+  if (idempotency?.isKeyWrite && (operations.length > 1 || !first || first.kind === "append"))
     return failed("INVALID_ARGUMENT", "a write of one key has one update");
   const refusal = partSizes
     ? checkBatchSize(operations, partSizes)
     : checkTransactionSize(operations);
   if (refusal !== undefined) return refusal;
   for (const [index, { key, update }] of operations.entries()) {
-    const error = validateKey(key) ?? (update && validateUpdate(update));
+    const error =
+      validateKey(key) ??
+      (update && validateUpdate(update)) ??
+      (update?.kind === "append" ? checkLogName(key.bytes) : undefined);
     if (error !== undefined) return withIndex(error, index);
-    if ((update?.kind === "patch" || update?.kind === "expire") && !idempotency?.isKeyWrite)
-      return withIndex(failed("INVALID_ARGUMENT", `a transaction has no ${update.kind}`), index);
   }
-  return undefined;
+  return checkHeadWrites(operations);
 }
 
 function validateScan(

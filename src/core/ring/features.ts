@@ -64,6 +64,9 @@ export const countedPages: Feature = { protocol: 7, release: "0.7.0" };
 /** A replica's page for a watch has the replica's time, so that the listing can omit expired keys. */
 export const timedWatchPages: Feature = { protocol: 7, release: "0.7.0" };
 
+/** A transaction has the operations `append`, `patch` and `expire`, and the condition `ifPresent`. */
+export const extendedTransactions: Feature = { protocol: 7, release: "0.7.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

@@ -2,8 +2,9 @@
 
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Millis } from "../base/ids.ts";
-import type { Key } from "../base/key.ts";
+import { type Key, toMapKey } from "../base/key.ts";
 import type { Latch } from "../consistent/latches.ts";
+import { entryKeyOf, nextEntriesOf } from "../updates/append.ts";
 import type { AttemptId, LockedKey } from "../updates/transaction-step.ts";
 import type { Transaction } from "./transaction.ts";
 
@@ -24,6 +25,10 @@ export class Attempt {
   readonly skipped: string[] = [];
   /** The sizes of the values that were too large for their locks. */
   readonly large = new Map<string, number>();
+  /** Set by `addEntries`. The name of the log's head, for each entry that the attempt locks. */
+  #headsByEntry: Map<string, string> | undefined;
+  /** The entries that each member writes if all appends succeed. */
+  #entriesByMember: Map<Transaction, string[]> | undefined;
   requestedCount = 0;
   oldValueBytes = 0;
   /** The duration of the latest lock without a wait or a ring change. A commit takes about as long. */
@@ -55,6 +60,52 @@ export class Attempt {
     const order = [...keys.keys()].sort((a, b) => compare(keys[a]!.bytes, keys[b]!.bytes));
     this.keys = order.map((index) => keys[index]!);
     this.names = order.map((index) => names[index]!);
+  }
+
+  /**
+   * Adds the next entry of a log to `keys`, for each append. Call when the members' own keys are locked.
+   * Returns the keys that are not locked yet, and none after the first call.
+   */
+  addEntries(members: Iterable<Transaction>): readonly Key[] {
+    if (this.#headsByEntry !== undefined) return [];
+    const added = new Map<string, Key>();
+    const lastNumbers = new Map<string, number>();
+    const stateOf = (name: string) => this.locked.get(name)?.state;
+    for (const member of members) {
+      if (member.appendCount === 0) continue;
+      const entries = nextEntriesOf(member.command.operations, stateOf, lastNumbers);
+      this.#headsByEntry ??= new Map();
+      this.#entriesByMember ??= new Map();
+      this.#entriesByMember.set(
+        member,
+        entries.map(({ name }) => name),
+      );
+      for (const { name, head, number } of entries) {
+        this.#headsByEntry.set(name, toMapKey(head));
+        if (!this.locked.has(name)) added.set(name, entryKeyOf(head, number));
+      }
+    }
+    if (added.size === 0) return [];
+    this.names = [...this.names, ...added.keys()];
+    this.keys = [...this.keys, ...added.values()];
+    return [...added.values()];
+  }
+
+  /** Returns undefined unless the attempt locks the key for an append. */
+  headOf(entryName: string): string | undefined {
+    return this.#headsByEntry?.get(entryName);
+  }
+
+  /** Any member that appends to a log can get any of its entries, depending on which members succeed. */
+  isUsedBy(member: Transaction, name: string): boolean {
+    const head = this.headOf(name);
+    return member.keys.has(name) || (head !== undefined && member.appendsTo(head));
+  }
+
+  /** The keys whose values count towards the member's limit. */
+  namesOf(member: Transaction): readonly string[] {
+    const entries = this.#entriesByMember?.get(member);
+    return entries === undefined ? member.names : [...new Set([...member.names, ...entries])];
   }
 
   addLocked(index: number, key: LockedKey): void {

@@ -19,7 +19,13 @@ import { transactionLimits } from "../base/limits.ts";
 import type { AtomicCommand, Result } from "../commands.ts";
 import { receiptOutcomeOf, usedIdFailure } from "../consistent/receipts.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
-import { checkValueBytes, oldValueBytesIn, type TransactionInput } from "../updates/atomic.ts";
+import { nextEntriesOf } from "../updates/append.ts";
+import {
+  checkPatchWork,
+  checkValueBytes,
+  oldValueBytesIn,
+  type TransactionInput,
+} from "../updates/atomic.ts";
 import { BatchWork, repliesPerBatch } from "../updates/batch-work.ts";
 import type { IdempotentResponse } from "../updates/idempotency.ts";
 import { objectOf } from "../updates/patch.ts";
@@ -99,7 +105,8 @@ export class GroupEvaluation {
     this.#members = members;
     this.#laterPartCount = partCountOf(members);
     const hasSharedKeys =
-      members.length > 1 || members.some((one) => one.operationCount > one.keys.size);
+      members.length > 1 ||
+      members.some((one) => one.operationCount > one.keys.size || one.appendCount > 0);
     this.#hasInterimVersions = this.#laterPartCount > 1 && hasSharedKeys;
     this.#now = timeOf([...keys.values()], deps.lockingMs);
     for (const [name, key] of keys) {
@@ -193,10 +200,17 @@ export class GroupEvaluation {
     const { evaluate, bucketTtlMs, checkTimeToCommit, exclude } = this.#deps;
     const member = this.#members[index]!;
     this.#laterPartCount -= member.partCount;
-    const keys = this.#keysOf(member, this.#laterPartCount);
+    const names = this.#namesOf(member);
+    if (names === undefined) {
+      exclude(member, undefined);
+      done();
+      return;
+    }
+    const keys = this.#keysOf(names, this.#laterPartCount);
     const oldBytes = oldValueBytesIn(keys);
     const workBytes = redisWorkBytesOf(member, keys);
-    const refusal = checkValueBytes("old", oldBytes);
+    const refusal =
+      checkValueBytes("old", oldBytes) ?? checkPatchWork(member.command.operations, keys);
     const isFull =
       this.#work.isFull ||
       this.#redisWorkBytes + workBytes > redisWorkBytesMax ||
@@ -240,8 +254,16 @@ export class GroupEvaluation {
     });
   }
 
+  /** Returns undefined if an entry is not locked, because its log's head has been written or has expired. */
+  #namesOf({ names, appendCount, command }: Transaction): readonly string[] | undefined {
+    if (appendCount === 0) return names;
+    const entries = nextEntriesOf(command.operations, (head) => this.#keys.get(head)?.state);
+    if (!entries.every(({ name }) => this.#keys.has(name))) return undefined;
+    return [...new Set([...names, ...entries.map(({ name }) => name)])];
+  }
+
   /** Each member writes under its own version, from the range that the lock has reserved. */
-  #keysOf({ names }: Transaction, laterCount: number): ReadonlyMap<string, LockedKey> {
+  #keysOf(names: readonly string[], laterCount: number): ReadonlyMap<string, LockedKey> {
     if (laterCount === 0 && names.length === this.#keys.size) return this.#keys;
     const keys = new Map<string, LockedKey>();
     for (const name of names) {

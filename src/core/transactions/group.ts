@@ -18,6 +18,9 @@
  * as its primary, so another node can read the outcome there and finish the commit. That is why the
  * primary is unlocked last.
  *
+ * The key of an appended entry depends on its log's head (updates/append.ts). So step 1 ends by locking the
+ * next entry for each append. These locks are out of key order, and therefore never wait.
+ *
  * A sole member first tries a one-phase commit (consistent/latches.ts). It latches the keys in memory
  * instead of step 1, and stores the new records in one atomic write instead of steps 3 and 4.
  */
@@ -134,9 +137,11 @@ export class Group {
       this.#restartWithLocks(attempt);
       return;
     }
-    for (const [index, key] of keys.entries()) attempt.addLocked(index, key);
+    for (const key of keys) attempt.addLocked(attempt.locked.size, key);
     const refusal = checkValueBytes("old", attempt.oldValueBytes);
+    const entries = attempt.addEntries(this.#members);
     if (refusal !== undefined) this.#onTooLarge(attempt, refusal);
+    else if (entries.length > 0) attempt.latch!.add(this.#deps.now(), entries);
     else this.#evaluate(attempt);
   }
 
@@ -198,8 +203,10 @@ export class Group {
   }
 
   /** Excludes the members that use the stalled keys, and returns true, if other members or parts do not. */
-  #splitAt(stalled: readonly string[]): boolean {
-    const users = this.#usersOf(stalled);
+  #splitAt(names: readonly string[]): boolean {
+    const users = this.#usersOf(names);
+    // The scheduler knows a log only by its head.
+    const stalled = [...new Set(names.map((name) => this.#attempt!.headOf(name) ?? name))];
     const refusals = users.map((member) => member.checkStalled(stalled));
     const isSplit = users.length < this.#members.size || refusals.some(Boolean);
     this.#scheduler.setStalled(stalled, true);
@@ -209,7 +216,8 @@ export class Group {
   }
 
   #usersOf(names: readonly string[]): Transaction[] {
-    return [...this.#members].filter(({ keys }) => names.some((name) => keys.has(name)));
+    const attempt = this.#attempt!;
+    return [...this.#members].filter((one) => names.some((name) => attempt.isUsedBy(one, name)));
   }
 
   /** Without a failure, the member waits for another group. */
@@ -273,9 +281,12 @@ export class Group {
 
   /** Most members can commit without the key. Among many keys, some would refuse every attempt. */
   #onRefused(attempt: Attempt, index: number): void {
-    attempt.skipped.push(attempt.names[index]!);
+    const name = attempt.names[index]!;
+    attempt.skipped.push(name);
     if (2 * this.#usersOf(attempt.skipped).length <= this.#members.size)
       this.#continueLocking(attempt);
+    // The next attempt cannot wait for an entry either.
+    else if (attempt.headOf(name) !== undefined) this.#abort(attempt, stepRetryMs);
     else {
       this.#lockOrder.recordRefusedAttempt();
       this.#abort(attempt);
@@ -296,12 +307,20 @@ export class Group {
     if (skipped.length > 0) {
       attempt.keys = keys.filter((_, index) => locked.has(names[index]!));
       attempt.names = names.filter((name) => locked.has(name));
-      for (const member of this.#usersOf(skipped)) {
+      for (const member of this.#usersOf(skipped.splice(0))) {
         if (++member.skippedCount >= skipsMax) member.groupSizeMax = 1;
         this.#exclude(member, undefined);
       }
     }
-    this.#evaluate(attempt);
+    if (attempt.addEntries(this.#members).length > 0) this.#lockEntries(attempt);
+    else this.#evaluate(attempt);
+  }
+
+  #lockEntries(attempt: Attempt): void {
+    attempt.requestedCount = attempt.names.length;
+    attempt.stallsAt = this.#deps.now() + peerTimeoutMs;
+    for (let index = attempt.locked.size; index < attempt.names.length; index++)
+      this.#lock(attempt, index, false);
   }
 
   /** Keeps the oldest members whose values fit in one group, and requests their locks again. */
@@ -310,9 +329,10 @@ export class Group {
     const needed = new Set<string>();
     let freeBytes = transactionLimits.valueBytes - attempt.oldValueBytes;
     for (const member of this.#members) {
-      const added = member.names.filter((name) => large.has(name) && !needed.has(name));
+      const own = attempt.namesOf(member);
+      const added = own.filter((name) => large.has(name) && !needed.has(name));
       const addedBytes = attempt.valueBytesOf(added);
-      const refusal = checkValueBytes("old", attempt.valueBytesOf(member.names));
+      const refusal = checkValueBytes("old", attempt.valueBytesOf(own));
       if (refusal !== undefined) this.#exclude(member, refusal);
       else if (added.length > 0 && needed.size > 0 && addedBytes > freeBytes) {
         member.groupSizeMax = Math.ceil(transactionLimits.valueBytes / addedBytes);
@@ -341,11 +361,11 @@ export class Group {
     const name = attempt.names[index]!;
     for (const member of this.#members) {
       const hasTime = this.#hasTime(member.lockDeadlineAt);
-      if (hasTime && (mayTryAgain(failure) || !member.keys.has(name))) continue;
+      if (hasTime && (mayTryAgain(failure) || !attempt.isUsedBy(member, name))) continue;
       // A step that times out after other transactions have used up most of the time is no outage.
       const isShort = !hasTime && timeoutMs < member.command.deadlineMs / 2;
       const isContended = failure.code === "CONFLICT" || (isShort && this.#hasWaited(member));
-      const refusal = hasTime ? member.checkStalled([name]) : undefined;
+      const refusal = hasTime ? member.checkStalled([attempt.headOf(name) ?? name]) : undefined;
       this.#exclude(
         member,
         refusal ?? (isContended ? keysHeldFailure(member) : notApplied(failure)),
@@ -373,7 +393,7 @@ export class Group {
   #onTooLarge(attempt: Attempt, refusal: Failed): void {
     const members = [...this.#members];
     const tooLarge = members.filter(
-      ({ names }) => attempt.valueBytesOf(names) > transactionLimits.valueBytes,
+      (member) => attempt.valueBytesOf(attempt.namesOf(member)) > transactionLimits.valueBytes,
     );
     const keptCount = tooLarge.length > 0 ? members.length : Math.ceil(members.length / 2);
     for (const member of tooLarge) this.#exclude(member, refusal);

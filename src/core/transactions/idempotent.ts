@@ -1,5 +1,6 @@
 /** Evaluates a transaction that has an idempotency key (updates/idempotency.ts). Has no effects. */
 
+import { assert } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import { toMapKey } from "../base/key.ts";
@@ -63,7 +64,8 @@ function applyKeyWrite(
   const name = toMapKey(key);
   const { state, revision, nextVersion } = keys.get(name)!;
   const context = { now, bucketTtlMs, version: () => revision, add: addToDecimal };
-  const outcome = applyUpdate(state, update!, context);
+  assert(update !== undefined && update.kind !== "append", "a write of one key has one update");
+  const outcome = applyUpdate(state, update, context);
   if (outcome.kind === "failed") return { ...outcome, index: 0 };
   const written = new Map(outcome.state === state ? [] : [[name, outcome.state]]);
   const version = written.size > 0 ? nextVersion : undefined;

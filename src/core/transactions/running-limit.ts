@@ -11,13 +11,13 @@ const costMax = 1_024;
 /** Values of this size cost as much as a key. */
 const bytesPerKey = 4 << 10;
 
-export function hasLargeValues({ names, valueBytes }: Transaction): boolean {
-  return valueBytes > names.length * bytesPerKey;
+export function hasLargeValues({ keyCount, valueBytes }: Transaction): boolean {
+  return valueBytes > keyCount * bytesPerKey;
 }
 
 /** At most a quarter of the limit, so that one transaction that waits for a lock blocks no other. */
-export function costOf({ names, valueBytes }: Transaction): number {
-  return Math.max(names.length, Math.min(costMax / 4, Math.ceil(valueBytes / bytesPerKey)));
+export function costOf({ keyCount, valueBytes }: Transaction): number {
+  return Math.max(keyCount, Math.min(costMax / 4, Math.ceil(valueBytes / bytesPerKey)));
 }
 
 export class RunningLimit {

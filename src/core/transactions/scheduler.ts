@@ -80,7 +80,7 @@ export class Scheduler implements GroupScheduler {
   add(transaction: Transaction): void {
     const isReady = this.#mayTakeKeys(transaction, transaction);
     if (isReady && !this.isSaturatedFor(transaction) && this.#hasRoomFor(transaction)) {
-      this.#start(transaction, [transaction], transaction.names.length);
+      this.#start(transaction, [transaction], transaction.keyCount);
       return;
     }
     const isLight = isReady && this.#callers.isLight(transaction.caller);
@@ -189,13 +189,13 @@ export class Scheduler implements GroupScheduler {
   }
 
   #enqueue(transaction: Transaction): void {
-    const { names, groupSizeMax, operationCount, partCount } = transaction;
+    const { names, groupSizeMax, operationCount, partCount, appendCount } = transaction;
     const newNames = names.filter((name) => !this.#backlogs.has(name));
     const share = Math.max(
       1 / groupSizeMax,
       partCount / groupTransactionsMax,
       Math.min(1, operationCount / groupOperationsMax),
-      newNames.length / groupKeysMaxFor(names.length),
+      (newNames.length + appendCount) / groupKeysMaxFor(transaction.keyCount),
     );
     for (const name of newNames) this.#backlogs.set(name, new Backlog());
     for (const name of names) this.#backlogs.get(name)!.add(transaction, share);
@@ -303,14 +303,14 @@ export class Scheduler implements GroupScheduler {
   #startGroupOf(first: Transaction): void {
     const [members, names] = [[first], new Set(first.names)];
     const stalled = this.#stalledNamesOf(first);
-    const keysMax = Math.min(groupKeysMaxFor(first.names.length), this.#limitOf(first).freeCost);
-    let { groupSizeMax, operationCount, partCount } = first;
+    const keysMax = Math.min(groupKeysMaxFor(first.keyCount), this.#limitOf(first).freeCost);
+    let { groupSizeMax, operationCount, partCount, appendCount } = first;
     const fits = (other: Transaction): boolean =>
       members.length < other.groupSizeMax &&
       partCount + other.partCount <= groupTransactionsMax &&
       operationCount + other.operationCount <= groupOperationsMax &&
       other.names.reduce((count, name) => count + Number(!names.has(name)), names.size) <=
-        keysMax &&
+        keysMax - appendCount - other.appendCount &&
       this.#stalledNamesOf(other).length === stalled.length &&
       stalled.every((name) => other.keys.has(name)) &&
       this.#mayTakeKeys(other, first);
@@ -327,6 +327,7 @@ export class Scheduler implements GroupScheduler {
           for (const one of other.names) names.add(one);
           groupSizeMax = Math.min(groupSizeMax, other.groupSizeMax);
           partCount += other.partCount;
+          appendCount += other.appendCount;
           operationCount += other.operationCount;
         }
       }
@@ -334,7 +335,7 @@ export class Scheduler implements GroupScheduler {
     this.#start(
       first,
       members.sort(byArrival),
-      names.size,
+      names.size + appendCount,
       stalled.length > 0 ? stalled : [...names],
     );
   }

@@ -7,6 +7,7 @@ import type { CallerId, Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { commitMarginMsMax } from "../base/timeouts.ts";
 import type { AtomicCommand, Result, ResultCallback } from "../commands.ts";
+import { appendCountOf, isAppend } from "../updates/append.ts";
 import { valueBytesIn } from "../updates/atomic.ts";
 import { splitIntoParts } from "../updates/atomic-batch.ts";
 
@@ -20,6 +21,8 @@ export class Transaction {
   /** By the result of `toMapKey`. */
   readonly keys = new Map<string, Key>();
   readonly names: readonly string[];
+  /** Each append needs one more key, its entry, which is known only once its log's head is locked. */
+  readonly appendCount: number;
   /** The number of versions that it needs from each lock. Over 1 only for a batch. */
   readonly partCount: number;
   /** The number of operations or Redis commands. */
@@ -47,6 +50,7 @@ export class Transaction {
     const responseKey = responseKeyOf(command);
     if (responseKey !== undefined) this.keys.set(toMapKey(responseKey), responseKey);
     this.names = [...this.keys.keys()];
+    this.appendCount = appendCountOf(operations);
     this.partCount = command.partSizes?.length ?? 1;
     this.operationCount =
       redis?.update.transactions.reduce((sum, { commands }) => sum + commands.length, 0) ??
@@ -58,6 +62,14 @@ export class Transaction {
     this.deadlineAt = now + deadlineMs;
     this.lockDeadlineAt = this.deadlineAt - Math.min(commitMarginMsMax, deadlineMs / 5);
     this.#answer = answer;
+  }
+
+  get keyCount(): number {
+    return this.names.length + this.appendCount;
+  }
+
+  appendsTo(headName: string): boolean {
+    return this.command.operations.some((one) => isAppend(one) && toMapKey(one.key) === headName);
   }
 
   /**

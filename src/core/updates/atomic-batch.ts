@@ -6,6 +6,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import { toMapKey } from "../base/key.ts";
 import { groupKeysMax, groupOperationsMax, groupTransactionsMax } from "../base/limits.ts";
 import { earlierKeyVersion } from "../versions/ballots.ts";
+import { isAppend, nextEntriesOf } from "./append.ts";
 import {
   type AppliedOperations,
   applyOperations,
@@ -13,7 +14,7 @@ import {
   checkTransactionSize,
   checkValueBytes,
   type KeyOperation,
-  keysOf,
+  keyCountOf,
   noResult,
   type OperationResult,
   oldValueBytesIn,
@@ -52,7 +53,7 @@ export function checkBatchSize(
     const problem = `the batch has ${operations.length} operations, but its parts have ${total}`;
     return failed("INVALID_ARGUMENT", problem);
   }
-  const keyCount = total > groupKeysMax ? keysOf(operations).length : 0;
+  const keyCount = 2 * total > groupKeysMax ? keyCountOf(operations) : 0;
   let refusal =
     checkCount("transactions", partSizes.length, groupTransactionsMax) ??
     checkCount("operations", total, groupOperationsMax) ??
@@ -83,18 +84,19 @@ export function applyParts(
   const results: OperationResult[] = [];
   const keysAfterEarlierParts = (part: readonly KeyOperation[], laterCount: number) => {
     const partKeys = new Map<string, LockedKey>();
-    for (const { key } of part) {
-      const name = toMapKey(key);
-      if (partKeys.has(name)) continue;
-      const locked = keys.get(name)!;
+    const add = (name: string): void => {
+      const locked = keys.get(name);
+      if (locked === undefined || partKeys.has(name)) return;
       const state = written.get(name) ?? locked.state;
       const revision = versions.get(name) ?? locked.revision;
       const nextVersion = earlierKeyVersion(locked.nextVersion, laterCount);
       partKeys.set(name, { ...locked, state, revision, nextVersion });
-    }
+    };
+    for (const { key } of part) add(toMapKey(key));
+    for (const { name } of nextEntriesOf(part, (head) => partKeys.get(head)?.state)) add(name);
     return partKeys;
   };
-  const isDisjoint = operations.length === keys.size;
+  const isDisjoint = operations.length === keys.size && !operations.some(isAppend);
   const failures = splitIntoParts(operations, partSizes).map((part, index) => {
     const partKeys = isDisjoint ? keys : keysAfterEarlierParts(part, partSizes.length - 1 - index);
     const outcome =

@@ -18,7 +18,11 @@ export type Update =
   | { readonly kind: "delete"; readonly condition: Condition | undefined }
   | ({ readonly kind: "increment"; readonly by: number } & KeptExpiry)
   /** `fields` is the text of a JSON object. A field that is null is removed. */
-  | ({ readonly kind: "patch"; readonly fields: Uint8Array } & KeptExpiry)
+  | ({
+      readonly kind: "patch";
+      readonly fields: Uint8Array;
+      readonly condition?: Condition | undefined;
+    } & KeptExpiry)
   /** `ttlMs` 0 removes the expiry. */
   | { readonly kind: "expire"; readonly ttlMs: number };
 
@@ -160,7 +164,7 @@ export function keepsExpiry(
 
 /** Any update that is not an `Update`, such as that of Redis commands. */
 interface OtherUpdate {
-  readonly kind: "redis" | "lock" | "decide" | "unlock" | "read" | "resolve";
+  readonly kind: "append" | "redis" | "lock" | "decide" | "unlock" | "read" | "resolve";
 }
 
 export function isValueUpdate(update: Update | OtherUpdate): update is Update {
@@ -168,7 +172,8 @@ export function isValueUpdate(update: Update | OtherUpdate): update is Update {
 }
 
 export function conditionOf(update: Update | OtherUpdate): Condition | undefined {
-  return update.kind === "set" || update.kind === "delete" ? update.condition : undefined;
+  const hasCondition = update.kind === "set" || update.kind === "delete" || update.kind === "patch";
+  return hasCondition ? update.condition : undefined;
 }
 
 /**

@@ -1,0 +1,157 @@
+/** Implements `readLog`. A follower watches the log's head, and reads the new entries after each event. */
+
+import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
+import { sleep } from "../../../native-free-engine/base/real-timers.ts";
+import { type ValueCodec, viewCodec } from "../../../native-free-engine/base/value-encoding.ts";
+import { checkedKey } from "../../calls/arguments.ts";
+import {
+  checkedEntryNumber,
+  checkedLastNumber,
+  type LogEntry,
+  type LogRange,
+  logPages,
+  ordinaryLogError,
+  type ScanRange,
+} from "../../calls/log.ts";
+import { throwIfFailed } from "../../calls/transaction-operations.ts";
+import { backoffMs, withJitter } from "../../core/base/backoff.ts";
+import type { Key } from "../../core/base/key.ts";
+import { checkLogName } from "../../core/updates/append.ts";
+import { invalidArgument, isClusterError } from "../../errors.ts";
+import type { BytesInput } from "../api.ts";
+import {
+  checkedFlag,
+  checkedLimit,
+  checkedOptionalTimeout,
+  checkedSignal,
+} from "../convert/input.ts";
+import { abortedError } from "../dispatch/call.ts";
+import type { KeyScope } from "../keys/key-scope.ts";
+import { toScanSpec, waitForEarlierWrites } from "../listings/scan.ts";
+import { keyOrderPages } from "../listings/scan-pages.ts";
+import type { CallLimits } from "../queue/call-queue.ts";
+import type { LogReader, ReadLogOptions } from "../transaction-api.ts";
+
+type Step = IteratorResult<[number, unknown], undefined>;
+
+/** The errors that a follower outlasts. */
+const outageCodes: ReadonlySet<string> = new Set([
+  "CONFLICT",
+  "CONNECTION_LOST",
+  "DISK_FULL",
+  "NOT_READY",
+  "NO_ENDPOINT",
+  "OVERLOADED",
+  "QUORUM_UNAVAILABLE",
+  "READ_TIMEOUT",
+]);
+const retryMsMin = 50;
+const retryMsMax = 1_000;
+
+export class ClientLogReader
+  implements LogReader<unknown>, AsyncIterator<[number, unknown], undefined>
+{
+  readonly #scope: KeyScope;
+  readonly #head: Key;
+  readonly #codec: ValueCodec;
+  readonly #limits: CallLimits;
+  readonly #items: AsyncGenerator<[number, unknown], undefined>;
+  /** The entries that are still to be fetched. */
+  #range: LogRange;
+  /** Ends a follower's wait for the next event. */
+  #stopWaiting: (() => unknown) | undefined;
+  #hasReturned = false;
+
+  constructor(scope: KeyScope, log: BytesInput, options: ReadLogOptions, codec: ValueCodec) {
+    this.#scope = scope;
+    this.#head = checkedKey(scope.bucket, scope.prefix.add(log));
+    throwIfFailed(checkLogName(this.#head.bytes));
+    this.#codec = codec;
+    this.#limits = {
+      timeoutMs: checkedOptionalTimeout(options.timeoutMs),
+      signal: checkedSignal(options.signal),
+    };
+    this.#range = {
+      after: checkedEntryNumber("after", options.after, 0),
+      before: checkedEntryNumber("before", options.before, Number.POSITIVE_INFINITY),
+      reverse: checkedFlag("reverse", options.reverse),
+      limit: checkedLimit(options.limit),
+    };
+    const follows = checkedFlag("follow", options.follow);
+    if (follows && this.#range.reverse)
+      throw invalidArgument("follow reads in ascending order; omit reverse");
+    this.#items = this.#decode(follows ? this.#follow() : this.#readToHead());
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<Step> {
+    return this.#items.next();
+  }
+
+  /** A waiting `next` resolves with `done`. */
+  return(): Promise<Step> {
+    this.#hasReturned = true;
+    this.#stopWaiting?.();
+    return this.#items.return(undefined);
+  }
+
+  readonly toArray = (): Promise<[number, unknown][]> => Array.fromAsync(this);
+
+  async *#decode(pages: AsyncIterable<LogEntry[]>): AsyncGenerator<[number, unknown], undefined> {
+    const [codec, { signal }] = [this.#codec, this.#limits];
+    for await (const page of pages)
+      for (const { number, entry } of page) {
+        if (signal?.aborted) throw abortedError(signal, "no");
+        const { value } = entry.versions.siblings[0]!;
+        yield [number, codec.decode(codec.isText ? value : copyForCaller(value), entry.key.bytes)];
+      }
+  }
+
+  async *#readToHead(): AsyncGenerator<LogEntry[]> {
+    const [range, { deps, bucket }] = [this.#range, this.#scope];
+    if (range.limit === 0) return;
+    const head = await this.#scope.read(this.#head.bytes, this.#limits);
+    if (!this.#scope.isConsistent(head)) throw ordinaryLogError();
+    const last = checkedLastNumber(head.values, range.after);
+    const limits = this.#limits;
+    const scan: ScanRange = async function* (keys, reverse, limit) {
+      const spec = { ...toScanSpec(bucket, limits), range: keys, reverse, limit };
+      await waitForEarlierWrites(deps, spec, bucket);
+      yield* keyOrderPages(deps, spec, bucket);
+    };
+    for await (const page of logPages(this.#head, range, last, scan)) {
+      const limit = this.#range.limit - page.length;
+      this.#range = { ...range, after: page.at(-1)!.number, limit };
+      yield page;
+    }
+    this.#range = { ...this.#range, after: last };
+  }
+
+  async *#follow(): AsyncGenerator<LogEntry[]> {
+    const { deps, bucket } = this.#scope;
+    const selection = { key: this.#head.bytes, signal: this.#limits.signal };
+    const encodings = { codec: viewCodec, keyEncoding: "view", asNumbers: false } as const;
+    await using watch = deps.watches.open(deps, bucket, selection, encodings);
+    this.#stopWaiting = () => watch.return();
+    // The watch starts with an event, so it reports every append that the first read misses.
+    do {
+      yield* this.#readThroughOutage();
+      const { after, before, limit } = this.#range;
+      if (limit === 0 || after >= before - 1) return;
+    } while (!(await watch.next()).done);
+  }
+
+  async *#readThroughOutage(): AsyncGenerator<LogEntry[]> {
+    for (let failures = 0; !this.#hasReturned; failures++) {
+      try {
+        return yield* this.#readToHead();
+      } catch (error) {
+        if (!isClusterError(error) || !outageCodes.has(error.code)) throw error;
+      }
+      await sleep(withJitter(backoffMs(failures, retryMsMin, retryMsMax), Math.random()));
+    }
+  }
+}

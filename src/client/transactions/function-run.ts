@@ -1,0 +1,236 @@
+/**
+ * One run of a transaction function: the keys that it has read, and the writes that it has made. Its commit
+ * checks that each key is still as it was read, and then applies the writes. So the whole run takes effect at
+ * the instant of its commit, although its reads are no snapshot.
+ */
+
+import { assert } from "../../../native-free-engine/base/assert.ts";
+import { dateNow, performance } from "../../../native-free-engine/base/real-timers.ts";
+import { throwIfFailed } from "../../calls/transaction-operations.ts";
+import { type Key, toMapKey } from "../../core/base/key.ts";
+import { deadlineMsMin } from "../../core/base/limits.ts";
+import { findBucket } from "../../core/ring/buckets.ts";
+import {
+  applyAppend,
+  entrySuffixBytes,
+  headWriteFailure,
+  isAppend,
+} from "../../core/updates/append.ts";
+import {
+  checkKeyCount,
+  checkOperationCount,
+  checkValueBytes,
+  type KeyOperation,
+  valueBytesOf,
+} from "../../core/updates/atomic.ts";
+import { addToDecimal } from "../../core/updates/counter.ts";
+import { absentKey, applyUpdate, type KeyState } from "../../core/updates/update.ts";
+import { ClusterError, invalidArgument, isClusterCode } from "../../errors.ts";
+import type { Found } from "../api.ts";
+import { withKey } from "../convert/key-errors.ts";
+import { withState } from "../convert/results.ts";
+import type { KeyScope } from "../keys/key-scope.ts";
+import type { QueuedCall } from "../queue/queued-call.ts";
+
+interface Read {
+  readonly key: Key;
+  readonly result: Promise<Found>;
+  /** Set if the read succeeded while the function was running. */
+  found: Found | undefined;
+}
+
+interface Write {
+  readonly name: string;
+  readonly operation: KeyOperation;
+}
+
+/** Keys are named by the result of `toMapKey`. */
+export class FunctionRun {
+  readonly #scope: KeyScope;
+  /** The errors of failed reads. Unlike the function's own errors, they depend on no value. */
+  readonly readErrors: unknown[] = [];
+  readonly #call: QueuedCall;
+  readonly #timeLeftMs: number;
+  readonly #reads = new Map<string, Read>();
+  readonly #writes: Write[] = [];
+  /** For each written key, whether it is the head of a log that the run appends to. */
+  readonly #isHead = new Map<string, boolean>();
+  #keyCount = 0;
+  #oldBytes = 0;
+  #newBytes = 0;
+  #pendingReadCount = 0;
+  #readingSince = 0;
+  #endedReadingMs = 0;
+  #hasEnded = false;
+
+  constructor(scope: KeyScope, call: QueuedCall, timeLeftMs: number) {
+    this.#scope = scope;
+    this.#call = call;
+    this.#timeLeftMs = timeLeftMs;
+  }
+
+  /** The time for which at least one read was pending. */
+  get readingMs(): number {
+    const runningMs = this.#pendingReadCount > 0 ? performance.now() - this.#readingSince : 0;
+    return this.#endedReadingMs + runningMs;
+  }
+
+  /** The keys that the function has both read and written. */
+  get changedNames(): string[] {
+    return [...this.#isHead.keys()].filter((name) => this.#reads.get(name)?.found !== undefined);
+  }
+
+  /** Returns the commit's operations: a check of each read, and then the writes. */
+  end(): KeyOperation[] {
+    this.#hasEnded = true;
+    const operations: KeyOperation[] = [];
+    for (const { key, found } of this.#reads.values()) {
+      if (found === undefined) continue;
+      const { version } = found;
+      const condition =
+        version === undefined
+          ? ({ kind: "absent" } as const)
+          : ({ kind: "version", versions: [version] } as const);
+      operations.push({ key, update: undefined, condition });
+    }
+    for (const { operation } of this.#writes) operations.push(operation);
+    return operations;
+  }
+
+  checkIsRunning(): void {
+    if (!this.#hasEnded) return;
+    const problem = "tx was used after its transaction function had ended";
+    throw invalidArgument(`${problem}; await all work on tx inside the function`);
+  }
+
+  /** Throws if reading all the keys would exceed a limit, so that `getMany` then reads none. */
+  checkRoomFor(keys: readonly Key[]): void {
+    const unread = [...new Set(keys.map(toMapKey))].filter((name) => !this.#reads.has(name));
+    this.#checkRoom(unread.filter((name) => !this.#isHead.has(name)).length, unread.length);
+  }
+
+  /** Returns the key's stored bytes, as changed by the writes that the function has made so far. */
+  read(key: Key): Promise<Found> {
+    const name = toMapKey(key);
+    const stored = this.#readOnce(key, name);
+    const headName = name.slice(0, -entrySuffixBytes);
+    // The head's number decides whether the key is an entry that the run has appended.
+    const mayBeEntry = this.#isHead.get(headName) === true && /\/\d{16}$/.test(name);
+    if (!mayBeEntry && !this.#isHead.has(name)) return stored;
+    const writes = this.#writes.filter(
+      (one) => one.name === name || (mayBeEntry && one.name === headName),
+    );
+    const head = writes.find((one) => one.name === headName)?.operation.key;
+    return Promise.all([stored, head && this.#readOnce(head, headName)]).then(([found, ofHead]) => {
+      const states = new Map([[name, stateOf(found)]]);
+      if (ofHead !== undefined) states.set(headName, stateOf(ofHead));
+      const before = states.get(name);
+      for (const write of writes)
+        this.#apply(write, states, () => (states.get(name) === before ? found.version : undefined));
+      return states.get(name) === before ? found : withState(found, states.get(name)!);
+    });
+  }
+
+  write(operation: KeyOperation): void {
+    const name = toMapKey(operation.key);
+    const appends = isAppend(operation);
+    if (this.#isHead.get(name) === !appends) throwIfFailed(headWriteFailure());
+    const addedKeyCount =
+      Number(!this.#isHead.has(name) && !this.#reads.has(name)) + Number(appends);
+    const newBytes = this.#newBytes + valueBytesOf(operation);
+    this.#checkRoom(addedKeyCount, 1);
+    throwIfFailed(checkValueBytes("new", newBytes));
+    this.#keyCount += addedKeyCount;
+    this.#newBytes = newBytes;
+    this.#isHead.set(name, appends);
+    this.#writes.push({ name, operation });
+  }
+
+  #checkRoom(addedKeyCount: number, addedOperationCount: number): void {
+    const operationCount = this.#reads.size + this.#writes.length + addedOperationCount;
+    throwIfFailed(
+      checkKeyCount(this.#keyCount + addedKeyCount) ?? checkOperationCount(operationCount || 1),
+    );
+  }
+
+  #readOnce(key: Key, name: string): Promise<Found> {
+    const earlier = this.#reads.get(name);
+    if (earlier !== undefined) return earlier.result;
+    const addedKeyCount = Number(!this.#isHead.has(name));
+    this.#checkRoom(addedKeyCount, 1);
+    const { deadline, signal } = this.#call;
+    // The default timeout applies to each read, because it restarts while the read waits behind other calls.
+    const timeoutMs = deadline.isHard
+      ? Math.max(deadlineMsMin, this.#timeLeftMs - this.readingMs)
+      : undefined;
+    const result = this.#scope.read(key.bytes, { timeoutMs, signal }).then(
+      (found) => this.#onRead(name, found),
+      (error: unknown) => {
+        this.#stopReading();
+        this.#forget(name);
+        this.readErrors.push(error);
+        throw error;
+      },
+    );
+    if (this.#pendingReadCount++ === 0) this.#readingSince = performance.now();
+    this.#keyCount += addedKeyCount;
+    this.#reads.set(name, { key, result, found: undefined });
+    return result;
+  }
+
+  #onRead(name: string, found: Found): Found {
+    this.#stopReading();
+    const oldBytes = this.#oldBytes + (found.values[0]?.length ?? 0);
+    const refusal = checkValueBytes("old", oldBytes);
+    if (refusal !== undefined) this.#forget(name);
+    throwIfFailed(refusal);
+    if (!this.#scope.isConsistent(found)) {
+      const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
+      throw invalidArgument(`only a consistent bucket has transactions; ${remedy}`);
+    }
+    this.#oldBytes = oldBytes;
+    this.#reads.get(name)!.found = found;
+    return found;
+  }
+
+  #stopReading(): void {
+    this.#endedReadingMs = this.readingMs;
+    this.#readingSince = performance.now();
+    this.#pendingReadCount -= 1;
+  }
+
+  /** The function may catch the error of a read, and try again. */
+  #forget(name: string): void {
+    this.#reads.delete(name);
+    if (!this.#isHead.has(name)) this.#keyCount -= 1;
+  }
+
+  /** Applies a write as the commit will. A key that was not read is taken for absent. */
+  #apply(
+    { name, operation: { key, update } }: Write,
+    states: Map<string, KeyState>,
+    version: () => string | undefined,
+  ): void {
+    const { ring, wallTime = dateNow } = this.#scope.deps;
+    const state = ring();
+    const bucketTtlMs = (state && findBucket(state, key.bucket)?.ttlMs) ?? 0;
+    const context = { now: wallTime(), bucketTtlMs, version, add: addToDecimal };
+    assert(update !== undefined, "a write has an update");
+    const outcome =
+      update.kind === "append"
+        ? applyAppend(name, update, (one) => states.get(one) ?? absentKey, context)
+        : applyUpdate(states.get(name)!, update, context);
+    if (outcome.kind === "applied") states.set(name, outcome.state);
+    else if (outcome.kind === "appended")
+      states.set(name, outcome.head).set(outcome.entryName, outcome.entry);
+    else {
+      const code = isClusterCode(outcome.code) ? outcome.code : "INTERNAL";
+      throw new ClusterError(code, withKey(key.bytes, outcome.message));
+    }
+  }
+}
+
+function stateOf({ values, expiries }: Found): KeyState {
+  const expiresAt = expiries?.[0] ?? 0;
+  return { values, expiresAt: Number.isFinite(expiresAt) ? expiresAt : 0 };
+}

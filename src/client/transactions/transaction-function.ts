@@ -1,0 +1,167 @@
+/**
+ * Implements `transaction`, which is optimistic. It runs the caller's function (function-run.ts), and commits
+ * with one `atomic`. If a key has changed since the function read it, the function runs again, in its turn
+ * among the client's other transactions on that key (rerun-queues.ts).
+ */
+
+import { performance } from "../../../native-free-engine/base/real-timers.ts";
+import { toMapKey } from "../../core/base/key.ts";
+import { deadlineMsMin } from "../../core/base/limits.ts";
+import type { KeyOperation } from "../../core/updates/atomic.ts";
+import { type ClusterError, isClusterError } from "../../errors.ts";
+import { conflictError } from "../convert/key-errors.ts";
+import { keyOfName } from "../convert/key-names.ts";
+import { abortedError } from "../dispatch/call.ts";
+import type { KeyScope } from "../keys/key-scope.ts";
+import type { CallLimits } from "../queue/call-queue.ts";
+import type { QueuedCall, Task } from "../queue/queued-call.ts";
+import { keylessLane } from "../timing/lane.ts";
+import { contentionBackoffMs } from "../updates/read-then-write.ts";
+import { queueOperations, withKeyOfOperation } from "./atomic.ts";
+import { FunctionRun } from "./function-run.ts";
+import type { Turn } from "./rerun-queues.ts";
+import { TransactionHandle } from "./transaction-handle.ts";
+
+export type TransactionFunction = (tx: TransactionHandle) => unknown;
+
+/** `name` is that of the key which has changed, or for which other functions are waiting. */
+type RunOutcome =
+  | { readonly kind: "done"; readonly result: unknown }
+  | { readonly kind: "conflict"; readonly name: string };
+
+/** The errors of a request that got too little of the timeout. */
+const timeoutCodes: ReadonlySet<string> = new Set([
+  "OVERLOADED",
+  "QUORUM_UNAVAILABLE",
+  "READ_TIMEOUT",
+  "WRITE_TIMEOUT",
+]);
+
+/** Runs as one queued call without keys, so that the `close` of a database waits for its commit. */
+export function runTransaction(
+  scope: KeyScope,
+  fn: TransactionFunction,
+  limits: CallLimits,
+): Promise<unknown> {
+  const spec = { keys: undefined, access: "read", lane: keylessLane, bytes: 0, limits } as const;
+  return scope.deps.queue.run(spec, new FunctionTask(scope, fn));
+}
+
+class FunctionTask implements Task {
+  readonly #scope: KeyScope;
+  readonly #fn: TransactionFunction;
+  #turn: Turn | undefined;
+  #conflictName: string | undefined;
+  /** The time that was left at the start of the latest run. */
+  #timeLeftMs = 0;
+
+  constructor(scope: KeyScope, fn: TransactionFunction) {
+    this.#scope = scope;
+    this.#fn = fn;
+  }
+
+  async run(call: QueuedCall): Promise<unknown> {
+    const { queue, reruns } = this.#scope.deps;
+    const { deadline, signal } = call;
+    try {
+      for (let rerunCount = 0; ; rerunCount++) {
+        const startedAt = performance.now();
+        const outcome = await this.#runOnce(call);
+        if (outcome.kind === "done") {
+          this.#turn?.end(queue.time);
+          return outcome.result;
+        }
+        const { name } = outcome;
+        this.#conflictName = name;
+        if (!this.#turn?.renew(name)) this.#turn?.end();
+        // The first run may have waited behind a burst, which the default timeout does not count.
+        if (rerunCount === 0) deadline.restart();
+        else {
+          const roundMs = performance.now() - startedAt;
+          const ms = contentionBackoffMs(roundMs, rerunCount, deadline.timeoutMs);
+          // The turn lasts meanwhile, or the next function would meet the same other client.
+          await queue.sleep(call, Math.min(ms, deadline.remainingMs()));
+        }
+        if (!this.#turn?.renew(name)) this.#turn = await reruns.waitForTurn(name, call);
+        if (signal?.aborted) throw abortedError(signal, "no");
+        if (this.#turn === undefined || deadline.remainingMs() <= deadlineMsMin)
+          throw this.#timeoutError(undefined);
+      }
+    } finally {
+      this.#turn?.end();
+    }
+  }
+
+  async #runOnce(call: QueuedCall): Promise<RunOutcome> {
+    const { queue, reruns } = this.#scope.deps;
+    this.#timeLeftMs = call.deadline.remainingMs();
+    const run = new FunctionRun(this.#scope, call, this.#timeLeftMs);
+    let result: unknown;
+    let thrown: { readonly error: unknown } | undefined;
+    try {
+      const tx = new TransactionHandle(run, this.#scope);
+      result = await queue.runUntimed(
+        call,
+        () => this.#fn(tx),
+        () => run.readingMs,
+      );
+    } catch (error) {
+      thrown = { error };
+    }
+    let operations = run.end();
+    if (thrown !== undefined) {
+      if (run.readErrors.includes(thrown.error)) throw this.#explain(thrown.error, call);
+      operations = operations.filter(({ update }) => update === undefined);
+    } else if (this.#conflictName === undefined && !reruns.isEmpty) {
+      // This commit would fail the function whose turn it is.
+      const name = run.changedNames.find((one) => reruns.has(one));
+      if (name !== undefined) return { kind: "conflict", name };
+    }
+    // A single read shows a state that existed. Several reads may not.
+    if (operations.length > 1 || operations[0]?.update !== undefined) {
+      const name = await this.#commit(call, operations);
+      if (name !== undefined) return { kind: "conflict", name };
+    }
+    if (thrown !== undefined) throw thrown.error;
+    return { kind: "done", result };
+  }
+
+  /** Returns the name of a key that has changed since it was read. */
+  async #commit(
+    call: QueuedCall,
+    operations: readonly KeyOperation[],
+  ): Promise<string | undefined> {
+    const { deadline, signal } = call;
+    try {
+      // Any reply restarts a waiting call's default timeout. With a shared one, conflicts would never end.
+      const hardDeadline = deadline.isHard ? deadline : undefined;
+      await queueOperations(this.#scope.deps, operations, { signal }, hardDeadline);
+      return undefined;
+    } catch (error) {
+      // The transaction has committed, and its results are unused.
+      if (isClusterError(error, "RESULT_TOO_LARGE")) return undefined;
+      const isRefused = isClusterError(error, "PRECONDITION_FAILED") && error.applied === "no";
+      const failed = isRefused ? operations[error.index ?? -1] : undefined;
+      if (failed?.condition !== undefined) return toMapKey(failed.key);
+      throw this.#explain(withKeyOfOperation(error, operations), call);
+    }
+  }
+
+  /** A request that times out after conflicts have used up most of the time is no outage. */
+  #explain(error: unknown, { deadline }: QueuedCall): unknown {
+    if (this.#conflictName === undefined || !deadline.isHard || !isClusterError(error))
+      return error;
+    const isTimeout = error.applied === "no" && timeoutCodes.has(error.code);
+    return isTimeout && this.#timeLeftMs < deadline.timeoutMs / 2
+      ? this.#timeoutError(error)
+      : error;
+  }
+
+  #timeoutError(cause: unknown): ClusterError {
+    const problem =
+      "other writes changed the key after every read of the transaction until the timeout";
+    const remedy = "raise timeoutMs, or change a busy key with increment, patch, append or modify";
+    const { bytes } = keyOfName(this.#scope.bucket, this.#conflictName!);
+    return conflictError(bytes, `${problem}; ${remedy}`, cause === undefined ? {} : { cause });
+  }
+}

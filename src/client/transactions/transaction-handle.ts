@@ -1,0 +1,120 @@
+/** Implements the `tx` of a transaction function: converts keys and values for one view. */
+
+import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
+import { describeType } from "../../../native-free-engine/base/text.ts";
+import { checkedKey } from "../../calls/arguments.ts";
+import type { Key } from "../../core/base/key.ts";
+import { invalidArgument, invalidType } from "../../errors.ts";
+import type { BytesInput, EncodingOption, Found, NumberOption } from "../api.ts";
+import {
+  checkedCodec,
+  checkedKeyList,
+  checkOptions,
+  copyOptions,
+  readsNumbers,
+} from "../convert/input.ts";
+import { decodeFound, numberFound } from "../convert/results.ts";
+import { type KeyScope, scopeKey } from "../keys/key-scope.ts";
+import type { FunctionRun } from "./function-run.ts";
+import { encodeOperation, type OperationInput } from "./operations.ts";
+
+type ReadOptions = Partial<EncodingOption & NumberOption>;
+type WriteType = Exclude<OperationInput["type"], "get" | "check">;
+
+export class TransactionHandle {
+  readonly #run: FunctionRun;
+  readonly #scope: KeyScope;
+
+  constructor(run: FunctionRun, scope: KeyScope) {
+    this.#run = run;
+    this.#scope = scope;
+  }
+
+  async get(key: BytesInput, options: ReadOptions = {}): Promise<Found<unknown>> {
+    checkOptions("tx.get", options);
+    const decode = this.#decoderFor(options);
+    return decode(await this.#run.read(this.#keyOf(key)), key);
+  }
+
+  async getMany(
+    inputs: readonly BytesInput[],
+    options: ReadOptions = {},
+  ): Promise<Found<unknown>[]> {
+    checkOptions("tx.getMany", options);
+    this.#run.checkIsRunning();
+    const decode = this.#decoderFor(options);
+    const list = checkedKeyList(inputs);
+    const keys = list.map((input) => this.#keyOf(input));
+    this.#run.checkRoomFor(keys);
+    const results = await Promise.all(keys.map((key) => this.#run.read(key)));
+    return results.map((found, index) => decode(found, list[index]!));
+  }
+
+  async has(key: BytesInput): Promise<boolean> {
+    return (await this.#run.read(this.#keyOf(key))).values.length > 0;
+  }
+
+  set(key: BytesInput, value: unknown, options?: object): void {
+    this.#write({ type: "set", key, value }, options);
+  }
+
+  delete(key: BytesInput, options?: object): void {
+    this.#write({ type: "delete", key }, options);
+  }
+
+  increment(key: BytesInput, by?: number, options?: object): void {
+    this.#write({ type: "increment", key, by }, options);
+  }
+
+  patch(key: BytesInput, fields: Record<string, unknown>, options?: object): void {
+    this.#write({ type: "patch", key, fields }, options);
+  }
+
+  expire(key: BytesInput, ttlMs: number): void {
+    this.#write({ type: "expire", key, ttlMs }, undefined);
+  }
+
+  append(log: BytesInput, value: unknown, options?: object): void {
+    this.#write({ type: "append", key: log, value }, options);
+  }
+
+  with(view: { readonly [scopeKey]?: KeyScope } | undefined): TransactionHandle {
+    this.#run.checkIsRunning();
+    const [own, scope] = [this.#scope, view?.[scopeKey]];
+    if (scope === undefined)
+      throw invalidType(`tx.with takes the result of prefix(), got ${describeType(view)}`);
+    if (scope.deps.queue === own.deps.queue && scope.bucket === own.bucket)
+      return new TransactionHandle(this.#run, scope);
+    const other =
+      scope.deps.queue === own.deps.queue
+        ? `bucket ${JSON.stringify(scope.bucket)}`
+        : "another database";
+    const problem = `the view is of ${other}, but the transaction is in bucket ${JSON.stringify(own.bucket)}`;
+    throw invalidArgument(
+      `${problem}; keep keys that change together in one bucket, under different prefixes`,
+    );
+  }
+
+  #write(input: OperationInput & { type: WriteType }, options: object | undefined): void {
+    this.#run.checkIsRunning();
+    if (options !== undefined && input.type !== "expire") {
+      checkOptions(`tx.${input.type}`, options);
+      Object.assign(input, copyOptions(options));
+    }
+    this.#run.write(encodeOperation(this.#scope, input, this.#scope.codec));
+  }
+
+  #keyOf(input: BytesInput): Key {
+    this.#run.checkIsRunning();
+    return checkedKey(this.#scope.bucket, this.#scope.prefix.add(input));
+  }
+
+  /** Each call decodes its own copy, so a function that changes a result does not change a repeated read. */
+  #decoderFor(options: ReadOptions): (found: Found, key: BytesInput) => Found<unknown> {
+    if (readsNumbers(options)) return numberFound;
+    const codec = checkedCodec(options.valueEncoding, this.#scope.codec);
+    const decode = (bytes: Uint8Array, key: BytesInput) => codec.decode(copyForCaller(bytes), key);
+    const copying = codec.isText ? codec : { ...codec, decode };
+    return (found, key) => decodeFound(found, copying, key);
+  }
+}

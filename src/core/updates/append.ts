@@ -1,0 +1,152 @@
+/**
+ * A log is ordinary keys of a consistent bucket. Its head is a counter under the log's name. An append
+ * adds 1 to the head, and stores its value in the entry of that number, in one transaction.
+ *
+ * Example: the key `outbox` holds 41. An append stores 42 there, and its value in the key
+ * `outbox/0000000000000042`. The coordinator learns that key only once it has locked the head.
+ */
+
+import { type Failed, failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import { type Key, keyOf, toMapKey } from "../base/key.ts";
+import { keyBytesMax } from "../base/limits.ts";
+import type { KeyOperation } from "./atomic.ts";
+import { encodeDecimal, numberOf } from "./counter.ts";
+import { applyUpdate, type KeyState, type UpdateContext } from "./update.ts";
+
+/** An operation on a log's head. The expiry is that of the entry, as in a `set`. */
+export interface Append {
+  readonly kind: "append";
+  readonly value: Uint8Array;
+  readonly ttlMs: number | undefined;
+  readonly expiresAt: Millis | undefined;
+}
+
+/** The entry that an append would write. */
+export interface NextEntry {
+  /** The result of `toMapKey` for the entry. */
+  readonly name: string;
+  readonly head: Key;
+  readonly number: number;
+}
+
+/** The new states of the head and of the entry. */
+export interface Appended {
+  readonly kind: "appended";
+  readonly head: KeyState;
+  readonly entry: KeyState;
+  readonly entryName: string;
+  readonly number: number;
+}
+
+type StateOf = (name: string) => KeyState | undefined;
+
+/** Every safe integer has at most this many digits, so the keys of entries sort by number. */
+const numberDigits = 16;
+export const entrySuffixBytes = 1 + numberDigits;
+export const logNameBytesMax = keyBytesMax - entrySuffixBytes;
+
+/** The text that follows the log's name in the key of an entry. */
+export function entrySuffixOf(number: number): string {
+  return `/${String(number).padStart(numberDigits, "0")}`;
+}
+
+export function entryKeyOf(head: Key, number: number): Key {
+  const suffix = entrySuffixOf(number);
+  const bytes = new Uint8Array(head.bytes.length + entrySuffixBytes);
+  bytes.set(head.bytes);
+  for (let i = 0; i < entrySuffixBytes; i++) bytes[head.bytes.length + i] = suffix.charCodeAt(i);
+  return keyOf(head.bucket, bytes);
+}
+
+export function isAppend({ update }: KeyOperation): boolean {
+  return update?.kind === "append";
+}
+
+export function appendCountOf(operations: readonly KeyOperation[]): number {
+  let count = 0;
+  for (const operation of operations) if (isAppend(operation)) count += 1;
+  return count;
+}
+
+export function checkLogName({ length }: Uint8Array): Failed | undefined {
+  if (length <= logNameBytesMax) return undefined;
+  const problem = `the log's name is ${length} bytes, over the limit of ${logNameBytesMax}`;
+  return failed("KEY_TOO_LARGE", `${problem}; use a shorter name`);
+}
+
+/**
+ * Returns the index at which the operations have both appended to a log and otherwise written its head.
+ * The keys of the entries would then be unknown before the evaluation.
+ */
+export function findHeadWrite(operations: readonly KeyOperation[]): number | undefined {
+  if (!operations.some(isAppend)) return undefined;
+  const isLog = new Map<string, boolean>();
+  for (const [index, operation] of operations.entries()) {
+    if (operation.update === undefined) continue;
+    const name = toMapKey(operation.key);
+    if (isLog.get(name) === !isAppend(operation)) return index;
+    isLog.set(name, isAppend(operation));
+  }
+  return undefined;
+}
+
+export function headWriteFailure(): Failed {
+  const problem = "a transaction cannot both append to a log and write its head";
+  return failed("INVALID_ARGUMENT", `${problem}; use two transactions`);
+}
+
+/** Returns the number of a log's last entry, given the values of its head. */
+export function lastNumberOf(values: readonly Uint8Array[]): number | Failed {
+  const number = numberOf(values);
+  if (number !== undefined && number >= 0 && number < Number.MAX_SAFE_INTEGER) return number;
+  const problem = "the key with the log's name holds a value that is not an entry's number";
+  return failed("WRONG_TYPE", `${problem}; use another name for the log`);
+}
+
+/**
+ * Returns the entries that the appends write if all of them succeed, in order. `lastNumbers` holds the
+ * highest number so far of each log, so that several calls can continue one sequence.
+ */
+export function nextEntriesOf(
+  operations: readonly KeyOperation[],
+  stateOf: StateOf,
+  lastNumbers = new Map<string, number>(),
+): NextEntry[] {
+  const entries: NextEntry[] = [];
+  for (const { key: head } of operations.filter(isAppend)) {
+    const headName = toMapKey(head);
+    const last = lastNumbers.get(headName) ?? lastNumberOf(stateOf(headName)!.values);
+    if (typeof last !== "number" || last === Number.MAX_SAFE_INTEGER) continue;
+    lastNumbers.set(headName, last + 1);
+    entries.push({ name: headName + entrySuffixOf(last + 1), head, number: last + 1 });
+  }
+  return entries;
+}
+
+/** `stateOf` returns undefined for a key that is not locked. */
+export function applyAppend(
+  headName: string,
+  { value, ttlMs, expiresAt }: Append,
+  stateOf: StateOf,
+  context: UpdateContext,
+): Appended | Failed {
+  const last = lastNumberOf(stateOf(headName)!.values);
+  if (typeof last !== "number") return last;
+  const number = last + 1;
+  const entryName = headName + entrySuffixOf(number);
+  const state = stateOf(entryName);
+  // An earlier append of the transaction has written this head, as an entry of another log.
+  if (state === undefined) return headWriteFailure();
+  if (state.values.length > 0) {
+    const problem = `the log's head is at ${last}, but entry ${number} exists`;
+    const remedy = "set the key with the log's name to the number of the last entry";
+    return failed("PRECONDITION_FAILED", `${problem}; ${remedy}`);
+  }
+  const update = { kind: "set", value, ttlMs, expiresAt, condition: undefined } as const;
+  const entry = applyUpdate(state, update, context);
+  if (entry.kind === "failed") return entry;
+  // If the head expired, the numbers would start again.
+  const head = { values: [encodeDecimal(number)], expiresAt: 0 };
+  return { kind: "appended", head, entry: entry.state, entryName, number };
+}
