@@ -1,4 +1,5 @@
 /** The commands of `npm run bench`. The package contains only those of run.ts. */
+import { appsBenchmark } from "./apps/suite.ts";
 import { bulkBenchmark } from "./bulk/suite.ts";
 import { cpuBenchmark } from "./cluster/cpu/suite.ts";
 import { ycsbCommand } from "./cluster/endpoints.ts";
@@ -28,6 +29,7 @@ export const checkoutProgram: BenchProgram = {
     microBenchmark,
     openBenchmark,
     bulkBenchmark,
+    appsBenchmark,
     speedBenchmark,
     rowsBenchmark,
     faultsBenchmark,

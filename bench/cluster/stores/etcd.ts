@@ -19,7 +19,7 @@ export interface EtcdClient {
   delete(): { key(key: string): Promise<unknown> };
   watch(): { prefix(prefix: string): { create(): Promise<NodeJS.EventEmitter> } };
   readonly kv: {
-    txn(request: { success: object[] }): Promise<TxnResult>;
+    txn(request: { compare?: object[]; success: object[]; failure?: object[] }): Promise<TxnResult>;
     range(request: object): Promise<RangeResult>;
   };
   close(): void;
@@ -32,6 +32,7 @@ interface RangeResult {
 }
 
 interface TxnResult {
+  readonly succeeded: boolean;
   readonly responses: readonly {
     readonly response_range?: RangeResult;
   }[];
