@@ -58,7 +58,7 @@ export interface WatchHost {
 }
 
 /** Errors that no retry can cure. */
-const permanentCodes: ReadonlySet<string> = new Set([
+export const permanentCodes: ReadonlySet<string> = new Set([
   "AUTH_FAILED",
   "AUTH_REQUIRED",
   "BUCKET_UNKNOWN",

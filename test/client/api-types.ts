@@ -8,10 +8,13 @@ import {
   DELETE,
   type Engine,
   type Found,
+  type Keyspace,
   type NamedBucket,
+  type OrdinaryKeyspace,
   open,
   openEngine,
   resolvers,
+  type Transactional,
 } from "../../src/index.ts";
 
 interface Cart {
@@ -215,3 +218,22 @@ expectTypeOf(await open<Date>(":memory:", structured)).toEqualTypeOf<Database<Da
 expectTypeOf(await connect<Date>("localhost", structured)).toEqualTypeOf<Client<Date>>();
 expectTypeOf(await openEngine<Date>("data", structured)).toEqualTypeOf<Engine<Date>>();
 expectTypeOf(await bytes.get<Date>("k", structured)).toEqualTypeOf<Found<Date>>();
+
+const root = await open(":memory:");
+const view = root.prefix<Cart>("cart/");
+expectTypeOf(view).toEqualTypeOf<Keyspace<Cart>>();
+expectTypeOf(await root.openBucket<Cart>("b", { ttlMs: 1 })).toEqualTypeOf<Keyspace<Cart>>();
+expectTypeOf(await root.openBucket<Cart>("b", { consistent: false })).toEqualTypeOf<
+  OrdinaryKeyspace<Cart>
+>();
+expectTypeOf(await open<Cart>(":memory:")).toExtend<Keyspace<Cart>>();
+expectTypeOf(json.bucket<Cart>("b")).toExtend<Transactional<Cart>>();
+expectTypeOf(await root.transaction((tx) => tx.with(view).get("a"))).toEqualTypeOf<Found<Cart>>();
+expectTypeOf(await view.readLog("log").toArray()).toEqualTypeOf<[number: number, value: Cart][]>();
+expectTypeOf(
+  await view.atomic([{ type: "append", key: "log", value: { items: [] } }]),
+).toEqualTypeOf<[{ readonly number: number }]>();
+await view.patch("a", { items: null }, { ifPresent: true });
+await root.patch("a", { anything: 1 });
+await root.prefix<Record<string, number>>("n/").patch("a", { book: 1, pen: null });
+await bytes.patch("a", { anything: 1 });

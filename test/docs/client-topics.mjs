@@ -3,7 +3,7 @@
 const names = (text) => text.trim().split(/\s+/);
 
 export const clientTopics = [
-  ["Opening a database", names("open OpenOptions Database Scanned")],
+  ["Opening a database", names("open OpenOptions Database Keyspace OrdinaryKeyspace Scanned")],
   [
     "Connecting",
     names("connect Endpoint ConnectOptions TlsOptions EncodingOption KeyEncodingOption"),
@@ -12,7 +12,7 @@ export const clientTopics = [
   [
     "Options of calls",
     names(`CallOptions ReadOptions GetOptions NumberOption SetOptions PutOptions Conditions
-      ModifyOptions IncrementOptions PatchOptions DeleteOptions ReadWriteOptions ClearOptions`),
+      ModifyOptions IncrementOptions PatchOptions PatchFields DeleteOptions ReadWriteOptions ClearOptions`),
   ],
   [
     "Scans",
@@ -22,8 +22,11 @@ export const clientTopics = [
   ],
   [
     "Transactions",
-    names("AtomicOperation EncodedAtomicOperation AtomicOptions AtomicResults AtomicResultByType"),
+    names(
+      "Transactional Transaction ExpiryOptions AtomicOperation EncodedAtomicOperation AtomicOptions AtomicResults AtomicResultByType",
+    ),
   ],
+  ["Logs", names("LogReader ReadLogOptions AppendOptions")],
   ["Watches", names("Watch WatchOptions WatchEvent")],
   [
     "Buckets and sessions",

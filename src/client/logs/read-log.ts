@@ -14,6 +14,7 @@ import {
   type ScanRange,
 } from "../../calls/log.ts";
 import { throwIfFailed } from "../../calls/transaction-operations.ts";
+import { permanentCodes } from "../../calls/watch-feed.ts";
 import { backoffMs, withJitter } from "../../core/base/backoff.ts";
 import type { Key } from "../../core/base/key.ts";
 import { checkLogName } from "../../core/updates/append.ts";
@@ -34,16 +35,13 @@ import type { LogReader, ReadLogOptions } from "../transaction-api.ts";
 
 type Step = IteratorResult<[number, unknown], undefined>;
 
-/** The errors that a follower outlasts. */
-const outageCodes: ReadonlySet<string> = new Set([
-  "CONFLICT",
-  "CONNECTION_LOST",
-  "DISK_FULL",
-  "NOT_READY",
-  "NO_ENDPOINT",
-  "OVERLOADED",
-  "QUORUM_UNAVAILABLE",
-  "READ_TIMEOUT",
+/** The errors that end a follower, besides those that end a watch. */
+const finalCodes: ReadonlySet<string> = new Set([
+  "ABORTED",
+  "CLOSED",
+  "CORRUPTION",
+  "RANGE_INVALID",
+  "WRONG_TYPE",
 ]);
 const retryMsMin = 50;
 const retryMsMax = 1_000;
@@ -149,7 +147,8 @@ export class ClientLogReader
       try {
         return yield* this.#readToHead();
       } catch (error) {
-        if (!isClusterError(error) || !outageCodes.has(error.code)) throw error;
+        if (!isClusterError(error) || permanentCodes.has(error.code) || finalCodes.has(error.code))
+          throw error;
       }
       await sleep(withJitter(backoffMs(failures, retryMsMin, retryMsMax), Math.random()));
     }

@@ -1,6 +1,7 @@
 /** The timeouts of transactions that wait for locks, in fake time. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { viewCodec } from "../../../native-free-engine/base/value-encoding.ts";
+import { KeyPrefix } from "../../../src/client/keys/key-prefix.ts";
 import { CallQueue } from "../../../src/client/queue/call-queue.ts";
 import { runAtomic } from "../../../src/client/transactions/atomic.ts";
 import { keysHeldFailure } from "../../../src/core/transactions/transaction.ts";
@@ -49,7 +50,12 @@ function start(lockedMs: number, lateMs = -250, failureOf = keysHeldFailure) {
   const outcomes: Record<string, number> = {};
   const send = async (keys: string[], options = {}) => {
     const operations = keys.map((key) => ({ type: "increment", key }));
-    const outcome = await runAtomic(deps, "b", operations, options, viewCodec).then(
+    const outcome = await runAtomic(
+      { deps, bucket: "b", prefix: KeyPrefix.none },
+      operations,
+      options,
+      viewCodec,
+    ).then(
       () => "ok",
       ({ code, applied }) => `${code} ${applied}`,
     );

@@ -1,0 +1,302 @@
+/** Transaction functions, in memory and on three nodes. */
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { type Database, open } from "../../../src/index.ts";
+import { startCluster } from "../../server/cluster-fixture.ts";
+import { NodeFixture } from "../../server/node-fixture.ts";
+
+const fixture = new NodeFixture();
+const times = (count, make) => Array.from({ length: count }, (_, i) => make(i));
+const invalid = (text) => ({ code: "INVALID_ARGUMENT", message: expect.stringContaining(text) });
+afterAll(() => fixture.close());
+
+describe.each(["memory", "cluster"])("%s", (kind) => {
+  let root: Database;
+  let viewCount = 0;
+  const newView = () => root.prefix(`${viewCount++}/`);
+  beforeAll(async () => {
+    const isCluster = kind === "cluster";
+    root = await open(
+      isCluster ? `everwrite://${(await startCluster(fixture))[0].address}` : ":memory:",
+    );
+  });
+  afterAll(() => root.close());
+
+  test("of several sign-ups with one address, one commits with its index and outbox entry", async () => {
+    const db = newView();
+    const [users, emails] = [db.prefix("user/"), db.prefix("email/")];
+    const signUp = (id) =>
+      db.transaction(async (tx) => {
+        if (await tx.with(emails).has("a@b")) throw new Error("taken");
+        tx.with(users).set(id, { email: "a@b" });
+        tx.with(emails).set("a@b", id);
+        tx.append("outbox", id);
+        return id;
+      });
+    const results = await Promise.all(
+      times(5, (i) => signUp(`${i}`).catch((error) => error.message)),
+    );
+    const [id, ...others] = results.toSorted();
+    expect(others).toEqual(times(4, () => "taken"));
+    expect(await users.keys().toArray()).toEqual([id]);
+    expect(await db.readLog("outbox").toArray()).toEqual([[1, id]]);
+  });
+
+  test("functions that change one key run about twice each", async () => {
+    const db = newView();
+    let runCount = 0;
+    const increment = async (tx) => {
+      runCount += 1;
+      tx.set("n", ((await tx.get("n")).value ?? 0) + 1);
+    };
+    await Promise.all(times(40, () => db.transaction(increment)));
+    expect(await db.getNumber("n")).toBe(40);
+    expect(runCount).toBeLessThanOrEqual(3 * 40);
+  });
+
+  test("a key that is only read prevents write skew, and one that is only written causes no rerun", async () => {
+    const db = newView();
+    const seen = [];
+    await db.transaction(async (tx) => {
+      seen.push((await tx.get("read")).value);
+      tx.increment("written");
+      await db.increment("written", 10);
+      if (seen.length === 1) await db.set("read", 1);
+    });
+    expect(seen).toEqual([undefined, 1]);
+    expect(await db.getNumber("written")).toBe(21);
+  });
+
+  test.each(["result", "error"])(
+    "a function's %s never comes from a state that did not exist",
+    async (how) => {
+      const db = newView();
+      const setBoth = (value) => db.atomic(["a", "b"].map((key) => ({ type: "set", key, value })));
+      await setBoth(0);
+      const read = db.transaction(async (tx) => {
+        const a = (await tx.get("a")).value;
+        if (a === 0) await setBoth(1);
+        const pair = [a, (await tx.get("b")).value];
+        if (how === "error") throw pair;
+        return pair;
+      });
+      expect(await read.catch((error) => error)).toEqual([1, 1]);
+    },
+  );
+
+  test("a read sees the transaction's own writes, and a changed result changes no later read", async () => {
+    const db = newView();
+    await db.setMany([
+      ["object", { a: 1, b: 2 }],
+      ["n", 5],
+      ["gone", 1],
+    ]);
+    const keys = ["object", "n", "gone", "new", "log", "log/0000000000000002"];
+    const seen = await db.transaction(async (tx) => {
+      (await tx.get("object")).value.a = "changed";
+      const before = tx.get("n");
+      tx.patch("object", { b: null, c: 3 });
+      tx.increment("n", 2);
+      tx.expire("n", 600_000);
+      tx.delete("gone");
+      tx.set("new", [1]);
+      tx.append("log", "first");
+      tx.append("log", "second");
+      expect((await before).value).toBe(5);
+      return (await tx.getMany(keys)).map(({ value }) => value);
+    });
+    expect(seen).toEqual([{ a: 1, c: 3 }, 7, undefined, [1], 2, "second"]);
+    expect((await db.getMany(keys)).map(({ value }) => value)).toEqual(seen);
+    expect(await db.ttl("n")).toBeLessThanOrEqual(600_000);
+  });
+
+  test("the caller's own false condition is passed on, with its key, and writes nothing", async () => {
+    const db = newView();
+    let runCount = 0;
+    const late = db.transaction(async (tx) => {
+      runCount += 1;
+      await tx.get("other");
+      tx.set("other", 1);
+      tx.patch("message", { likes: 1 }, { ifPresent: true });
+    });
+    const message = expect.stringMatching(/^key "\d+\/message": the key has no value/);
+    await expect(late).rejects.toMatchObject({
+      code: "PRECONDITION_FAILED",
+      applied: "no",
+      message,
+    });
+    expect([runCount, await db.count()]).toEqual([1, 0]);
+  });
+
+  test("a function that always loses its key fails with CONFLICT", async () => {
+    const db = newView();
+    const lose = async (tx) => {
+      await tx.get("n");
+      await db.increment("n");
+      tx.set("n", -1);
+    };
+    const error = await db.transaction(lose, { timeoutMs: 300 }).catch((one) => one);
+    expect(error).toMatchObject({ code: "CONFLICT", applied: "no" });
+    expect(await db.getNumber("n")).toBeGreaterThan(0);
+  });
+
+  test("a rerun may await another transaction that queues for the same key", async () => {
+    const db = newView();
+    const add = async (tx) => tx.set("n", ((await tx.get("n")).value ?? 0) + 1);
+    let runCount = 0;
+    await db.transaction(async (tx) => {
+      if (++runCount === 2) await db.transaction(add);
+      await add(tx);
+      if (runCount === 1) await db.increment("n");
+    });
+    expect(await db.getNumber("n")).toBe(3);
+  });
+
+  test("an abort ends a function's wait for its turn", async () => {
+    const db = newView();
+    const [controller, inTurn, release] = [
+      new AbortController(),
+      Promise.withResolvers(),
+      Promise.withResolvers(),
+    ];
+    let runCount = 0;
+    const holder = db.transaction(async (tx) => {
+      tx.set("n", (await tx.get("n")).value ?? 0);
+      if (++runCount === 1) return db.increment("n");
+      inTurn.resolve();
+      return release.promise;
+    });
+    await inTurn.promise;
+    const abortLater = async (tx) => {
+      tx.set("n", (await tx.get("n")).value + 10);
+      setImmediate(() => controller.abort());
+    };
+    const waiter = db.transaction(abortLater, { signal: controller.signal });
+    await expect(waiter).rejects.toMatchObject({ code: "ABORTED" });
+    release.resolve();
+    await holder;
+  });
+
+  test("atomic has patch, expire, append and ifPresent", async () => {
+    const db = newView();
+    const results = await db.atomic([
+      { type: "patch", key: "a", fields: { x: 1 } },
+      { type: "check", key: "a", ifPresent: true },
+      { type: "expire", key: "a", ttlMs: 600_000 },
+      { type: "expire", key: "absent", ttlMs: 600_000 },
+      { type: "append", key: "log", value: 1 },
+      { type: "append", key: "log", value: 2 },
+    ]);
+    const { version } = await db.get("a");
+    expect(results).toEqual([
+      { version },
+      {},
+      { existed: true, version },
+      { existed: false },
+      { number: 1 },
+      { number: 2 },
+    ]);
+    const failure = { code: "PRECONDITION_FAILED" };
+    for (const operation of [
+      { type: "set", value: 1 },
+      { type: "patch", fields: {} },
+      { type: "delete" },
+      { type: "check" },
+    ])
+      await expect(
+        db.atomic([{ ...operation, key: "absent", ifPresent: true }]),
+      ).rejects.toMatchObject({ ...failure, index: 0 });
+    await expect(db.set("absent", 1, { ifPresent: true })).rejects.toMatchObject(failure);
+    await db.set("a", { y: 2 }, { ifPresent: true });
+    expect((await db.get("a")).value).toEqual({ y: 2 });
+  });
+
+  test("waiting patches keep their own conditions", async () => {
+    const db = newView();
+    const patch = (name, options) =>
+      db.patch("a", { [name]: 1 }, options).then(
+        () => "ok",
+        ({ code }) => code,
+      );
+    const ifPresent = { ifPresent: true };
+    const results = [
+      patch("p", ifPresent),
+      patch("q", ifPresent),
+      patch("r"),
+      patch("s", ifPresent),
+    ];
+    expect(await Promise.all(results)).toEqual([
+      "PRECONDITION_FAILED",
+      "PRECONDITION_FAILED",
+      "ok",
+      "ok",
+    ]);
+    expect((await db.get("a")).value).toEqual({ r: 1, s: 1 });
+  });
+});
+
+test("a tx throws after its function has ended", async () => {
+  await using db = await open(":memory:");
+  const tx = await db.transaction((one) => one);
+  expect(() => tx.set("a", 1)).toThrow(/after its transaction function had ended/);
+  await expect(tx.get("a")).rejects.toMatchObject(invalid("had ended"));
+});
+
+test("with refuses a view of another bucket or database", async () => {
+  await using db = await open(":memory:");
+  await using other = await open(":memory:");
+  const using = (view) => db.transaction((tx) => tx.with(view).set("a", 1));
+  await expect(using((await db.openBucket("b")).prefix("p/"))).rejects.toMatchObject(
+    invalid('bucket "b"'),
+  );
+  await expect(using(other)).rejects.toMatchObject(invalid("another database"));
+  await expect(using("p/")).rejects.toMatchObject(invalid("prefix()"));
+});
+
+test.each([
+  ["keys", 100, (tx, i) => (i % 2 === 0 ? tx.get(`${i}`) : tx.set(`${i}`, 1)), "101 keys"],
+  ["appends", 99, (tx) => tx.append("log", 1), "101 keys"],
+  ["operations", 1_000, (tx, i) => (i === 0 ? tx.get("a") : tx.increment("a")), "1001"],
+  ["new values", 4, (tx, i) => tx.set(`${i}`, "v".repeat(1_000_000)), "new values"],
+])("the limit on %s fails at the call that exceeds it", async (_, count, call, text) => {
+  await using db = await open(":memory:");
+  const error = await db.transaction(async (tx) => {
+    for (let i = 0; i < count; i++) await call(tx, i);
+    return Promise.try(call, tx, count).catch((one) => one);
+  });
+  expect(error.message).toContain(text);
+  expect(await db.count()).toBeGreaterThan(0);
+});
+
+test("a transaction cannot patch large objects without limit", async () => {
+  await using db = await open(":memory:");
+  await db.set("a", { text: "v".repeat(1_000_000) });
+  const patches = times(100, (n) => ({ type: "patch", key: "a", fields: { n } }));
+  await expect(db.atomic(patches)).rejects.toMatchObject({ code: "VALUE_TOO_LARGE" });
+  await Promise.all(patches.map((one) => db.atomic([one])));
+  expect((await db.get("a")).value.n).toBe(99);
+});
+
+test("close waits for a transaction whose function is still running", async () => {
+  const db = await open(":memory:");
+  const committed = db.transaction(async (tx) => {
+    await new Promise((resolve) => setImmediate(resolve));
+    tx.set("a", (await tx.has("a")) ? 2 : 1);
+    return "committed";
+  });
+  await db.close();
+  expect(await committed).toBe("committed");
+});
+
+test("a client's ordinary bucket has no transactions and no logs", async () => {
+  await using db = await open(":memory:");
+  const bucket = db.client.bucket("ordinary");
+  const calls = [
+    bucket.transaction((tx) => tx.has("a")),
+    bucket.transaction((tx) => tx.set("a", 1)),
+    bucket.append("log", 1),
+    bucket.readLog("log").toArray(),
+    bucket.patch("a", { b: 1 }, { ifPresent: true }),
+  ];
+  for (const { reason } of await Promise.allSettled(calls))
+    expect(reason).toMatchObject(invalid("only a consistent bucket"));
+});
