@@ -24,9 +24,15 @@ import {
   valueBytesOf,
 } from "../../core/updates/atomic.ts";
 import { addToDecimal } from "../../core/updates/counter.ts";
-import { absentKey, applyUpdate, type KeyState } from "../../core/updates/update.ts";
+import {
+  absentKey,
+  applyUpdate,
+  type Condition,
+  type KeyState,
+  type Update,
+} from "../../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterCode } from "../../errors.ts";
-import type { Found } from "../api.ts";
+import type { BytesInput, Found } from "../api.ts";
 import { withKey } from "../convert/key-errors.ts";
 import { withState } from "../convert/results.ts";
 import type { KeyScope } from "../keys/key-scope.ts";
@@ -42,6 +48,12 @@ interface Read {
 interface Write {
   readonly name: string;
   readonly operation: KeyOperation;
+}
+
+export interface Commit {
+  readonly operations: readonly KeyOperation[];
+  /** In this many leading operations, a false condition means that a read is outdated. */
+  readonly checkCount: number;
 }
 
 /** Keys are named by the result of `toMapKey`. */
@@ -80,21 +92,33 @@ export class FunctionRun {
     return [...this.#isHead.keys()].filter((name) => this.#reads.get(name)?.found !== undefined);
   }
 
-  /** Returns the commit's operations: a check of each read, and then the writes. */
-  end(): KeyOperation[] {
+  /** Ends the run, and returns its commit: a check of each read, and then the writes, if they are wanted. */
+  end(wantsWrites: boolean): Commit {
     this.#hasEnded = true;
-    const operations: KeyOperation[] = [];
-    for (const { key, found } of this.#reads.values()) {
-      if (found === undefined) continue;
-      const { version } = found;
-      const condition =
-        version === undefined
-          ? ({ kind: "absent" } as const)
-          : ({ kind: "version", versions: [version] } as const);
-      operations.push({ key, update: undefined, condition });
+    const writes = wantsWrites ? this.#writes : [];
+    const conditions = new Map<string, Condition>();
+    for (const [name, { found }] of this.#reads) {
+      const version = found?.version;
+      if (found !== undefined)
+        conditions.set(
+          name,
+          version ? { kind: "version", versions: [version] } : { kind: "absent" },
+        );
     }
-    for (const { operation } of this.#writes) operations.push(operation);
-    return operations;
+    // If no write can fail, a key's first write may carry its check, which saves an operation. Otherwise the
+    // checks must come first, or a write that was computed from an outdated read could decide the error.
+    const carriesChecks = writes.every(({ operation }) => isPlainWrite(operation.update));
+    const changes = writes.map(({ name, operation }) => {
+      const [{ key, update }, condition] = [operation, conditions.get(name)];
+      if (!carriesChecks || condition === undefined || !isPlainWrite(update)) return operation;
+      conditions.delete(name);
+      return { key, update: { ...update, condition }, condition: undefined };
+    });
+    const checks = Array.from(conditions, ([name, condition]): KeyOperation => {
+      return { key: this.#reads.get(name)!.key, update: undefined, condition };
+    });
+    const checkCount = checks.length + (carriesChecks ? changes.length : 0);
+    return { operations: checks.concat(changes), checkCount };
   }
 
   checkIsRunning(): void {
@@ -109,10 +133,14 @@ export class FunctionRun {
     this.#checkRoom(unread.filter((name) => !this.#isHead.has(name)).length, unread.length);
   }
 
-  /** Returns the key's stored bytes, as changed by the writes that the function has made so far. */
-  read(key: Key): Promise<Found> {
+  /**
+   * Returns the key's stored bytes, as changed by the writes that the function has made so far.
+   * `input` is the same key, as text if the caller has it so, which saves a conversion.
+   */
+  read(key: Key, input: BytesInput = key.bytes): Promise<Found> {
     const name = toMapKey(key);
-    const stored = this.#readOnce(key, name);
+    const stored = this.#readOnce(key, name, input);
+    if (this.#writes.length === 0) return stored;
     const headName = name.slice(0, -entrySuffixBytes);
     // The head's number decides whether the key is an entry that the run has appended.
     const mayBeEntry = this.#isHead.get(headName) === true && /\/\d{16}$/.test(name);
@@ -153,7 +181,7 @@ export class FunctionRun {
     );
   }
 
-  #readOnce(key: Key, name: string): Promise<Found> {
+  #readOnce(key: Key, name: string, input: BytesInput = key.bytes): Promise<Found> {
     const earlier = this.#reads.get(name);
     if (earlier !== undefined) return earlier.result;
     const addedKeyCount = Number(!this.#isHead.has(name));
@@ -163,7 +191,7 @@ export class FunctionRun {
     const timeoutMs = deadline.isHard
       ? Math.max(deadlineMsMin, this.#timeLeftMs - this.readingMs)
       : undefined;
-    const result = this.#scope.read(key.bytes, { timeoutMs, signal }).then(
+    const result = this.#scope.read(input, { timeoutMs, signal }).then(
       (found) => this.#onRead(name, found),
       (error: unknown) => {
         this.#stopReading();
@@ -228,6 +256,12 @@ export class FunctionRun {
       throw new ClusterError(code, withKey(key.bytes, outcome.message));
     }
   }
+}
+
+function isPlainWrite(
+  update: KeyOperation["update"],
+): update is Extract<Update, { kind: "set" | "delete" }> {
+  return (update?.kind === "set" || update?.kind === "delete") && update.condition === undefined;
 }
 
 function stateOf({ values, expiries }: Found): KeyState {

@@ -7,7 +7,6 @@
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
 import { toMapKey } from "../../core/base/key.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
-import type { KeyOperation } from "../../core/updates/atomic.ts";
 import { type ClusterError, isClusterError } from "../../errors.ts";
 import { conflictError } from "../convert/key-errors.ts";
 import { keyOfName } from "../convert/key-names.ts";
@@ -18,7 +17,7 @@ import type { QueuedCall, Task } from "../queue/queued-call.ts";
 import { keylessLane } from "../timing/lane.ts";
 import { contentionBackoffMs } from "../updates/read-then-write.ts";
 import { queueOperations, withKeyOfOperation } from "./atomic.ts";
-import { FunctionRun } from "./function-run.ts";
+import { type Commit, FunctionRun } from "./function-run.ts";
 import type { Turn } from "./rerun-queues.ts";
 import { TransactionHandle } from "./transaction-handle.ts";
 
@@ -36,6 +35,9 @@ const timeoutCodes: ReadonlySet<string> = new Set([
   "READ_TIMEOUT",
   "WRITE_TIMEOUT",
 ]);
+
+/** A function runs again only with this share of its timeout left, or its commit could end with `applied: "maybe"`. */
+const rerunFractionMin = 0.1;
 
 /** Runs as one queued call without keys, so that the `close` of a database waits for its commit. */
 export function runTransaction(
@@ -84,7 +86,8 @@ class FunctionTask implements Task {
         }
         if (!this.#turn?.renew(name)) this.#turn = await reruns.waitForTurn(name, call);
         if (signal?.aborted) throw abortedError(signal, "no");
-        if (this.#turn === undefined || deadline.remainingMs() <= deadlineMsMin)
+        const neededMs = Math.max(deadlineMsMin, rerunFractionMin * deadline.timeoutMs);
+        if (this.#turn === undefined || deadline.remainingMs() <= neededMs)
           throw this.#timeoutError(undefined);
       }
     } finally {
@@ -108,18 +111,17 @@ class FunctionTask implements Task {
     } catch (error) {
       thrown = { error };
     }
-    let operations = run.end();
+    const commit = run.end(thrown === undefined);
     if (thrown !== undefined) {
       if (run.readErrors.includes(thrown.error)) throw this.#explain(thrown.error, call);
-      operations = operations.filter(({ update }) => update === undefined);
     } else if (this.#conflictName === undefined && !reruns.isEmpty) {
       // This commit would fail the function whose turn it is.
       const name = run.changedNames.find((one) => reruns.has(one));
       if (name !== undefined) return { kind: "conflict", name };
     }
     // A single read shows a state that existed. Several reads may not.
-    if (operations.length > 1 || operations[0]?.update !== undefined) {
-      const name = await this.#commit(call, operations);
+    if (commit.operations.length > 1 || commit.operations[0]?.update !== undefined) {
+      const name = await this.#commit(call, commit);
       if (name !== undefined) return { kind: "conflict", name };
     }
     if (thrown !== undefined) throw thrown.error;
@@ -127,10 +129,7 @@ class FunctionTask implements Task {
   }
 
   /** Returns the name of a key that has changed since it was read. */
-  async #commit(
-    call: QueuedCall,
-    operations: readonly KeyOperation[],
-  ): Promise<string | undefined> {
+  async #commit(call: QueuedCall, { operations, checkCount }: Commit): Promise<string | undefined> {
     const { deadline, signal } = call;
     try {
       // Any reply restarts a waiting call's default timeout. With a shared one, conflicts would never end.
@@ -141,8 +140,8 @@ class FunctionTask implements Task {
       // The transaction has committed, and its results are unused.
       if (isClusterError(error, "RESULT_TOO_LARGE")) return undefined;
       const isRefused = isClusterError(error, "PRECONDITION_FAILED") && error.applied === "no";
-      const failed = isRefused ? operations[error.index ?? -1] : undefined;
-      if (failed?.condition !== undefined) return toMapKey(failed.key);
+      const index = (isRefused ? error.index : undefined) ?? checkCount;
+      if (index < checkCount) return toMapKey(operations[index]!.key);
       throw this.#explain(withKeyOfOperation(error, operations), call);
     }
   }

@@ -3,7 +3,6 @@
 import { copyForCaller } from "../../../native-free-engine/base/copy-out.ts";
 import { describeType } from "../../../native-free-engine/base/text.ts";
 import { checkedKey } from "../../calls/arguments.ts";
-import type { Key } from "../../core/base/key.ts";
 import { invalidArgument, invalidType } from "../../errors.ts";
 import type { BytesInput, EncodingOption, Found, NumberOption } from "../api.ts";
 import {
@@ -33,7 +32,7 @@ export class TransactionHandle {
   async get(key: BytesInput, options: ReadOptions = {}): Promise<Found<unknown>> {
     checkOptions("tx.get", options);
     const decode = this.#decoderFor(options);
-    return decode(await this.#run.read(this.#keyOf(key)), key);
+    return decode(await this.#read(key), key);
   }
 
   async getMany(
@@ -44,14 +43,14 @@ export class TransactionHandle {
     this.#run.checkIsRunning();
     const decode = this.#decoderFor(options);
     const list = checkedKeyList(inputs);
-    const keys = list.map((input) => this.#keyOf(input));
+    const keys = list.map((input) => checkedKey(this.#scope.bucket, this.#scope.prefix.add(input)));
     this.#run.checkRoomFor(keys);
     const results = await Promise.all(keys.map((key) => this.#run.read(key)));
     return results.map((found, index) => decode(found, list[index]!));
   }
 
   async has(key: BytesInput): Promise<boolean> {
-    return (await this.#run.read(this.#keyOf(key))).values.length > 0;
+    return (await this.#read(key)).values.length > 0;
   }
 
   set(key: BytesInput, value: unknown, options?: object): void {
@@ -104,9 +103,10 @@ export class TransactionHandle {
     this.#run.write(encodeOperation(this.#scope, input, this.#scope.codec));
   }
 
-  #keyOf(input: BytesInput): Key {
+  #read(input: BytesInput): Promise<Found> {
     this.#run.checkIsRunning();
-    return checkedKey(this.#scope.bucket, this.#scope.prefix.add(input));
+    const wholeKey = this.#scope.prefix.add(input);
+    return this.#run.read(checkedKey(this.#scope.bucket, wholeKey), wholeKey);
   }
 
   /** Each call decodes its own copy, so a function that changes a result does not change a repeated read. */

@@ -127,6 +127,21 @@ describe.each(["memory", "cluster"])("%s", (kind) => {
     expect([runCount, await db.count()]).toEqual([1, 0]);
   });
 
+  test("a condition that was computed from an outdated read causes a rerun, not an error", async () => {
+    const db = newView();
+    await db.setMany([
+      ["current", "a"],
+      ["a", 0],
+    ]);
+    await db.transaction(async (tx) => {
+      const { value: name } = await tx.get("current");
+      if (name === "a") await Promise.all([db.set("b", 0), db.set("current", "b"), db.delete("a")]);
+      tx.set(name, 1, { ifPresent: true });
+      tx.delete("current");
+    });
+    expect(await db.scan().toArray()).toMatchObject([["b", { value: 1 }]]);
+  });
+
   test("a function that always loses its key fails with CONFLICT", async () => {
     const db = newView();
     const lose = async (tx) => {
@@ -134,7 +149,7 @@ describe.each(["memory", "cluster"])("%s", (kind) => {
       await db.increment("n");
       tx.set("n", -1);
     };
-    const error = await db.transaction(lose, { timeoutMs: 300 }).catch((one) => one);
+    const error = await db.transaction(lose, { timeoutMs: 1_500 }).catch((one) => one);
     expect(error).toMatchObject({ code: "CONFLICT", applied: "no" });
     expect(await db.getNumber("n")).toBeGreaterThan(0);
   });
