@@ -1,7 +1,6 @@
 import { db } from "./db.ts";
 
-await db.client.createBucket("rate-limits", { consistent: true });
-export const counters = db.client.bucket<number>("rate-limits", { consistent: true });
+export const counters = await db.openBucket<number>("rate-limits");
 
 /** Allows `limit` calls for `key` in each window. */
 export async function isAllowed(key: string, limit: number, windowMs: number): Promise<boolean> {

@@ -3,8 +3,7 @@ import { db } from "./db.ts";
 
 const ttlMs = 30 * 60_000;
 
-await db.client.createBucket("sessions", { consistent: true });
-export const sessions = db.client.bucket<{ name: string }>("sessions", { consistent: true });
+export const sessions = await db.openBucket<{ name: string }>("sessions");
 
 /** Returns the session's token. Check the password first. */
 export async function logIn(name: string): Promise<string> {

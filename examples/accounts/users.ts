@@ -1,25 +1,26 @@
-import { isClusterError } from "everwrite";
 import { db } from "./db.ts";
 
 type User = { passwordHash: string; topics: string[] };
 
-await db.client.createBucket("users", { consistent: true });
-export const users = db.client.bucket<User>("users", { consistent: true });
+export const users = db.prefix<User>("user/");
+export const subscriberCounts = db.prefix<number>("subscribers/");
 
 /** Returns false if the name is taken. */
-export async function signUp(name: string, passwordHash: string): Promise<boolean> {
-  try {
-    await users.set(name, { passwordHash, topics: [] }, { ifAbsent: true });
+export function signUp(name: string, passwordHash: string): Promise<boolean> {
+  return users.transaction(async (tx) => {
+    if (await tx.has(name)) return false;
+    tx.set(name, { passwordHash, topics: [] });
     return true;
-  } catch (error) {
-    if (isClusterError(error, "PRECONDITION_FAILED")) return false;
-    throw error;
-  }
+  });
 }
 
-export async function subscribe(name: string, topic: string): Promise<void> {
-  await users.modify(name, (user) => {
+/** Changes the user and the topic's count together. */
+export function subscribe(name: string, topic: string): Promise<void> {
+  return users.transaction(async (tx) => {
+    const { value: user } = await tx.get(name);
     if (user === undefined) throw new Error(`no user is named ${name}`);
-    return { ...user, topics: [...new Set([...user.topics, topic])] };
+    if (user.topics.includes(topic)) return;
+    tx.patch(name, { topics: [...user.topics, topic] });
+    tx.with(subscriberCounts).increment(topic);
   });
 }

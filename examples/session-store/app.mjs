@@ -1,21 +1,18 @@
-/** An Express application that keeps its sessions in Everwrite. Usage: node app.mjs [URL] [PORT] */
+/** An Express application with its sessions in Everwrite. Usage: node app.mjs [LOCATION] [PORT] */
 import { randomUUID } from "node:crypto";
-import { connect } from "everwrite";
+import { open } from "everwrite";
 import express from "express";
 import session from "express-session";
 import { EverwriteStore } from "./store.mjs";
 
-const [url = "everwrite://127.0.0.1:7400", port = 3000] = process.argv.slice(2);
-const cluster = await connect(url);
+const [location = "./data", port = 3000] = process.argv.slice(2);
 // In a consistent bucket, renewing a session cannot undo a logout on another server.
-await cluster.createBucket("sessions", { consistent: true });
+const sessions = await open(location, { bucket: "sessions" });
 
 const app = express();
 app.use(
   session({
-    store: new EverwriteStore(
-      cluster.bucket("sessions", { consistent: true, valueEncoding: "json" }),
-    ),
+    store: new EverwriteStore(sessions),
     // Set SESSION_SECRET to keep cookies valid across restarts and servers.
     secret: process.env.SESSION_SECRET ?? randomUUID(),
     cookie: { maxAge: 30 * 60_000, sameSite: "lax" },

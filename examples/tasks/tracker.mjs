@@ -1,6 +1,5 @@
 /** A task tracker with unique e-mail addresses, an index, paging and a live view. `db` is from `open`. */
 import { randomUUID } from "node:crypto";
-import { isClusterError } from "everwrite";
 
 /** Encoding keeps a "/" in a user's text from ending its part of the key. */
 const keyOf = (...parts) => parts.map(encodeURIComponent).join("/");
@@ -8,39 +7,34 @@ const keyOf = (...parts) => parts.map(encodeURIComponent).join("/");
 const padded = (number) => String(number).padStart(10, "0");
 
 /** Returns the user's ID, or undefined if the address is taken. */
-export async function addUser(db, email) {
-  const id = randomUUID();
-  try {
-    await db.atomic([
-      { type: "set", key: keyOf("email", email.toLowerCase()), value: id, ifAbsent: true },
-      { type: "set", key: keyOf("user", id), value: { email } },
-    ]);
+export function addUser(db, email) {
+  const [id, emailKey] = [randomUUID(), keyOf("email", email.toLowerCase())];
+  return db.transaction(async (tx) => {
+    if (await tx.has(emailKey)) return undefined;
+    tx.set(emailKey, id);
+    tx.set(keyOf("user", id), { email });
     return id;
-  } catch (error) {
-    if (isClusterError(error, "PRECONDITION_FAILED")) return undefined;
-    throw error;
-  }
+  });
 }
 
 /** Writes the task and its entry in the index of open tasks. Returns the task's number. */
 export async function addTask(db, user, title) {
   const number = await db.increment("last-task");
-  await db.atomic([
-    { type: "set", key: keyOf("task", padded(number)), value: { user, title, isDone: false } },
-    { type: "set", key: keyOf("open", user, padded(number)), value: title },
-  ]);
+  await db.transaction((tx) => {
+    tx.set(keyOf("task", padded(number)), { user, title, isDone: false });
+    tx.set(keyOf("open", user, padded(number)), title);
+  });
   return number;
 }
 
-/** Rejects with PRECONDITION_FAILED if another caller has changed the task meanwhile. */
-export async function finishTask(db, number) {
+export function finishTask(db, number) {
   const key = keyOf("task", padded(number));
-  const { value: task, version } = await db.get(key);
-  if (task === undefined) throw new Error(`there is no task ${number}`);
-  await db.atomic([
-    { type: "set", key, value: { ...task, isDone: true }, ifVersion: version },
-    { type: "delete", key: keyOf("open", task.user, padded(number)) },
-  ]);
+  return db.transaction(async (tx) => {
+    const { value: task } = await tx.get(key);
+    if (task === undefined) throw new Error(`there is no task ${number}`);
+    tx.patch(key, { isDone: true });
+    tx.delete(keyOf("open", task.user, padded(number)));
+  });
 }
 
 /** Returns one page of titles, oldest first. Pass its `cursor` for the next page. */

@@ -12,8 +12,8 @@ import { timeouts } from "../support/timeouts.mjs";
 
 const programOf = (example: string) => join(root, "examples", example, "app.mjs");
 
-test.each(["job-queue", "shopping-cart"])("%s prints its documented output", async (example) => {
-  const program = programOf(example);
+test("shopping-cart prints its documented output", async () => {
+  const program = programOf("shopping-cart");
   const { stdout } = await promisify(execFile)(process.execPath, [program], {
     timeout: timeouts.waitMs,
   });

@@ -146,7 +146,7 @@ describe("programs", () => {
     expect(compilerOutput).toBe("");
   });
 
-  test.each(programs)("$path prints its documented output", async ({ path, source }) => {
+  async function expectDocumentedOutput({ path, source }: (typeof programs)[number], env = {}) {
     const port = /:\d{4,5}\b(?!-)/; // not the year of a date in a key
     expect(source.replace(address, ""), "use 127.0.0.1:7400 to 7402").not.toMatch(port);
     const cwd = mkdtempSync(join(directory, "example-"));
@@ -154,9 +154,19 @@ describe("programs", () => {
     const program = join(directory, "out", path.replace(/ts$/, "js"));
     const { stdout } = await promisify(execFile)(process.execPath, [program], {
       cwd,
-      env: {},
+      env,
       timeout: timeouts.waitMs,
     });
     expect(stdout.match(/.+/g)).toEqual(source.match(/(?<=\/\/ => ).+/g));
-  });
+  }
+
+  test.each(programs)("$path prints its documented output", (program) =>
+    expectDocumentedOutput(program),
+  );
+
+  test.each(programs.filter(({ source }) => source.includes("DATABASE_URL")))(
+    "$path prints the same on a cluster",
+    (program) =>
+      expectDocumentedOutput(program, { DATABASE_URL: `everwrite://${plainNodes[0]!.address}` }),
+  );
 });

@@ -1,13 +1,12 @@
 /** Runs the recipes of Getting started as two application servers, each with its own client. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { isClusterError } from "../../src/errors.ts";
 import { locationOf } from "../../src/open/location.ts";
 import { open } from "../../src/open/open.ts";
 import { startCluster } from "../server/cluster-fixture.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 
 // The entry point loads the client lazily, so after `resetModules` it would mix two error classes.
-vi.doMock("everwrite", () => ({ open: (url: string) => open(locationOf(url)), isClusterError }));
+vi.doMock("everwrite", () => ({ open: (url: string) => open(locationOf(url)) }));
 
 const fixture = new NodeFixture();
 let address: string;
@@ -55,8 +54,10 @@ test("exactly one of several sign-ups gets a name", async () => {
 
 test("concurrent changes of one user are all kept", async () => {
   await a.signUp("edsger", "hash");
-  await compete(10, (server, index) => server.subscribe("edsger", `${index}`));
-  expect((await a.users.get("edsger")).value?.topics.toSorted()).toEqual([..."0123456789"]);
+  await compete(10, (server, index) => server.subscribe("edsger", `${index % 5}`));
+  expect((await a.users.get("edsger")).value?.topics.toSorted()).toEqual([..."01234"]);
+  const counts = await b.subscriberCounts.getMany([..."01234"]);
+  expect(counts.map(({ value }) => value)).toEqual([1, 1, 1, 1, 1]);
 });
 
 test("either server renews a session, and neither revives an expired one", async () => {
