@@ -68,7 +68,7 @@ async function withEachCrash(
   scenario: (db: Keyspace, run: (fn: (db: Keyspace) => unknown) => Promise<boolean>) => unknown,
 ) {
   let crashCount = 0;
-  for (let hasFinished = false; !hasFinished; ) {
+  for (let hasFinished = false; !hasFinished;) {
     const [db, other] = newKeyspace();
     await scenario(db, async (fn) => {
       const crash = Promise.withResolvers<boolean>();
@@ -243,7 +243,8 @@ test("a removed tenant leaves no key, also after a crash and a late write", () =
   withEachCrash(async (db, run) => {
     const tenants = tenantsIn(db);
     const [id, kept] = await times(2, () => tenants.create());
-    for (const one of [id, kept]) await tenants.transaction(one, (tx: Transaction) => tx.set("note", 1));
+    for (const one of [id, kept])
+      await tenants.transaction(one, (tx: Transaction) => tx.set("note", 1));
     const late = tenants.transaction(id, async (tx: Transaction) => {
       await run((doomed) => tenantsIn(doomed).remove(id));
       await tenants.finishRemovals();
@@ -251,7 +252,7 @@ test("a removed tenant leaves no key, also after a crash and a late write", () =
     });
     const error = await late.catch(({ message }: Error) => message);
     // A crash before the first write leaves the tenant active.
-    if (error === undefined) await tenants.remove(id);
+    if ((await db.get(`tenant/${id}`)).value === "active") await tenants.remove(id);
     else expect(error).toBe("no such tenant");
     expect(await db.keys().toArray()).toEqual([`tenant-data/${kept}/note`, `tenant/${kept}`]);
   }));
