@@ -96,6 +96,7 @@ test("openBucket refuses a bucket of another kind or with another given setting"
     ["main", { consistent: false }],
   ])
     await expect(db.openBucket(...args)).rejects.toMatchObject({ code: "BUCKET_EXISTS" });
+  await expect(db.openBucket("new", { resolver: "lww" })).rejects.toThrow("consistent: false");
   for (const settings of [{ ttl: 1 }, null, "ordinary"])
     await expect(db.openBucket("new", settings)).rejects.toMatchObject({
       code: "INVALID_ARGUMENT",

@@ -108,7 +108,8 @@ export function validateBucket({ n }: RingState, record: RingBucket): Failed | u
   if (problem !== undefined) return failed("INVALID_ARGUMENT", problem);
   if (record.consistency && (record.r !== 0 || record.w !== 0 || resolver !== "siblings")) {
     const reason = "a consistent bucket always uses a majority and has no siblings";
-    return failed("INVALID_ARGUMENT", `${reason}; omit r, w and resolver`);
+    const remedy = "omit r, w and resolver, or create an ordinary bucket (consistent: false)";
+    return failed("INVALID_ARGUMENT", `${reason}; ${remedy}`);
   }
   for (const quorum of ["r", "w"] as const) {
     const value = record[quorum];
