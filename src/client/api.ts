@@ -683,9 +683,14 @@ export interface ExportedSibling {
  * not verified, as in `get<Todo>(key)`.
  */
 export interface Bucket<V = Uint8Array, K = Uint8Array> extends Transactional<V> {
+  prefix<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    prefix: BytesInput,
+    options: EncodingOption<E>,
+  ): Bucket<ValueOf<T, E>, K>;
   /**
    * Returns a view of the keys that start with `prefix`, whose values have the type `T`. The view adds the
    * prefix to each key and bound, and strips it from results and events. Views nest, and hold no resources.
+   * A view has the encodings of its parent, unless the options give a `valueEncoding`.
    */
   prefix<T = V>(prefix: BytesInput): Bucket<T, K>;
   set<T = unknown, E extends ValueEncoding = EncodingFor<T>>(

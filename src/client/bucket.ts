@@ -194,9 +194,11 @@ export class ClusterBucket
     return this.#scope;
   }
 
-  prefix(prefix: BytesInput): ClusterBucket {
+  prefix(prefix: BytesInput, options: Partial<EncodingOption> = noOptions): ClusterBucket {
+    checkOptions("prefix", options);
+    const encodings = { ...this.#encodings, codec: this.#codecOf(options) };
     const whole = this.#prefix.extend(this.#name, prefix);
-    return new ClusterBucket(this.#name, this.#deps, this.#encodings, this.#session, whole);
+    return new ClusterBucket(this.#name, this.#deps, encodings, this.#session, whole);
   }
 
   // Most calls are not async functions, which saves about 300 bytes for each waiting call.

@@ -75,6 +75,10 @@ export interface OrdinaryKeyspace<V = unknown, K = string>
     | "append"
     | "readLog"
   > {
+  prefix<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    prefix: BytesInput,
+    options: EncodingOption<E>,
+  ): OrdinaryKeyspace<ValueOf<T, E>, K>;
   /** As `Bucket.prefix`. */
   prefix<T = V>(prefix: BytesInput): OrdinaryKeyspace<T, K>;
   scan<F extends KeyEncoding = KeyEncodingFor<K>>(
@@ -109,6 +113,10 @@ export interface OrdinaryKeyspace<V = unknown, K = string>
 export interface Keyspace<V = unknown, K = string>
   extends OrdinaryKeyspace<V, K>,
     Pick<Bucket<V, K>, "transaction" | "atomic" | "append" | "readLog"> {
+  prefix<T = unknown, E extends ValueEncoding = EncodingFor<T>>(
+    prefix: BytesInput,
+    options: EncodingOption<E>,
+  ): Keyspace<ValueOf<T, E>, K>;
   /** As `Bucket.prefix`. */
   prefix<T = V>(prefix: BytesInput): Keyspace<T, K>;
 }

@@ -3,6 +3,7 @@ import type {
   Bucket,
   BytesInput,
   Client,
+  EncodingOption,
   NewBucketProperties,
   WriteResult,
 } from "../client/api.ts";
@@ -87,7 +88,8 @@ export function databaseOf(
 /** The calls do not use `this`, so a caller can destructure them. */
 function keyspaceOf(bucket: Bucket, calls: readonly Call[], shared: Shared): object {
   const keyspace: Record<string, unknown> = {
-    prefix: (prefix: BytesInput) => keyspaceOf(bucket.prefix(prefix), calls, shared),
+    prefix: (prefix: BytesInput, options: EncodingOption<"view">) =>
+      keyspaceOf(bucket.prefix(prefix, options), calls, shared),
   };
   for (const call of calls) keyspace[call] = methodOf(bucket, call, shared);
   return Object.defineProperty(keyspace, scopeKey, { value: Reflect.get(bucket, scopeKey) });

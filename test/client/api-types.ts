@@ -237,3 +237,4 @@ await view.patch("a", { items: null }, { ifPresent: true });
 await root.patch("a", { anything: 1 });
 await root.prefix<Record<string, number>>("n/").patch("a", { book: 1, pen: null });
 await bytes.patch("a", { anything: 1 });
+expectTypeOf(root.prefix("p/", { valueEncoding: "buffer" })).toEqualTypeOf<Keyspace<Buffer>>();

@@ -48,6 +48,15 @@ test("the context of a view's read or scan serves a write of the same key", asyn
   expect((await db.get("p/a")).value).toBe(3);
 });
 
+test("a view can have its own value encoding, which a transaction takes with it", async () => {
+  await using db = await open(":memory:");
+  const texts = db.prefix("text/", { valueEncoding: "utf8" }).prefix("a/");
+  await db.transaction((tx) => [tx.set("json", "v"), tx.with(texts).set("1", "v")]);
+  const stored = await db.getMany(["json", "text/a/1"], { valueEncoding: "utf8" });
+  expect(stored.map(({ value }) => value)).toEqual(['"v"', "v"]);
+  expect(() => db.prefix("p/", { ttlMs: 1 })).toThrow(/no option ttlMs/);
+});
+
 test("a view's watch has only its own keys, without the prefix", async () => {
   await using db = await open(":memory:");
   const view = db.prefix(Uint8Array.of(0xff));

@@ -131,6 +131,7 @@ const optionNamesByMethod = {
   increment: { ...getOptionNames, ...putOptionNames, initialTtlMs: true, valueEncoding: true },
   patch: { ...readWriteOptionNames, ...valueOptionNames, initialTtlMs: true, ifPresent: true },
   atomic: { ...limitOptionNames, valueEncoding: true },
+  prefix: { valueEncoding: true },
   transaction: limitOptionNames,
   "tx.get": { valueEncoding: true, as: true },
   "tx.getMany": { valueEncoding: true, as: true },
