@@ -4,7 +4,8 @@
  * bounds the size of a message and the memory of both replicas.
  */
 
-import type { Hash } from "../base/ids.ts";
+import { type Hash, type Partition, zeroHash } from "../base/ids.ts";
+import type { StoreWorkOf } from "../events.ts";
 import type { DigestRange, KeyDigest } from "../messages.ts";
 import { MerkleTree } from "./merkle.ts";
 
@@ -34,6 +35,22 @@ export class DigestPage {
     else digests.push({ token, digest });
     return this.next === undefined;
   }
+}
+
+/** Anti-entropy ignores the transfer rate limit, so it may copy only this many keys in place of a transfer. */
+const smallDifferenceKeysMax = 512;
+
+/**
+ * Returns the store operation whose outcome has `next` if the leaves hold too many keys for anti-entropy to
+ * copy to a rebuilding replica. The number of leaves does not show that, because one leaf can hold all rows
+ * of a partition key.
+ */
+export function smallDifferenceQuery(
+  partition: Partition,
+  leaves: readonly number[],
+): StoreWorkOf<"leaf"> {
+  const page = { from: zeroHash, before: undefined, limit: smallDifferenceKeysMax };
+  return { kind: "leaf", partition, leaves, page };
 }
 
 /** Compares two tokens. An undefined `end` is after every token. */

@@ -17,6 +17,7 @@ import type { Random } from "../base/random.ts";
 import type { TreeMessage } from "../messages.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { ExchangeChannel, type ExchangeChannelDeps, type ExchangeResult } from "./channel.ts";
+import { smallDifferenceQuery } from "./digest-page.ts";
 import { differingIndexes, KeySync, type KeySyncDeps } from "./key-sync.ts";
 import { fanOut } from "./merkle.ts";
 
@@ -47,6 +48,7 @@ const hotLeafSyncOneIn = 4;
  * costs far less per key and obeys the rate limit.
  */
 const leavesSyncedWithRebuildingMax = 16;
+const nothingSynced = { kind: "repaired", sent: 0, received: 0 } as const;
 
 export class TreeComparison {
   readonly deps: TreeComparisonDeps;
@@ -146,17 +148,26 @@ export class TreeComparison {
   #onLeavesCompared(now: Millis, differing: readonly DifferingLeaf[]): void {
     if (differing.length === 0) this.#finish(now, { kind: "equal" });
     else if (this.deps.isExhaustive) this.#queueKeySync(differing);
-    else if (differing.length > leavesSyncedWithRebuildingMax && this.deps.isPeerRebuilding())
-      this.channel.end(now, { kind: "repaired", sent: 0, received: 0 });
+    else if (!this.deps.isPeerRebuilding()) this.#recheckLeaves(now, differing);
+    else if (differing.length > leavesSyncedWithRebuildingMax) this.channel.end(now, nothingSynced);
     else {
-      const before = new Map(differing.map((each) => [each.leaf, each]));
-      const parents = [...new Set(differing.map(({ leaf }) => Math.floor(leaf / fanOut)))];
-      this.channel.sleep(now, recheckMs, (later) =>
-        this.#compareLeaves(later, parents, (again, at) =>
-          this.#onLeavesRechecked(at, before, again),
-        ),
-      );
+      const leaves = differing.map(({ leaf }) => leaf);
+      const work = smallDifferenceQuery(this.deps.partition, leaves);
+      this.channel.store(work, "leaf", ({ next }, later) => {
+        if (next === undefined) this.#recheckLeaves(later, differing);
+        else this.channel.end(later, nothingSynced);
+      });
     }
+  }
+
+  #recheckLeaves(now: Millis, differing: readonly DifferingLeaf[]): void {
+    const before = new Map(differing.map((each) => [each.leaf, each]));
+    const parents = [...new Set(differing.map(({ leaf }) => Math.floor(leaf / fanOut)))];
+    this.channel.sleep(now, recheckMs, (later) =>
+      this.#compareLeaves(later, parents, (again, at) =>
+        this.#onLeavesRechecked(at, before, again),
+      ),
+    );
   }
 
   #onLeavesRechecked(
@@ -172,7 +183,7 @@ export class TreeComparison {
     });
     if (differing.length === 0) this.#finish(now, { kind: "equal" });
     else if (toSync.length > 0) this.#queueKeySync(toSync);
-    else this.channel.end(now, { kind: "repaired", sent: 0, received: 0 });
+    else this.channel.end(now, nothingSynced);
   }
 
   #queueKeySync(differing: readonly DifferingLeaf[]): void {

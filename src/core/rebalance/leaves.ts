@@ -17,24 +17,24 @@ export function leavesQuery(partition: Partition): StoreWork {
 
 /**
  * Compares the source's leaves with the target's. `targetHashes` has one hash per set bit of
- * `targetLeaves`. Returns a bitmap of the equal non-empty leaves, and the number of other non-empty
- * leaves of the source.
+ * `targetLeaves`. Returns a bitmap of the equal non-empty leaves, and the indexes of the source's
+ * other non-empty leaves.
  */
 export function compareLeaves(
   sourceHashes: readonly Hash[],
   targetLeaves: Uint8Array,
   targetHashes: readonly Hash[],
-): { readonly equalLeaves: Uint8Array; readonly differingCount: number } {
+): { readonly equalLeaves: Uint8Array; readonly differingLeaves: readonly number[] } {
   const equalLeaves = new Uint8Array(leafMapBytes);
-  let differingCount = 0;
+  const differingLeaves: number[] = [];
   let next = 0;
   sourceHashes.forEach((hash, leaf) => {
     const other = isLeafSet(targetLeaves, leaf) ? targetHashes[next++] : undefined;
     if (isSameHash(hash, zeroHash)) return;
     if (other !== undefined && isSameHash(hash, other)) equalLeaves[leaf >> 3]! |= 1 << (leaf & 7);
-    else differingCount += 1;
+    else differingLeaves.push(leaf);
   });
-  return { equalLeaves, differingCount };
+  return { equalLeaves, differingLeaves };
 }
 
 /** The bitmap has one bit per leaf, least significant bit first. */

@@ -4,6 +4,7 @@
  * new transfers are refused with `busy`.
  */
 
+import { smallDifferenceQuery } from "../anti-entropy/digest-page.ts";
 import { leafMapBytes, MerkleTree } from "../anti-entropy/merkle.ts";
 import type { Hash, Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
@@ -87,16 +88,22 @@ export class OutboundTransfers {
         this.#sendClose(from, request, "differs");
         return;
       }
-      const { equalLeaves, differingCount } = compareLeaves(outcome.hashes, skip, leafHashes);
-      if (countSetLeaves(equalLeaves) >= differingCount * equalLeavesPerDifferingMin)
-        this.#sendClose(from, request, "equal");
-      else
+      const { equalLeaves, differingLeaves } = compareLeaves(outcome.hashes, skip, leafHashes);
+      const requireStream = (): void =>
         effects.send(from, {
           kind: "transfer-close",
           transfer,
           partition,
           outcome: "differs",
           equalLeaves,
+        });
+      if (countSetLeaves(equalLeaves) < differingLeaves.length * equalLeavesPerDifferingMin)
+        requireStream();
+      else
+        effects.store(smallDifferenceQuery(partition, differingLeaves), (keys) => {
+          if (keys.kind === "leaf" && keys.next === undefined)
+            this.#sendClose(from, request, "equal");
+          else requireStream();
         });
     });
   }
