@@ -2,10 +2,9 @@
 
 import { keyOrderCommand, tokenOrderCommand } from "../../calls/pages.ts";
 import { retry } from "../../calls/retry.ts";
-import { type Key, keyOf, partitionOf } from "../../core/base/key.ts";
+import { type Key, partitionOf, rowPositionOf } from "../../core/base/key.ts";
 import type { KeyRange } from "../../core/base/key-range.ts";
 import { countedPageKeysMax, pageKeysMax, partitionsDefault } from "../../core/base/limits.ts";
-import { rowPrefixOf } from "../../core/base/rows.ts";
 import type { SnapshotPlan } from "../../core/base/snapshot.ts";
 import type { Command, ResultOf } from "../../core/commands.ts";
 import { isClusterError } from "../../errors.ts";
@@ -72,8 +71,7 @@ export function keyCountOf({ count, entries }: Page): number {
 export async function* keyOrderPages(deps: ClientDeps, scan: ScanSpec, bucket: string): Pages {
   let remaining = scan.limit;
   let { onDegraded } = scan;
-  const rowPrefix = rowPrefixOf(bucket, scan.range);
-  const position = rowPrefix && keyOf(bucket, rowPrefix);
+  const position = rowPositionOf(bucket, scan.range);
   const fetchPage = (after: Key | undefined): Promise<Page> => {
     const limit = Math.min(remaining, scan.countOnly ? countedPageKeysMax : pageKeysMax);
     const bounds = { limit, deadlineMs: 0 };

@@ -20,8 +20,7 @@ import { expiryOf, findBucketResolver } from "../../calls/siblings.ts";
 import type { WatchHost } from "../../calls/watch-feed.ts";
 import type { SharedEvent } from "../../calls/watch-group.ts";
 import { failed } from "../../core/base/failure.ts";
-import { type Key, keyOf } from "../../core/base/key.ts";
-import { rowPrefixOf } from "../../core/base/rows.ts";
+import { type Key, rowPositionOf } from "../../core/base/key.ts";
 import { pollReplyMs, pollWaitMs } from "../../core/base/watch-poll.ts";
 import type { CommandOf, Result } from "../../core/commands.ts";
 import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
@@ -177,9 +176,7 @@ export class ClientWatches {
 
 /** A get and a row read go to an owner. Any node can coordinate another listing. */
 function positionOf(command: CommandOf<"get" | "range">): Key | undefined {
-  if (command.kind === "get") return command.key;
-  const rowPrefix = rowPrefixOf(command.bucket, command.range);
-  return rowPrefix && keyOf(command.bucket, rowPrefix);
+  return command.kind === "get" ? command.key : rowPositionOf(command.bucket, command.range);
 }
 
 function decodeEvent(

@@ -8,11 +8,11 @@
 
 import { toBinary } from "./binary.ts";
 import type { Partition } from "./ids.ts";
-import { hasPrefix } from "./key-range.ts";
+import { hasPrefix, type KeyRange } from "./key-range.ts";
 import { keyBytesMax } from "./limits.ts";
 import { md5First64 } from "./md5.ts";
 import { memoize } from "./memoize.ts";
-import { isRowBucket, partitionKeyLengthOf, partitionKeyMask } from "./rows.ts";
+import { isRowBucket, partitionKeyLengthOf, partitionKeyMask, rowPrefixOf } from "./rows.ts";
 
 export interface Key {
   /** "" is the default bucket. */
@@ -52,6 +52,12 @@ export function keyOf(bucket: string, bytes: Uint8Array): Key {
   const rowHigh = (rows.high & partitionKeyMask) | (high & ~partitionKeyMask);
   // With the last bit inverted, no key that release 0.6.0 stored under such a name has its own token.
   return { bucket, bytes, high: rowHigh >>> 0, low: (low ^ 1) >>> 0 };
+}
+
+/** Returns a key in the partition of a row read, or undefined if a listing of the range is no row read. */
+export function rowPositionOf(bucket: string, range: KeyRange): Key | undefined {
+  const prefix = rowPrefixOf(bucket, range);
+  return prefix && keyOf(bucket, prefix);
 }
 
 /**

@@ -10,10 +10,9 @@ import { type Failed, failed } from "../base/failure.ts";
 import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import { keyOf } from "../base/key.ts";
+import { rowPositionOf } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
-import { rowPrefixOf } from "../base/rows.ts";
 import {
   type CommandOf,
   isKeyCommand,
@@ -674,9 +673,8 @@ export class Coordinator {
     const [deps, id, page] = [this.#deps, ++this.#lastRequestId, this.planSolePage(command)];
     if (page !== undefined) return new PendingSoleRange(deps, id, page, answer);
     const { bucket, range, snapshot } = command;
-    const rowPrefix = snapshot === undefined ? rowPrefixOf(bucket, range) : undefined;
-    if (rowPrefix !== undefined)
-      return new PendingRowRead(deps, id, command, answer, keyOf(bucket, rowPrefix));
+    const position = snapshot === undefined ? rowPositionOf(bucket, range) : undefined;
+    if (position !== undefined) return new PendingRowRead(deps, id, command, answer, position);
     const Range = mayCountAtReplicas(deps, command) ? PendingRangeCount : PendingRange;
     return new Range(deps, id, command, answer);
   }

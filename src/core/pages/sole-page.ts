@@ -5,9 +5,8 @@
  */
 
 import type { Millis, Partition } from "../base/ids.ts";
-import { keyOf, partitionOf } from "../base/key.ts";
+import { partitionOf, rowPositionOf } from "../base/key.ts";
 import { scanPageBytesTarget } from "../base/limits.ts";
-import { rowPrefixOf } from "../base/rows.ts";
 import type { CommandOf, PageEntry, ResultOf } from "../commands.ts";
 import type { StoreOutcome, StoreWorkOf } from "../events.ts";
 import { type RequestDeps, requestDefaultsOf } from "../requests/pending-request.ts";
@@ -43,7 +42,7 @@ export class SolePage {
     const consistency = consistentBucketsOf(ring.state).get(bucket);
     const isConsistent = snapshot !== undefined || (!!consistency && !consistency.pending);
     const countMax = countOnly ? limit : undefined;
-    const rowPrefix = rowPrefixOf(bucket, range);
+    const position = rowPositionOf(bucket, range);
     this.#deps = deps;
     this.command = command;
     this.#ring = ring;
@@ -57,11 +56,9 @@ export class SolePage {
           ? { isConsistent, countMax, allowsAbsentKeys }
           : undefined,
       skipsExpiredAt: Number.POSITIVE_INFINITY,
-      partitions: rowPrefix
-        ? [partitionOf(keyOf(bucket, rowPrefix), ring.partitions)]
-        : ring.heldPartitions(),
+      partitions: position ? [partitionOf(position, ring.partitions)] : ring.heldPartitions(),
       // A `clear` deletes the keys that it has listed without values.
-      hasLazyKeys: rowPrefix !== undefined && !keysOnly,
+      hasLazyKeys: position !== undefined && !keysOnly,
       bytes: scanPageBytesTarget,
     };
   }

@@ -25,12 +25,7 @@ import {
   requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
-import {
-  hasSameQuorums,
-  type ReadCandidates,
-  readCandidatesOf,
-  readSubstitutesOf,
-} from "../requests/placement.ts";
+import { hasSameQuorums, type ReadCandidates, readCandidatesOf } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
 import { toFoundResult } from "../requests/visible.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
@@ -42,6 +37,7 @@ import { isSameHash } from "../versions/digest.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import type { Versions } from "../versions/versions.ts";
 import { withWatermark } from "../versions/watermark-context.ts";
+import { checkHedge, nextSubstituteOf, scheduleHedge } from "./extra-reads.ts";
 import { mayMissMove, type VoteReply } from "./missed-move.ts";
 import { sendReadRepair } from "./read-repair.ts";
 import {
@@ -106,7 +102,7 @@ export class PendingGet extends PendingBatch {
   }
 
   start(now: Millis): Millis {
-    const { peers, replicaState, tuning, hedgeBudget } = this.deps;
+    const { peers, replicaState } = this.deps;
     const { key, strict, trace } = this.#command;
     const { deadlineMs } = this.group;
     const { ring } = this;
@@ -135,15 +131,10 @@ export class PendingGet extends PendingBatch {
       this.#startJointQuorumRead(now);
       return now + Math.min(deadlineMs, timeoutCheckIntervalMs);
     }
-    let slowestMs = 0;
     const queryCount = isForWatch ? this.candidates.owners : this.quorum.size;
-    while (this.nextCandidateIndex < queryCount) {
-      const node = this.candidates.nodes[this.nextCandidateIndex] ?? ring.self;
-      slowestMs = Math.max(slowestMs, peers.latencyMs(node));
+    while (this.nextCandidateIndex < queryCount)
       this.#queryNext(now, this.nextCandidateIndex === 0);
-    }
-    hedgeBudget.recordRead(this.size);
-    this.hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
+    this.hedgeAt = scheduleHedge(this.deps, now, this.reads, this.size);
     return Math.min(this.hedgeAt, now + Math.min(deadlineMs, timeoutCheckIntervalMs));
   }
 
@@ -393,11 +384,7 @@ export class PendingGet extends PendingBatch {
     if (this.isStrict) return undefined;
     // Each key has its own fallback nodes.
     this.split();
-    const isAsked = (node: NodeId): boolean => reads.some((read) => read.node === node);
-    const isUsable = (node: NodeId): boolean =>
-      peers.isUp(node) && (!isAsked(node) || peers.isWorthWaiting(node, "reply"));
-    const partition = ring.partitionOf(this.#command.key);
-    return readSubstitutesOf({ ring, partition, peers }, isUsable).find((node) => !isAsked(node));
+    return nextSubstituteOf(this.deps, ring, ring.partitionOf(this.#command.key), reads);
   }
 
   #sendRead(to: NodeId, full: boolean, now: Millis): void {
@@ -472,11 +459,7 @@ export class PendingGet extends PendingBatch {
     this.#sendRead(read.node, read.wantsFull, now);
   }
 
-  /**
-   * Sends a hedged read to one more owner, subject to a rate limit. Bypasses the limit if two
-   * consecutive checks find a silent replica. A single check could be a false alarm caused
-   * by a pause of the coordinator. Bypasses are rare, because later reads query a silent replica last.
-   */
+  /** Sends a hedged read to one more owner, if `checkHedge` allows it. */
   #hedge(now: Millis): void {
     let [isSilent, wasSilent] = [false, false];
     for (const read of this.reads) {
@@ -488,10 +471,10 @@ export class PendingGet extends PendingBatch {
     this.hedgeAt = 0;
     const node = this.candidates.nodes[this.nextCandidateIndex];
     if (node === undefined || this.nextCandidateIndex >= this.candidates.owners) return;
-    if (this.deps.hedgeBudget.tryAcquire(this.size) || wasSilent) {
-      if (!this.#queryNext(now, true)) return;
+    const step = checkHedge(this.deps, now, { keyCount: this.size, isSilent, wasSilent });
+    if (step !== "hedge") this.hedgeAt = step;
+    else if (this.#queryNext(now, true))
       for (const _ of this.gets) this.deps.effects.notice({ kind: "hedged", node });
-    } else if (isSilent) this.hedgeAt = now + timeoutCheckIntervalMs;
   }
 
   #succeed(now: Millis): void {

@@ -22,17 +22,14 @@ import {
 } from "../pages/pending-page.ts";
 import { PendingRange } from "../pages/range.ts";
 import { staleRowsOf } from "../pages/stale-rows.ts";
-import {
-  type RequestDeps,
-  requestDefaultsOf,
-  timeoutCheckIntervalMs,
-} from "../requests/pending-request.ts";
-import { readCandidatesOf, readSubstitutesOf } from "../requests/placement.ts";
+import { type RequestDeps, requestDefaultsOf } from "../requests/pending-request.ts";
+import { readCandidatesOf } from "../requests/placement.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { mergerFor } from "../versions/lww-merge.ts";
 import { noVersions } from "../versions/versions.ts";
+import { checkHedge, nextSubstituteOf, scheduleHedge } from "./extra-reads.ts";
 import { mayMissMove, type VoteReply } from "./missed-move.ts";
 import { sendReadRepair } from "./read-repair.ts";
 import { emptyDigest, isDegradedRead, type ReplicaRead } from "./read-replies.ts";
@@ -71,10 +68,7 @@ export class PendingRowRead extends PendingRange {
 
   override start(now: Millis): Millis {
     const wakeAt = super.start(now);
-    const { peers, tuning, hedgeBudget } = this.deps;
-    const slowestMs = Math.max(0, ...this.queries.map(({ node }) => peers.latencyMs(node)));
-    hedgeBudget.recordRead();
-    this.#hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
+    this.#hedgeAt = scheduleHedge(this.deps, now, this.queries, 1);
     return Math.min(wakeAt, this.#hedgeAt);
   }
 
@@ -231,12 +225,8 @@ export class PendingRowRead extends PendingRange {
   #queryNext(now: Millis): boolean {
     const { peers } = this.deps;
     let node = this.#sources.find((one) => !this.#isAsked(one.node) && peers.isUp(one.node))?.node;
-    if (node === undefined && !this.isStrict) {
-      const isUsable = (one: NodeId): boolean =>
-        peers.isUp(one) && (!this.#isAsked(one) || peers.isWorthWaiting(one, "reply"));
-      const placement = { ring: this.deps.ring(), partition: this.#partition, peers };
-      node = readSubstitutesOf(placement, isUsable).find((one) => !this.#isAsked(one));
-    }
+    if (!this.isStrict)
+      node ??= nextSubstituteOf(this.deps, this.deps.ring(), this.#partition, this.queries);
     if (node !== undefined) this.addQuery(now, node, onlyQuorum);
     return node !== undefined;
   }
@@ -245,9 +235,9 @@ export class PendingRowRead extends PendingRange {
     return this.queries.some((query) => query.node === node);
   }
 
-  /** As in a get, a replica that is silent at two checks in a row lifts the rate limit. */
+  /** Queries one more owner, if `checkHedge` allows it. */
   #hedge(now: Millis): void {
-    const { peers, hedgeBudget, effects } = this.deps;
+    const { peers, effects } = this.deps;
     const silent = this.queries.filter(
       ({ node, sentAt, reply }) => reply === undefined && peers.recordSlowRequest(node, sentAt),
     );
@@ -257,10 +247,11 @@ export class PendingRowRead extends PendingRange {
     );
     this.#hedgeAt = 0;
     if (next === undefined) return;
-    if (hedgeBudget.tryAcquire() || (isSilent && this.#wasSilent)) {
+    const step = checkHedge(this.deps, now, { keyCount: 1, isSilent, wasSilent: this.#wasSilent });
+    if (step === "hedge") {
       this.addQuery(now, next.node, onlyQuorum);
       effects.notice({ kind: "hedged", node: next.node });
-    } else if (isSilent) this.#hedgeAt = now + timeoutCheckIntervalMs;
+    } else this.#hedgeAt = step;
     this.#wasSilent = isSilent;
   }
 
