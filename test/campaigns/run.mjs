@@ -19,6 +19,7 @@ const usingBuild = {
   "redis-clients": "./redis-clients/main.mjs",
   runtimes: "../runtimes/run.mjs",
   sharing: "./sharing/main.mjs",
+  "team-chat": "./team-chat/main.mjs",
   transfers: "./transfers/main.mjs",
   upgrade: "./upgrade.mjs",
 };
