@@ -5,12 +5,14 @@
  */
 
 import { describeValue } from "../../native-free-engine/base/text.ts";
+import { backoffMs, withJitter } from "../core/base/backoff.ts";
 import type { Key } from "../core/base/key.ts";
 import { type KeyRange, keyRangeOf, rangeAfter } from "../core/base/key-range.ts";
 import type { PageEntry } from "../core/commands.ts";
 import { entryKeyOf, entrySuffixBytes, lastNumberOf } from "../core/updates/append.ts";
 import { parseDecimal } from "../core/updates/counter.ts";
 import { ClusterError, invalidArgument } from "../errors.ts";
+import { permanentCodes } from "./watch-feed.ts";
 
 /** The entries with numbers above `after` and below `before`. */
 export interface LogRange {
@@ -31,6 +33,27 @@ export type ScanRange = (
   reverse: boolean,
   limit: number,
 ) => AsyncIterable<{ readonly entries: readonly PageEntry[] }>;
+
+/** The errors that end a follower, besides those that end a watch. */
+const finalCodes: ReadonlySet<string> = new Set([
+  "ABORTED",
+  "CLOSED",
+  "CORRUPTION",
+  "RANGE_INVALID",
+  "WRONG_TYPE",
+]);
+const retryMsMin = 50;
+const retryMsMax = 1_000;
+
+/** After any other error, a follower reads again. */
+export function endsFollower({ code }: ClusterError): boolean {
+  return permanentCodes.has(code) || finalCodes.has(code);
+}
+
+/** The delay before a follower repeats a read. `failures` counts the earlier failures in a row. */
+export function followerRetryMs(failures: number): number {
+  return withJitter(backoffMs(failures, retryMsMin, retryMsMax), Math.random());
+}
 
 export function checkedEntryNumber(
   name: string,

@@ -8,11 +8,10 @@ import { Context } from "../../calls/context.ts";
 import type { Resolver } from "../../calls/resolvers.ts";
 import { writtenValues } from "../../calls/siblings.ts";
 import type { PageEntry, Result, ResultOf } from "../../core/commands.ts";
-import { initialWriter, pnCounter } from "../../core/crdt/pn-counter.ts";
 import type { SignVersion } from "../../core/protocol/signed-context.ts";
 import type { NumberVerdict } from "../../core/updates/counter.ts";
-import { counterOf, isPnCounter, readNumber } from "../../core/updates/counter.ts";
-import { isNodeWriter } from "../../core/updates/counter-writers.ts";
+import { isPnCounter, readNumber } from "../../core/updates/counter.ts";
+import { jsonCounterTotalOf } from "../../core/updates/counter-total.ts";
 import type { KeyState } from "../../core/updates/update.ts";
 import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
@@ -179,23 +178,10 @@ export function decodeFound(found: Found, codec: ValueCodec, key: BytesInput): F
   return new FoundValues(found, values, found.context, decoded, conflictOf(key, stored));
 }
 
-/**
- * Returns the total of an ordinary bucket's counter, if `codec` reads counters as numbers. With "json",
- * a PN-Counter that only the application writes stays an object, so that it can add to its own counts.
- */
+/** Returns the total of an ordinary bucket's counter, if `codec` reads counters as numbers. */
 export function counterTotalFor(codec: ValueCodec, found: Found): number | undefined {
   if (codec.isJson !== true) return undefined;
-  const values = mergedValues(found);
-  if (!values.some(isPnCounter)) return undefined;
-  if (!codec.isStructured && isOfApplication(values)) return undefined;
-  const total = readNumber(values, verdictOf(found));
-  return typeof total === "number" ? total : undefined;
-}
-
-function isOfApplication(values: readonly Uint8Array[]): boolean {
-  const { up, down } = counterOf(values) ?? pnCounter.empty;
-  const writers = [...up.keys(), ...down.keys()].filter((name) => name !== initialWriter);
-  return writers.length > 0 && !writers.some(isNodeWriter);
+  return jsonCounterTotalOf(mergedValues(found), verdictOf(found), codec.isStructured);
 }
 
 /** Returns the total of the key's counter, or undefined if the key is absent. */

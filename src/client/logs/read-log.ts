@@ -7,6 +7,8 @@ import { checkedKey } from "../../calls/arguments.ts";
 import {
   checkedEntryNumber,
   checkedLastNumber,
+  endsFollower,
+  followerRetryMs,
   type LogEntry,
   type LogRange,
   logPages,
@@ -14,8 +16,6 @@ import {
   type ScanRange,
 } from "../../calls/log.ts";
 import { throwIfFailed } from "../../calls/transaction-operations.ts";
-import { permanentCodes } from "../../calls/watch-feed.ts";
-import { backoffMs, withJitter } from "../../core/base/backoff.ts";
 import type { Key } from "../../core/base/key.ts";
 import { checkLogName } from "../../core/updates/append.ts";
 import { invalidArgument, isClusterError } from "../../errors.ts";
@@ -34,17 +34,6 @@ import type { CallLimits } from "../queue/call-queue.ts";
 import type { LogReader, ReadLogOptions } from "../transaction-api.ts";
 
 type Step = IteratorResult<[number, unknown], undefined>;
-
-/** The errors that end a follower, besides those that end a watch. */
-const finalCodes: ReadonlySet<string> = new Set([
-  "ABORTED",
-  "CLOSED",
-  "CORRUPTION",
-  "RANGE_INVALID",
-  "WRONG_TYPE",
-]);
-const retryMsMin = 50;
-const retryMsMax = 1_000;
 
 export class ClientLogReader
   implements LogReader<unknown>, AsyncIterator<[number, unknown], undefined>
@@ -147,10 +136,9 @@ export class ClientLogReader
       try {
         return yield* this.#readToHead();
       } catch (error) {
-        if (!isClusterError(error) || permanentCodes.has(error.code) || finalCodes.has(error.code))
-          throw error;
+        if (!isClusterError(error) || endsFollower(error)) throw error;
       }
-      await sleep(withJitter(backoffMs(failures, retryMsMin, retryMsMax), Math.random()));
+      await sleep(followerRetryMs(failures));
     }
   }
 }

@@ -22,10 +22,11 @@ import {
   readKey,
   writeKey,
 } from "./key-handlers.ts";
+import { appendBody, appendToLog, readLog } from "./log-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
 import { parseQuery, type Query } from "./parameters.ts";
 import { hasPreconditions } from "./preconditions.ts";
-import { deletePrefix, listKeys } from "./range-handlers.ts";
+import { countKeys, deleteRange, listKeys } from "./range-handlers.ts";
 import { jsonResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse, Route } from "./route.ts";
 import { watchKeys } from "./watch-handler.ts";
@@ -34,6 +35,8 @@ interface ApiRoute extends Operation, Pick<Route, "onError"> {
   readonly op: NonNullable<Route["op"]>;
   handle(request: AuthenticatedRequest, query: Query): Promise<HttpResponse>;
 }
+
+const range = ["prefix", "gt", "gte", "lt", "lte"] as const;
 
 /** The `admin` routes return what kvctl prints with `--json`. */
 const table: readonly ApiRoute[] = [
@@ -53,7 +56,17 @@ const table: readonly ApiRoute[] = [
     op: "put",
     operationId: "putKey",
     summary: "Write a key",
-    parameters: ["r", "w", "strict", "ttlMs", "keepTtl", "blind", "bucket", "timeoutMs"],
+    parameters: [
+      "r",
+      "w",
+      "strict",
+      "ttlMs",
+      "expiresAt",
+      "keepTtl",
+      "blind",
+      "bucket",
+      "timeoutMs",
+    ],
     takesIdempotencyKey: true,
     responses: responses.write,
     handle: writeKey,
@@ -75,7 +88,7 @@ const table: readonly ApiRoute[] = [
     op: "increment",
     operationId: "incrementKey",
     summary: "Add to a counter",
-    parameters: ["r", "w", "strict", "ttlMs", "bucket", "timeoutMs"],
+    parameters: ["r", "w", "strict", "ttlMs", "expiresAt", "bucket", "timeoutMs"],
     body: incrementBody,
     takesIdempotencyKey: true,
     responses: responses.increment,
@@ -87,7 +100,7 @@ const table: readonly ApiRoute[] = [
     op: "patch",
     operationId: "patchKey",
     summary: "Change top-level fields of a JSON object",
-    parameters: ["r", "w", "strict", "ttlMs", "initialTtlMs", "bucket", "timeoutMs"],
+    parameters: ["r", "w", "strict", "ttlMs", "expiresAt", "initialTtlMs", "bucket", "timeoutMs"],
     body: patchBody,
     takesIdempotencyKey: true,
     responses: responses.patch,
@@ -98,8 +111,8 @@ const table: readonly ApiRoute[] = [
     path: "/v1/ttl/{key}",
     op: "expire",
     operationId: "expireKey",
-    summary: "Set the TTL of a key to ttlMs, which is required and at most ten years, or Infinity",
-    parameters: ["ttlMs", "r", "w", "strict", "bucket", "timeoutMs"],
+    summary: "Set the expiry of a key with ttlMs or expiresAt: within ten years, or Infinity",
+    parameters: ["ttlMs", "expiresAt", "r", "w", "strict", "bucket", "timeoutMs"],
     takesIdempotencyKey: true,
     responses: responses.expire,
     handle: expireKey,
@@ -111,7 +124,8 @@ const table: readonly ApiRoute[] = [
     operationId: "listKeys",
     summary: "List keys in key order",
     parameters: [
-      ...(["prefix", "gt", "gte", "lt", "lte", "reverse", "limit", "cursor"] as const),
+      ...range,
+      ...(["reverse", "limit", "cursor"] as const),
       ...(["values", "details", "as", "valueEncoding"] as const),
       ...(["r", "strict", "bucket", "timeoutMs"] as const),
     ],
@@ -123,10 +137,20 @@ const table: readonly ApiRoute[] = [
     path: "/v1/kv",
     op: "delete",
     operationId: "deletePrefix",
-    summary: "Delete the keys with a prefix",
-    parameters: ["prefix", "r", "w", "strict", "bucket", "timeoutMs"],
-    responses: responses.deletePrefix,
-    handle: deletePrefix,
+    summary: "Delete a range of keys, which needs a prefix, or both a start and an end",
+    parameters: [...range, "r", "w", "strict", "bucket", "timeoutMs"],
+    responses: responses.deleteRange,
+    handle: deleteRange,
+  },
+  {
+    method: "GET",
+    path: "/v1/count",
+    op: "scan",
+    operationId: "countKeys",
+    summary: "Count the keys in a range",
+    parameters: [...range, "r", "strict", "bucket", "timeoutMs"],
+    responses: responses.count,
+    handle: countKeys,
   },
   {
     method: "POST",
@@ -145,7 +169,17 @@ const table: readonly ApiRoute[] = [
     op: "put",
     operationId: "putBatch",
     summary: "Write several keys",
-    parameters: ["r", "w", "strict", "ttlMs", "blind", "valueEncoding", "bucket", "timeoutMs"],
+    parameters: [
+      "r",
+      "w",
+      "strict",
+      "ttlMs",
+      "expiresAt",
+      "blind",
+      "valueEncoding",
+      "bucket",
+      "timeoutMs",
+    ],
     body: entriesBody,
     responses: responses.batch,
     handle: putBatch,
@@ -172,6 +206,29 @@ const table: readonly ApiRoute[] = [
     takesIdempotencyKey: true,
     responses: responses.atomic,
     handle: runAtomic,
+  },
+  {
+    method: "POST",
+    path: "/v1/log/{key}",
+    op: "atomic",
+    operationId: "appendToLog",
+    summary: "Append an entry to the log with this name, in a consistent bucket",
+    parameters: ["ttlMs", "expiresAt", "valueEncoding", "bucket", "timeoutMs"],
+    body: appendBody,
+    takesIdempotencyKey: true,
+    responses: responses.append,
+    handle: appendToLog,
+  },
+  {
+    method: "GET",
+    path: "/v1/log/{key}",
+    op: "scan",
+    operationId: "readLog",
+    summary: "Read a page of the log with this name, or follow it with Accept: text/event-stream",
+    parameters: ["after", "before", "reverse", "limit", "valueEncoding", "bucket", "timeoutMs"],
+    responses: responses.readLog,
+    handle: readLog,
+    onError: askToReconnect,
   },
   {
     method: "GET",
@@ -274,10 +331,11 @@ export function apiRoutes(): Route[] {
       if (
         hasPreconditions(request.message.headers) &&
         route.method !== "GET" &&
-        route.handle !== writeKey
+        route.handle !== writeKey &&
+        route.handle !== patchKey
       ) {
         const problem = `${route.method} ${route.path} does not take If-Match or If-None-Match`;
-        throw invalidArgument(`${problem}; use them on a PUT or DELETE of one key`);
+        throw invalidArgument(`${problem}; use them on a PUT, PATCH or DELETE of one key`);
       }
       const query = parseQuery(request.query, route.parameters);
       const isRead = route.method === "GET" || route.op === "get";
@@ -287,7 +345,9 @@ export function apiRoutes(): Route[] {
       if (route.takesIdempotencyKey)
         return handleIdempotently(route.operationId, request, query, route.handle);
       const problem = `${route.method} ${route.path} does not take Idempotency-Key`;
-      throw invalidArgument(`${problem}; use it on a write of one key, or on POST /v1/atomic`);
+      throw invalidArgument(
+        `${problem}; use it on a write of one key, an append or POST /v1/atomic`,
+      );
     },
   }));
 }

@@ -2,46 +2,46 @@
 
 import { z } from "zod";
 import { transactionLimits } from "../../core/base/limits.ts";
-import type { OperationResult } from "../../core/updates/atomic.ts";
+import type { KeyOperation, OperationResult } from "../../core/updates/atomic.ts";
 import { ClusterError, isClusterError } from "../../errors.ts";
 import { checkedOperations, type DecodedOperation } from "../requests/atomic-operations.ts";
+import { expiryIn, requiredTtlIn } from "../requests/expiry.ts";
 import { conditionOf, hasOneValue, itemFields, oneValueRule, valueIn } from "./batch-handlers.ts";
-import { boundedList, decodeKey, encodeValue, withJsonBody } from "./json-body.ts";
-import { ttlOf, watchCallerClose } from "./key-handlers.ts";
-import { resultsResponse } from "./large-responses.ts";
+import { boundedList, decodeKey, fieldTextsOf, withJsonBody } from "./json-body.ts";
+import { patchBody, watchCallerClose } from "./key-handlers.ts";
+import { listResponse } from "./large-responses.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
+import { encodeValue } from "./values.ts";
 
 /** Has room for the largest values in base64, and for the longest keys. */
 export const atomicBodyBytesMax = 10 << 20;
 
-const { key, value, valueBase64, ttlMs, ifVersion, ifAbsent } = itemFields;
-const expiresAt = ttlSchema
+const { key, value, valueBase64, ttlMs, expiresAt, ifVersion, ifAbsent } = itemFields;
+const ifPresent = z
+  .boolean()
   .optional()
-  .meta({ description: "Unix milliseconds. Instead of `ttlMs`." });
+  .meta({ description: "Write only if the key has a value." });
+const conditions = { ifVersion, ifAbsent, ifPresent };
+const newValue = { value, valueBase64, ttlMs, expiresAt };
+const keptExpiry = { ttlMs, expiresAt, initialTtlMs: ttlSchema.optional() };
 const operation = z.discriminatedUnion("type", [
   z.strictObject({ type: z.literal("get"), key }),
-  z.strictObject({ type: z.literal("check"), key, ifVersion, ifAbsent }),
+  z.strictObject({ type: z.literal("check"), key, ...conditions }),
   z
-    .strictObject({
-      type: z.literal("set"),
-      key,
-      value,
-      valueBase64,
-      ttlMs,
-      expiresAt,
-      ifVersion,
-      ifAbsent,
-    })
+    .strictObject({ type: z.literal("set"), key, ...newValue, ...conditions })
     .refine(hasOneValue, oneValueRule),
-  z.strictObject({ type: z.literal("delete"), key, ifVersion }),
+  z.strictObject({ type: z.literal("delete"), key, ifVersion, ifPresent }),
+  z.strictObject({ type: z.literal("increment"), key, by: z.int().default(1), ...keptExpiry }),
   z.strictObject({
-    type: z.literal("increment"),
+    type: z.literal("patch"),
     key,
-    by: z.int().default(1),
-    ttlMs,
-    expiresAt,
-    initialTtlMs: ttlSchema.optional(),
+    fields: patchBody,
+    ...keptExpiry,
+    ifVersion,
+    ifPresent,
   }),
+  z.strictObject({ type: z.literal("expire"), key, ttlMs, expiresAt }),
+  z.strictObject({ type: z.literal("append"), key, ...newValue }).refine(hasOneValue, oneValueRule),
 ]);
 type Item = z.output<typeof operation>;
 
@@ -52,9 +52,10 @@ export const atomicBody = z.strictObject({
 
 export const runAtomic = withJsonBody(
   atomicBody,
-  async ({ operations, message, responseShare }, query, { operations: items }) => {
-    const decoded = checkedOperations(query.bucket ?? "", items, (item) =>
-      decodeOperation(item, query),
+  async ({ operations, message, responseShare }, query, { operations: items }, body) => {
+    const textOf = fieldTextsOf(body, "operations");
+    const decoded = checkedOperations(query.bucket ?? "", items, (item, index) =>
+      decodeOperation(item, query, (name) => textOf(index, name)),
     );
     const hasCallerClosed = await watchCallerClose(message);
     const results = await operations.atomic(decoded, hasCallerClosed, query);
@@ -64,7 +65,7 @@ export const runAtomic = withJsonBody(
     else responseShare().reserve(bytes);
     const describe = (result: OperationResult, index: number): object => {
       try {
-        return describeResult(result, query);
+        return describeResult(decoded[index]!, result, query);
       } catch (error) {
         if (!isClusterError(error)) throw error;
         throw new ClusterError(error.code, `operation ${index}: ${error.message}`, {
@@ -73,32 +74,42 @@ export const runAtomic = withJsonBody(
         });
       }
     };
-    return resultsResponse(results, describe);
+    return listResponse("results", results, describe);
   },
   atomicBodyBytesMax,
 );
 
-function decodeOperation(item: Item, query: Query): DecodedOperation {
+/** `textOf` returns the JSON text of a field of the item. */
+function decodeOperation(
+  item: Item,
+  query: Query,
+  textOf: (name: string) => Uint8Array,
+): DecodedOperation {
   const key = decodeKey(item.key);
-  if (item.type === "increment")
-    return {
-      type: item.type,
-      key,
-      by: item.by,
-      initialTtlMs: ttlOf(item.initialTtlMs),
-      ...expiryIn(item),
-    };
   const condition = conditionOf(item);
-  if (item.type !== "set") return { type: item.type, key, condition };
-  return { type: item.type, key, value: valueIn(item, query), ...expiryIn(item), condition };
+  switch (item.type) {
+    case "set":
+    case "append": {
+      const value = valueIn(item, query, () => textOf("value"));
+      return { type: item.type, key, value, ...expiryIn(item), condition };
+    }
+    case "increment":
+      return { type: item.type, key, by: item.by, ...expiryIn(item) };
+    case "patch":
+      return { type: item.type, key, fields: textOf("fields"), ...expiryIn(item), condition };
+    case "expire":
+      return { type: item.type, key, ttlMs: requiredTtlIn(item) };
+    default:
+      return { type: item.type, key, condition };
+  }
 }
 
-function expiryIn(
-  item: Extract<Item, { type: "set" | "increment" }>,
-): Record<"ttlMs" | "expiresAt", number | undefined> {
-  return { ttlMs: ttlOf(item.ttlMs), expiresAt: ttlOf(item.expiresAt) };
-}
-
-function describeResult({ value, version, count }: OperationResult, query: Query): object {
-  return { value: value === undefined ? count : encodeValue(value, query), version };
+function describeResult(
+  { key, update }: KeyOperation,
+  { value, version, count }: OperationResult,
+  query: Query,
+): object {
+  if (update?.kind === "append") return { number: count };
+  if (update?.kind === "expire") return { existed: count === 1, version };
+  return { value: value === undefined ? count : encodeValue(key.bytes, value, query), version };
 }

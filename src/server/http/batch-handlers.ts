@@ -2,27 +2,21 @@
 import { z } from "zod";
 import type { Condition } from "../../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterError, messageOf } from "../../errors.ts";
+import { expiryIn } from "../requests/expiry.ts";
 import type { BatchWrite, Read } from "../requests/operations.ts";
-import {
-  boundedList,
-  decodeKey,
-  decodeValue,
-  encodeValue,
-  totalOf,
-  withJsonBody,
-} from "./json-body.ts";
+import { boundedList, decodeKey, fieldTextsOf, withJsonBody } from "./json-body.ts";
 import {
   checkConditionAllowed,
   existedOf,
   formatContext,
   parseContextText,
-  ttlOf,
   watchCallerClose,
 } from "./key-handlers.ts";
-import { resultsResponse } from "./large-responses.ts";
+import { listResponse } from "./large-responses.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
 import { statusOf } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+import { contentOf, decodeString } from "./values.ts";
 
 const batchKeysMax = 1_000;
 /** Keys are read in groups, and no group starts once the values have reached `responseBytesTarget`. */
@@ -41,18 +35,19 @@ const ifVersion = z
 /** The fields that the items of batches and transactions have in common. */
 export const itemFields = {
   key,
-  value: z
-    .string()
-    .optional()
-    .meta({ description: "In the form that `valueEncoding` names. That parameter must be given." }),
+  value: z.unknown().optional().meta({
+    description:
+      "In the form that `valueEncoding` names, which must be given: any JSON, or a string of text or base64.",
+  }),
   valueBase64: z.string().optional().meta({ description: "Instead of `value`." }),
   ttlMs: ttlSchema.optional(),
+  expiresAt: ttlSchema.optional().meta({ description: "Unix milliseconds. Instead of `ttlMs`." }),
   ifVersion,
   ifAbsent: z.boolean().optional().meta({ description: "Write only if the key has no value." }),
 };
 
 interface ValueItem {
-  readonly value?: string | undefined;
+  readonly value?: unknown;
   readonly valueBase64?: string | undefined;
 }
 
@@ -62,12 +57,14 @@ export function hasOneValue({ value, valueBase64 }: ValueItem): boolean {
   return (value === undefined) !== (valueBase64 === undefined);
 }
 
-export function valueIn({ value, valueBase64 }: ValueItem, query: Query): Uint8Array {
-  if (value === undefined) return decodeValue(valueBase64!, {});
-  if (query.valueEncoding !== undefined || value === "") return decodeValue(value, query);
-  // Text such as "Anna" is valid base64 too, so a default would store other bytes than the caller meant.
-  const remedy = "pass valueEncoding=utf8 or valueEncoding=base64, or name the field valueBase64";
-  throw new ClusterError("VALUE_ENCODING", `the field value could be text or base64; ${remedy}`);
+/** `jsonText` returns the text of the item's field `value`. */
+export function valueIn(
+  { value, valueBase64 }: ValueItem,
+  { valueEncoding }: Query,
+  jsonText: () => Uint8Array,
+): Uint8Array {
+  if (value === undefined) return decodeString(valueBase64, "base64");
+  return valueEncoding === "json" ? jsonText() : decodeString(value, valueEncoding);
 }
 
 export const keysBody = z.strictObject({ keys: listOf(key) });
@@ -118,20 +115,26 @@ export const getBatch = withJsonBody(keysBody, async (request, query, body) => {
   return batchResponse(body.keys, (index) => {
     if (isFullBefore(index)) return describeError(responseFullError());
     const read = reads[index];
-    return read ? settle(read, (one) => describeRead(one, query)) : describeError(refusal);
+    return read
+      ? settle(read, (one) => describeRead(keys[index]!, one, query))
+      : describeError(refusal);
   });
 });
 
-export const putBatch = withJsonBody(entriesBody, (request, query, { entries }) => {
-  const writes = decodeEach(entries, (entry): BatchWrite => {
-    const { key, ttlMs } = entry;
+export const putBatch = withJsonBody(entriesBody, (request, query, { entries }, body) => {
+  const textOf = fieldTextsOf(body, "entries");
+  const defaultExpiry = expiryIn(query);
+  const writes = decodeEach(entries, (entry, index): BatchWrite => {
+    const hasExpiry = (entry.ttlMs ?? entry.expiresAt) !== undefined;
+    const { ttlMs, expiresAt } = hasExpiry ? expiryIn(entry) : defaultExpiry;
     const context = parseContextText(entry.context);
     if (context !== undefined && query.blind)
       throw invalidArgument("pass either context or blind=true, not both");
     return {
-      key: decodeKey(key),
-      value: valueIn(entry, query),
-      ttlMs: ttlOf(ttlMs ?? query.ttlMs),
+      key: decodeKey(entry.key),
+      value: valueIn(entry, query, () => textOf(index, "value")),
+      ttlMs,
+      expiresAt,
       context,
       isBlind: query.blind,
       condition: allowedConditionOf(request, query, entry, context),
@@ -160,6 +163,7 @@ interface ConditionalItem {
   readonly key: string;
   readonly ifVersion?: string | undefined;
   readonly ifAbsent?: boolean | undefined;
+  readonly ifPresent?: boolean | undefined;
 }
 
 function allowedConditionOf(
@@ -173,7 +177,12 @@ function allowedConditionOf(
   return conditionOf(item);
 }
 
-export function conditionOf({ ifVersion, ifAbsent }: ConditionalItem): Condition | undefined {
+export function conditionOf(item: ConditionalItem): Condition | undefined {
+  const { ifVersion, ifAbsent, ifPresent } = item;
+  if (ifPresent) {
+    if (ifVersion === undefined && !ifAbsent) return { kind: "present" };
+    throw invalidArgument("pass only one of ifVersion, ifAbsent and ifPresent");
+  }
   if (ifVersion === undefined) return ifAbsent ? { kind: "absent" } : undefined;
   if (ifAbsent) throw invalidArgument("pass either ifVersion or ifAbsent, not both");
   return { kind: "version", versions: [ifVersion] };
@@ -202,10 +211,13 @@ async function writeBatch(
 }
 
 /** Names the list position in the error of a malformed item. */
-function decodeEach<Item, T>(items: readonly Item[], decode: (item: Item) => T): T[] {
+function decodeEach<Item, T>(
+  items: readonly Item[],
+  decode: (item: Item, index: number) => T,
+): T[] {
   return items.map((item, index) => {
     try {
-      return decode(item);
+      return decode(item, index);
     } catch (error) {
       if (!isClusterError(error)) throw error;
       throw new ClusterError(error.code, `item ${index}: ${error.message}`);
@@ -213,7 +225,11 @@ function decodeEach<Item, T>(items: readonly Item[], decode: (item: Item) => T):
   });
 }
 
-export function describeRead({ result, context, value, ttlMs }: Read, query: Query) {
+export function describeRead(
+  key: Uint8Array,
+  { result, context, value, ttlMs }: Read,
+  query: Query,
+) {
   const common = { context: formatContext(context), degraded: result.degraded || undefined };
   if (result.values.length === 0) return { status: 404, ...common };
   const found = {
@@ -221,10 +237,8 @@ export function describeRead({ result, context, value, ttlMs }: Read, query: Que
     ttlMs: Number.isFinite(ttlMs) ? ttlMs : undefined,
     version: result.version,
   };
-  if (query.as === "number")
-    return { status: 200, value: totalOf(value, result.values, result.number), ...found };
-  if (value !== undefined) return { status: 200, value: encodeValue(value, query), ...found };
-  return { status: 300, values: result.values.map((one) => encodeValue(one, query)), ...found };
+  const content = contentOf(key, { value, values: result.values, verdict: result.number }, query);
+  return { status: "values" in content ? 300 : 200, ...content, ...found };
 }
 
 export function settle<T>(
@@ -259,5 +273,5 @@ function batchResponse(
     failed += Number("code" in result);
     return { key, ...result };
   };
-  return resultsResponse(keys, describe, () => ({ failed }));
+  return listResponse("results", keys, describe, () => ({ failed }));
 }

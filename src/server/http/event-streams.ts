@@ -1,4 +1,4 @@
-/** Sends watches as server-sent events, and limits the streams of a node. */
+/** Sends watches and logs as server-sent events, and limits the streams of a node. */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { WatchBudget } from "../../../native-free-engine/base/delivered-keys.ts";
@@ -10,8 +10,9 @@ import {
 import { watchReadsMax } from "../../../native-free-engine/base/watcher.ts";
 import { watchesMax } from "../../core/base/watch-poll.ts";
 import { ClusterError, isClusterError, messageOf } from "../../errors.ts";
-import { type SharedEvent, SharedWatches } from "../requests/watch-target.ts";
+import { SharedWatches } from "../requests/watch-target.ts";
 import { scaleToMemory } from "../resource-limits.ts";
+import { FollowerReads } from "./follower-reads.ts";
 import { contentHeaders, problemResponse } from "./responses.ts";
 import type { EventSource, HttpResponse } from "./route.ts";
 import { StreamFlusher } from "./stream-flusher.ts";
@@ -31,15 +32,19 @@ const batchBytes = 1 << 20;
 /** A write ends with the event that exceeds this length. */
 const writeLengthMax = 64 << 10;
 
+export function acceptsEvents({ headers }: IncomingMessage): boolean {
+  return headers.accept?.includes(streamType) === true;
+}
+
 /**
  * An EventSource does not reconnect after an error status, so a node that is starting or stopping
  * sends an empty stream instead. A blank line in that stream could clear the last event ID.
  */
 export function askToReconnect(
   { code, message }: ClusterError,
-  { headers }: IncomingMessage,
+  request: IncomingMessage,
 ): HttpResponse | undefined {
-  if (code !== "NOT_READY" || !headers.accept?.includes(streamType)) return undefined;
+  if (code !== "NOT_READY" || !acceptsEvents(request)) return undefined;
   const body = `retry: ${reconnectMs}\n: ${code}: ${message}\n`;
   return { status: 200, headers: contentHeaders(streamType), body, code };
 }
@@ -51,6 +56,7 @@ export class EventStreams {
     reads: watchReadsMax,
   };
   readonly watches = new SharedWatches({ budget: this.budget, batchBytes });
+  readonly logReads = new FollowerReads();
   readonly flusher = new StreamFlusher();
   /** The tick of each stream's next check, earliest first. */
   readonly #streams = new Map<EventStream, number>();
@@ -111,13 +117,13 @@ class EventStream {
   constructor(source: EventSource, streams: EventStreams) {
     this.#source = source;
     this.#streams = streams;
-    source.subscriber.listener = this;
+    source.listen(this);
   }
 
-  async firstEvent(): Promise<SharedEvent> {
+  async firstEvent(): Promise<string> {
     try {
       while (!this.#hasEnded) {
-        const event = this.#source.subscriber.take();
+        const event = this.#source.take(performance.now());
         if (event !== undefined) return event;
         await new Promise<void>((resolve) => {
           this.#onFirstEvent = resolve;
@@ -131,7 +137,7 @@ class EventStream {
     }
   }
 
-  send(response: ServerResponse, first: SharedEvent): void {
+  send(response: ServerResponse, first: string): void {
     const { socket, method } = response.req;
     this.#response = response;
     if (this.#hasEnded || method === "HEAD" || socket.destroyed || socket.readableEnded) {
@@ -151,22 +157,24 @@ class EventStream {
   }
 
   /** Sends the waiting events in one write. */
-  flush(first?: SharedEvent): void {
+  flush(first?: string): void {
     if (this.#hasEnded || this.#unsentBytes !== undefined) return;
-    const { subscriber } = this.#source;
+    const source = this.#source;
     const { flusher } = this.#streams;
     const parts: string[] = [];
     const now = performance.now();
     let length = 0;
     try {
-      for (let event = first ?? subscriber.take(); event !== undefined; event = subscriber.take()) {
-        const [text, cursor] = [this.#source.encode(event, now), subscriber.cursor];
+      for (let text = first ?? source.take(now); text !== undefined; text = source.take(now)) {
+        const { cursor } = source;
         parts.push(text, cursor === undefined ? "id:" : "id: ", cursor ?? "", "\n\n");
         this.#sentCursor = cursor;
         length += text.length;
         if (length > writeLengthMax) break;
       }
     } catch (cause) {
+      // A consumer that resumed before these events would get the same error instead of them.
+      if (length > 0) this.#response!.write(flusher.join(parts));
       this.#fail(isClusterError(cause) ? cause : new ClusterError("INTERNAL", messageOf(cause)));
       return;
     }
@@ -180,7 +188,7 @@ class EventStream {
       const message = "the token or certificate no longer allows this watch";
       this.#fail(new ClusterError("AUTH_FAILED", message));
     } else if (sendsHeartbeat && this.#unsentBytes === undefined) {
-      const { cursor } = this.#source.subscriber;
+      const { cursor } = this.#source;
       const idLine = cursor === undefined ? "id:" : `id: ${cursor}`;
       this.#response?.write(`${cursor === this.#sentCursor ? ":" : idLine}\n\n`);
       this.#sentCursor = cursor;
@@ -197,7 +205,7 @@ class EventStream {
     this.#hasEnded = true;
     this.#releaseUnsentBytes();
     this.#onFirstEvent?.();
-    this.#source.subscriber.leave();
+    this.#source.leave();
     this.#streams.onEnd(this);
   };
 
@@ -210,7 +218,7 @@ class EventStream {
   /** Unsent events count towards the budget. Far beyond it, a stream that must wait is closed. */
   #waitForDrain(): void {
     const [response, { budget }] = [this.#response!, this.#streams];
-    this.#unsentBytes = response.writableLength;
+    this.#unsentBytes = response.writableLength + this.#source.bufferedBytes;
     budget.aheadBytes -= this.#unsentBytes;
     response.once("drain", () => {
       this.#releaseUnsentBytes();

@@ -1,11 +1,9 @@
-/** Reads JSON request bodies, and converts the keys and values in JSON to and from bytes. */
-import { isUtf8 } from "node:buffer";
+/** Reads JSON request bodies, and decodes the keys in them. */
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
-import { exceededJsonLimit } from "../../core/base/json-limits.ts";
+import { closingQuoteAt, exceededJsonLimit } from "../../core/base/json-limits.ts";
 import { describeInvalidJson } from "../../core/base/json-syntax.ts";
-import type { NumberVerdict } from "../../core/updates/counter.ts";
-import { readNumber } from "../../core/updates/counter.ts";
+import { type Fields, parseFields } from "../../core/updates/json-object.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
 import type { Query } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
@@ -13,6 +11,7 @@ import { problemResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 
 export const jsonBodyBytesMax = 4 << 20;
+const [doubleQuote, openBrace, closeBrace] = [0x22, 0x7b, 0x7d];
 const acceptedPatchTypes = "application/json, application/merge-patch+json";
 
 /** Builds a handler that receives the validated body. An empty body stands for `{}`. */
@@ -22,6 +21,7 @@ export function withJsonBody<Schema extends z.ZodType>(
     request: AuthenticatedRequest,
     query: Query,
     body: z.output<Schema>,
+    bytes: Uint8Array,
   ) => Promise<HttpResponse>,
   bytesMax = jsonBodyBytesMax,
 ) {
@@ -31,7 +31,7 @@ export function withJsonBody<Schema extends z.ZodType>(
     const refusal = isOmitted ? undefined : refuseUnlessJson(request.message);
     if (refusal !== undefined) return refusal;
     const parsed = schema.safeParse(bytes.length === 0 ? {} : parseJson(bytes));
-    if (parsed.success) return handle(request, query, parsed.data);
+    if (parsed.success) return handle(request, query, parsed.data, bytes);
     const { path, message } = parsed.error.issues[0]!;
     const problem = `${z.core.toDotPath(["body", ...path])}: ${message.slice(0, 200)}`;
     throw invalidArgument(`${problem}; see /v1/openapi.json`);
@@ -72,18 +72,49 @@ export async function checkNoBody(
   if ((await readBody()).length > 0) throw invalidArgument(`this route takes no body; ${remedy}`);
 }
 
-function parseJson(bytes: Uint8Array): unknown {
+export function parseJson(bytes: Uint8Array): unknown {
   const excess = exceededJsonLimit(bytes);
   if (excess !== undefined)
     throw invalidArgument(`the body ${excess}; send a smaller request, as in /v1/openapi.json`);
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch {
-    const start = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? 3 : 0;
     throw invalidArgument(
-      `the body is not JSON in UTF-8: ${describeInvalidJson(bytes.subarray(start))}`,
+      `the body is not JSON in UTF-8: ${describeInvalidJson(withoutBom(bytes))}`,
     );
   }
+}
+
+export function withoutBom(bytes: Uint8Array): Uint8Array {
+  return bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes;
+}
+
+/**
+ * Returns a function that copies the JSON text of a field of an item in the body's list. The parsed body
+ * cannot supply it, because its numbers are rounded. The body must have passed its schema.
+ */
+export function fieldTextsOf(
+  body: Uint8Array,
+  listName: string,
+): (index: number, name: string) => Uint8Array {
+  let items: Fields[] | undefined;
+  return (index, name) => {
+    items ??= objectsIn(parseFields(withoutBom(body))!.get(listName)!);
+    return Buffer.from(items[index]!.get(name)!);
+  };
+}
+
+/** `list` must be a valid JSON array of objects. */
+function objectsIn(list: Uint8Array): Fields[] {
+  const objects: Fields[] = [];
+  for (let at = 0, start = 0, depth = 0; at < list.length; at++) {
+    const byte = list[at];
+    if (byte === doubleQuote) at = closingQuoteAt(list, at);
+    else if (byte === openBrace && depth++ === 0) start = at;
+    else if (byte === closeBrace && --depth === 0)
+      objects.push(parseFields(list.subarray(start, at + 1))!);
+  }
+  return objects;
 }
 
 /** Decodes a percent-encoded key. Characters that are not escaped stand for their UTF-8 bytes. */
@@ -91,33 +122,4 @@ export function decodeKey(text: string): Uint8Array {
   if (!text.isWellFormed())
     throw new ClusterError("KEY_ENCODING", "a key has an unpaired surrogate");
   return percentDecode(Buffer.from(text).toString("latin1"));
-}
-
-export function decodeValue(text: string, { valueEncoding = "base64" }: Query): Uint8Array {
-  const bytes = Buffer.from(text, valueEncoding);
-  // `Buffer.from` skips or replaces invalid input, so check that nothing was lost.
-  if (bytes.toString(valueEncoding) === text) return bytes;
-  const problem =
-    valueEncoding === "utf8"
-      ? "a value has an unpaired surrogate; send it in base64"
-      : "a value is not padded base64; encode it, or pass valueEncoding=utf8";
-  throw new ClusterError("VALUE_ENCODING", problem);
-}
-
-export function encodeValue(bytes: Uint8Array, { valueEncoding = "base64" }: Query): string {
-  if (valueEncoding === "utf8" && !isUtf8(bytes))
-    throw new ClusterError("VALUE_ENCODING", "a value is not UTF-8; read it without valueEncoding");
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(valueEncoding);
-}
-
-/** Returns the total of a counter, for `as=number`. Throws WRONG_TYPE or CONFLICT. */
-export function totalOf(
-  resolved: Uint8Array | undefined,
-  values: readonly Uint8Array[],
-  verdict?: NumberVerdict,
-): number {
-  const total = readNumber(resolved === undefined ? values : [resolved], verdict);
-  if (typeof total === "number") return total;
-  const { code, message } = total;
-  throw new ClusterError(code === "CONFLICT" ? code : "WRONG_TYPE", message);
 }

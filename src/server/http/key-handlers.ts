@@ -7,15 +7,17 @@ import type { ResultOf } from "../../core/commands.ts";
 import { type Fields, parseFields } from "../../core/updates/json-object.ts";
 import { invalidPatch } from "../../core/updates/patch.ts";
 import { readDigestOf } from "../../core/updates/read-digest.ts";
+import type { Condition } from "../../core/updates/update.ts";
 import { ClusterError, invalidArgument } from "../../errors.ts";
+import { expiryIn, requiredTtlIn } from "../requests/expiry.ts";
 import { type Operations, parseContext } from "../requests/operations.ts";
 import { hasIdempotencyKey } from "./idempotency-key.ts";
 import {
   checkNoBody,
   refuseUnlessJson,
-  totalOf,
   unsupportedTypeResponse,
   withJsonBody,
+  withoutBom,
 } from "./json-body.ts";
 import { type Query, ttlSchema } from "./parameters.ts";
 import { percentDecode } from "./percent-encoding.ts";
@@ -28,6 +30,7 @@ import {
 import { checkMayKeepTtl, digestConditionOf, readKeptExpiry } from "./read-then-write.ts";
 import { contentHeaders, jsonResponse, problemResponse, quote } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+import { totalOf } from "./values.ts";
 
 /**
  * The context of an unwritten key. Clients drop empty headers, and a write without the header would
@@ -36,11 +39,10 @@ import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
 const emptyContextText = "0";
 const noBytes = new Uint8Array(0);
 const openBrace = 0x7b;
-const byteOrderMark = Buffer.from("\ufeff");
 
 export async function readKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
   const { bucket = "" } = query;
-  const key = percentDecode(encodedKey(request));
+  const key = requestedKey(request);
   // Refuse malformed headers even if the key is absent, and they are not evaluated.
   if (request.operations.isConsistent(bucket)) parsePreconditions(request.message.headers);
   const { result, context, value, ttlMs } = await request.operations.get(bucket, key, query);
@@ -68,7 +70,7 @@ export async function readKey(request: AuthenticatedRequest, query: Query): Prom
 export async function writeKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
   const { operations, message } = request;
   const isDelete = message.method === "DELETE";
-  const keyBytes = percentDecode(encodedKey(request));
+  const keyBytes = requestedKey(request);
   const key = operations.authorizeWrite(query.bucket ?? "", keyBytes, isDelete);
   const unsupported = refuseUnsupportedHeaders(message.headers);
   if (unsupported !== undefined) return unsupported;
@@ -80,13 +82,14 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
   const condition =
     digestConditionOf(request, query) ?? writeConditionOf(message.headers, isDelete);
   if (query.keepTtl) checkMayKeepTtl(query, condition, context);
+  const { ttlMs, expiresAt } = expiryIn(query);
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
   const write = {
     key,
     value: isDelete ? undefined : body,
-    ttlMs: ttlOf(query.ttlMs),
-    expiresAt: query.keepTtl ? await readKeptExpiry(operations, key, condition, query) : undefined,
+    ttlMs,
+    expiresAt: query.keepTtl ? await readKeptExpiry(operations, key, condition, query) : expiresAt,
     followsExpiry: query.keepTtl || undefined,
     context,
     isBlind: query.blind,
@@ -122,7 +125,7 @@ export const incrementKey = withJsonBody(incrementBody, async (request, query, b
   const increment = {
     key,
     by: body.increment,
-    ...ttlsOf(query.ttlMs, body.initialTtlMs),
+    ...expiryIn({ ...query, initialTtlMs: body.initialTtlMs }),
     hasCallerClosed: await watchCallerClose(message),
   };
   const { result } = await operations.increment(increment, query);
@@ -138,11 +141,11 @@ export const patchBody = z.record(z.string(), z.unknown()).meta({
 export async function patchKey(request: AuthenticatedRequest, query: Query): Promise<HttpResponse> {
   const { operations, message } = request;
   const key = authorizeUpdate(request, query, "a patch");
-  const ttls = ttlsOf(query.ttlMs, query.initialTtlMs);
+  const condition = patchConditionOf(request, query);
+  const expiry = expiryIn(query);
   const unsupported = refuseUnlessJson(message);
   if (unsupported !== undefined) return unsupported;
-  const body = await request.readBody();
-  const fields = byteOrderMark.equals(body.subarray(0, 3)) ? body.subarray(3) : body;
+  const fields = withoutBom(await request.readBody());
   const isMergePatch = /^application\/merge-patch/i.test(message.headers["content-type"] ?? "");
   // The key's owner also validates the patch, but its refusal would use up an idempotency key.
   if (isMergePatch || hasIdempotencyKey(message)) {
@@ -152,8 +155,20 @@ export async function patchKey(request: AuthenticatedRequest, query: Query): Pro
     if (refusal !== undefined) return refusal;
   }
   const hasCallerClosed = await watchCallerClose(message);
-  const { result } = await operations.patch({ key, fields, ...ttls, hasCallerClosed }, query);
+  const change = { key, fields, condition, ...expiry, hasCallerClosed };
+  const { result } = await operations.patch(change, query);
   return { status: 204, headers: { ...quorumHeaders(result), ...entityTagHeader(result.version) } };
+}
+
+function patchConditionOf(
+  { operations, message: { headers } }: AuthenticatedRequest,
+  query: Query,
+): Condition | undefined {
+  if (!hasPreconditions(headers)) return undefined;
+  if (headers["if-none-match"] !== undefined)
+    throw invalidArgument("a PATCH does not take If-None-Match; to create a key, use it on a PUT");
+  checkConditionAllowed(operations, query, undefined, "If-Match");
+  return writeConditionOf(headers, false);
 }
 
 /** JSON Merge Patch (RFC 7396) keeps the other fields of a nested object, which a patch would drop. */
@@ -171,10 +186,8 @@ export async function expireKey(
 ): Promise<HttpResponse> {
   const { operations, message } = request;
   const key = authorizeUpdate(request, query, "a change of TTL");
-  await checkNoBody(request, "pass the TTL in the parameter ttlMs");
-  const ttlMs = ttlOf(query.ttlMs);
-  if (ttlMs === undefined)
-    throw new ClusterError("TTL_INVALID", "ttlMs is missing; pass Infinity to remove the expiry");
+  await checkNoBody(request, "pass the TTL in the parameter ttlMs or expiresAt");
+  const ttlMs = requiredTtlIn(query);
   const hasCallerClosed = await watchCallerClose(message);
   const { result } = await operations.expire({ key, hasCallerClosed }, ttlMs, query);
   if (!result.count) return notFoundResponse(request, query.bucket ?? "", quorumHeaders(result));
@@ -182,19 +195,13 @@ export async function expireKey(
 }
 
 /** Returns the key of an update, which its owner applies to the current value. */
-function authorizeUpdate(request: AuthenticatedRequest, query: Query, subject: string): Key {
-  const keyBytes = percentDecode(encodedKey(request));
+export function authorizeUpdate(request: AuthenticatedRequest, query: Query, subject: string): Key {
+  const keyBytes = requestedKey(request);
   const key = request.operations.authorizeWrite(query.bucket ?? "", keyBytes, false);
   for (const name of ["Everwrite-Context", "Everwrite-If-Digest"])
     if (request.message.headers[name.toLowerCase()] !== undefined)
       throw invalidArgument(`${subject} does not take ${name}; omit the header`);
   return key;
-}
-
-function ttlsOf(ttlMs: Query["ttlMs"], initialTtlMs: Query["ttlMs"]) {
-  if (ttlMs !== undefined && initialTtlMs !== undefined)
-    throw invalidArgument("pass either ttlMs or initialTtlMs, not both");
-  return { ttlMs: ttlOf(ttlMs), initialTtlMs: ttlOf(initialTtlMs) };
 }
 
 /** Whether a deleted key had a value. Only the key's owner reports it, and only for a delete. */
@@ -237,10 +244,6 @@ export function checkConditionAllowed(
     throw invalidArgument(`${name} cannot be combined with a context or blind=true; omit one`);
 }
 
-export function ttlOf(ttlMs: Query["ttlMs"]): number | undefined {
-  return ttlMs === "Infinity" ? Number.POSITIVE_INFINITY : ttlMs;
-}
-
 function rethrowWithQuorumRemedy(error: ClusterError): never {
   const isQuorumFailure = error.code === "QUORUM_UNAVAILABLE" || error.code === "READ_TIMEOUT";
   if (!isQuorumFailure) throw error;
@@ -264,6 +267,10 @@ function rethrowWithHttpRemedy(error: ClusterError): never {
 export async function watchCallerClose({ socket }: IncomingMessage): Promise<() => boolean> {
   await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
   return () => socket.readableEnded || socket.destroyed;
+}
+
+export function requestedKey(request: AuthenticatedRequest): Uint8Array {
+  return percentDecode(encodedKey(request));
 }
 
 /** The key may come in a header, because browsers and proxies normalize paths such as `a//b`. */

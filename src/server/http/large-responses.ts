@@ -8,6 +8,7 @@ import { ClusterError } from "../../errors.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import { contentHeaders } from "./responses.ts";
 import type { HttpResponse, ResponseShare } from "./route.ts";
+import { stringifyItem } from "./values.ts";
 
 const heldBytesMax = scaleToMemory(256 << 20);
 /** JSON text moves from the heap to a buffer in pieces of this many characters. */
@@ -44,18 +45,19 @@ export class ResponseMemory {
 }
 
 /**
- * Builds `{"results": [...]}` with the further fields that `rest` returns afterwards. Only one result is in
+ * Builds `{"NAME": [...]}` with the further fields that `rest` returns afterwards. Only one item is in
  * the heap at a time: with escapes, the text of 16 MiB of values can take 96 MiB.
  */
-export function resultsResponse<Item>(
+export function listResponse<Item>(
+  name: string,
   items: readonly Item[],
-  describe: (item: Item, index: number) => object,
+  describe: (item: Item, index: number) => object | string,
   rest: () => object = () => ({}),
 ): HttpResponse {
   const pieces: Buffer[] = [];
-  let text = '{"results":[';
+  let text = `{"${name}":[`;
   for (const [index, item] of items.entries()) {
-    text += (index === 0 ? "" : ",") + JSON.stringify(describe(item, index));
+    text += (index === 0 ? "" : ",") + stringifyItem(describe(item, index));
     if (text.length < pieceLength) continue;
     pieces.push(Buffer.from(text));
     text = "";

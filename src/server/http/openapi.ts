@@ -80,6 +80,13 @@ const writeHeaders = {
     schema: boolean,
   },
 };
+const rowReadHeaders = {
+  "Everwrite-Degraded": {
+    description:
+      "Set if the range is within one partition key of a row bucket, and too few of its owners replied. The result may lack rows. With strict=true, the request fails instead.",
+    schema: boolean,
+  },
+};
 const valueHeaders = { ...readHeaders, ETag: entityTag };
 const member = { id: integer, address: string, state: string, dc: string };
 const integerOrNull = { type: ["integer", "null"] };
@@ -112,10 +119,14 @@ const activitySample = object({
 const clusterEvent = object({ time: integer, level: string, event: string, message: string });
 
 const applied = { type: "string", enum: ["no", "maybe", "yes"] };
+const anyValue = {
+  description:
+    "A string of base64 or text, any JSON with valueEncoding=json, or a number with as=number.",
+};
 /** `values` replaces `value` if the key has differing siblings. */
 const content = {
-  value: { type: ["string", "integer"], description: "A number with as=number." },
-  values: array(string),
+  value: anyValue,
+  values: array(anyValue),
 };
 const keyError = { code: string, detail: string };
 const listedKey = object(
@@ -211,6 +222,7 @@ export const responses = {
   patch: {
     204: { description: "The patch reached its quorum.", headers: writeHeaders },
     409: problem("The value is not a JSON object."),
+    412: problem("The key does not match If-Match."),
     413: problem(
       `The body or the object would exceed ${valueBytesMax} bytes or ${fieldsMax} fields.`,
     ),
@@ -234,16 +246,42 @@ export const responses = {
         keys: array({ anyOf: [string, listedKey] }),
         next: { type: ["string", "null"] },
       }),
-      headers: {
-        "Everwrite-Degraded": {
-          description:
-            "Set if the range is within one partition key of a row bucket, and too few of its owners replied. The page may lack rows. With strict=true, the request fails instead.",
-          schema: boolean,
-        },
-      },
+      headers: rowReadHeaders,
     },
   },
-  deletePrefix: {
+  count: {
+    200: {
+      ...json("The number of keys. It is not a snapshot.", { count: integer }),
+      headers: rowReadHeaders,
+    },
+  },
+  append: {
+    200: json("The number of the new entry.", { number: integer }),
+    409: problem(
+      "The key with the log's name is not a counter, or other requests held it until the timeout.",
+    ),
+    412: problem("The next entry already exists, because the log's head was lowered."),
+    ...jsonBodyErrors,
+    413: problem(`The value exceeds ${valueBytesMax} bytes.`),
+  },
+  readLog: {
+    200: {
+      description:
+        "A page: pass `next` as `after`, or as `before` with reverse=true, until it is null. `last` is the number of the log's last append. A follower gets server-sent events of the types entry, ready and stale. Each ID is an entry's number, which Last-Event-ID resumes after.",
+      content: {
+        "application/json": {
+          schema: object({
+            entries: array(object({ number: integer, value: anyValue })),
+            next: integerOrNull,
+            last: integer,
+          }),
+        },
+        "text/event-stream": { schema: string },
+      },
+    },
+    409: problem("The key with the log's name is not a counter."),
+  },
+  deleteRange: {
     200: json("The number of deleted keys.", { deleted: integer }),
     413: problem("The request has a large body."),
   },
@@ -255,11 +293,16 @@ export const responses = {
     ...jsonBodyErrors,
   },
   atomic: {
-    200: json("A result for each operation, in order. The value of an increment is a number.", {
-      results: array(object({}, { value: { type: ["string", "integer"] }, version: string })),
-    }),
+    200: json(
+      "A result for each operation, in order. The value of an increment is a number. An append returns `number`, and an expire `existed`.",
+      {
+        results: array(
+          object({}, { value: anyValue, version: string, number: integer, existed: boolean }),
+        ),
+      },
+    ),
     409: problem(
-      "A value is not a counter, or other transactions held the keys until the timeout.",
+      "A value has the wrong type for its operation, or other transactions held the keys until the timeout.",
     ),
     412: problem("The condition of the operation at `index` is false."),
     ...jsonBodyErrors,
@@ -436,6 +479,12 @@ const idempotencyKeyParameter = {
     "For at least ten minutes, a repeated request gets the first response and is not applied.",
   schema: { type: "string", pattern: "^[ -~]+$" },
 };
+const lastEventIdParameter = {
+  name: "Last-Event-ID",
+  in: "header",
+  description: "The ID of the event after which a stream resumes. Overrides cursor or after.",
+  schema: string,
+};
 const replayedHeader = {
   description: "Set if an earlier request with this Idempotency-Key produced the response.",
   schema: boolean,
@@ -445,7 +494,7 @@ const keyHeadersByMethod = {
   PUT: [contextParameter, ifMatchParameter, ifNoneMatchParameter, ifDigestParameter],
   DELETE: [contextParameter, ifMatchParameter, ifDigestParameter],
   POST: [],
-  PATCH: [],
+  PATCH: [ifMatchParameter],
 };
 
 export function describeOperation(operation: Operation): object {
@@ -455,13 +504,15 @@ export function describeOperation(operation: Operation): object {
   if (path.endsWith("{key}")) parameters.unshift(keyParameter, keyHeaderParameter);
   if (isValueRoute) parameters.push(...keyHeadersByMethod[method]);
   if (path.endsWith("{name}")) parameters.unshift(nameParameter);
+  if (operationId === "watchKeys" || operationId === "readLog")
+    parameters.push(lastEventIdParameter);
   if (operation.takesIdempotencyKey) parameters.push(idempotencyKeyParameter);
   const all = { ...commonErrors, ...operation.responses };
   const rawBody = isValueRoute && method === "PUT" ? { content: rawBytes } : undefined;
   const { body } = operation;
-  // An omitted JSON body stands for `{}`, except in the patch of a key.
+  // An omitted JSON body stands for `{}`, except in a patch or an append.
   const requestBody = body
-    ? describeJsonBody(body, isValueRoute || !body.safeParse({}).success)
+    ? describeJsonBody(body, path.endsWith("{key}") || !body.safeParse({}).success)
     : rawBody;
   return {
     operationId,

@@ -58,6 +58,12 @@ const bound = {
   rule: `at most ${keyBytesMax} bytes`,
   code: "KEY_TOO_LARGE",
 } as const;
+const entryNumber = {
+  decode: decodeScalar,
+  schema: z.int().min(0),
+  rule: "the number of an entry, or 0",
+  code: "RANGE_INVALID",
+} as const;
 
 const parameters = {
   r: { ...quorum, purpose: "The read quorum" },
@@ -65,7 +71,7 @@ const parameters = {
   strict: {
     ...flag,
     purpose:
-      "Count only the key's owners towards a quorum. GET /v1/kv takes it only for a range within one partition key of a row bucket",
+      "Count only the key's owners towards a quorum. A listing or a count takes it only for a range within one partition key of a row bucket",
   },
   blind: { ...flag, purpose: "Write without reading first, and keep existing values as siblings" },
   ttlMs: {
@@ -73,6 +79,13 @@ const parameters = {
     decode: decodeScalar,
     schema: ttlSchema,
     rule: "above 0 and below 2^48, or Infinity for no expiry",
+    code: "TTL_INVALID",
+  },
+  expiresAt: {
+    purpose: "The expiry time. Excludes ttlMs",
+    decode: decodeScalar,
+    schema: ttlSchema,
+    rule: "milliseconds since 1970, or Infinity for never",
     code: "TTL_INVALID",
   },
   keepTtl: {
@@ -115,7 +128,9 @@ const parameters = {
   gte: { ...bound, purpose: "Only the keys from this one" },
   lt: { ...bound, purpose: "Only the keys below this one. Ignored with lte" },
   lte: { ...bound, purpose: "Only the keys up to this one" },
-  reverse: { ...flag, purpose: "List the keys in descending order" },
+  after: { ...entryNumber, purpose: "Only the log's entries with higher numbers" },
+  before: { ...entryNumber, purpose: "Only the log's entries with lower numbers" },
+  reverse: { ...flag, purpose: "List the keys or entries in descending order" },
   values: { ...flag, purpose: "List each key as an object, with its value" },
   details: {
     ...flag,
@@ -129,14 +144,15 @@ const parameters = {
     code: "INVALID_ARGUMENT",
   },
   valueEncoding: {
-    purpose: "The form of values in JSON",
+    purpose:
+      "The form of values in a JSON body or an event. A log defaults to json, and any other read to base64",
     decode: String,
-    schema: z.enum(["base64", "utf8"]).default("base64"),
-    rule: "base64 or utf8",
+    schema: z.enum(["base64", "utf8", "json"]),
+    rule: "base64, utf8 or json",
     code: "INVALID_ARGUMENT",
   },
   limit: {
-    purpose: "The maximum number of keys in the page",
+    purpose: "The maximum number of keys or entries in the page",
     decode: decodeScalar,
     schema: z.int().min(1).max(listLimitMax).default(listLimitDefault),
     rule: `an integer from 1 to ${listLimitMax}`,

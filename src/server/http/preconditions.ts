@@ -32,7 +32,7 @@ export function parsePreconditions(request: IncomingHttpHeaders) {
   };
 }
 
-/** Returns the condition of a PUT or DELETE in a consistent bucket. */
+/** Returns the condition of a PUT, PATCH or DELETE in a consistent bucket. */
 export function writeConditionOf(
   request: IncomingHttpHeaders,
   isDelete: boolean,

@@ -1,17 +1,21 @@
-/** Handles the listing of keys and the deletion of a prefix. */
+/** Handles the routes that list, count or delete a range of keys. */
+
 import { keyRangeOf } from "../../core/base/key-range.ts";
-import { pageKeysMax } from "../../core/base/limits.ts";
+import { keyBytesMax, pageKeysMax } from "../../core/base/limits.ts";
 import { rowPrefixOf } from "../../core/base/rows.ts";
 import type { PageEntry } from "../../core/commands.ts";
-import type { NumberVerdict } from "../../core/updates/counter.ts";
 import { valueTypeOf } from "../../core/updates/value-type.ts";
-import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
+import { invalidArgument, isClusterError } from "../../errors.ts";
 import type { Operations } from "../requests/operations.ts";
-import { checkNoBody, encodeValue, totalOf } from "./json-body.ts";
+import { checkNoBody } from "./json-body.ts";
+import { listResponse } from "./large-responses.ts";
 import { listLimitDefault, type Query } from "./parameters.ts";
 import { percentEncode } from "./percent-encoding.ts";
 import { jsonResponse } from "./responses.ts";
 import type { AuthenticatedRequest, HttpResponse } from "./route.ts";
+import { contentOf, type StoredValues } from "./values.ts";
+
+const degradedHeader = { "Everwrite-Degraded": "true" };
 
 export async function listKeys(
   { operations }: AuthenticatedRequest,
@@ -22,10 +26,12 @@ export async function listKeys(
   const rowQuorum = query.strict ? "strict" : "sloppy";
   const page = await operations.listPage({ ...query, bucket, limit, keysOnly, rowQuorum });
   const { entries, next = null, isDegraded } = page;
-  const keys = entries.map((entry) =>
-    keysOnly ? percentEncode(entry.key.bytes) : describeEntry(operations, entry, query),
-  );
-  return jsonResponse({ keys, next }, isDegraded ? { "Everwrite-Degraded": "true" } : undefined);
+  const describe = (entry: PageEntry): object | string =>
+    keysOnly ? percentEncode(entry.key.bytes) : describeEntry(operations, entry, query);
+  const response = listResponse("keys", entries, describe, () => ({ next }));
+  return isDegraded
+    ? { ...response, headers: { ...response.headers, ...degradedHeader } }
+    : response;
 }
 
 function describeEntry(operations: Operations, entry: PageEntry, query: Query): object {
@@ -39,45 +45,62 @@ function describeEntry(operations: Operations, entry: PageEntry, query: Query): 
   };
   return {
     key: percentEncode(entry.key.bytes),
-    ...contentOf(value, values, entry.number, query),
+    ...listedContentOf(entry.key.bytes, { value, values, verdict: entry.number }, query),
     ...details,
   };
 }
 
-function contentOf(
-  value: Uint8Array | undefined,
-  values: readonly Uint8Array[],
-  verdict: NumberVerdict | undefined,
-  query: Query,
-): object {
-  if (query.as === "number") {
-    try {
-      return { value: totalOf(value, values, verdict) };
-    } catch (error) {
-      // One key that is not a counter must not hide the rest of the listing.
-      if (!isClusterError(error)) throw error;
-      return { code: error.code, detail: error.message };
-    }
+function listedContentOf(key: Uint8Array, stored: StoredValues, query: Query): object {
+  if (query.as === undefined) return query.values ? contentOf(key, stored, query) : {};
+  try {
+    return contentOf(key, stored, query);
+  } catch (error) {
+    // One key that is not a counter must not hide the rest of the listing.
+    if (!isClusterError(error)) throw error;
+    return { code: error.code, detail: error.message };
   }
-  if (!query.values) return {};
-  if (value !== undefined) return { value: encodeValue(value, query) };
-  return { values: values.map((one) => encodeValue(one, query)) };
 }
 
-export async function deletePrefix(
+export async function countKeys(
+  { operations, message }: AuthenticatedRequest,
+  query: Query,
+): Promise<HttpResponse> {
+  const { bucket = "" } = query;
+  const rowQuorum = query.strict ? "strict" : "sloppy";
+  const content = { keysOnly: true, countOnly: true };
+  const listing = { ...query, ...content, bucket, limit: pageKeysMax, rowQuorum } as const;
+  let [count, isDegraded] = [0, false];
+  for await (const page of operations.listPages(listing, () => message.socket.destroyed)) {
+    count += page.count;
+    isDegraded ||= page.isDegraded;
+  }
+  return jsonResponse({ count }, isDegraded ? degradedHeader : undefined);
+}
+
+export async function deleteRange(
   request: AuthenticatedRequest,
   query: Query,
 ): Promise<HttpResponse> {
   const { operations } = request;
-  const { bucket = "", prefix } = query;
-  // An unset variable must not delete the whole bucket.
-  if (prefix === undefined || prefix.length === 0)
-    throw invalidArgument(
-      "prefix is missing or empty, and would match every key; give at least one byte",
-    );
-  operations.authorizeWrite(bucket, prefix, true);
+  checkRangeIsBounded(query);
+  // The listing checks the whole range against the caller's scopes.
+  const firstKey = keyRangeOf(query).gte.subarray(0, keyBytesMax);
+  operations.authorizeWrite(query.bucket ?? "", firstKey, true);
   await checkNoBody(request, "to delete listed keys, use /v1/batch/delete");
   return jsonResponse({ deleted: await operations.deleteAll(scanKeys(request, query), query) });
+}
+
+/** A forgotten parameter or an unset variable must not extend a delete to an end of the bucket. */
+function checkRangeIsBounded(query: Query): void {
+  const { prefix, gt, gte, lt, lte } = query;
+  for (const name of ["prefix", "gt", "gte", "lt", "lte"] as const)
+    if (query[name]?.length === 0)
+      throw invalidArgument(`${name} is empty; in a delete, give it at least one byte`);
+  if (gt && gte) throw invalidArgument("pass either gt or gte, not both");
+  if (lt && lte) throw invalidArgument("pass either lt or lte, not both");
+  if (prefix || ((gt ?? gte) && (lt ?? lte))) return;
+  const remedy = "pass prefix, or both a start (gt or gte) and an end (lt or lte)";
+  throw invalidArgument(`the range reaches an end of the bucket; ${remedy}`);
 }
 
 /** Yields the pages of keys that a request deletes. Stops if the caller closes its connection. */
@@ -91,11 +114,6 @@ export async function* scanKeys(
   const isStrict = query.strict && rowPrefixOf(bucket, keyRangeOf(query)) !== undefined;
   const rowQuorum = isStrict ? "strict" : undefined;
   const listing = { ...query, bucket, limit: pageKeysMax, keysOnly: true, rowQuorum } as const;
-  let cursor: string | undefined;
-  do {
-    if (message.socket.destroyed) throw new ClusterError("ABORTED", "the connection was closed");
-    const page = await operations.listPage({ ...listing, cursor });
+  for await (const page of operations.listPages(listing, () => message.socket.destroyed))
     yield page.entries;
-    cursor = page.next;
-  } while (cursor !== undefined);
 }

@@ -35,11 +35,13 @@ export function digestConditionOf(
 
 /** A write that does not name the state that it replaces could undo a concurrent change of the TTL. */
 export function checkMayKeepTtl(
-  { ttlMs }: Query,
+  { ttlMs, expiresAt }: Query,
   condition: Condition | undefined,
   context: Uint8Array | undefined,
 ): void {
   if (ttlMs !== undefined) throw invalidArgument("pass either ttlMs or keepTtl=true, not both");
+  if (expiresAt !== undefined)
+    throw invalidArgument("pass either expiresAt or keepTtl=true, not both");
   if (context !== undefined || condition?.kind === "unchanged") return;
   if (condition?.kind === "version" && condition.versions.length === 1) return;
   const remedy = "send If-Match with one tag, Everwrite-If-Digest or Everwrite-Context";

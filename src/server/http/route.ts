@@ -4,7 +4,8 @@ import type { ClusterError } from "../../errors.ts";
 import type { Principal } from "../auth/authorization.ts";
 import type { RequestOp } from "../metrics/request-metrics.ts";
 import type { Operations } from "../requests/operations.ts";
-import type { SharedEvent, SharedWatches, Subscriber } from "../requests/watch-target.ts";
+import type { SharedWatches } from "../requests/watch-target.ts";
+import type { FollowerReads } from "./follower-reads.ts";
 
 export interface HttpRequest {
   readonly message: IncomingMessage;
@@ -45,16 +46,31 @@ export interface HttpResponse {
   readonly code?: string;
 }
 
+export interface StreamListener {
+  /** Called when `take` may have a new event or error. */
+  onReadable(): void;
+}
+
+/** A watch, or the follower of a log. */
 export interface EventSource {
-  readonly subscriber: Subscriber;
-  /** Returns the `event` and `data` lines. `now` is a monotonic time. */
-  encode(event: SharedEvent, now: number): string;
+  /** The event ID that resumes after the events that `take` has returned. */
+  readonly cursor: string | undefined;
+  /** The size of the events that only this source holds, and that `take` has not returned. */
+  readonly bufferedBytes: number;
+  listen(listener: StreamListener): void;
+  /**
+   * Returns the `event` and `data` lines of the next event, or undefined if there is none yet. Throws if the
+   * source has failed. `now` is a monotonic time.
+   */
+  take(now: number): string | undefined;
+  leave(): void;
   /** Called periodically. */
   isAuthorized(): boolean;
 }
 
 interface EventStreamOpener {
   readonly watches: SharedWatches;
+  readonly logReads: FollowerReads;
   open(source: EventSource): Promise<HttpResponse>;
 }
 

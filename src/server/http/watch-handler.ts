@@ -8,7 +8,8 @@ import { describeRead, settle } from "./batch-handlers.ts";
 import type { Query } from "./parameters.ts";
 import { percentEncode } from "./percent-encoding.ts";
 import { hasPreconditions } from "./preconditions.ts";
-import type { AuthenticatedRequest, EventSource, HttpResponse } from "./route.ts";
+import type { AuthenticatedRequest, EventSource, HttpResponse, StreamListener } from "./route.ts";
+import { stringifyItem } from "./values.ts";
 
 interface EncodedEvent {
   readonly encodedAt: number;
@@ -40,20 +41,34 @@ export async function watchKeys(
 
 /** Retains only what an open stream needs of its request. */
 class WatchSource implements EventSource {
-  readonly subscriber: Subscriber;
+  readonly bufferedBytes = 0;
+  readonly #subscriber: Subscriber;
   readonly #operations: Operations;
   readonly #currentPrincipal: AuthenticatedRequest["currentPrincipal"];
   readonly #query: Query;
 
   constructor(subscriber: Subscriber, request: AuthenticatedRequest, query: Query) {
-    this.subscriber = subscriber;
+    this.#subscriber = subscriber;
     this.#operations = request.operations;
     this.#currentPrincipal = request.currentPrincipal;
     this.#query = query;
   }
 
-  encode(event: SharedEvent, now: number): string {
-    return encodeEvent(this.#operations, event, this.#query, now);
+  get cursor(): string | undefined {
+    return this.#subscriber.cursor;
+  }
+
+  listen(listener: StreamListener): void {
+    this.#subscriber.listener = listener;
+  }
+
+  take(now: number): string | undefined {
+    const event = this.#subscriber.take();
+    return event && encodeEvent(this.#operations, event, this.#query, now);
+  }
+
+  leave(): void {
+    this.#subscriber.leave();
   }
 
   isAuthorized(): boolean {
@@ -76,17 +91,20 @@ function encodeEvent(
   }
   const encoding = query.as ?? query.valueEncoding ?? "base64";
   encoded.byEncoding[encoding] ??=
-    `event: ${event.type}\ndata: ${JSON.stringify(describeEvent(operations, event, query))}\n`;
+    `event: ${event.type}\ndata: ${stringifyItem(describeEvent(operations, event, query))}\n`;
   return encoded.byEncoding[encoding];
 }
 
 function describeEvent(operations: Operations, event: SharedEvent, query: Query): object {
   if (event.type !== "put" && event.type !== "delete") return event;
   const { type } = event;
-  const key = percentEncode(fromLatin1(event.key));
+  const keyBytes = fromLatin1(event.key);
+  const key = percentEncode(keyBytes);
   if (type === "delete") return { type, key };
   const read = operations.resolveRead(query.bucket ?? "", event.state);
   const expiresAt = Number.isFinite(read.expiresAt) ? read.expiresAt : undefined;
-  const result = settle({ status: "fulfilled", value: read }, (one) => describeRead(one, query));
+  const result = settle({ status: "fulfilled", value: read }, (one) =>
+    describeRead(keyBytes, one, query),
+  );
   return { type, key, ...result, expiresAt };
 }

@@ -13,11 +13,11 @@ export type DecodedOperation = OperationFields & { readonly key: Uint8Array };
 export function checkedOperations<Item>(
   bucket: string,
   items: readonly Item[],
-  decode: (item: Item) => DecodedOperation,
+  decode: (item: Item, index: number) => DecodedOperation,
 ): KeyOperation[] {
   return items.map((item, index) =>
     atIndex(index, () => {
-      const fields = decode(item);
+      const fields = decode(item, index);
       return toKeyOperation(checkedKey(bucket, fields.key), fields);
     }),
   );

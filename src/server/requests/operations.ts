@@ -9,6 +9,7 @@ import {
   dateNow,
   performance,
   queueMicrotask,
+  setImmediate,
   setTimeout,
   sleep,
 } from "../../../native-free-engine/base/real-timers.ts";
@@ -53,7 +54,7 @@ import { formatKeyVersion, isBallot } from "../../core/versions/ballots.ts";
 import { areAllEqual } from "../../core/versions/equal-siblings.ts";
 import { noOperations } from "../../core/versions/operations.ts";
 import type { Entry } from "../../core/versions/versions.ts";
-import { invalidArgument, isClusterError } from "../../errors.ts";
+import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
 import { authorizeCommand, type Caller } from "../auth/authorization.ts";
 import type { IdempotentCall } from "./idempotent-writes.ts";
 import { type Listing, type ListingPage, listPage } from "./key-listing.ts";
@@ -105,6 +106,8 @@ type Target = Pick<Write, "key" | "hasCallerClosed">;
 export interface Change extends Target {
   /** Infinity for no expiry. Default: the key keeps its expiry time. */
   readonly ttlMs: number | undefined;
+  /** Unix milliseconds, or Infinity for never. Excludes `ttlMs`. */
+  readonly expiresAt: number | undefined;
   /** Applies only if the key is absent. Default: the bucket's TTL. */
   readonly initialTtlMs: number | undefined;
 }
@@ -116,6 +119,8 @@ export interface Increment extends Change {
 export interface Patch extends Change {
   /** One JSON object. The key's owner validates it. */
   readonly fields: Uint8Array;
+  /** Needs a consistent bucket. */
+  readonly condition: Condition | undefined;
 }
 
 export interface Read extends SignedResult<"found"> {
@@ -347,7 +352,8 @@ export class Operations {
   }
 
   async patch(patch: Patch, options: CallOptions): Promise<SignedResult<"stored">> {
-    const update: Update = { kind: "patch", fields: patch.fields, ...expiryOfChange(patch) };
+    const { fields, condition } = patch;
+    const update: Update = { kind: "patch", fields, condition, ...expiryOfChange(patch) };
     const sent = this.#sendTimeOf(patch, options);
     const command = updateCommand(patch.key, update, options, timeoutMsOf(options), sent);
     return this.#executeWrite(patch, { ...command, earlierIds: this.#noEarlierIds });
@@ -392,6 +398,22 @@ export class Operations {
     const read = async (command: CommandOf<"scan" | "range">) =>
       (await this.#execute(command)).result;
     return listPage(this.#requests.node, read, { ...listing, timeoutMs: timeoutMsOf(listing) });
+  }
+
+  /** Yields every page of a listing, each with its own timeout. Throws ABORTED once the caller has left. */
+  async *listPages(
+    listing: Omit<Listing, "timeoutMs"> & CallOptions,
+    isAbandoned: () => boolean,
+  ): AsyncGenerator<ListingPage> {
+    for (let cursor: string | undefined; ;) {
+      if (isAbandoned()) throw new ClusterError("ABORTED", "the connection was closed");
+      const page = await this.listPage({ ...listing, cursor });
+      yield page;
+      cursor = page.next;
+      if (cursor === undefined) return;
+      // A sole member replies in a microtask, so the pages would block the event loop.
+      await new Promise<void>((resolve) => setImmediate(resolve));
+    }
   }
 
   async listByToken(listing: TokenListing): Promise<TokenPage> {
@@ -639,14 +661,14 @@ function expiryAfter(ttlMs: number | undefined): Expiry {
   return isLongTtl(ttlMs) ? { expiresAt: Math.min(expiresAtMax, dateNow() + ttlMs!) } : { ttlMs };
 }
 
-function expiryOfWrite({ ttlMs, expiresAt }: Write): Expiry {
+function expiryOfWrite({ ttlMs, expiresAt }: Expiry): Expiry {
   return expiresAt === undefined ? expiryAfter(ttlMs) : { expiresAt };
 }
 
-function expiryOfChange({ ttlMs, initialTtlMs }: Change) {
+function expiryOfChange(change: Change) {
   return {
-    initialTtlMs: toWireTtl(initialTtlMs, "initialTtlMs"),
-    ...wireExpiryOf(expiryAfter(ttlMs)),
+    initialTtlMs: toWireTtl(change.initialTtlMs, "initialTtlMs"),
+    ...wireExpiryOf(expiryOfWrite(change)),
   };
 }
 

@@ -4,6 +4,7 @@ import http, { type IncomingMessage } from "node:http";
 import https, { type RequestOptions } from "node:https";
 import { connect } from "node:net";
 import { buffer } from "node:stream/consumers";
+import { expect, onTestFinished } from "vitest";
 
 interface Target {
   readonly address: string;
@@ -45,6 +46,32 @@ export async function send(
     /** Request headers that send the response's context back. */
     context: { "everwrite-context": String(headers["everwrite-context"]) },
     isReused: request.reusedSocket,
+  };
+}
+
+/** Opens an event stream. Returns a function that reads the next event, or undefined at the end. */
+export async function openEvents({ address }: Target, path: string, headers: object = {}) {
+  const response = await fetch(`http://${address}${path}`, {
+    headers: { accept: "text/event-stream", ...headers },
+  });
+  expect(Object.fromEntries(response.headers)).toMatchObject({
+    "content-type": "text/event-stream",
+    "x-accel-buffering": "no",
+  });
+  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+  onTestFinished(() => reader.cancel());
+  let text = "";
+  return async () => {
+    for (;;) {
+      const match = /event: (\w+)\ndata: (.*)\n(?:id: ?(.*)\n)?\n/.exec(text);
+      if (match !== null) {
+        text = text.slice(match.index + match[0].length);
+        return { event: match[1], id: match[3], ...JSON.parse(match[2]!) };
+      }
+      const { done, value } = await reader.read();
+      if (done) return undefined;
+      text += value;
+    }
   };
 }
 

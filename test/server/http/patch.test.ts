@@ -122,6 +122,7 @@ test("the OpenAPI document requires the bodies whose absence is an error", async
     .flatMap(Object.values)
     .filter(({ requestBody }) => requestBody?.required);
   expect(required.map(({ operationId }) => operationId).sort()).toEqual([
+    "appendToLog",
     "deleteBatch",
     "getBatch",
     "incrementKey",

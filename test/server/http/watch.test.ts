@@ -5,7 +5,7 @@ import type { Client, RunningNode } from "../../../src/index.ts";
 import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { eventsUntil } from "../../support/watch-events.ts";
 import { AuthFixture } from "../auth-fixture.ts";
-import { send } from "./http-client.ts";
+import { openEvents, send } from "./http-client.ts";
 
 const fixture = new AuthFixture();
 const admin = fixture.token("admin", "admin");
@@ -25,30 +25,8 @@ afterAll(async () => {
   await fixture.close();
 });
 
-/** Returns a function that reads the next event, or undefined at the end of the stream. */
-async function open(query: string, headers: object = {}, target = node) {
-  const url = `http://${target.address}/v1/watch?${query}`;
-  const response = await fetch(url, { headers: { ...bearer(admin), ...headers } });
-  expect(Object.fromEntries(response.headers)).toMatchObject({
-    "content-type": "text/event-stream",
-    "x-accel-buffering": "no",
-  });
-  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
-  onTestFinished(() => reader.cancel());
-  let text = "";
-  return async () => {
-    for (;;) {
-      const match = /event: (\w+)\ndata: (.*)\n(?:id: ?(.*)\n)?\n/.exec(text);
-      if (match !== null) {
-        text = text.slice(match.index + match[0].length);
-        return { event: match[1], id: match[3], ...JSON.parse(match[2]!) };
-      }
-      const { done, value } = await reader.read();
-      if (done) return undefined;
-      text += value;
-    }
-  };
-}
+const open = (query: string, headers: object = {}, target = node) =>
+  openEvents(target, `/v1/watch?${query}`, { ...bearer(admin), ...headers });
 
 test("events have the fields of a batch get, and an ID from ready on", async () => {
   await client.set("a/é\n", "one\n\nevent: x");

@@ -1,0 +1,34 @@
+/** Converts the `ttlMs`, `expiresAt` and `initialTtlMs` of a query, or of an item in a JSON body. */
+import { dateNow } from "../../../native-free-engine/base/real-timers.ts";
+import { toWireExpiry } from "../../calls/arguments.ts";
+import { ttlMsMax } from "../../core/base/limits.ts";
+import { ClusterError, invalidArgument } from "../../errors.ts";
+
+const names = ["ttlMs", "expiresAt", "initialTtlMs"] as const;
+type Name = (typeof names)[number];
+type Given = { readonly [N in Name]?: number | "Infinity" | undefined };
+
+/** Throws unless at most one of the three is given, and an `expiresAt` is in milliseconds. */
+export function expiryIn(given: Given): Record<Name, number | undefined> {
+  const [first, second] = names.filter((name) => given[name] !== undefined);
+  if (second !== undefined) throw invalidArgument(`pass either ${first} or ${second}, not both`);
+  const [ttlMs, expiresAt, initialTtlMs] = names.map((name) =>
+    given[name] === "Infinity" ? Number.POSITIVE_INFINITY : given[name],
+  );
+  toWireExpiry(expiresAt);
+  return { ttlMs, expiresAt, initialTtlMs };
+}
+
+/** An `expire` update carries only a TTL, so this node's clock converts an expiry time. */
+export function requiredTtlIn(given: Given): number {
+  const { ttlMs, expiresAt } = expiryIn(given);
+  if (ttlMs !== undefined) return ttlMs;
+  if (expiresAt === undefined) {
+    const remedy = "pass it or expiresAt, or pass Infinity to remove the expiry";
+    throw new ClusterError("TTL_INVALID", `ttlMs is missing; ${remedy}`);
+  }
+  const remainingMs = Math.max(1, expiresAt - dateNow());
+  if (remainingMs <= ttlMsMax || remainingMs === Number.POSITIVE_INFINITY) return remainingMs;
+  const problem = `expiresAt is ${expiresAt}, over ten years from now`;
+  throw new ClusterError("TTL_INVALID", `${problem}; pass an earlier time, or Infinity for never`);
+}

@@ -1,0 +1,111 @@
+/** Appends to a log, and reads it in pages of bounded size, for callers that have no Everwrite client. */
+
+import { checkedKey } from "../../calls/arguments.ts";
+import {
+  checkedLastNumber,
+  type LogRange,
+  logPages,
+  ordinaryLogError,
+  type ScanRange,
+} from "../../calls/log.ts";
+import { throwIfFailed, toKeyOperation } from "../../calls/transaction-operations.ts";
+import type { Expiry } from "../../calls/writes.ts";
+import type { Key } from "../../core/base/key.ts";
+import { pageKeysMax } from "../../core/base/limits.ts";
+import { checkLogName } from "../../core/updates/append.ts";
+import { ClusterError, invalidArgument, isClusterError } from "../../errors.ts";
+import type { CallOptions, Operations } from "./operations.ts";
+
+export { endsFollower, followerRetryMs } from "../../calls/log.ts";
+
+interface NewEntry extends Expiry {
+  readonly head: Key;
+  readonly value: Uint8Array;
+  hasCallerClosed(): boolean;
+}
+
+export interface StoredEntry {
+  readonly number: number;
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+}
+
+interface LogPage {
+  readonly entries: readonly StoredEntry[];
+  /** The size of the entries' values. */
+  readonly bytes: number;
+  /** The number of the page's last entry, or undefined if no entry of the range follows it. */
+  readonly next: number | undefined;
+  /** The number in the log's head. */
+  readonly last: number;
+}
+
+interface LogRead extends LogRange {
+  readonly head: Key;
+  /** The page ends with the entry that reaches this size. */
+  readonly bytesTarget: number;
+  /** Applies to the read of the head, and to each step of the scan. */
+  readonly timeoutMs: number | undefined;
+  isAbandoned(): boolean;
+}
+
+/** Call it only for an authorized caller, because the error tells whether a bucket exists. */
+export function checkHasLogs(operations: Operations, bucket: string): void {
+  if (operations.mayBeConsistent(bucket)) return;
+  if (bucket !== "") throw ordinaryLogError();
+  const remedy = "pass a consistent bucket, such as bucket=main for the logs of open()";
+  throw invalidArgument(`the default bucket has no logs; ${remedy}`);
+}
+
+export function checkedLogHead(bucket: string, name: Uint8Array): Key {
+  const head = checkedKey(bucket, name);
+  throwIfFailed(checkLogName(head.bytes));
+  return head;
+}
+
+/** Returns the entry's number. */
+export async function appendEntry(
+  operations: Operations,
+  entry: NewEntry,
+  options: CallOptions,
+): Promise<number> {
+  const append = toKeyOperation(entry.head, { type: "append", ...entry });
+  try {
+    return (await operations.atomic([append], entry.hasCallerClosed, options))[0]!.count!;
+  } catch (error) {
+    if (!isClusterError(error) || error.index === undefined) throw error;
+    // The caller sent no list of operations, so an index would mean nothing to it.
+    const { code, message, applied } = error;
+    throw new ClusterError(code, message.replace("operation 0: ", ""), { applied });
+  }
+}
+
+export async function readLogPage(operations: Operations, read: LogRead): Promise<LogPage> {
+  const { head, after, before, reverse, limit, timeoutMs } = read;
+  const { bucket } = head;
+  const { result } = await operations.get(bucket, head.bytes, { timeoutMs });
+  checkHasLogs(operations, bucket);
+  const last = checkedLastNumber(result.values, after);
+  const scan: ScanRange = async function* (range, reverse, keysMax) {
+    const limit = Math.min(keysMax, pageKeysMax);
+    const listing = { ...range, bucket, reverse, limit, keysOnly: false, timeoutMs };
+    let remaining = keysMax;
+    for await (const { entries } of operations.listPages(listing, read.isAbandoned)) {
+      yield { entries: entries.slice(0, remaining) };
+      remaining -= entries.length;
+      if (remaining <= 0) return;
+    }
+  };
+  const end = reverse ? after + 1 : Math.min(last, before - 1);
+  const entries: StoredEntry[] = [];
+  let bytes = 0;
+  for await (const page of logPages(head, read, last, scan))
+    for (const { number, entry } of page) {
+      const { value } = entry.versions.siblings[0]!;
+      entries.push({ number, key: entry.key.bytes, value });
+      bytes += value.length;
+      if (entries.length === limit || bytes >= read.bytesTarget)
+        return { entries, bytes, next: number === end ? undefined : number, last };
+    }
+  return { entries, bytes, next: undefined, last };
+}

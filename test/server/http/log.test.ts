@@ -1,0 +1,201 @@
+/** `/v1/log/{key}`: appends, pages and followers. */
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { ClusterError } from "../../../src/errors.ts";
+import type { Bucket, Client, RunningNode } from "../../../src/index.ts";
+import { Operations } from "../../../src/server/requests/operations.ts";
+import { AuthFixture } from "../auth-fixture.ts";
+import { openEvents, send } from "./http-client.ts";
+
+const fixture = new AuthFixture();
+const admin = fixture.token("admin", "admin");
+const reader = fixture.token("reader", "read");
+const scoped = fixture.token("scoped", "write", { prefixes: ["c:mine", "c:other/"] });
+const bearer = (token: string) => ({ authorization: `Bearer ${token}` });
+const entryKey = (log: string, number: number) => `${log}/${`${number}`.padStart(16, "0")}`;
+let node: RunningNode;
+let client: Client;
+let bucket: Bucket;
+
+beforeAll(async () => {
+  node = await fixture.start("node", { n: 1, tokenFile: fixture.writeTokens() });
+  client = await node.client({ token: admin });
+  await client.createBucket("c", { consistent: true });
+  bucket = client.bucket("c");
+});
+afterAll(async () => {
+  await client.close();
+  await fixture.close();
+});
+
+function append(log: string, body: string, query = "", headers = {}) {
+  const all = { ...bearer(admin), "content-type": "application/json", ...headers };
+  return send(node, `POST /v1/log/${log}?bucket=c${query}`, { headers: all, body });
+}
+const read = (log: string, query = "", headers = {}) =>
+  send(node, `GET /v1/log/${log}?bucket=c${query}`, { headers: { ...bearer(admin), ...headers } });
+const follow = (log: string, query = "", headers = {}) =>
+  openEvents(node, `/v1/log/${log}?bucket=c${query}`, { ...bearer(admin), ...headers });
+const fill = (log: string, count: number, value = "0") =>
+  Promise.all(Array.from({ length: count }, () => bucket.append(log, value)));
+const asEvents = { accept: "text/event-stream" };
+
+async function pagesOf(log: string, query: string, bound: string) {
+  const pages: number[][] = [];
+  for (let next: number | null | undefined; next !== null;) {
+    const { json } = await read(log, next === undefined ? query : `${query}&${bound}=${next}`);
+    pages.push(json.entries.map(({ number }) => number));
+    next = json.next;
+  }
+  return pages;
+}
+
+test("values are JSON by default, and keep every digit", async () => {
+  const value = '{"id": 12345678901234567890, "2": 1.10, "1": null}';
+  expect((await append("a/b", value)).json).toEqual({ number: 1 });
+  expect((await append("a/b", '"/w=="', "&valueEncoding=base64")).json).toEqual({ number: 2 });
+  expect((await read("a/b", "&limit=1")).text).toBe(
+    `{"entries":[{"number":1,"value":${value}}],"next":1,"last":2}\n`,
+  );
+  const { outcome, json } = await read("a/b");
+  expect([outcome, json.detail]).toEqual([
+    "400 VALUE_ENCODING",
+    expect.stringContaining(entryKey("a/b", 2)),
+  ]);
+  expect((await read("a/b", "&after=1&valueEncoding=base64")).json.entries).toEqual([
+    { number: 2, value: "/w==" },
+  ]);
+});
+
+test("an append takes an expiry, and applies once with an Idempotency-Key", async () => {
+  const expiresAt = Date.now() + 600_000;
+  const once = () => append("once", "1", `&expiresAt=${expiresAt}`, { "idempotency-key": "k" });
+  expect((await once()).json).toEqual({ number: 1 });
+  expect(await once()).toMatchObject({
+    json: { number: 1 },
+    headers: { "idempotent-replayed": "true" },
+  });
+  await append("once", "2", "&ttlMs=600000");
+  const found = await bucket.getMany([entryKey("once", 1), entryKey("once", 2)]);
+  expect(found.map(({ expiries }) => expiries[0] >= expiresAt && expiries[0] < Infinity)).toEqual([
+    true,
+    true,
+  ]);
+});
+
+test("pages skip missing entries and other keys, in both directions", async () => {
+  await fill("pages", 7);
+  await bucket.delete(entryKey("pages", 3));
+  for (const name of ["a", "b", "c"]) await bucket.set(`${entryKey("pages", 4)}/${name}`, "x");
+  expect(await pagesOf("pages", "&limit=2", "after")).toEqual([
+    [1, 2],
+    [4, 5],
+    [6, 7],
+  ]);
+  expect(await pagesOf("pages", "&limit=3&reverse=true&after=1", "before")).toEqual([
+    [7, 6, 5],
+    [4, 2],
+  ]);
+  expect(await pagesOf("pages", "&limit=1&before=3", "after")).toEqual([[1], [2]]);
+  expect((await read("unused")).json).toEqual({ entries: [], next: null, last: 0 });
+});
+
+test("a page ends at 4 MiB, and a follower gets large entries in order", async () => {
+  await fill("large", 6, `"${"x".repeat((1 << 20) - 2)}"`);
+  expect(await pagesOf("large", "", "after")).toEqual([
+    [1, 2, 3, 4],
+    [5, 6],
+  ]);
+  const next = await follow("large");
+  for (let number = 1; number <= 6; number++) expect((await next()).number).toBe(number);
+});
+
+test("invalid requests are refused, and append nothing", async () => {
+  await bucket.set("text", "x");
+  const outcomes = [
+    [append("bad", ""), "400 INVALID_ARGUMENT"],
+    [append("bad", "{a: 1}"), "400 INVALID_ARGUMENT"],
+    [append("bad", "1", "&valueEncoding=utf8"), "400 INVALID_ARGUMENT"],
+    [append("bad", "1", "", { "content-type": "text/plain" }), "415 INVALID_ARGUMENT"],
+    [append("bad", "1", "&ttlMs=1&expiresAt=Infinity"), "400 INVALID_ARGUMENT"],
+    [append("bad", "1", "x"), "400 INVALID_ARGUMENT"],
+    [append("x".repeat(1008), "1"), "400 KEY_TOO_LARGE"],
+    [append("text", "1"), "409 WRONG_TYPE"],
+    [read("text"), "409 WRONG_TYPE"],
+    [read("bad", "x"), "400 INVALID_ARGUMENT"],
+    [read("bad", "x", asEvents), "400 INVALID_ARGUMENT"],
+    [read("bad", "&after=1"), "400 RANGE_INVALID"],
+    [read("bad", "&after=-1"), "400 RANGE_INVALID"],
+    [read("bad", "&after=1", asEvents), "400 RANGE_INVALID"],
+    [read("bad", "", { ...asEvents, "last-event-id": "x" }), "400 RANGE_INVALID"],
+    [read("bad", "&reverse=true", asEvents), "400 INVALID_ARGUMENT"],
+  ] as const;
+  const responses = await Promise.all(outcomes.map(([response]) => response));
+  expect(responses.map(({ outcome }) => outcome)).toEqual(outcomes.map(([, outcome]) => outcome));
+  expect(responses.filter(({ json }) => "index" in json)).toEqual([]);
+  expect((await read("bad")).json.last).toBe(0);
+});
+
+test("an append needs the write role, and every call a scope that covers the head", async () => {
+  const statuses = async (token: string, log: string) => [
+    (await append(log, "1", "", bearer(token))).status,
+    (await read(log, "", bearer(token))).status,
+  ];
+  expect(await statuses(reader, "mine")).toEqual([403, 200]);
+  expect(await statuses(scoped, "mine")).toEqual([200, 200]);
+  expect(await statuses(scoped, "other")).toEqual([403, 403]);
+  expect((await read("other", "", { ...asEvents, ...bearer(scoped) })).status).toBe(403);
+  expect(await (await follow("mine", "", bearer(scoped)))()).toMatchObject({ number: 1 });
+});
+
+test("a follower resumes after Last-Event-ID, and fails when the head falls", async () => {
+  await fill("live", 2);
+  const next = await follow("live", "&after=0", { "last-event-id": "1" });
+  expect(await next()).toEqual({ event: "entry", id: "2", number: 2, value: 0 });
+  expect(await next()).toEqual({ event: "ready", id: "2" });
+  await append("live", '{\r\n"a":\n"\\n"}');
+  expect(await next()).toEqual({ event: "entry", id: "3", number: 3, value: { a: "\n" } });
+  await bucket.set("live", "1");
+  expect(await next()).toMatchObject({ event: "error", code: "RANGE_INVALID" });
+  expect(await next()).toBeUndefined();
+});
+
+test("a follower gets the entries before one that is not JSON, and then its key", async () => {
+  await fill("mixed", 1);
+  await fill("mixed", 1, "text");
+  const next = await follow("mixed");
+  expect(await next()).toMatchObject({ number: 1 });
+  expect(await next()).toMatchObject({
+    event: "error",
+    detail: expect.stringContaining(entryKey("mixed", 2)),
+  });
+});
+
+test("a follower reports an outage, and continues after it", async () => {
+  await fill("outage", 1);
+  const scans = vi.spyOn(Operations.prototype, "listPage");
+  onTestFinished(() => scans.mockRestore());
+  scans.mockRejectedValueOnce(new ClusterError("QUORUM_UNAVAILABLE", "too few owners"));
+  const next = await follow("outage");
+  expect([await next(), await next(), await next()]).toMatchObject([
+    { event: "stale", code: "QUORUM_UNAVAILABLE", id: "0" },
+    { number: 1 },
+    { event: "ready" },
+  ]);
+});
+
+test("followers see each entry of concurrent appends once, and share their scans", async () => {
+  const followers = await Promise.all(Array.from({ length: 20 }, () => follow("busy")));
+  for (const next of followers) expect(await next()).toMatchObject({ event: "ready" });
+  const scans = vi.spyOn(Operations.prototype, "listPage");
+  onTestFinished(() => scans.mockRestore());
+  await fill("busy", 1);
+  for (const next of followers) expect((await next()).number).toBe(1);
+  expect(scans.mock.calls.length).toBeLessThan(followers.length);
+  const filled = fill("busy", 250);
+  for (const next of followers) {
+    const numbers = [];
+    while (numbers.length < 250) numbers.push((await next()).number);
+    expect(numbers).toEqual(numbers.map((_, i) => i + 2));
+  }
+  await filled;
+});
