@@ -42,6 +42,7 @@ import { importCommand } from "./commands/import.ts";
 import { incrementCommand } from "./commands/increment.ts";
 import { leaveCommand } from "./commands/leave.ts";
 import { locateCommand } from "./commands/locate.ts";
+import { logCommand } from "./commands/log.ts";
 import { patchCommand } from "./commands/patch.ts";
 import { planCommand } from "./commands/plan.ts";
 import { putCommand } from "./commands/put.ts";
@@ -74,6 +75,7 @@ export const commands: readonly CommandSpec[] = [
   patchCommand,
   scanCommand,
   watchCommand,
+  logCommand,
   importCommand,
   exportCommand,
   statsCommand,

@@ -14,6 +14,7 @@ export function parseKeyArgument({ args, options }: Invocation): Uint8Array {
 export async function readValue(
   { args, options, valueSyntax }: Invocation,
   valueBytesMax: number,
+  [command, key]: readonly [string, string] = ["put", "KEY"],
 ): Promise<Uint8Array> {
   const argument = args[1];
   const file = options["file"];
@@ -36,8 +37,8 @@ export async function readValue(
   if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;
   const state = value.length === 0 ? "empty" : "a partly read file";
   throw usageError(
-    `${quote(word)} is ambiguous: it makes put read standard input, which is ${state}`,
-    'to store the argument, use "put -- KEY VALUE"; to store standard input, use "put -- KEY"',
+    `${quote(word)} is ambiguous: it makes ${command} read standard input, which is ${state}`,
+    `to store the argument, use "${command} -- ${key} VALUE"; to store standard input, use "${command} -- ${key}"`,
   );
 }
 

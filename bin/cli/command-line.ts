@@ -81,8 +81,10 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
   const forms = spec?.arguments?.map(([form]) => form) ?? [];
   const tokens = tokensAfterCommand(all);
   const operands = tokens.filter(isOperand);
-  const key = operands[forms.indexOf("<key>")];
-  const isPut = spec?.name === "put" || (spec?.name === "trace" && operands[0]?.text === "put");
+  const key = operands[forms.findIndex((form) => form === "<key>" || form === "<log>")];
+  const isAppend = spec?.name === "log" && operands[0]?.text === "append";
+  const isPut =
+    isAppend || spec?.name === "put" || (spec?.name === "trace" && operands[0]?.text === "put");
 
   for (const [index, token] of tokens.entries()) {
     if (tokens.slice(0, index).filter(isOperand).length >= forms.length) break;
@@ -115,14 +117,16 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
   // lone flag, as in `put KEY --sync`, could be the value to store.
   if (next === undefined || next.value !== undefined) return;
   if (tokens.some((token) => token !== next && /^--file(=|$)/.test(optionText(token)))) return;
+  const [command, name] = isAppend ? ["log append", "LOG"] : ["put", "KEY"];
   throw usageError(
     `${quote(next.text)} could be an option or the value`,
-    'to store it, use "put KEY -- VALUE"; to use it as an option, move it before KEY',
+    `to store it, use "${command} ${name} -- VALUE"; to use it as an option, move it before ${name}`,
   );
 }
 
-export function classifyPutValue({ tokens: all }: CommandLine): PutValueSyntax {
-  const tokens = tokensAfterCommand(all);
+export function classifyPutValue({ spec, tokens: all }: CommandLine): PutValueSyntax {
+  const verb = spec?.name === "log" ? tokensAfterCommand(all).find(isOperand) : undefined;
+  const tokens = tokensAfterCommand(all).filter((token) => token !== verb);
   const last = tokens.findLastIndex(isOperand);
   if (tokens.slice(0, last).some(({ kind }) => kind === "separator")) {
     return { followsDoubleDash: true, ambiguousArgument: undefined };

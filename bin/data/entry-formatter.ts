@@ -2,7 +2,7 @@
 
 import type { NumberVerdict } from "../../src/core/updates/counter.ts";
 import { readNumber } from "../../src/core/updates/counter.ts";
-import { describeKey, encode, escapeBytes, parseEncoding } from "../cli/bytes.ts";
+import { describeKey, type Encoding, encode, escapeBytes, parseEncoding } from "../cli/bytes.ts";
 import type { Invocation } from "../cli/command.ts";
 import { CommandError, exitCodes } from "../cli/exit.ts";
 import { collectionMember, collectionText } from "./collection-fields.ts";
@@ -18,23 +18,25 @@ export function entryFormatter(
   const encoding = parseEncoding(options);
   const text = (bytes: Uint8Array) =>
     encoding === "text" ? escapeBytes(bytes) : encode(bytes, encoding);
-  const valuesText = (values: readonly Uint8Array[]): string => {
-    if (encoding !== "text") return values.map(text).join("\t");
-    const texts = () =>
-      values
-        .map((value) => collectionText(value) ?? structuredText(value) ?? text(value))
-        .join("\t");
-    return `${pnCounterTotal(values) ?? texts()}`;
-  };
   return (key: Uint8Array, values: readonly Uint8Array[], verdict?: NumberVerdict): string => {
     if (keysOnly) return output.json ? entryLine(key, undefined, encoding) : `${text(key)}\n`;
     const total = options["number"] ? requireTotal(key, values, verdict) : undefined;
-    if (!output.json) return `${text(key)}\t${total ?? valuesText(values)}\n`;
+    if (!output.json) return `${text(key)}\t${total ?? valuesText(values, encoding)}\n`;
     if (total !== undefined)
       return withMembers(entryLine(key, undefined, encoding), `"value":${total}`);
     const line = entryLine(key, values, encoding);
     return encoding === "text" ? withMembers(line, decodedMember(values)) : line;
   };
+}
+
+/** Returns a key's values as the tab-separated fields of a line. */
+export function valuesText(values: readonly Uint8Array[], encoding: Encoding): string {
+  if (encoding !== "text") return values.map((value) => encode(value, encoding)).join("\t");
+  const texts = () =>
+    values
+      .map((value) => collectionText(value) ?? structuredText(value) ?? escapeBytes(value))
+      .join("\t");
+  return `${pnCounterTotal(values) ?? texts()}`;
 }
 
 /** Returns the JSON member that accompanies the stored form of a PN-Counter or a Redis collection. */

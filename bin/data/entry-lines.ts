@@ -453,7 +453,11 @@ function formatTsvField(name: "key" | "value", bytes: Uint8Array, encoding: Enco
   throw new CommandError("NOT_TEXT", `the ${name} "${shown}" cannot be represented in TSV`);
 }
 
-function formatJsonMember(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
+export function formatJsonMember(
+  name: "key" | "value",
+  bytes: Uint8Array,
+  encoding: Encoding,
+): string {
   if (encoding !== "text") return `"${name}":"${encode(bytes, encoding)}"`;
   const text = tryDecodeUtf8(bytes);
   if (text !== undefined) return `"${name}":${JSON.stringify(text)}`;
