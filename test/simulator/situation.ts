@@ -233,7 +233,7 @@ export function chooseSituation(options: RunOptions): Situation {
 
   // Most faults are in few seeds, and would otherwise never meet the rare operations.
   const usesAllOperations = focus !== undefined || planned.length > faultNames.length / 3;
-  // Transfers and snapshots create a consistent bucket, and some runs must have none.
+  // Transfers, snapshots and logs create a consistent bucket, and some runs must have none.
   const hasConsistent = buckets.includes("consistent") || buckets.includes("redis");
   const hasOverload = !hasLoad && stream("overload").below(10) === 0;
   const operations = override(operationNames, [
@@ -244,9 +244,10 @@ export function chooseSituation(options: RunOptions): Situation {
     ...(isSole ? ["get", pick("sole transaction", ["atomic", "transfer"])] : []),
     ...(isSole && pick("sole clear", [true, true, true, false]) ? ["clear"] : []),
     ...subset(["increment", "patch", "drop-bucket", "atomic"], 50),
+    ...subset(["transaction", "log"], 40),
   ])
     .filter((name) =>
-      name === "transfer" || name === "snapshot"
+      ["transfer", "snapshot", "log"].includes(name)
         ? hasConsistent
         : !isConsistent || !ordinaryOnly.includes(name),
     )

@@ -231,6 +231,7 @@ export class RealClients {
         name in keyOperations ||
         name in listenerOperations ||
         name.endsWith("atomic") ||
+        name === "transaction" ||
         name === "row-read",
     );
     let [owners, bursts] = [JSON.stringify(cluster.newestRing.owners), 0];
@@ -317,8 +318,9 @@ export class RealClients {
   async #workloadDepsOf(operation: string): Promise<WorkloadDeps> {
     const [network, calls] = [this.#network, this.workloadCalls];
     const { cluster } = network;
+    // Quorums intersect only within one data centre.
+    const firstDc = cluster.ring.members[0]?.dc;
     const open: WorkloadDeps["open"] = async (options, via) => {
-      // Quorums intersect only within one data centre.
       const dc = via ? undefined : cluster.ring.members[0]?.dc;
       const client = await network.open(
         { ...options, dc, routing: via && "any" },
@@ -336,6 +338,8 @@ export class RealClients {
       client: await open({ timeoutMs }),
       rival: await open({ timeoutMs }),
       open,
+      trackLogCall: (call, ...rest) =>
+        calls.trackLogCall({ ...call, operation, via: undefined, dc: firstDc }, ...rest),
       report: (bucket, key, ...violations) => {
         for (const violation of violations)
           this.violations.push({ target: calls.targetOf(bucket, key), violation });

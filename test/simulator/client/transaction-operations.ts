@@ -1,5 +1,6 @@
 /** Transactions on groups of keys, through the client and over HTTP. Other calls use these keys too. */
 import type { AtomicOperation } from "../../../src/client/api.ts";
+import { extendedTransactions } from "../../../src/core/ring/features.ts";
 import { isClusterError } from "../../../src/errors.ts";
 import {
   checkedOperations,
@@ -8,6 +9,7 @@ import {
 import type { Operations } from "../../../src/server/requests/operations.ts";
 import type { Attempt } from "../model/attempt.ts";
 import {
+  fieldOf,
   type KeyRequest,
   type ModelBucket,
   type ModelKey,
@@ -27,6 +29,7 @@ export interface Part extends KeyRequest {
 interface PartResult {
   readonly value?: string | Uint8Array | number | undefined;
   readonly version?: string | undefined;
+  readonly existed?: boolean | undefined;
 }
 
 const kinds = ["get", "check", "set", "set", "set", "delete", "increment", "increment"] as const;
@@ -39,10 +42,10 @@ export function pickGroupKeys(caller: Caller, bucket: ModelBucket): ModelKey[] {
 }
 
 /** A key has at most one write or condition, and no write comes before its condition. */
-function pickParts(caller: Caller, bucket: ModelBucket): Part[] {
+function pickParts(caller: Caller, bucket: ModelBucket, isExtended = false): Part[] {
   if (caller.chance(25)) return caller.pickGroup(bucket).map((key) => ({ key, kind: "get" }));
   return pickGroupKeys(caller, bucket).flatMap((key) => {
-    const [part, get] = [pickPart(caller, key), { key, kind: "get" } as const];
+    const [part, get] = [pickPart(caller, key, isExtended), { key, kind: "get" } as const];
     // An expiry time can pass before the transaction runs. The model expires keys only between calls.
     const last = withExpiryTime(caller, part);
     return caller.pick([[part], [last], [get, last], [part, get]])!;
@@ -50,12 +53,33 @@ function pickParts(caller: Caller, bucket: ModelBucket): Part[] {
 }
 
 function withExpiryTime(caller: Caller, part: Part): Part {
-  if (part.ttlMs === undefined) return part;
+  if (part.ttlMs === undefined || part.kind === "expire") return part;
   const expiresAt = caller.network.cluster.timeline.now + (part.ttlMs || Infinity);
   return { ...part, setsExpiry: true, expiresAt };
 }
 
-function pickPart(caller: Caller, key: ModelKey): Part {
+/** Returns a patch, an `expire`, or an operation with `ifPresent`. These need protocol 7. */
+function pickExtendedPart(caller: Caller, key: ModelKey): Part {
+  const isPatch = key.encoding === "object" && caller.chance(70);
+  const kind = isPatch ? "patch" : caller.pick(["expire", "set", "delete", "check"] as const)!;
+  if (kind === "delete" || kind === "check") return { key, kind, condition: "present" };
+  const ttlMs = caller.pickTtlMs();
+  if (kind === "expire") return { key, kind, ttlMs };
+  const amount = key.nextAmount();
+  if (kind === "set") return { key, kind, amount, ttlMs, condition: "present" };
+  const removes = [amount / 4, amount / 16].filter(
+    (earlier) => earlier >= key.firstAmount && caller.chance(25),
+  );
+  const condition = caller.chance(30) ? "present" : undefined;
+  return { key, kind, amount, removes, ttlMs, setsExpiry: ttlMs > 0, condition };
+}
+
+function isExtendedPart({ kind, condition }: Part): boolean {
+  return kind === "patch" || kind === "expire" || condition === "present";
+}
+
+export function pickPart(caller: Caller, key: ModelKey, isExtended: boolean): Part {
+  if (isExtended && caller.chance(60)) return pickExtendedPart(caller, key);
   const kind = caller.pick(key.encoding === "decimal" ? kinds : kinds.slice(0, -2))!;
   const version = caller.chance(85) ? lastVersionOf(key) : undefined;
   const condition = version === undefined ? "absent" : { version };
@@ -74,12 +98,17 @@ function pickPart(caller: Caller, key: ModelKey): Part {
   };
 }
 
-function toClientOperation({ key, kind, amount, ttlMs, setsExpiry, expiresAt, condition }: Part) {
+export function toClientOperation(part: Part) {
+  const { key, kind, amount, removes = [], ttlMs, setsExpiry, expiresAt, condition } = part;
+  const removals = Object.fromEntries(removes.map((one) => [fieldOf(one), null]));
   const expiry = expiresAt === undefined ? { ttlMs: ttlMs || Infinity } : { expiresAt };
   const fields = {
     ...(kind === "set" && { value: key.add(undefined, amount!), ...expiry }),
     ...(kind === "increment" && (setsExpiry ? expiry : { initialTtlMs: ttlMs || undefined })),
     ...(kind === "increment" && amount !== 1 && { by: amount }),
+    ...(kind === "patch" && { fields: { ...removals, [fieldOf(amount!)]: amount } }),
+    ...(((kind === "patch" && setsExpiry) || kind === "expire") && expiry),
+    ...(condition === "present" && { ifPresent: true }),
     ...(typeof condition === "object" && { ifVersion: condition.version }),
     ...(condition === "absent" && { ifAbsent: true }),
   };
@@ -102,7 +131,8 @@ function toHttpOperation(part: Part): DecodedOperation {
   } as DecodedOperation;
 }
 
-function observe({ kind }: Part, { value, version }: PartResult): Observation {
+function observe({ kind }: Part, { value, version, existed }: PartResult): Observation {
+  if (kind === "expire") return { existed, version };
   if (kind !== "get" && kind !== "increment") return { version };
   if (value === undefined) return { values: [], version };
   return { values: [typeof value === "number" ? value : numberIn(value)], version };
@@ -127,8 +157,9 @@ export async function transact(
       if (isClusterError(error)) refusedAt = error.index;
       throw error;
     });
+  const feature = parts.some(isExtendedPart) ? extendedTransactions : undefined;
   const { result, ...settled } = await model.holding([bucket], () =>
-    model.attempt({ ...attempt, subject, bucket, keys: attempt.keys ?? keys }, run),
+    model.attempt({ ...attempt, subject, bucket, keys: attempt.keys ?? keys, feature }, run),
   );
   // A Redis reply does not say which condition was false.
   if (
@@ -177,7 +208,7 @@ export const transactionOperations: Record<string, Operation> = {
   atomic: (caller, name) => {
     const bucket = caller.pickBucket(isConsistent);
     if (bucket === undefined) return undefined;
-    const parts = pickParts(caller, bucket);
+    const parts = pickParts(caller, bucket, caller.chance(30));
     const isReadOnly = parts.every(({ kind }) => kind === "get" || kind === "check");
     const attempt = caller.newAttempt(name, isReadOnly ? "read" : "write");
     const { timeoutMs } = attempt;

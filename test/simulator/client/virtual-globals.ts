@@ -11,6 +11,19 @@ import type { Timeline } from "../harness/timeline.ts";
 
 class VirtualTimer {
   isCancelled = false;
+  /** Counts the calls of `refresh`, each of which cancels the callback that was scheduled before it. */
+  generation = 0;
+  readonly #schedule: () => void;
+
+  constructor(schedule: () => void) {
+    this.#schedule = schedule;
+  }
+
+  refresh(): this {
+    this.generation += 1;
+    this.#schedule();
+    return this;
+  }
 
   unref(): this {
     return this;
@@ -89,14 +102,17 @@ export class VirtualGlobals {
   }
 
   #start(callback: () => void, ms: number, repeats: boolean): VirtualTimer {
-    const timer = new VirtualTimer();
     const gate = this.#gate;
-    const fire = (): void => {
-      if (timer.isCancelled) return;
-      if (repeats) schedule();
-      callback();
+    const schedule = (): void => {
+      const { generation } = timer;
+      const fire = (): void => {
+        if (timer.isCancelled || timer.generation !== generation) return;
+        if (repeats) schedule();
+        callback();
+      };
+      this.#timeline.after(ms, () => gate(fire, ms === 0));
     };
-    const schedule = (): void => this.#timeline.after(ms, () => gate(fire, ms === 0));
+    const timer = new VirtualTimer(schedule);
     schedule();
     return timer;
   }

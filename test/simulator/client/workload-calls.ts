@@ -4,7 +4,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { KeyCommand, Result } from "../../../src/core/commands.ts";
 import type { Attempt } from "../model/attempt.ts";
 import { isWrite, type KeyRequest, ModelBucket, ModelKey } from "../model/history.ts";
-import type { Model } from "../model/model.ts";
+import type { Model, Settled } from "../model/model.ts";
 
 /** The workload, and the options of its client. */
 type Origin = Pick<Attempt, "operation" | "timeoutMs" | "via" | "dc" | "isStrict">;
@@ -75,6 +75,30 @@ export class WorkloadCalls {
     });
   }
 
+  /** Outside a row bucket, a log's entries are in every partition, so the call counts as one of the whole bucket. */
+  async trackLogCall<T>(
+    call: Attempt,
+    bucketName: string,
+    names: readonly string[],
+    isTransaction: boolean,
+    perform: () => Promise<T>,
+  ): Promise<Settled<T>> {
+    const model = this.#model;
+    if (!this.#buckets.has(bucketName)) model.conditions.sample();
+    const [bucket] = this.targetOf(bucketName, names[0]!);
+    const keys = names.map((name) => this.targetOf(bucketName, name)[1]);
+    bucket.keys.push(...keys.filter((key) => !bucket.keys.includes(key)));
+    link(bucket, keys);
+    const attempt = { ...call, isWorkload: true, bucket, ...(bucket.hasRows && { keys }) };
+    // The workload reports this code, because a lost disk can cause it.
+    const settled = await model.attempt(attempt, perform, ["RANGE_INVALID"]);
+    const { start, end, outcome } = settled;
+    const kind = call.access === "read" ? "get" : "modify";
+    const transaction = isTransaction ? model.newId() : undefined;
+    for (const key of keys) model.record(key, attempt, { start, end, outcome, kind, transaction });
+    return settled;
+  }
+
   targetOf(bucketName: string, name: string): [ModelBucket, ModelKey] {
     const [ring] = this.#model.conditions.ringsDuring(Infinity, Infinity);
     const isConsistent = ring!.buckets.some((one) => one.name === bucketName && one.consistency);
@@ -88,6 +112,7 @@ export class WorkloadCalls {
   }
 
   #observeBucket(handle: object, bucket: string, origin: Origin): object {
+    if (origin.operation === "log") return handle;
     return afterEachCall(handle, (method, args, result) => {
       // A session may need the owners, as a strict call does.
       if (method === "session")

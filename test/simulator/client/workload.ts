@@ -2,8 +2,10 @@
 import type { Client, ConnectOptions } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import type { Attempt } from "../model/attempt.ts";
 import type { Conditions } from "../model/conditions.ts";
-import type { BucketKind } from "../model/history.ts";
+import type { Settled } from "../model/model.ts";
+import type { CallMix } from "./caller.ts";
 import type { ClientNetwork } from "./client-network.ts";
 
 export interface BurstPlan {
@@ -19,13 +21,21 @@ export interface BurstPlan {
 export interface WorkloadDeps {
   readonly network: ClientNetwork;
   readonly conditions: Conditions;
-  readonly situation: { readonly buckets: readonly BucketKind[]; readonly burst: BurstPlan };
+  readonly situation: CallMix & { readonly burst: BurstPlan };
   readonly random: Random;
   readonly client: Client;
   /** A second client, for concurrent calls. */
   readonly rival: Client;
   /** Connects another client whose calls must make progress. With `via`, it uses only those nodes. */
   open(options: ConnectOptions, via?: readonly NodeId[]): Promise<Client>;
+  /** Runs a call of the logs with these keys, which must make progress. Its client must come from `open({})`. */
+  trackLogCall<T>(
+    call: Pick<Attempt, "subject" | "access" | "timeoutMs" | "feature">,
+    bucket: string,
+    keys: readonly string[],
+    isTransaction: boolean,
+    perform: () => Promise<T>,
+  ): Promise<Settled<T>>;
   /** Reports violations of one key. They count unless the run may have lost a write of that key. */
   report(bucket: string, key: string, ...violations: string[]): void;
   /** Output array, for violations that concern several consistent keys. */

@@ -15,6 +15,7 @@ import type { SimCluster } from "../harness/cluster.ts";
 import { counterType, mapType } from "../reference/calls.ts";
 import { ModelWorkload } from "../reference/workload.ts";
 import { CallBurst } from "./call-bursts.ts";
+import { Logs } from "./logs.ts";
 import { Register, unlessFailed } from "./register.ts";
 import { AbortedWrites, CrossedPatches, LongRuns, OwnerSets } from "./retry-workloads.ts";
 import { Snapshots } from "./snapshots.ts";
@@ -44,6 +45,7 @@ export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   "owner-sets": (deps) => new OwnerSets(deps),
   transfer: (deps) => new Transfers(deps),
   snapshot: (deps) => new Snapshots(deps),
+  log: (deps) => new Logs(deps),
   "watched-new-keys": (deps) => new WatchedNewKeys(deps),
 };
 

@@ -9,6 +9,8 @@ export interface Call {
   readonly by?: number | undefined;
   /** A patch adds the power of four `by`, and subtracts each of these that the value contains. */
   readonly removes?: readonly number[] | undefined;
+  /** True for an increment that returns no total, as in a transaction function. */
+  readonly hasNoResult?: boolean | undefined;
   /** True if no result shows this write. Default: the checker infers it, for increments by 1. */
   readonly isUnseen?: boolean | undefined;
   /** For an increment, the initial TTL. 0 or undefined means no expiry. */
@@ -85,7 +87,7 @@ export function step(state: State, call: Call, skewMs: number): State | undefine
       return exists ? withVersion({ ...state, ...expiryOf(call, skewMs) }, call) : state;
     case "increment": {
       const value = (state.value ?? 0) + (call.by ?? 1);
-      if (call.outcome === "ok" && call.result !== value) return undefined;
+      if (call.outcome === "ok" && !call.hasNoResult && call.result !== value) return undefined;
       const expiry = !exists || call.setsExpiry ? expiryOf(call, skewMs) : {};
       return withVersion({ ...state, value, ...expiry }, call);
     }

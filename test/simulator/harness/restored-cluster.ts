@@ -77,8 +77,10 @@ function bucketAt(
       key.calls.some(
         ({ condition }) => typeof condition === "object" && condition.version === version,
       );
+    // The reads of such a transaction can show its own writes.
+    const uncertain = new Set(key.calls.filter(mayHoldLock).map(({ transaction }) => transaction));
     for (const call of key.calls) {
-      if (call.end < start && !mayHoldLock(call)) copy.calls.push(call);
+      if (call.end < start && !uncertain.has(call.transaction)) copy.calls.push(call);
       else if (call.start <= end && isWrite(call) && mayBeApplied(call))
         copy.calls.push({
           ...call,

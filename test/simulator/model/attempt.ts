@@ -1,5 +1,6 @@
 /** What the progress rules know about a call. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Feature } from "../../../src/core/ring/features.ts";
 import type { KeyRequest, ModelBucket, ModelKey } from "./history.ts";
 
 export interface Attempt {
@@ -22,6 +23,8 @@ export interface Attempt {
   readonly scriptHolders?: readonly NodeId[];
   /** Whether the call is one of those that the steady phase adds once a failover must have ended. */
   readonly isFixedRate?: boolean | undefined;
+  /** While the cluster lacks this feature, PROTOCOL_UNSUPPORTED is the correct answer. */
+  readonly feature?: Feature | undefined;
   readonly bucket?: ModelBucket;
   /** Default: the whole bucket. */
   readonly keys?: readonly ModelKey[];

@@ -19,7 +19,10 @@ export type BucketKind = (typeof bucketKinds)[number];
 export type Encoding = "decimal" | "padded" | "array" | "object";
 
 export interface KeyRequest
-  extends Pick<Call, "ttlMs" | "setsExpiry" | "removes" | "condition" | "isRedis" | "pipeline"> {
+  extends Pick<
+    Call,
+    "ttlMs" | "setsExpiry" | "removes" | "condition" | "isRedis" | "pipeline" | "hasNoResult"
+  > {
   /** `put` has no context. `list` and `clear` stand for one key of a call on a range. */
   readonly kind:
     | "get"

@@ -212,10 +212,11 @@ class KeyRules {
     );
   }
 
-  /** For a consistent row read, an unacknowledged write has also committed once a get has returned it. */
+  /** For a consistent scan, an unacknowledged write has also committed once a get has returned it. */
   #isCommittedBefore(write: KeyCall, read: KeyCall): boolean {
     if (write.outcome === "ok" && this.#isBefore(write, read)) return true;
-    if (!this.#bucket.isConsistent || read.rowPrefix === undefined) return false;
+    if (!this.#bucket.isConsistent || read.kind !== "list" || read.operation === "backup")
+      return false;
     return this.#key.calls.some(
       ({ kind, end, values = [] }) =>
         kind === "get" &&

@@ -112,7 +112,12 @@ export class Model {
       const end = this.#timeline.now;
       const isRefused = code === "PRECONDITION_FAILED";
       const isAborted = code === "ABORTED" && attempt.operation.startsWith("aborted-");
-      Object.assign(record, { end, isOk: isRefused || isAborted || answers.includes(code) });
+      const { feature } = attempt;
+      const isUnsupported = feature !== undefined && code === "PROTOCOL_UNSUPPORTED";
+      if (isUnsupported && this.conditions.hadFeature(feature, start, end))
+        this.violations.push(`after the protocol switch, ${attempt.subject} failed: ${message}`);
+      const isAnswer = isRefused || isAborted || isUnsupported || answers.includes(code);
+      Object.assign(record, { end, isOk: isAnswer });
       const failure = record.isOk ? undefined : { code, message: `(${applied}) ${message}` };
       this.#finished.push({ ...attempt, timeoutMs, start, end, error: failure });
       if (this.isFinal && failure)
