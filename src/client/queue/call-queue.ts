@@ -18,7 +18,6 @@
  */
 
 import { AsyncResource } from "node:async_hooks";
-import { addAbortListener } from "node:events";
 import {
   clearTimeout,
   performance,
@@ -36,6 +35,7 @@ import type { CallDispatcher } from "../dispatch/call-dispatcher.ts";
 import { AbortWatch } from "../timing/abort-watch.ts";
 import { Deadline } from "../timing/deadline.ts";
 import { keylessLane, type LaneProgress, laneCount, showsProgress } from "../timing/lane.ts";
+import { untilAborted } from "../timing/until-aborted.ts";
 import {
   enclosingCall,
   lastProgressOf,
@@ -275,13 +275,10 @@ export class CallQueue {
    * a small value has a `cost` of 1.
    */
   async waitForPage<T>({ lane, signal }: QueuedCall, page: Promise<T>, cost = 0): Promise<T> {
-    const aborted = Promise.withResolvers<never>();
-    using _ =
-      signal && addAbortListener(signal, () => aborted.reject(abortedError(signal, "maybe")));
     const startedAt = this.#now();
     this.#lanes[lane]!.pageCost += cost;
     try {
-      const result = await Promise.race([page, aborted.promise]);
+      const result = await untilAborted(page, signal, "maybe");
       const time = this.#now();
       this.progressOf(lane).recordReply(time, time - startedAt);
       return result;
@@ -293,7 +290,8 @@ export class CallQueue {
 
   /** Runs the function of a `modify` or `update`. Its time does not count towards the timeout. */
   runFunction<T>(call: QueuedCall, run: () => T | Promise<T>): Promise<T> {
-    return this.runUntimed(call, () => runFunctionOf(call, this.#now(), run));
+    const runUntilAborted = () => untilAborted(run(), call.signal, "no");
+    return this.runUntimed(call, () => runFunctionOf(call, this.#now(), runUntilAborted));
   }
 
   /** Runs a caller's function. Of its time, only `countedMs` counts towards the call's timeout. */

@@ -15,6 +15,7 @@ import type { KeyScope } from "../keys/key-scope.ts";
 import type { CallLimits } from "../queue/call-queue.ts";
 import type { QueuedCall, Task } from "../queue/queued-call.ts";
 import { keylessLane } from "../timing/lane.ts";
+import { untilAborted } from "../timing/until-aborted.ts";
 import { contentionBackoffMs } from "../updates/read-then-write.ts";
 import { queueOperations, withKeyOfOperation } from "./atomic.ts";
 import { type Commit, FunctionRun } from "./function-run.ts";
@@ -105,7 +106,7 @@ class FunctionTask implements Task {
       const tx = new TransactionHandle(run, this.#scope);
       result = await queue.runUntimed(
         call,
-        () => this.#fn(tx),
+        () => untilAborted(this.#fn(tx), call.signal, "no"),
         () => run.readingMs,
       );
     } catch (error) {

@@ -191,6 +191,29 @@ describe.each(["memory", "cluster"])("%s", (kind) => {
     await holder;
   });
 
+  test.each(["transaction", "modify"])("an abort ends %s while its function runs", async (call) => {
+    const db = newView();
+    const [controller, release] = [new AbortController(), Promise.withResolvers()];
+    const { signal } = controller;
+    const stall = () => {
+      setImmediate(() => controller.abort());
+      return release.promise;
+    };
+    const readWriteAndStall = async (tx) => {
+      await tx.getMany(["m", "n"]);
+      tx.set("n", 10);
+      await stall();
+    };
+    const result =
+      call === "modify"
+        ? db.modify("n", stall, { signal })
+        : db.transaction(readWriteAndStall, { signal });
+    await expect(result).rejects.toMatchObject({ code: "ABORTED", applied: "no" });
+    expect(await db.increment("n")).toBe(1);
+    release.resolve(10);
+    expect(await db.increment("n")).toBe(2);
+  });
+
   test("atomic has patch, expire, append and ifPresent", async () => {
     const db = newView();
     const results = await db.atomic([
