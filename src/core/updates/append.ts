@@ -10,9 +10,8 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { keyBytesMax } from "../base/limits.ts";
-import type { KeyOperation } from "./atomic.ts";
 import { encodeDecimal, numberOf } from "./counter.ts";
-import { applyUpdate, type KeyState, type UpdateContext } from "./update.ts";
+import { applyUpdate, type KeyState, type Update, type UpdateContext } from "./update.ts";
 
 /** An operation on a log's head. The expiry is that of the entry, as in a `set`. */
 export interface Append {
@@ -20,6 +19,12 @@ export interface Append {
   readonly value: Uint8Array;
   readonly ttlMs: number | undefined;
   readonly expiresAt: Millis | undefined;
+}
+
+/** The part of a `KeyOperation` (atomic.ts) that decides which entries a transaction writes. */
+interface Operation {
+  readonly key: Key;
+  readonly update: Update | Append | undefined;
 }
 
 /** The entry that an append would write. */
@@ -59,11 +64,11 @@ export function entryKeyOf(head: Key, number: number): Key {
   return keyOf(head.bucket, bytes);
 }
 
-export function isAppend({ update }: KeyOperation): boolean {
+export function isAppend({ update }: Operation): boolean {
   return update?.kind === "append";
 }
 
-export function appendCountOf(operations: readonly KeyOperation[]): number {
+export function appendCountOf(operations: readonly Operation[]): number {
   let count = 0;
   for (const operation of operations) if (isAppend(operation)) count += 1;
   return count;
@@ -79,7 +84,7 @@ export function checkLogName({ length }: Uint8Array): Failed | undefined {
  * Returns the index at which the operations have both appended to a log and otherwise written its head.
  * The keys of the entries would then be unknown before the evaluation.
  */
-export function findHeadWrite(operations: readonly KeyOperation[]): number | undefined {
+export function findHeadWrite(operations: readonly Operation[]): number | undefined {
   if (!operations.some(isAppend)) return undefined;
   const isLog = new Map<string, boolean>();
   for (const [index, operation] of operations.entries()) {
@@ -109,7 +114,7 @@ export function lastNumberOf(values: readonly Uint8Array[]): number | Failed {
  * highest number so far of each log, so that several calls can continue one sequence.
  */
 export function nextEntriesOf(
-  operations: readonly KeyOperation[],
+  operations: readonly Operation[],
   stateOf: StateOf,
   lastNumbers = new Map<string, number>(),
 ): NextEntry[] {
