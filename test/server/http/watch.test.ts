@@ -104,7 +104,10 @@ test("HEAD returns the headers and leaves no watch", async () => {
   await expect.poll(metrics).toContain("\neverwrite_watches 0\n");
 });
 
-test("revoking a token ends its watches", async () => {
+test("revoking a token ends its watches and its followers of logs", async () => {
+  await client.createBucket("logs", { consistent: true });
+  const follower = await openEvents(node, "/v1/log/r?bucket=logs", bearer(revoked));
+  expect(await follower()).toMatchObject({ event: "ready" });
   const next = await open("prefix=r&changesOnly=true", bearer(revoked));
   const sharing = await open("prefix=r&changesOnly=true");
   await using other = await node.client({ token: revoked });
@@ -115,6 +118,7 @@ test("revoking a token ends its watches", async () => {
   await expect(eventsUntil(watch, "done")).rejects.toMatchObject({ code: "AUTH_FAILED" });
   expect(await next()).toMatchObject({ event: "error", code: "AUTH_FAILED" });
   expect(await next()).toBeUndefined();
+  expect(await follower()).toMatchObject({ event: "error", code: "AUTH_FAILED" });
   await client.set("r", "1");
   expect(await sharing().then(sharing).then(sharing)).toMatchObject({ event: "put", key: "r" });
 });
