@@ -285,8 +285,9 @@ export class Group {
     attempt.skipped.push(name);
     if (2 * this.#usersOf(attempt.skipped).length <= this.#members.size)
       this.#continueLocking(attempt);
-    // The next attempt cannot wait for an entry either.
-    else if (attempt.headOf(name) !== undefined) this.#abort(attempt, stepRetryMs);
+    // No attempt can wait for an entry, so none would stall on it and free the members that do not append.
+    else if (attempt.headOf(name) !== undefined)
+      this.#abort(attempt, this.#splitAt([name]) ? 0 : stepRetryMs);
     else {
       this.#lockOrder.recordRefusedAttempt();
       this.#abort(attempt);

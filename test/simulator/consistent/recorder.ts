@@ -96,8 +96,8 @@ export class Recorder {
 
 /** Parses "bucket/key". */
 export function keyNamed(name: string): Key {
-  const [bucket = "", key = ""] = name.split("/");
-  return keyOf(bucket, Buffer.from(key));
+  const [bucket = "", ...parts] = name.split("/");
+  return keyOf(bucket, Buffer.from(parts.join("/")));
 }
 
 export function commandFor(
