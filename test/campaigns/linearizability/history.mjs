@@ -32,8 +32,9 @@ export class HistoryLoad {
 
   async #runCaller(bucket) {
     while (!this.#isStopping) {
-      await this.operate(bucket, ++this.#started);
+      // The pause comes first, so that a subclass has its fields before the first operation.
       await sleep(randomBelow(pauseMsMax));
+      await this.operate(bucket, ++this.#started);
     }
   }
 
@@ -90,7 +91,8 @@ export class HistoryLoad {
         this.failures.push(
           `${operation.kind}: ${error.code} applied=${error.applied}: ${error.message}`,
         );
-        if (operation.kind !== "get" && error.applied !== "no") add({ outcome: "maybe" });
+        const isRead = operation.kind === "get" || operation.kind === "read-log";
+        if (!isRead && error.applied !== "no") add({ outcome: "maybe" });
       }
       return undefined;
     }

@@ -16,7 +16,7 @@ import { Build } from "../../compat/build.mjs";
 import { ProcessCluster } from "../../support/process-cluster.mjs";
 import { waitFor } from "../../support/wait-for.mjs";
 import { begin, conclude, log } from "../campaign.mjs";
-import { HistoryLoad } from "./history.mjs";
+import { FunctionLoad, withSwappedNumbers } from "./functions.mjs";
 import { buildChecker, withStaleRead } from "./porcupine.mjs";
 import { ProxiedCluster, selectLastingFaults } from "./proxied-cluster.mjs";
 import { raceForNames, raceForNumbers } from "./races.mjs";
@@ -65,7 +65,7 @@ async function run() {
   const localBuckets = new Map();
   for (const node of hasRemovals ? cluster.nodes : [])
     localBuckets.set(node, (await cluster.connectTo(node)).bucket("consistent"));
-  const load = new HistoryLoad([
+  const load = new FunctionLoad([
     ...(await connectClients(historyClients)),
     ...localBuckets.values(),
   ]);
@@ -203,9 +203,14 @@ function checkHistory(check, history) {
   const keys = new Set(history.map(({ key }) => key)).size;
   log(`check ${history.length} operations on ${keys} keys`);
   log(`  ${countOf("refused")} conditions were false, and ${countOf("maybe")} writes uncertain`);
+  const functions = history.filter(({ isFunction }) => isFunction).length;
+  const appends = history.filter((op) => (op.steps?.at(-1) ?? op).kind === "append").length;
+  log(`  ${functions} operations were transaction functions, and ${appends} appended to a log`);
   assert.deepEqual(check(history), { illegal: [], timedOut: [] });
   log("  Porcupine accepts the history");
   const corrupted = withStaleRead(history);
   assert.deepEqual(check(corrupted).illegal, [corrupted[0].key], "a stale read was accepted");
   log("  Porcupine rejects it with one stale read");
+  assert.equal(check(withSwappedNumbers(history)).illegal.length, 1, "a wrong number was accepted");
+  log("  Porcupine rejects it with the numbers of two appends swapped");
 }

@@ -20,19 +20,21 @@ const timeoutPerObject = 10 * time.Second
 // Every written value is unique, so a value stands for its version in a condition. "" means absent.
 type operation struct {
 	Key      string
-	Kind     string  // get, check, set, delete, increment or atomic
+	Kind     string  // get, check, set, delete, increment, append, read-log or atomic
 	Expected *string // the condition, if any
 	Value    string  // the value that was written or read, or the total of an increment
 	Version  string  // "" if the reply had none
 	Outcome  string  // ok, refused or maybe
+	Number   int     // the number that an append returned, or 0
 	Call     int64
 	Return   int64
 
-	Steps []operation // the operations of a transaction, on distinct keys
+	Steps []operation // the operations of a transaction, in order
 	Index int         // the step that a refused transaction has named
 }
 
 type register struct {
+	// For a log, all of its entries, as in "1=a;2=b;".
 	value string
 	// The highest version seen so far. It is that of the current value only if isVersionKnown.
 	version        string
@@ -57,6 +59,14 @@ func step(state register, op operation) (bool, register) {
 	}
 	if op.Kind == "check" {
 		return true, state
+	}
+	if op.Kind == "read-log" {
+		return op.Value == state.value, state
+	}
+	if op.Kind == "append" {
+		number := strings.Count(state.value, ";") + 1
+		entry := strconv.Itoa(number) + "=" + op.Value + ";"
+		return op.Number == 0 || op.Number == number, register{value: state.value + entry}
 	}
 	value := op.Value
 	if op.Kind == "increment" {
