@@ -324,7 +324,7 @@ export class CallQueue {
         if (signal !== undefined) this.#sleepAborts.delete(signal, wake);
         resolve();
       };
-      const timer = setTimeout(wake, ms);
+      const timer = setTimeout(wake, Math.max(0, ms));
       if (signal !== undefined) this.#sleepAborts.add(signal, wake);
       if (yields) this.#wakeUps.set(call, wake);
     });

@@ -64,7 +64,7 @@ export class RerunQueues {
       if (remainingMs > 0) timer = setTimeout(checkTimeout, remainingMs);
       else this.#leave(waiter, undefined);
     };
-    let timer = setTimeout(checkTimeout, deadline.remainingMs());
+    let timer = setTimeout(checkTimeout, Math.max(0, deadline.remainingMs()));
     const at = queue.waiters.findLastIndex((one) => one.call.sequence < sequence) + 1;
     queue.waiters.splice(at, 0, waiter);
     if (signal !== undefined) this.#aborts.add(signal, waiter);

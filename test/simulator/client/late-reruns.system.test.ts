@@ -1,0 +1,28 @@
+/** A transaction function whose reads have used up its timeout. */
+import { expect, test, vi } from "vitest";
+import { bindToGlobals } from "../../../native-free-engine/base/real-timers.ts";
+import { runInBucket } from "./scenario.ts";
+
+test("a rerun that ends after the timeout starts no negative timer, for which Node.js prints a warning", () =>
+  runInBucket("consistent", {}, async (s) => {
+    const spy = vi.spyOn(globalThis, "setTimeout");
+    const unbind = bindToGlobals();
+    const [bucket, rival] = [await s.via([1]), await s.via([2])];
+    let runCount = 0;
+    const lose = async (tx) => {
+      runCount += 1;
+      for (const key of ["a", "b", "c", "d"]) {
+        if (runCount > 1) s.network.holdRequests(1, 1_500);
+        await tx.get(key);
+      }
+      await rival.increment("a");
+      tx.set("a", 0);
+    };
+    const error = await s.settle(bucket.transaction(lose).catch((one) => one));
+    const delays = spy.mock.calls.map(([, ms]) => ms);
+    unbind();
+    spy.mockRestore();
+    expect([error.code, runCount]).toEqual(["CONFLICT", 2]);
+    expect(delays.length).toBeGreaterThan(0);
+    expect(delays.filter((ms) => ms < 0)).toEqual([]);
+  }));
