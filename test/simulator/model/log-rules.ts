@@ -7,7 +7,7 @@ import type { KeyCall } from "./history.ts";
 type Period = Pick<KeyCall, "start" | "end">;
 export type Entry = readonly [number: number, value: string];
 
-export interface AppendCall extends Period, Pick<KeyCall, "outcome"> {
+interface AppendCall extends Period, Pick<KeyCall, "outcome"> {
   /** The values that one transaction appended, in order. */
   readonly values: readonly string[];
   /** Their numbers, if the caller learnt them. */
@@ -29,7 +29,7 @@ export interface LogRead extends Period {
 }
 
 /** A transaction's read of the head and the tally. */
-export interface Audit extends Period {
+interface Audit extends Period {
   readonly head: number;
   readonly tally: number;
 }
