@@ -77,6 +77,7 @@ import {
   readsNumbers,
 } from "./convert/input.ts";
 import { checkedKeyName, keyOfName } from "./convert/key-names.ts";
+import { KeyPrefix } from "./convert/key-prefix.ts";
 import {
   applyResolver,
   counterTotalFor,
@@ -87,6 +88,7 @@ import {
   numberFound,
   totalOf,
 } from "./convert/results.ts";
+import { type KeyScope, scopeKey } from "./key-scope.ts";
 import {
   type BatchEntry,
   entryOptions,
@@ -96,14 +98,12 @@ import {
   runBatch,
 } from "./keys/batch.ts";
 import { type Outcome, reportIfDegraded } from "./keys/degraded.ts";
-import { KeyPrefix } from "./keys/key-prefix.ts";
 import { KeyRequests, type ReadWriter } from "./keys/key-requests.ts";
-import { type KeyScope, scopeKey } from "./keys/key-scope.ts";
 import { ClusterSession } from "./keys/session.ts";
 import { Clear, type DeleteKey } from "./listings/clear.ts";
 import { countKeys } from "./listings/count.ts";
+import { ClientLogReader } from "./listings/read-log.ts";
 import { scanBucket } from "./listings/scan.ts";
-import { ClientLogReader } from "./logs/read-log.ts";
 import { batchKeyOverheadBytes, newBatchMemory } from "./queue/queue-memory.ts";
 import type { Access, QueuedCall, Task } from "./queue/queued-call.ts";
 import { directReaderFor, readDirectly } from "./reads/direct-reads.ts";

@@ -70,8 +70,8 @@ import { ResolvingCalls } from "./dispatch/resolving-calls.ts";
 import { requireConsistent } from "./keys/consistent-check.ts";
 import { bucketsWithData, exportEntries } from "./listings/scan.ts";
 import { CallQueue, type CallSpec } from "./queue/call-queue.ts";
+import { RerunQueues } from "./queue/rerun-queues.ts";
 import { ConnectionPool } from "./routing/pool.ts";
-import { RerunQueues } from "./transactions/rerun-queues.ts";
 import type { UpdateDeps } from "./updates/update.ts";
 import { ClientWatches } from "./watch/watch.ts";
 

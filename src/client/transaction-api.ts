@@ -13,7 +13,7 @@ import type {
   PatchFields,
   PutOptions,
   ValueOf,
-} from "./api.ts";
+} from "./call-api.ts";
 
 /** The expiry of a value. Default: the bucket's TTL, or else no expiry. */
 export type ExpiryOptions = Pick<PutOptions, "ttlMs" | "expiresAt">;

@@ -9,7 +9,7 @@ import type {
 } from "../client/api.ts";
 import { waitForCalls } from "../client/client.ts";
 import { checkOptions } from "../client/convert/input.ts";
-import { scopeKey } from "../client/keys/key-scope.ts";
+import { scopeKey } from "../client/key-scope.ts";
 import { ClusterError } from "../errors.ts";
 import type { Database, Keyspace } from "./api.ts";
 import { prepareBucket } from "./prepare-bucket.ts";

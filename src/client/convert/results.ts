@@ -19,8 +19,8 @@ import type { Sibling } from "../../core/versions/versions.ts";
 import { ClusterError } from "../../errors.ts";
 import type { BytesInput, Found, Stored } from "../api.ts";
 import type { NodeReply } from "../connection/connection.ts";
-import type { KeyPrefix } from "../keys/key-prefix.ts";
 import { counterError, withKey } from "./key-errors.ts";
+import type { KeyPrefix } from "./key-prefix.ts";
 import { lazyContextOf } from "./lazy-context.ts";
 
 const noBytes = new Uint8Array(0);

@@ -7,8 +7,7 @@ import { consistentBucketsOf } from "../../core/ring/consistent-buckets.ts";
 import type { BucketRecord } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
 import type { CallRunner, ClientDeps } from "../client-deps.ts";
-import { abortedError } from "../dispatch/call.ts";
-import { AbortWatch } from "../timing/abort-watch.ts";
+import { untilAborted } from "../dispatch/until-aborted.ts";
 
 /** Returns a runner that sends a request only if the bucket is consistent. */
 export function requireConsistent(
@@ -34,19 +33,12 @@ export function requireConsistent(
       "check the name, or create a bucket with createBucket(name, { consistent: true })";
     throw new ClusterError("BUCKET_UNKNOWN", `${problem}; ${remedy}`);
   };
-  const aborts = new AbortWatch<() => void>((abort) => abort());
-  const untilAborted = (shared: Promise<void>, signal: AbortSignal): Promise<void> =>
-    new Promise((resolve, reject) => {
-      const abort = (): void => reject(abortedError(signal, "no"));
-      aborts.add(signal, abort);
-      shared.then(resolve, reject).finally(() => aborts.delete(signal, abort));
-    });
   return {
     run(request) {
       const { signal, deadline } = request;
       if (isConsistentInRing() || signal?.aborted) return calls.run(request);
       lookup ??= askNode(deadline.timeoutMs);
-      return (signal ? untilAborted(lookup, signal) : lookup).then(() => calls.run(request));
+      return Promise.resolve(untilAborted(lookup, signal, "no")).then(() => calls.run(request));
     },
   };
 }

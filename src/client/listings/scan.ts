@@ -33,9 +33,9 @@ import {
   checkOptions,
 } from "../convert/input.ts";
 import { NameRange } from "../convert/key-names.ts";
-import type { KeyPrefix } from "../keys/key-prefix.ts";
-import { mayAppendTo } from "../logs/append-order.ts";
+import type { KeyPrefix } from "../convert/key-prefix.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
+import { mayAppendTo } from "./append-order.ts";
 import { rowSpecOf } from "./row-options.ts";
 import { formatCursor, parseCursor, type ScanPosition } from "./scan-cursor.ts";
 import {

@@ -32,10 +32,10 @@ import type { CallOptions } from "../api.ts";
 import { checkedOptionalTimeout, checkedSignal } from "../convert/input.ts";
 import { abortedError } from "../dispatch/call.ts";
 import type { CallDispatcher } from "../dispatch/call-dispatcher.ts";
+import { untilAborted } from "../dispatch/until-aborted.ts";
 import { AbortWatch } from "../timing/abort-watch.ts";
 import { Deadline } from "../timing/deadline.ts";
 import { keylessLane, type LaneProgress, laneCount, showsProgress } from "../timing/lane.ts";
-import { untilAborted } from "../timing/until-aborted.ts";
 import {
   enclosingCall,
   lastProgressOf,

@@ -35,7 +35,7 @@ import { ClusterError, invalidArgument, isClusterCode } from "../../errors.ts";
 import type { BytesInput, Found } from "../api.ts";
 import { withKey } from "../convert/key-errors.ts";
 import { withState } from "../convert/results.ts";
-import type { KeyScope } from "../keys/key-scope.ts";
+import type { KeyScope } from "../key-scope.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
 
 interface Read {

@@ -14,7 +14,7 @@ import {
   checkIncrement,
   isOptionsObject,
 } from "../convert/input.ts";
-import type { KeyScope } from "../keys/key-scope.ts";
+import type { KeyScope } from "../key-scope.ts";
 import { checkedPatch } from "../updates/patch.ts";
 
 export type OperationInput = AtomicOperation<unknown> & Partial<EncodingOption>;

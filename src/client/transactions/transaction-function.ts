@@ -1,7 +1,7 @@
 /**
  * Implements `transaction`, which is optimistic. It runs the caller's function (function-run.ts), and commits
  * with one `atomic`. If a key has changed since the function read it, the function runs again, in its turn
- * among the client's other transactions on that key (rerun-queues.ts).
+ * among the client's other transactions on that key (queue/rerun-queues.ts).
  */
 
 import { performance } from "../../../native-free-engine/base/real-timers.ts";
@@ -11,15 +11,15 @@ import { type ClusterError, isClusterError } from "../../errors.ts";
 import { conflictError } from "../convert/key-errors.ts";
 import { keyOfName } from "../convert/key-names.ts";
 import { abortedError } from "../dispatch/call.ts";
-import type { KeyScope } from "../keys/key-scope.ts";
+import { untilAborted } from "../dispatch/until-aborted.ts";
+import type { KeyScope } from "../key-scope.ts";
 import type { CallLimits } from "../queue/call-queue.ts";
 import type { QueuedCall, Task } from "../queue/queued-call.ts";
+import type { Turn } from "../queue/rerun-queues.ts";
 import { keylessLane } from "../timing/lane.ts";
-import { untilAborted } from "../timing/until-aborted.ts";
 import { contentionBackoffMs } from "../updates/read-then-write.ts";
 import { queueOperations, withKeyOfOperation } from "./atomic.ts";
 import { type Commit, FunctionRun } from "./function-run.ts";
-import type { Turn } from "./rerun-queues.ts";
 import { TransactionHandle } from "./transaction-handle.ts";
 
 export type TransactionFunction = (tx: TransactionHandle) => unknown;

@@ -13,13 +13,14 @@ import {
   readsNumbers,
 } from "../convert/input.ts";
 import { decodeFound, numberFound } from "../convert/results.ts";
-import { type KeyScope, scopeKey } from "../keys/key-scope.ts";
+import { type KeyScope, scopeKey } from "../key-scope.ts";
 import type { FunctionRun } from "./function-run.ts";
 import { encodeOperation, type OperationInput } from "./operations.ts";
 
 type ReadOptions = Partial<EncodingOption & NumberOption>;
 type WriteType = Exclude<OperationInput["type"], "get" | "check">;
 
+/** The calls are bound, so a function can destructure them, as it can those of a database. */
 export class TransactionHandle {
   readonly #run: FunctionRun;
   readonly #scope: KeyScope;
@@ -29,16 +30,16 @@ export class TransactionHandle {
     this.#scope = scope;
   }
 
-  async get(key: BytesInput, options: ReadOptions = {}): Promise<Found<unknown>> {
+  readonly get = async (key: BytesInput, options: ReadOptions = {}): Promise<Found<unknown>> => {
     checkOptions("tx.get", options);
     const decode = this.#decoderFor(options);
     return decode(await this.#read(key), key);
-  }
+  };
 
-  async getMany(
+  readonly getMany = async (
     inputs: readonly BytesInput[],
     options: ReadOptions = {},
-  ): Promise<Found<unknown>[]> {
+  ): Promise<Found<unknown>[]> => {
     checkOptions("tx.getMany", options);
     this.#run.checkIsRunning();
     const decode = this.#decoderFor(options);
@@ -47,37 +48,37 @@ export class TransactionHandle {
     this.#run.checkRoomFor(keys);
     const results = await Promise.all(keys.map((key) => this.#run.read(key)));
     return results.map((found, index) => decode(found, list[index]!));
-  }
+  };
 
-  async has(key: BytesInput): Promise<boolean> {
+  readonly has = async (key: BytesInput): Promise<boolean> => {
     return (await this.#read(key)).values.length > 0;
-  }
+  };
 
-  set(key: BytesInput, value: unknown, options?: object): void {
+  readonly set = (key: BytesInput, value: unknown, options?: object): void => {
     this.#write({ type: "set", key, value }, options);
-  }
+  };
 
-  delete(key: BytesInput, options?: object): void {
+  readonly delete = (key: BytesInput, options?: object): void => {
     this.#write({ type: "delete", key }, options);
-  }
+  };
 
-  increment(key: BytesInput, by?: number, options?: object): void {
+  readonly increment = (key: BytesInput, by?: number, options?: object): void => {
     this.#write({ type: "increment", key, by }, options);
-  }
+  };
 
-  patch(key: BytesInput, fields: Record<string, unknown>, options?: object): void {
+  readonly patch = (key: BytesInput, fields: Record<string, unknown>, options?: object): void => {
     this.#write({ type: "patch", key, fields }, options);
-  }
+  };
 
-  expire(key: BytesInput, ttlMs: number): void {
+  readonly expire = (key: BytesInput, ttlMs: number): void => {
     this.#write({ type: "expire", key, ttlMs }, undefined);
-  }
+  };
 
-  append(log: BytesInput, value: unknown, options?: object): void {
+  readonly append = (log: BytesInput, value: unknown, options?: object): void => {
     this.#write({ type: "append", key: log, value }, options);
-  }
+  };
 
-  with(view: { readonly [scopeKey]?: KeyScope } | undefined): TransactionHandle {
+  readonly with = (view: { readonly [scopeKey]?: KeyScope } | undefined): TransactionHandle => {
     this.#run.checkIsRunning();
     const [own, scope] = [this.#scope, view?.[scopeKey]];
     if (scope === undefined)
@@ -92,7 +93,7 @@ export class TransactionHandle {
     throw invalidArgument(
       `${problem}; keep keys that change together in one bucket, under different prefixes`,
     );
-  }
+  };
 
   #write(input: OperationInput & { type: WriteType }, options: object | undefined): void {
     this.#run.checkIsRunning();

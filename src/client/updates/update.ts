@@ -30,7 +30,7 @@ import { keyOfName } from "../convert/key-names.ts";
 import type { Outcome } from "../keys/degraded.ts";
 import type { ReadWriter, UpdateResult } from "../keys/key-requests.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
-import type { RerunQueues } from "../transactions/rerun-queues.ts";
+import type { RerunQueues } from "../queue/rerun-queues.ts";
 import type { ClientWatches } from "../watch/watch.ts";
 import {
   type ChangeFunction,

@@ -272,6 +272,12 @@ describe.each(["memory", "cluster"])("%s", (kind) => {
   });
 });
 
+test("a function can destructure its tx", async () => {
+  await using db = await open(":memory:");
+  await db.transaction(async ({ has, set }) => set("a", await has("a")));
+  expect((await db.get("a")).value).toBe(false);
+});
+
 test("a tx throws after its function has ended", async () => {
   await using db = await open(":memory:");
   const tx = await db.transaction((one) => one);

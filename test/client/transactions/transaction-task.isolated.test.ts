@@ -1,7 +1,7 @@
 /** The timeouts of transactions that wait for locks, in fake time. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { viewCodec } from "../../../native-free-engine/base/value-encoding.ts";
-import { KeyPrefix } from "../../../src/client/keys/key-prefix.ts";
+import { KeyPrefix } from "../../../src/client/convert/key-prefix.ts";
 import { CallQueue } from "../../../src/client/queue/call-queue.ts";
 import { runAtomic } from "../../../src/client/transactions/atomic.ts";
 import { keysHeldFailure } from "../../../src/core/transactions/transaction.ts";

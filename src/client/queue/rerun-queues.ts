@@ -8,8 +8,8 @@
 
 import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { abortedError } from "../dispatch/call.ts";
-import type { QueuedCall } from "../queue/queued-call.ts";
 import { AbortWatch } from "../timing/abort-watch.ts";
+import type { QueuedCall } from "./queued-call.ts";
 
 /** A function may be awaiting another transaction in the same queue, so its turn must end without it. */
 const turnMsMax = 1_000;

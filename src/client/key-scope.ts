@@ -1,10 +1,10 @@
 /** What transactions and log readers need of a bucket handle, or of a view of it. */
 
-import type { ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
-import type { BytesInput, Found } from "../api.ts";
-import type { CallLimits } from "../queue/call-queue.ts";
-import type { UpdateDeps } from "../updates/update.ts";
-import type { KeyPrefix } from "./key-prefix.ts";
+import type { ValueCodec } from "../../native-free-engine/base/value-encoding.ts";
+import type { BytesInput, Found } from "./api.ts";
+import type { KeyPrefix } from "./convert/key-prefix.ts";
+import type { CallLimits } from "./queue/call-queue.ts";
+import type { UpdateDeps } from "./updates/update.ts";
 
 export interface KeyScope {
   readonly deps: UpdateDeps;

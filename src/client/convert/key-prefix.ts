@@ -7,7 +7,7 @@ import { throwIfFailed } from "../../calls/transaction-operations.ts";
 import { checkPartitionKey } from "../../core/base/rows.ts";
 import { invalidType } from "../../errors.ts";
 import type { BytesInput, KeyBounds, ScanOptions, WatchOptions } from "../api.ts";
-import { checkedBound, copyOptions } from "../convert/input.ts";
+import { checkedBound, copyOptions } from "./input.ts";
 
 const boundNames = ["gt", "gte", "lt", "lte"] as const;
 

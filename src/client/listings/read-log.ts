@@ -27,11 +27,11 @@ import {
   checkedSignal,
 } from "../convert/input.ts";
 import { abortedError } from "../dispatch/call.ts";
-import type { KeyScope } from "../keys/key-scope.ts";
-import { toScanSpec, waitForEarlierWrites } from "../listings/scan.ts";
-import { keyOrderPages } from "../listings/scan-pages.ts";
+import type { KeyScope } from "../key-scope.ts";
 import type { CallLimits } from "../queue/call-queue.ts";
 import type { LogReader, ReadLogOptions } from "../transaction-api.ts";
+import { toScanSpec, waitForEarlierWrites } from "./scan.ts";
+import { keyOrderPages } from "./scan-pages.ts";
 
 type Step = IteratorResult<[number, unknown], undefined>;
 

@@ -1,7 +1,7 @@
 /** Lets a call's signal end its wait for work that cannot be cancelled, such as the caller's function. */
 
-import { abortedError } from "../dispatch/call.ts";
-import { AbortWatch } from "./abort-watch.ts";
+import { AbortWatch } from "../timing/abort-watch.ts";
+import { abortedError } from "./call.ts";
 
 const aborts = new AbortWatch<() => void>((onAbort) => onAbort());
 
