@@ -50,6 +50,8 @@ interface Write {
   readonly operation: KeyOperation;
 }
 
+type Replacement = Extract<Update, { kind: "set" | "delete" }>;
+
 export interface Commit {
   readonly operations: readonly KeyOperation[];
   /** In this many leading operations, a false condition means that a read is outdated. */
@@ -96,29 +98,24 @@ export class FunctionRun {
   end(wantsWrites: boolean): Commit {
     this.#hasEnded = true;
     const writes = wantsWrites ? this.#writes : [];
-    const conditions = new Map<string, Condition>();
-    for (const [name, { found }] of this.#reads) {
-      const version = found?.version;
-      if (found !== undefined)
-        conditions.set(
-          name,
-          version ? { kind: "version", versions: [version] } : { kind: "absent" },
-        );
-    }
     // If no write can fail, a key's first write may carry its check, which saves an operation. Otherwise the
     // checks must come first, or a write that was computed from an outdated read could decide the error.
     const carriesChecks = writes.every(({ operation }) => isPlainWrite(operation.update));
-    const changes = writes.map(({ name, operation }) => {
-      const [{ key, update }, condition] = [operation, conditions.get(name)];
-      if (!carriesChecks || condition === undefined || !isPlainWrite(update)) return operation;
-      conditions.delete(name);
-      return { key, update: { ...update, condition }, condition: undefined };
-    });
-    const checks = Array.from(conditions, ([name, condition]): KeyOperation => {
-      return { key: this.#reads.get(name)!.key, update: undefined, condition };
-    });
+    const changes = writes.map(({ operation }) => operation);
+    const checks: KeyOperation[] = [];
+    for (const [name, { key, found }] of this.#reads) {
+      if (found === undefined) continue;
+      const { version } = found;
+      const condition: Condition = version
+        ? { kind: "version", versions: [version] }
+        : { kind: "absent" };
+      const at = carriesChecks ? writes.findIndex((one) => one.name === name) : -1;
+      const update = at < 0 ? undefined : changes[at]!.update;
+      if (!isPlainWrite(update)) checks.push({ key, update: undefined, condition });
+      else changes[at] = { key, update: withCondition(update, condition), condition: undefined };
+    }
     const checkCount = checks.length + (carriesChecks ? changes.length : 0);
-    return { operations: checks.concat(changes), checkCount };
+    return { operations: checks.length === 0 ? changes : checks.concat(changes), checkCount };
   }
 
   checkIsRunning(): void {
@@ -222,9 +219,8 @@ export class FunctionRun {
   }
 
   #stopReading(): void {
-    this.#endedReadingMs = this.readingMs;
-    this.#readingSince = performance.now();
-    this.#pendingReadCount -= 1;
+    if (--this.#pendingReadCount === 0)
+      this.#endedReadingMs += performance.now() - this.#readingSince;
   }
 
   /** The function may catch the error of a read, and try again. */
@@ -258,10 +254,15 @@ export class FunctionRun {
   }
 }
 
-function isPlainWrite(
-  update: KeyOperation["update"],
-): update is Extract<Update, { kind: "set" | "delete" }> {
+function isPlainWrite(update: KeyOperation["update"]): update is Replacement {
   return (update?.kind === "set" || update?.kind === "delete") && update.condition === undefined;
+}
+
+/** Lists the fields, because a copy by object spread is slower to create and to read in V8. */
+function withCondition(update: Replacement, condition: Condition): Replacement {
+  if (update.kind === "delete") return { kind: "delete", condition };
+  const { value, ttlMs, expiresAt } = update;
+  return { kind: "set", value, ttlMs, expiresAt, condition };
 }
 
 function stateOf({ values, expiries }: Found): KeyState {
