@@ -33,6 +33,7 @@ import { compactCommand } from "./commands/compact.ts";
 import { delCommand } from "./commands/del.ts";
 import { demoCommand } from "./commands/demo.ts";
 import { devCommand } from "./commands/dev.ts";
+import { duCommand } from "./commands/du.ts";
 import { dumpCommand } from "./commands/dump.ts";
 import { explainCommand } from "./commands/explain.ts";
 import { exportCommand } from "./commands/export.ts";
@@ -74,6 +75,7 @@ export const commands: readonly CommandSpec[] = [
   incrementCommand,
   patchCommand,
   scanCommand,
+  duCommand,
   watchCommand,
   logCommand,
   importCommand,

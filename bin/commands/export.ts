@@ -14,6 +14,7 @@ import { exitCodes } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
 import { withOutputFile } from "../cli/output-file.ts";
 import { printLinesWithProgress } from "../cli/progress.ts";
+import { listBuckets, warnIfBucketIsUnknown } from "../cluster/bucket-listing.ts";
 import {
   parseClusterScanOptions,
   sendAdminRequest,
@@ -190,23 +191,6 @@ function resolveForExport(
   return value === undefined || value.length > valueBytesMax ? siblings : [{ value, expiresAt }];
 }
 
-/**
- * Lists the buckets that were created or hold data, without reading keys. The export has finished,
- * so a failure only makes the list incomplete.
- */
-async function listBuckets(invocation: Invocation, client: Client, only?: string[]) {
-  try {
-    const reply = await sendAdminRequest(invocation, client, "bucket-list", {
-      withData: true,
-      only,
-    });
-    return { buckets: reply.buckets, isComplete: "complete" in reply && reply.complete };
-  } catch (error) {
-    if (!isClusterError(error)) throw error;
-    return { buckets: [], isComplete: false };
-  }
-}
-
 async function warnOfOmittedBuckets(
   invocation: Invocation,
   client: Client,
@@ -224,13 +208,4 @@ async function warnOfOmittedBuckets(
   const list = buckets.map(quote).join(", ");
   const message = `buckets not exported: ${list}; use --all-buckets to export them too`;
   warn(output, { code: "BUCKETS_OMITTED", message, buckets });
-}
-
-/** An empty export is the right result for an unused bucket, but the name may be misspelt. */
-async function warnIfBucketIsUnknown(invocation: Invocation, client: Client, bucket: string) {
-  const { buckets, isComplete } = await listBuckets(invocation, client, [bucket]);
-  if (buckets.some(({ name }) => name === bucket)) return;
-  const problem = `bucket ${quote(bucket)} has no settings or ${isComplete ? "" : "matching "}keys`;
-  const message = `${problem}; check the name with "kvctl bucket list"`;
-  warn(invocation.output, { code: "BUCKET_UNKNOWN", message, buckets: [bucket] });
 }

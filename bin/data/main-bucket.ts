@@ -23,7 +23,7 @@ export const mainBucket = "main";
 /** These commands have no effect on a key that does not exist. */
 const existingKeyCommands = ["get", "del", "locate", "versions"];
 const keyCommands = [...existingKeyCommands, "put", "increment", "patch", "trace"];
-const dataCommands = [...keyCommands, "scan", "watch", "import", "export"];
+const dataCommands = [...keyCommands, "scan", "du", "watch", "import", "export"];
 /** These options need an ordinary bucket, or select buckets themselves. */
 const excludingOptions = ["bucket", "defaultBucket", "allBuckets", "blind", "context"];
 
