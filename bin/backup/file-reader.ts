@@ -1,12 +1,13 @@
 /**
- * Verifies and reads a backup file in constant memory. All passes use one file descriptor, so a
- * newer backup that replaces the file cannot be read in place of the verified one.
+ * Verifies and reads a backup file in chunks. All passes use one file descriptor, so a
+ * newer backup that replaces the file cannot be read in place of the verified one. A program such as cp
+ * overwrites the file in place instead, so each later pass compares every chunk with the first pass.
  */
 
 import { createHash } from "node:crypto";
 import { type FileHandle, open, stat } from "node:fs/promises";
 import { pipeline, Readable } from "node:stream";
-import { createGunzip } from "node:zlib";
+import { crc32, createGunzip } from "node:zlib";
 import { z } from "zod";
 import { parseBoundedJson } from "../../src/core/base/json-limits.ts";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
@@ -71,6 +72,8 @@ export class BackupReader {
   readonly bytes: number;
   readonly #job: BackupJob;
   readonly #file: FileHandle;
+  /** The CRC-32 of each chunk, from the pass that verified the checksum. */
+  readonly #chunkCrcs: number[] = [];
   #manifest: Manifest | undefined;
 
   private constructor(job: BackupJob, file: FileHandle, bytes: number) {
@@ -107,6 +110,15 @@ export class BackupReader {
     if (this.#manifest === undefined) throw this.#invalid("the manifest is missing");
     if (this.#manifest.keys === keys) return this.#manifest;
     throw this.#invalid(`it has ${keys} keys, but its manifest lists ${this.#manifest.keys}`);
+  }
+
+  /** Throws BACKUP_INVALID if the file differs from the one that `verify` has read. */
+  async checkUnchanged(): Promise<void> {
+    let done = 0;
+    for await (const chunk of this.#compressedChunks(Buffer.alloc(chunkBytes))) {
+      done += chunk.length;
+      this.#job.reportProgress("checksummed", done, "bytes", this.bytes);
+    }
   }
 
   async *entryBatches(): AsyncGenerator<EntryLine[]> {
@@ -173,20 +185,32 @@ export class BackupReader {
   /** Yields the gzip stream. If `reused` is given, each chunk overwrites the previous one. */
   async *#compressedChunks(reused?: Buffer): AsyncGenerator<Buffer> {
     const end = this.bytes - checksumBytes;
-    for (let position = signature.length; position < end;) {
+    for (let index = 0, position = signature.length; position < end; index++) {
       this.#job.signal.throwIfAborted();
-      const buffer = reused ?? Buffer.allocUnsafe(chunkBytes);
-      const chunk = await this.#read(position, buffer.subarray(0, end - position));
-      if (chunk.length === 0) throw this.#invalid("the file was truncated while it was read");
+      const buffer = (reused ?? Buffer.allocUnsafe(chunkBytes)).subarray(0, end - position);
+      const chunk = await this.#read(position, buffer);
+      if (chunk.length < buffer.length)
+        throw this.#invalid("the file was truncated while it was read");
+      const crc = crc32(chunk);
+      this.#chunkCrcs[index] ??= crc;
+      if (crc !== this.#chunkCrcs[index])
+        throw this.#invalid("the file was changed while it was read");
       position += chunk.length;
       yield chunk;
     }
   }
 
+  /** Fills the buffer, unless the file ends first. */
   async #read(position: number, buffer: Buffer): Promise<Buffer> {
     try {
-      const { bytesRead } = await this.#file.read(buffer, 0, buffer.length, position);
-      return buffer.subarray(0, bytesRead);
+      let length = 0;
+      while (length < buffer.length) {
+        const rest = buffer.length - length;
+        const { bytesRead } = await this.#file.read(buffer, length, rest, position + length);
+        if (bytesRead === 0) break;
+        length += bytesRead;
+      }
+      return buffer.subarray(0, length);
     } catch (cause) {
       throw readError(this.#job.path, cause);
     }

@@ -4,6 +4,8 @@ import type { Invocation } from "../cli/command.ts";
 import { warn } from "../cli/output.ts";
 import { createProgress, type Progress, progressBar } from "../cli/progress.ts";
 import { count, parseByteRate, parseTimeout } from "../cli/units.ts";
+import type { EntryLine } from "../data/entry-lines.ts";
+import { PrefixOption } from "./prefix-option.ts";
 import { RateLimiter } from "./rate-limiter.ts";
 
 /** Timeout of one attempt of a request. A key may have 16 MiB of siblings, and all owners are read. */
@@ -17,6 +19,8 @@ export class BackupJob {
   readonly waitMs: number | undefined;
   /** The values of --bucket, if given. */
   readonly selectedBuckets: ReadonlySet<string> | undefined;
+  /** The value of --prefix, if given. */
+  readonly prefix: PrefixOption | undefined;
   /** Enforces --rate, if given. */
   readonly rateLimiter: RateLimiter | undefined;
   readonly progress: Progress;
@@ -30,9 +34,15 @@ export class BackupJob {
     this.signal = signal;
     this.waitMs = typeof wait === "string" ? parseTimeout(wait) : undefined;
     this.selectedBuckets = Array.isArray(bucket) ? new Set(bucket) : undefined;
+    this.prefix = PrefixOption.parse(invocation.options);
     const bytesPerSecond = typeof rate === "string" ? parseByteRate(rate) : 0;
     this.rateLimiter = bytesPerSecond > 0 ? new RateLimiter(bytesPerSecond, signal) : undefined;
     this.progress = createProgress(invocation.output);
+  }
+
+  /** True if --bucket and --prefix include the entry. */
+  selects({ bucket = "", key }: EntryLine): boolean {
+    return this.selectedBuckets?.has(bucket) !== false && this.prefix?.matches(key) !== false;
   }
 
   reportProgress(verb: string, done: number, unit: "keys" | "bytes", total?: number): void {

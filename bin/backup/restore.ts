@@ -4,13 +4,13 @@ import { resolve } from "node:path";
 import { runAuditedJob } from "../../src/calls/audited-job.ts";
 import type { Client, ExportOptions } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
-import type { BucketRecord } from "../../src/index.ts";
+import type { BucketRecord, Status } from "../../src/index.ts";
 import { describeKey, quote } from "../cli/bytes.ts";
 import { CommandError, exitCodes } from "../cli/exit.ts";
 import { withBulkClient } from "../cluster/connection.ts";
 import { confirm, isPromptVisible } from "../cluster/membership.ts";
 import { createBucketWithHint } from "../data/bucket-kinds.ts";
-import { ClusterWriter, consistentValues } from "../data/cluster-writer.ts";
+import { ClusterWriter, consistentValues, type ImportCounts } from "../data/cluster-writer.ts";
 import { usableHome } from "../data/consistent-buckets.ts";
 import type { BackupReader } from "./file-reader.ts";
 import type { Manifest } from "./format.ts";
@@ -21,18 +21,15 @@ import { TokenOrder } from "./token-order.ts";
 
 /** Four full frames. An empty target returns no values, so the writer's byte limit bounds memory. */
 const putsInFlightIfEmpty = 1024;
+/** Dropping or changing the bucket would affect the keys of other prefixes. */
+const prefixMismatchHint =
+  'select other buckets with --bucket, or restore the backup into another database and copy the keys with "kvctl export" and "kvctl import"; nothing was changed';
 
 /** Returns undefined if the user declines to overwrite the cluster's data. */
 export async function restoreBackup(job: BackupJob, reader: BackupReader) {
   const selected = job.selectedBuckets;
   const manifest = await (selected ? verifySelection(reader, selected) : reader.verify());
-  const restore = async (client: Client) => {
-    const { status, problem } = await waitUntilReady(job, client);
-    if (problem !== undefined) {
-      const hint =
-        "start or remove the nodes that are down, fix full or stalled disks, or wait longer with --wait 10m";
-      throw new CommandError("CLUSTER_DEGRADED", `cannot restore: ${problem}`, { hint });
-    }
+  return withReadyCluster(job, async (client, status) => {
     const existing = await client.buckets();
     const buckets = planBuckets(job, manifest.buckets, existing, status.n);
     await checkSiblingsFit(job, reader, manifest.buckets, existing);
@@ -40,23 +37,51 @@ export async function restoreBackup(job: BackupJob, reader: BackupReader) {
     if (target !== undefined && !(await confirmOverwrite(job, target))) return undefined;
     // The scan reads a quorum. It shows that every owner is empty only if the replicas are identical.
     const isEmpty = target === undefined && status.rootsAgree;
-    const counts = await runAuditedJob(client, {
-      name: "backup-restore",
-      subject: {
-        keys: manifest.keys,
-        file: resolve(job.path),
-        ...(selected && { buckets: JSON.stringify([...selected]) }),
-      },
-      run: async () => {
-        for (const bucket of buckets) await createBucket(job, client, bucket);
-        return writeEntries(job, reader, client, { n: status.n, isEmpty }, manifest);
-      },
-      summarize: ({ restored }) => ({ restored }),
+    const counts = await runRestoreJob(job, reader, client, manifest, async () => {
+      for (const bucket of buckets) await createBucket(job, client, bucket);
+      return writeEntries(job, reader, client, { n: status.n, isEmpty }, manifest);
     });
     return { ...manifest, ...counts };
+  });
+}
+
+/** Connects, and calls `restore` once every node is up and has its data. */
+export function withReadyCluster<T>(
+  job: BackupJob,
+  restore: (client: Client, status: Status) => Promise<T>,
+): Promise<T> {
+  const restoreIfReady = async (client: Client): Promise<T> => {
+    const { status, problem } = await waitUntilReady(job, client);
+    if (problem === undefined) return restore(client, status);
+    const hint =
+      "start or remove the nodes that are down, fix full or stalled disks, or wait longer with --wait 10m";
+    throw new CommandError("CLUSTER_DEGRADED", `cannot restore: ${problem}`, { hint });
   };
   // A write waits for every owner, so a hedged copy at another owner cannot finish sooner.
-  return withBulkClient(job.invocation, restore, "aware", { attemptMs, hedge: false });
+  return withBulkClient(job.invocation, restoreIfReady, "aware", { attemptMs, hedge: false });
+}
+
+/** Runs the writes of a restore, and reports them to the audit log, which must not get a key or prefix. */
+export async function runRestoreJob<T extends { restored: number; deleted?: number }>(
+  { path, selectedBuckets, prefix }: BackupJob,
+  reader: BackupReader,
+  client: Client,
+  { keys }: Manifest,
+  run: () => Promise<T>,
+): Promise<T> {
+  // The file may have changed while the command waited for the cluster or for the user.
+  await reader.checkUnchanged();
+  return runAuditedJob(client, {
+    name: "backup-restore",
+    subject: {
+      keys,
+      file: resolve(path),
+      ...(selectedBuckets && { buckets: JSON.stringify([...selectedBuckets]) }),
+      ...(prefix && { hasPrefix: true, replace: prefix.replaces }),
+    },
+    run,
+    summarize: ({ restored, deleted }) => ({ restored, deleted }),
+  });
 }
 
 async function createBucket(job: BackupJob, client: Client, bucket: BucketRecord): Promise<void> {
@@ -71,7 +96,7 @@ async function createBucket(job: BackupJob, client: Client, bucket: BucketRecord
 }
 
 /** Returns the buckets to create. Existing buckets keep their settings, as their keys need them. */
-function planBuckets(
+export function planBuckets(
   job: BackupJob,
   saved: readonly BucketRecord[],
   existing: readonly BucketRecord[],
@@ -85,13 +110,15 @@ function planBuckets(
     // An ordinary bucket becomes consistent if it has no data. Otherwise its creation fails.
     if (current === undefined || (bucket.consistent && !current.consistent)) {
       missing.push(wanted);
-      if (bucket.r <= n && bucket.w <= n) continue;
+      if (job.prefix || (bucket.r <= n && bucket.w <= n)) continue;
       const change = `from r=${bucket.r} w=${bucket.w} to r=${wanted.r} w=${wanted.w}`;
       job.warn("QUORUM_LOWERED", `${subject}: lowering quorums ${change}, because n=${n}`);
     } else if (current.resolver !== bucket.resolver) {
       const message = `${subject} has resolver ${current.resolver}, but ${bucket.resolver} in the backup`;
       const remedy = current.consistent ? "drop NAME" : `set NAME --resolver ${bucket.resolver}`;
-      const hint = `run "kvctl bucket ${remedy}", then restore again`;
+      const hint = job.prefix
+        ? prefixMismatchHint
+        : `run "kvctl bucket ${remedy}", then restore again`;
       throw new CommandError("BUCKET_EXISTS", message, { exit: exitCodes.conflict, hint });
     } else if (formatSettings(current) !== formatSettings(wanted)) {
       const difference = `${formatSettings(current)}; the backup has ${formatSettings(bucket)}`;
@@ -105,7 +132,7 @@ function planBuckets(
  * Refuses siblings for a bucket that has become consistent since the backup. It reads the file again
  * only if the cluster has such a bucket. The manifest omits the buckets that were never created.
  */
-async function checkSiblingsFit(
+export async function checkSiblingsFit(
   job: BackupJob,
   reader: BackupReader,
   saved: readonly BucketRecord[],
@@ -122,11 +149,12 @@ async function checkSiblingsFit(
   for await (const entries of reader.entryBatches()) {
     for (const entry of entries) {
       const bucket = converted.get(entry.bucket ?? "");
-      if (bucket === undefined || consistentValues(entry, bucket).length < 2) continue;
+      if (bucket === undefined || !job.selects(entry)) continue;
+      if (consistentValues(entry, bucket).length < 2) continue;
       const subject = describeKey(entry.key, bucket.name);
       const message = `${subject} has siblings in the backup, but the bucket is now consistent`;
       const remedy = 'run "kvctl bucket drop NAME" first, or select other buckets with --bucket';
-      const hint = `${remedy}; nothing was changed`;
+      const hint = job.prefix ? prefixMismatchHint : `${remedy}; nothing was changed`;
       throw new CommandError("BUCKET_EXISTS", message, { exit: exitCodes.conflict, hint });
     }
     checked += entries.length;
@@ -139,11 +167,16 @@ function formatSettings({ r, w, ttlMs, consistent, home }: BucketRecord): string
 }
 
 /** Warns that `target` has data, and asks for confirmation on a terminal. */
-async function confirmOverwrite(job: BackupJob, target: string): Promise<boolean> {
+function confirmOverwrite(job: BackupJob, target: string): Promise<boolean> {
   const effect = "keys in the backup are overwritten, and other keys are kept";
   job.warn("TARGET_NOT_EMPTY", `${target} already has data; ${effect}`);
-  if (!isPromptVisible()) return true;
   const question = "overwrite the current values, even if they are newer than the backup?";
+  return confirmRestore(job, question);
+}
+
+export async function confirmRestore(job: BackupJob, question: string): Promise<boolean> {
+  if (!isPromptVisible()) return true;
+  job.progress.finish();
   const answer = await confirm(job.invocation, question, job.signal);
   if (answer !== "interrupted") return answer === "yes";
   throw new CommandError("INTERRUPTED", "interrupted; nothing was changed");
@@ -164,7 +197,7 @@ async function findTargetWithData({ selectedBuckets, signal }: BackupJob, client
   return undefined;
 }
 
-async function writeEntries(
+export async function writeEntries(
   job: BackupJob,
   reader: BackupReader,
   client: Client,
@@ -172,23 +205,14 @@ async function writeEntries(
   { keys: totalKeys, buckets }: Manifest,
 ) {
   const counts = { imported: 0, expired: 0 };
-  // Unless a key is absent, read all n replicas before its write. An interrupted restore may have
-  // reached only one, and a value missing from the causal context would survive as a duplicate
-  // sibling. Write to all n, so that a read with any r finds the key once the restore ends.
-  const options = { onlyBucket: undefined, isBlind: false, r: n, w: n, strict: true };
-  const putsInFlightMax = isEmpty ? putsInFlightIfEmpty : undefined;
-  const writer = new ClusterWriter(client, counts, {
-    ...options,
-    putsInFlightMax,
-    signal: job.signal,
-  });
+  const writer = newWriter(job, client, counts, n, isEmpty ? putsInFlightIfEmpty : undefined);
   const order = new TokenOrder();
   // The keys of a snapshot come first, in key order.
   const consistent = new Set(buckets.filter((one) => one.consistent).map(({ name }) => name));
   const addAll = async (): Promise<void> => {
     for await (const entries of reader.entryBatches()) {
       for (const entry of entries) {
-        if (job.selectedBuckets?.has(entry.bucket ?? "") === false) continue;
+        if (!job.selects(entry)) continue;
         if (job.rateLimiter?.add([entry.key, entry.value, ...(entry.siblings ?? [])]))
           await job.rateLimiter.wait();
         const isNew = isEmpty && !consistent.has(entry.bucket ?? "") && order.advance(entry);
@@ -200,9 +224,23 @@ async function writeEntries(
   try {
     await addAll().finally(() => writer.finish());
   } catch (error) {
-    if (!isClusterError(error)) throw error;
+    if (!isClusterError(error) && !(error instanceof CommandError)) throw error;
     const hint = `restored ${counts.imported} of ${totalKeys} keys; fix the cause and restore again`;
     throw Object.assign(error, { hint });
   }
   return { restored: counts.imported - counts.expired, expired: counts.expired };
+}
+
+export function newWriter(
+  { signal }: BackupJob,
+  client: Client,
+  counts: ImportCounts,
+  n: number,
+  putsInFlightMax?: number,
+): ClusterWriter {
+  // Unless a key is absent, read all n replicas before its write. An interrupted restore may have
+  // reached only one, and a value missing from the causal context would survive as a duplicate
+  // sibling. Write to all n, so that a read with any r finds the key once the restore ends.
+  const options = { onlyBucket: undefined, isBlind: false, r: n, w: n, strict: true };
+  return new ClusterWriter(client, counts, { ...options, putsInFlightMax, signal });
 }

@@ -2,6 +2,7 @@
 
 import { quote } from "../cli/bytes.ts";
 import { CommandError, exitCodes } from "../cli/exit.ts";
+import type { EntryLine } from "../data/entry-lines.ts";
 import type { BackupReader } from "./file-reader.ts";
 import type { Manifest } from "./format.ts";
 
@@ -15,6 +16,7 @@ const listedNamesMax = 100;
 export async function verifySelection(
   reader: BackupReader,
   selected: ReadonlySet<string>,
+  onEntry?: (entry: EntryLine) => void,
 ): Promise<Manifest> {
   const found = new Set<string>();
   let keys = 0;
@@ -24,7 +26,9 @@ export async function verifySelection(
     else if (!found.has(name)) hasUnlisted = true;
   };
   // The manifest lists only the created buckets, so the entries supply the other names.
-  const manifest = await reader.verify(({ bucket = "" }) => {
+  const manifest = await reader.verify((entry) => {
+    const { bucket = "" } = entry;
+    onEntry?.(entry);
     addName(bucket);
     if (selected.has(bucket)) keys += 1;
   });
@@ -40,6 +44,6 @@ export async function verifySelection(
   return { ...manifest, keys, buckets: manifest.buckets.filter(({ name }) => selected.has(name)) };
 }
 
-function formatNames(names: readonly string[]): string {
+export function formatNames(names: readonly string[]): string {
   return names.map((name) => (name === "" ? '"" (the default bucket)' : quote(name))).join(", ");
 }

@@ -7,6 +7,7 @@ import { quote } from "../cli/bytes.ts";
 import { type CommandSpec, type Invocation, targetsCluster } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { count, duration, plural, size } from "../cli/units.ts";
+import { isPromptVisible } from "../cluster/membership.ts";
 
 export const backupCommand: CommandSpec = {
   name: "backup",
@@ -33,10 +34,19 @@ export const backupCommand: CommandSpec = {
       "repeatable",
     ],
     [
+      "--prefix <p>",
+      "restore only: restore just the keys with this prefix, and no bucket settings",
+    ],
+    ["--replace", "with --prefix: also delete the keys with the prefix that the backup lacks"],
+    ["--dry-run", "with --prefix: show how many keys would change, and change nothing"],
+    ["--allow-partial-name", "with --prefix: let a prefix such as tenant/1 match tenant/10 too"],
+    ["--hex", "the value of --prefix is hex"],
+    ["--base64", "the value of --prefix is base64"],
+    [
       "--rate <bytes>",
       "create and restore: bytes of keys and values per second, such as 20MiB (default: no limit)",
     ],
-    ["--yes", "restore only: overwrite a cluster that has data without asking on a terminal"],
+    ["--yes", "restore only: do not ask for confirmation (--replace needs it without a terminal)"],
     ["--timeout <time>", "timeout of each request, including retries (default 60s)"],
   ],
   examples: [
@@ -44,6 +54,7 @@ export const backupCommand: CommandSpec = {
     "kvctl backup verify monday.backup",
     "kvctl -e localhost:7400 backup restore monday.backup",
     "kvctl -e localhost:7400 backup restore monday.backup --bucket carts --bucket sessions",
+    "kvctl -e localhost:7400 backup restore monday.backup --prefix tenant/7/ --replace",
   ],
   run: backup,
 };
@@ -55,12 +66,20 @@ const actions = {
 };
 
 type Verb = keyof typeof actions;
-type Summary = Manifest & { readonly bytes: number; readonly expired?: number };
+type Summary = Manifest & {
+  readonly bytes: number;
+  readonly expired?: number;
+  /** The number of keys that --replace has deleted. */
+  readonly deleted?: number;
+  /** The changes that a dry run would make, as text. */
+  readonly plan?: string;
+};
 
 async function backup(invocation: Invocation): Promise<number> {
   const { verb, path } = parseArguments(invocation);
   const controller = new AbortController();
   const job = new BackupJob(invocation, path, controller.signal);
+  checkConfirmable(job);
   const abort = (): void => controller.abort();
   invocation.onInterrupt(abort);
   for (const name of stopSignals) process.once(name, abort);
@@ -103,8 +122,9 @@ function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
   if (invocation.options["r"] !== undefined && invocation.options["allowDegraded"] !== true) {
     throw usageError('--r applies only to "backup create --allow-degraded"');
   }
-  if (verb !== "restore" && invocation.options["bucket"] !== undefined) {
-    throw usageError('--bucket applies only to "backup restore"');
+  for (const name of ["bucket", "prefix"]) {
+    if (verb !== "restore" && invocation.options[name] !== undefined)
+      throw usageError(`--${name} applies only to "backup restore"`);
   }
   if (verb === "verify" && invocation.options["rate"] !== undefined) {
     throw usageError('--rate applies only to "backup create" and "backup restore"');
@@ -117,6 +137,16 @@ function parseArguments(invocation: Invocation): { verb: Verb; path: string } {
   return { verb, path };
 }
 
+/** As for `bucket drop`, a command that deletes keys needs --yes if it cannot ask. */
+function checkConfirmable({ prefix, invocation: { options, output } }: BackupJob): void {
+  if (!prefix?.replaces || prefix.isDryRun || options["yes"] === true) return;
+  if (process.stdin.isTTY === true && isPromptVisible() && !output.json) return;
+  throw usageError(
+    `--replace permanently deletes the keys with ${prefix.label} that the backup lacks`,
+    "add --dry-run to see the changes, or --yes to confirm them",
+  );
+}
+
 /** Returns undefined if the user cancels a restore. */
 async function runAction(verb: Verb, job: BackupJob): Promise<Summary | undefined> {
   if (verb === "create") return (await import("../backup/create.ts")).createBackup(job);
@@ -124,8 +154,9 @@ async function runAction(verb: Verb, job: BackupJob): Promise<Summary | undefine
   const reader = await BackupReader.open(job);
   try {
     if (verb === "verify") return { ...(await reader.verify()), bytes: reader.bytes };
-    const { restoreBackup } = await import("../backup/restore.ts");
-    const restored = await restoreBackup(job, reader);
+    const restored = job.prefix
+      ? await (await import("../backup/prefix-restore.ts")).restorePrefix(job, reader, job.prefix)
+      : await (await import("../backup/restore.ts")).restoreBackup(job, reader);
     return restored && { ...restored, bytes: reader.bytes };
   } finally {
     await reader.close();
@@ -143,13 +174,19 @@ function printSummary(verb: Verb, job: BackupJob, summary: Summary, ms: number):
       `this backup of a degraded cluster may lack acknowledged writes${scope}`,
     );
   }
+  const { plan, ...fields } = summary;
+  const result = { file: job.path, ...fields, ms };
+  if (plan !== undefined)
+    return job.invocation.output.result(result, `${plan}dry run: nothing was changed\n`);
   const expiries = expired ? ` (${count(expired)} already expired)` : "";
+  const contents = job.prefix
+    ? ` with ${job.prefix.label}, ${plural(summary.deleted ?? 0, "other key")} deleted`
+    : `, settings of ${plural(buckets.length, "bucket")}, ${size(bytes)}`;
   const text =
-    `${actions[verb].pastTense} ${job.path} in ${duration(ms)}: ${plural(keys, "key")}${expiries}, ` +
-    `settings of ${plural(buckets.length, "bucket")}, ${size(bytes)}\n` +
+    `${actions[verb].pastTense} ${job.path} in ${duration(ms)}: ${plural(keys, "key")}${expiries}${contents}\n` +
     `source: cluster ${clusterId.slice(0, 8)}, n=${n}, at ${startedAt}\n` +
     describeSnapshot(summary);
-  return job.invocation.output.result({ file: job.path, ...summary, ms }, text);
+  return job.invocation.output.result(result, text);
 }
 
 /** Says nothing about a backup without consistent buckets. */

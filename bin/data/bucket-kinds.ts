@@ -4,9 +4,21 @@ import type { Client } from "../../src/client/api.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import type { warn } from "../cli/output.ts";
+import { formatTtl } from "../cli/units.ts";
 
 export function isRedisBucket(name: unknown): boolean {
   return /^redis(\d|1[0-5])$/.test(String(name));
+}
+
+/** Returns the options of `kvctl bucket create` that give a bucket these settings. */
+export function creationFlags({ consistent, resolver, r, w, ttlMs }: BucketRecord): string[] {
+  return [
+    consistent && "--consistent",
+    resolver !== "siblings" && `--resolver ${resolver}`,
+    r > 0 && `--r ${r}`,
+    w > 0 && `--w ${w}`,
+    ttlMs > 0 && `--ttl ${formatTtl(ttlMs)}`,
+  ].filter((flag) => typeof flag === "string");
 }
 
 /** Returns the remedy for BUCKET_EXISTS. `existing` is undefined if the bucket has only keys. */

@@ -158,6 +158,11 @@ export class ClusterWriter {
     return this.#isFull || this.#failure !== undefined;
   }
 
+  /** Starts a delete, and returns as `add` does. An entry whose value has expired deletes the current values. */
+  delete(bucket: string, key: Uint8Array): boolean {
+    return this.add({ type: "put", bucket, key, value: "", expiries: [0] });
+  }
+
   /** Returns the value to set, if the entry needs only a set in a consistent bucket, and may start at once. */
   #plainValueOf(bucket: string, entry: EntryLine): Sibling | undefined {
     const settings = this.#knownBuckets?.get(bucket);

@@ -8,8 +8,8 @@ import { type Encoding, encode, escapeBytes, parseEncoding, quote } from "../cli
 import type { Invocation, Options } from "../cli/command.ts";
 import { CommandError, exitCodes, usageError } from "../cli/exit.ts";
 import { type Output, warn } from "../cli/output.ts";
-import { formatTtl, plural } from "../cli/units.ts";
-import { isRedisBucket } from "./bucket-kinds.ts";
+import { plural } from "../cli/units.ts";
+import { creationFlags, isRedisBucket } from "./bucket-kinds.ts";
 import { collectionMember } from "./collection-fields.ts";
 import { pnCounterTotal } from "./counters.ts";
 import { csvHeader, csvRow, exportDelimiters, isFormula, isUnprotected } from "./csv-export.ts";
@@ -116,16 +116,11 @@ export class ExportFormatter {
   /** Without a settings line, `import` would write to an ordinary bucket with default settings. */
   warnOfOmittedSettings(exported: readonly BucketRecord[]): void {
     if (this.#includesSettings) return;
-    for (const { name, consistent, home, resolver, r, w, ttlMs } of exported) {
+    for (const bucket of exported) {
+      const { name, consistent, home } = bucket;
       // A Redis bucket becomes consistent with its first write.
       const losesConsistency = consistent && !isRedisBucket(name);
-      const flags = [
-        consistent && "--consistent",
-        resolver !== "siblings" && `--resolver ${resolver}`,
-        r > 0 && `--r ${r}`,
-        w > 0 && `--w ${w}`,
-        ttlMs > 0 && `--ttl ${formatTtl(ttlMs)}`,
-      ].filter(Boolean);
+      const flags = creationFlags(bucket);
       if (!losesConsistency && flags.length === (consistent ? 1 : 0)) continue;
       const kind = consistent ? `, which is consistent with home ${quote(home ?? "")}` : "";
       const message =

@@ -1,9 +1,7 @@
 /** Tests `kvctl backup`. The source cluster has three real node processes. */
-import { createHash } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { PassThrough } from "node:stream";
-import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { RateLimiter } from "../../bin/backup/rate-limiter.ts";
 import { checkedKey } from "../../src/calls/arguments.ts";
@@ -14,6 +12,7 @@ import { ClusterError } from "../../src/errors.ts";
 import { connect, type Status } from "../../src/index.ts";
 import { AuthFixture } from "../server/auth-fixture.ts";
 import { serve } from "../support/kvctl-process.mjs";
+import { buildBackup } from "./backup-file.ts";
 import { type KvctlResult, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
 import { type ServeProcess, startCluster, type TestCluster } from "./serve-process.ts";
 
@@ -55,17 +54,6 @@ async function createBackup(): Promise<string> {
   const file = join(scratch(), "backup");
   const result = await source.run("backup", "create", file, "--wait", "1m", "--json");
   expect(result).toMatchObject({ code: 0, stderr: "" });
-  return file;
-}
-
-/** Builds a file as docs/formats/backup.md specifies, without kvctl's writer. */
-function buildBackup(entries: readonly object[], keys = entries.length): string {
-  const startedAt = "2020-01-01T00:00:00.000Z";
-  const manifest = { clusterId: "ab", n: 3, startedAt, degraded: false, keys, buckets: [] };
-  const lines = [...entries, { manifest }].map((line) => `${JSON.stringify(line)}\n`);
-  const body = Buffer.concat([Buffer.from("everwrite-backup 1\n"), gzipSync(lines.join(""))]);
-  const file = join(scratch(), "backup");
-  writeFileSync(file, Buffer.concat([body, createHash("sha256").update(body).digest()]));
   return file;
 }
 
@@ -271,7 +259,7 @@ test("a damaged, truncated or extended file is refused before any write", async 
     writeFileSync(file, bytes);
     await expectRefusal(file);
   }
-  await expectRefusal(buildBackup([{ key: "a", value: "1" }], 2));
+  await expectRefusal(buildBackup([{ key: "a", value: "1" }], { keys: 2 }));
   await expectRefusal(buildBackup([{ key: "a", value: "1" }, { key: "no value" }]));
   expect(await contents(target.client)).toEqual({});
   expect(await target.client.buckets()).toEqual([]);

@@ -1,0 +1,72 @@
+/** The options `--prefix` and `--replace` of `backup restore`. */
+
+import { hasPrefix } from "../../src/core/base/key-range.ts";
+import { parseKeyOption } from "../cli/arguments.ts";
+import { describeKey, escapeBytes, parseEncoding, toMapKey } from "../cli/bytes.ts";
+import { flagOf, type Options } from "../cli/command.ts";
+import { usageError } from "../cli/exit.ts";
+
+const dependentOptions = ["replace", "dryRun", "allowPartialName", "hex", "base64"];
+/** Matches the Latin-1 form of a key that ends in a letter, a digit or a non-ASCII character. */
+const endsInName = /[0-9A-Za-z\x80-\xff]$/;
+const separators = Buffer.from("/:");
+
+export class PrefixOption {
+  readonly bytes: Uint8Array;
+  /** Names the prefix in a message. */
+  readonly label: string;
+  /** True if the restore deletes the keys of the prefix that the backup lacks. */
+  readonly replaces: boolean;
+  readonly isDryRun: boolean;
+  readonly #mustEndName: boolean;
+
+  /** Returns undefined without --prefix. */
+  static parse(options: Options): PrefixOption | undefined {
+    const bytes = parseKeyOption(options, "prefix");
+    if (bytes === undefined) {
+      const misplaced = dependentOptions.find((name) => options[name] !== undefined);
+      if (misplaced === undefined) return undefined;
+      throw usageError(`${flagOf(misplaced)} applies only to "backup restore --prefix"`);
+    }
+    // An unset shell variable must not restore every tenant.
+    if (bytes.length === 0) {
+      const hint = "give at least one byte, or omit --prefix to restore all keys";
+      throw usageError("--prefix is empty and would match every key", hint);
+    }
+    return new PrefixOption(bytes, options);
+  }
+
+  private constructor(bytes: Uint8Array, options: Options) {
+    this.bytes = bytes;
+    this.label = `prefix "${escapeBytes(bytes)}"`;
+    this.replaces = options["replace"] === true;
+    this.isDryRun = options["dryRun"] === true;
+    const isText = parseEncoding(options) === "text";
+    this.#mustEndName = isText && !options["allowPartialName"] && endsInName.test(toMapKey(bytes));
+  }
+
+  matches(key: string | Uint8Array): boolean {
+    return hasPrefix(typeof key === "string" ? Buffer.from(key) : key, this.bytes);
+  }
+
+  /** True for the key `news` and the prefix `news/`. */
+  isParent(key: string | Uint8Array): boolean {
+    if (Buffer.byteLength(key) !== this.bytes.length - 1) return false;
+    return `${toMapKey(key)}/` === toMapKey(this.bytes);
+  }
+
+  /** True for the key `tenant/10/cart` and the prefix `tenant/1`, which probably means another tenant. */
+  isPartOfName(key: Uint8Array): boolean {
+    const next = key[this.bytes.length];
+    return this.#mustEndName && next !== undefined && !separators.includes(next);
+  }
+
+  /** Call for each key that the restore would change. */
+  checkWholeName(key: Uint8Array, bucket: string): void {
+    if (!this.isPartOfName(key)) return;
+    throw usageError(
+      `${this.label} also matches the longer name in ${describeKey(key, bucket)}`,
+      `end the prefix with its separator, as in "${escapeBytes(this.bytes)}/", or pass --allow-partial-name to include such keys; nothing was changed`,
+    );
+  }
+}
