@@ -9,7 +9,7 @@ import { ClusterError, isClusterError } from "../../src/errors.ts";
 import { describeKey } from "../cli/bytes.ts";
 import { CommandError } from "../cli/exit.ts";
 import { parseQuorumOptions, withBulkClient } from "../cluster/connection.ts";
-import { describeUnmergedKey } from "../cluster/unmerged-text.ts";
+import { describeEncodedKey } from "../cluster/finding-text.ts";
 import { jsonLine } from "../data/export-formatter.ts";
 import { reasonToKeep } from "./existing-file.ts";
 import { writeBackupFile } from "./file-writer.ts";
@@ -165,7 +165,7 @@ async function checkSource(job: BackupJob, client: Client) {
   for (const key of status.unmergedKeys ?? [])
     job.warnOfIncompleteBackup(
       "UNMERGED_KEY",
-      `the backup may lack values of ${describeUnmergedKey(key)}, which are too large to merge; ${key.remedy}`,
+      `the backup may lack values of ${describeEncodedKey(key)}, which are too large to merge; ${key.remedy}`,
     );
   return {
     clusterId: status.clusterId,

@@ -3,7 +3,7 @@
 import { count, unitMs } from "../../src/core/base/quantities.ts";
 import { CommandError, usageError } from "./exit.ts";
 
-export { count, formatTtl, plural } from "../../src/core/base/quantities.ts";
+export { count, duration, formatTtl, plural } from "../../src/core/base/quantities.ts";
 
 /** Parses a TTL such as "90s", "1.5h" or "7d" to whole milliseconds. The unit is required. */
 export function parseDuration(text: string): number {
@@ -51,16 +51,6 @@ export function size(bytes: number): string {
     unit += 1;
   }
   return `${unit === 0 ? value : value.toFixed(value < 100 ? 1 : 0)} ${units[unit]}`;
-}
-
-/** Formats milliseconds: "45 ms", "1.24 s", "2 min 5 s". */
-export function duration(ms: number): string {
-  if (ms < 999.5) return `${Math.round(ms)} ms`;
-  if (ms < 59_950) return `${(ms / 1000).toFixed(ms < 9_995 ? 2 : 1)} s`;
-  const seconds = Math.round(ms / 1000);
-  if (seconds < 7_200) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
-  const minutes = Math.round(seconds / 60);
-  return `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
 /** Formats a rate per second with at most three significant digits. */

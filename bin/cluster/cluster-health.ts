@@ -1,6 +1,7 @@
 /** Health checks on a cluster status, shared by `status`, `dev` and the demo. */
 
-import type { NodeStatus, Status } from "../../src/index.ts";
+import { needsRelay } from "../../src/core/base/health.ts";
+import type { Status } from "../../src/index.ts";
 
 /** True if every owner is live, no node has a fault, no disk is full, no table is damaged and every key can be merged. */
 export function isHealthy(status: Status): boolean {
@@ -20,10 +21,6 @@ export function isConverged(status: Status): boolean {
   if (nodes.some(({ health }) => needsRelay(health))) return false;
   const isChanging = status.addressChangePending || nodes.some(({ state }) => state === "leaving");
   return areReplicasComplete(status) && rootsAgree && missingLinks.length === 0 && !isChanging;
-}
-
-export function needsRelay(health: NodeStatus["health"]): boolean {
-  return health === "partly-connected" || health === "poorly-connected";
 }
 
 function areReplicasComplete(status: Status): boolean {

@@ -1,12 +1,13 @@
 /** `verify` on a cluster: starts a scrub on every node and polls until all have finished. */
 import { setTimeout } from "node:timers/promises";
+import { describeDamage, fileKind } from "../../src/core/admin/findings.ts";
 import type { Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { createProgress } from "../cli/progress.ts";
 import { formatTable } from "../cli/table.ts";
 import { count, plural, size } from "../cli/units.ts";
 import { type AdminReply, sendAdminRequest, withClient } from "./connection.ts";
-import { damageLines, fileKind } from "./damage-text.ts";
+import { findingLines } from "./finding-text.ts";
 
 type NodeReport = AdminReply<"scrub">["nodes"][number];
 
@@ -73,6 +74,6 @@ function problemLines({ node, problems, damagedTables }: NodeReport, verb: strin
     ...repaired.map(
       ({ file, problem }) => `  ${verb} a damaged ${fileKind(file)} on node ${node}: ${problem}`,
     ),
-    ...damageLines(damagedTables.map((table) => ({ node, ...table }))),
+    ...findingLines(damagedTables.map((table) => describeDamage({ node, ...table }))),
   ];
 }

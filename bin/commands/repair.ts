@@ -1,6 +1,7 @@
 /** repair: runs anti-entropy on all partitions. */
 
 import type { Client } from "../../src/client/api.ts";
+import { describeDamage, describeUnmerged } from "../../src/core/admin/findings.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
@@ -8,8 +9,7 @@ import { createProgress, progressBar } from "../cli/progress.ts";
 import { formatTable } from "../cli/table.ts";
 import { count } from "../cli/units.ts";
 import { sendAdminRequest, withClient } from "../cluster/connection.ts";
-import { damageLines } from "../cluster/damage-text.ts";
-import { unmergedLines } from "../cluster/unmerged-text.ts";
+import { describeEncodedKey, findingLines } from "../cluster/finding-text.ts";
 
 export const repairCommand: CommandSpec = {
   name: "repair",
@@ -56,9 +56,10 @@ async function repair(invocation: Invocation, client: Client): Promise<number> {
   }
   const nodes = [...totals.values()].sort((a, b) => a.node - b.node);
   const { damagedTables, unmergedKeys = [] } = await sendAdminRequest(invocation, client, "status");
-  const damage = [...damageLines(damagedTables), ...unmergedLines(unmergedKeys)].map(
-    (line) => `${line}\n`,
-  );
+  const damage = findingLines([
+    ...damagedTables.map(describeDamage),
+    ...unmergedKeys.map((key) => describeUnmerged(key, describeEncodedKey)),
+  ]).map((line) => `${line}\n`);
   await output.result({ nodes, damagedTables, unmergedKeys }, repairText(nodes) + damage.join(""));
   for (const node of unfinished) {
     const message = `node ${node} is down or did not finish in time; run the repair again later`;

@@ -1,18 +1,25 @@
 /** status: node states and replication health. */
 
 import { setTimeout } from "node:timers/promises";
-import { certificateWarningMs, skewMsMax } from "../../src/core/base/limits.ts";
+import {
+  type Finding,
+  type FindingKind,
+  findingsOf,
+  formatExpiry,
+  isDown,
+  isSkewed,
+} from "../../src/core/admin/findings.ts";
+import { certificateWarningMs } from "../../src/core/base/limits.ts";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../cli/command.ts";
 import { exitCodes } from "../cli/exit.ts";
 import { warn } from "../cli/output.ts";
 import { formatTable } from "../cli/table.ts";
-import { count, duration, parseTimeout, plural, size } from "../cli/units.ts";
-import { isConverged, isHealthy, needsRelay, nextPollArgs } from "../cluster/cluster-health.ts";
+import { count, parseTimeout, plural, size } from "../cli/units.ts";
+import { isConverged, isHealthy, nextPollArgs } from "../cluster/cluster-health.ts";
 import { sendAdminRequest, withClient } from "../cluster/connection.ts";
-import { damageLines } from "../cluster/damage-text.ts";
-import { unmergedLines } from "../cluster/unmerged-text.ts";
+import { describeEncodedKey, findingLines } from "../cluster/finding-text.ts";
 import { formatKnown } from "../cluster/usage-text.ts";
 
 export const statusCommand: CommandSpec = {
@@ -42,6 +49,13 @@ const transientCodes: ReadonlySet<string> = new Set([
   "OVERLOADED",
 ]);
 
+/** These findings are printed as coded warnings on stderr, also with --json. */
+const warningCodes: Readonly<Partial<Record<FindingKind, string>>> = {
+  "discarded-values": "VALUES_DISCARDED",
+  "large-partition": "LARGE_PARTITION",
+  "reserved-bucket": "BUCKET_NAME_RESERVED",
+};
+
 /** Prints the status. With --wait, exit code 0 means that all replicas have converged. */
 async function status(invocation: Invocation): Promise<number> {
   const { wait } = invocation.options;
@@ -55,13 +69,14 @@ async function status(invocation: Invocation): Promise<number> {
   const { statusJson } = await import("../../src/calls/status-json.ts");
   const copies = isLocalDatabase(invocation, cluster) ? "  this directory is the only copy\n" : "";
   await invocation.output.result(statusJson(cluster), statusText(cluster) + copies);
-  for (const report of cluster.discardedValues ?? [])
-    warn(invocation.output, discardedValuesWarning(report));
-  for (const { message, remedy } of cluster.largePartitions ?? [])
-    warn(invocation.output, { code: "LARGE_PARTITION", message: `${message}; ${remedy}` });
-  for (const { bucket, message: problem, remedy } of cluster.reservedBuckets ?? []) {
-    const message = `${problem}; the cluster stays at protocol ${cluster.clusterProtocol}; ${remedy}`;
-    warn(invocation.output, { code: "BUCKET_NAME_RESERVED", message, buckets: [bucket] });
+  for (const { kind, message: problem, steps, bucket } of listFindings(cluster)) {
+    const [code, message] = [warningCodes[kind], [problem, ...steps].join("; ")];
+    if (code !== undefined)
+      warn(invocation.output, {
+        code,
+        message,
+        ...(bucket !== undefined && { buckets: [bucket] }),
+      });
   }
   const isOk = waits ? isConverged(cluster) : isHealthy(cluster) && !hasWarning(cluster);
   return isOk ? exitCodes.ok : exitCodes.partial;
@@ -71,21 +86,8 @@ function isLocalDatabase({ isLocalNode }: Invocation, { nodes }: Status): boolea
   return isLocalNode === true && nodes.length === 1;
 }
 
-function discardedValuesWarning(
-  report: NonNullable<Status["discardedValues"]>[number],
-): Parameters<typeof warn>[1] {
-  const { node, bucket, keys, isComplete, exportPath } = report;
-  const cause = `bucket ${JSON.stringify(bucket)} became consistent while node ${node} was unreachable`;
-  const loss = `discarded that node's values of ${isComplete ? "" : "over "}${plural(keys, "key")}`;
-  const remedy =
-    exportPath === undefined
-      ? "the node could not save them, and its log says why"
-      : `to recover ${isComplete ? "them" : `${count(keys)} of them`}, run "kvctl import ${exportPath} --bucket NAME" on that node, with the name of an unused bucket`;
-  return {
-    code: "VALUES_DISCARDED",
-    message: `${cause}, and ${loss}; ${remedy}`,
-    buckets: [bucket],
-  };
+function listFindings(cluster: Status): Finding[] {
+  return findingsOf(cluster, { now: Date.now(), describeKey: describeEncodedKey });
 }
 
 function hasWarning(cluster: Status): boolean {
@@ -151,8 +153,9 @@ function usageLine({ usage }: Status): string {
   return `  about ${plural(keys, "key")} and ${size(bytes)} of data, before replication`;
 }
 
-function stateLabel({ live, health, state, diskFull, hasForgottenVotes }: NodeStatus): string {
-  if (!live && !needsRelay(health)) return "DOWN";
+function stateLabel(node: NodeStatus): string {
+  const { health, state, diskFull, hasForgottenVotes } = node;
+  if (isDown(node)) return "DOWN";
   if (diskFull) return "FULL";
   if (health && health !== "recovering") return health.toUpperCase();
   if (hasForgottenVotes) return "up, no vote";
@@ -160,89 +163,26 @@ function stateLabel({ live, health, state, diskFull, hasForgottenVotes }: NodeSt
 }
 
 function healthLines(cluster: Status): string[] {
-  const lines = [...damageLines(cluster.damagedTables), ...unmergedLines(cluster.unmergedKeys)];
-  const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = cluster;
-  const { transfers, timeLeftMs, staged, nodes, membershipLock, clusterProtocol } = cluster;
-  const { healthIssues, singleRackPartitions } = cluster;
-  for (const { severity, message, remedy } of healthIssues)
-    lines.push(`${severity === "info" ? " " : "!"} ${message}; ${remedy}`);
-  const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);
-  if (full.length > 0) {
-    const noun = full.length === 1 ? "node" : "nodes";
-    lines.push(
-      `! disk full on ${noun} ${full.join(", ")}: puts are refused, and deletes too if the reserve is used up`,
-    );
-  }
-  lines.push(...nodes.filter(isSkewed).map(clockSkewLine));
-  lines.push(...certificateLines(nodes, Date.now()));
-  const scope = new Set(nodes.map(({ dc }) => dc)).size > 1 ? " in some data centre" : "";
-  if (underReplicated > 0) {
-    lines.push(
-      `! ${plural(underReplicated, "partition")} with fewer than ${n} live owners${scope}`,
-    );
-  }
-  if (singleRackPartitions > 0) {
-    const problem = `${plural(singleRackPartitions, "partition")} with all replicas in one rack${scope}`;
-    // Running moves may already spread them.
-    lines.push(`! ${problem}${transfers > 0 ? "" : "; add nodes or weight to the smaller racks"}`);
-  }
-  if (nodes.some(({ protocol }) => (protocol ?? 0) > clusterProtocol)) {
-    const until = "until every member is up and upgraded";
-    lines.push(`  upgrade in progress: the cluster uses protocol ${clusterProtocol} ${until}`);
-  }
-  const cuts = healthIssues.filter(({ cause }) => cause === "partly-connected");
-  for (const { from, to } of cluster.missingLinks) {
-    const isListed = cuts.some(({ node, peers }) => node === from && peers.includes(to));
-    if (!isListed) lines.push(`! node ${from} cannot reach node ${to}`);
-  }
-  if (cluster.addressChangePending) lines.push("  an address change is in progress");
-  if (hintsPending > 0) lines.push(`! ${plural(hintsPending, "hint")} pending delivery`);
-  if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} moving to new owners`);
-  for (const { waitsFor, message } of cluster.removals ?? [])
-    lines.push(`${waitsFor.length > 0 ? "!" : " "} ${message}`);
-  if (membershipLock !== null) {
-    lines.push(
-      "! membership changes are blocked: no voter quorum; this does not block reads or writes",
-    );
-    lines.push(`  ${membershipLock}`);
-  }
-  if (staged > 0) lines.push(`  ${plural(staged, "change")} staged; see "kvctl plan"`);
-  if (rebuilding > 0) {
-    const left = timeLeftMs === null ? "" : `, about ${duration(timeLeftMs)} left`;
-    lines.push(`! ${plural(rebuilding, "replica")} rebuilding${left}`);
-  }
-  if (rootsAgree) lines.push("  all replicas agree");
-  else if (nodes.some(({ live, health, version }) => live && health && version === null))
-    lines.push("  cannot compare all replicas while a node is slow");
-  else if (nodes.every(({ live }) => live)) lines.push("  replicas have not converged yet");
-  else lines.push("  cannot compare all replicas while a node is down");
-  return lines;
+  const findings = listFindings(cluster).filter(({ kind }) => warningCodes[kind] === undefined);
+  return [...findingLines(findings), ...firstExpiryLines(cluster), comparisonLine(cluster)];
 }
 
-function isSkewed({ clockSkewMs = 0 }: NodeStatus): boolean {
-  return Math.abs(clockSkewMs) > skewMsMax;
+/** An expiry within 14 days is a finding instead. */
+function firstExpiryLines({ nodes }: Status): string[] {
+  const first = Math.min(
+    ...nodes.flatMap((node) => [
+      node.certificateExpiresAt ?? Infinity,
+      node.caExpiresAt ?? Infinity,
+    ]),
+  );
+  if (first === Infinity || first - Date.now() < certificateWarningMs) return [];
+  return [`  the first certificate expires at ${formatExpiry(first)}`];
 }
 
-function clockSkewLine({ id, clockSkewMs = 0 }: NodeStatus): string {
-  const skew = `${duration(Math.abs(clockSkewMs))} ${clockSkewMs > 0 ? "ahead of" : "behind"}`;
-  return `! the clock of node ${id} is ${skew} the cluster's median; synchronize it with NTP`;
-}
-
-/** Lists the certificates that expire within 14 days, or else the first one to expire. */
-function certificateLines(nodes: readonly NodeStatus[], now: number): string[] {
-  const expiries = nodes
-    .flatMap(({ id, certificateExpiresAt, caExpiresAt }) => [
-      { name: `the certificate of node ${id}`, at: certificateExpiresAt },
-      { name: `a CA certificate of node ${id}`, at: caExpiresAt },
-    ])
-    .flatMap(({ name, at }) => (at === undefined ? [] : [{ name, at }]))
-    .sort((a, b) => a.at - b.at);
-  const isUrgent = (at: number): boolean => at - now < certificateWarningMs;
-  return expiries
-    .filter(({ at }, index) => index === 0 || isUrgent(at))
-    .map(({ name, at }) => {
-      const time = new Date(at).toISOString().replace(".000Z", "Z");
-      if (isUrgent(at)) return `! ${name} ${at < now ? "expired" : "expires"} at ${time}`;
-      return `  the first certificate expires at ${time}`;
-    });
+function comparisonLine({ rootsAgree, nodes }: Status): string {
+  if (rootsAgree) return "  all replicas agree";
+  if (nodes.some(({ live, health, version }) => live && health && version === null))
+    return "  cannot compare all replicas while a node is slow";
+  if (!nodes.every(({ live }) => live)) return "  cannot compare all replicas while a node is down";
+  return '  replicas have not converged yet, which is normal during writes; if "kvctl status --wait 1m" fails, run "kvctl repair"';
 }

@@ -3,7 +3,7 @@ import { render } from "preact";
 import { useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
 import { Button } from "./components/controls.tsx";
 import { ErrorNotice, Loading, Notice } from "./components/feedback.tsx";
-import { fetchBuckets, signOut, storedToken, unauthorizedEvent } from "./model/api.ts";
+import { fetchBuckets, type Status, signOut, storedToken, unauthorizedEvent } from "./model/api.ts";
 import { loadCluster, loadHistory, type Polled, usePolling } from "./model/polling.ts";
 import { routeHref, useRoute } from "./model/route.ts";
 import { Buckets } from "./pages/buckets.tsx";
@@ -64,7 +64,7 @@ function App() {
       )}
       {/* The page stays mounted during sign-in, so that an expired token does not discard a draft. */}
       <main class={polled.isStale ? "stack stale" : "stack"} hidden={needsToken}>
-        <PollNotice polled={polled} />
+        <PollNotice polled={polled} status={status} />
         {tab === "overview" && cluster.data && (
           <Overview cluster={cluster.data} history={history.data} initialKey={route} />
         )}
@@ -82,12 +82,17 @@ function App() {
   );
 }
 
-function PollNotice({ polled: { updatedAt, error, isStale } }: { polled: Polled<unknown> }) {
+function PollNotice({ polled, status }: { polled: Polled<unknown>; status: Status | undefined }) {
+  const { updatedAt, error, isStale } = polled;
   if (updatedAt === undefined)
     return error ? <ErrorNotice error={error} /> : <Loading>Connecting…</Loading>;
   if (!isStale) return null;
+  const other = status?.nodes.find(({ live, address }) => live && address !== location.host);
+  const step = other
+    ? `If this lasts, open the console of another node, or run "kvctl -e ${other.address} status".`
+    : "If this lasts, check the node's log, and start the node if it has stopped.";
   return (
-    <Notice tone="warning">
+    <Notice tone="warning" steps={[step]}>
       <strong>Showing stale data from {new Date(updatedAt).toLocaleTimeString()}.</strong>{" "}
       {error instanceof Error ? error.message : "Waiting for the node to respond."}
     </Notice>
@@ -100,7 +105,9 @@ function Root() {
   if (!error) return <App />;
   return (
     <main>
-      <Notice tone="danger">The console failed: {String(error)}. Reload the page.</Notice>
+      <Notice tone="danger" steps={["Reload the page."]}>
+        The console failed: {String(error)}.
+      </Notice>
     </main>
   );
 }

@@ -29,7 +29,7 @@ test("a second owner of a partition goes only with --accept-loss", async () => {
   const status = await run("status");
   expect(status.code).toBe(9);
   expect(status.stdout).toMatch(
-    new RegExp(`! node ${first} \\S+ is being removed.*waits for node ${second} to be up`),
+    new RegExp(`! node ${first} \\S+ is being removed.*\\n.*waits for node ${second} to be up`),
   );
   expect((await run("ring")).stdout).toContain(`${nodes[first - 1]!.address} (removed)`);
   const response = await fetch(`http://${nodes[0]!.address}/v1/status`);

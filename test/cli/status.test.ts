@@ -4,45 +4,8 @@ import { isConverged, isHealthy, nextPollArgs } from "../../bin/cluster/cluster-
 import { statusText } from "../../bin/commands/status.ts";
 import { statusJson } from "../../src/calls/status-json.ts";
 import { issuesOf } from "../../src/core/admin/health-issues.ts";
-import type { NodeStatus, Status } from "../../src/index.ts";
-
-const node = (id: number, diskFull = false): NodeStatus => ({
-  id,
-  address: `h:${id}`,
-  dc: "dc1",
-  rack: "rack1",
-  weight: 1,
-  state: "member",
-  live: true,
-  diskFull,
-  hasForgottenVotes: false,
-  partitions: 8,
-  hints: 0,
-});
-
-const healthy: Status = {
-  clusterId: "0123456789",
-  epoch: 3,
-  n: 3,
-  r: 2,
-  w: 2,
-  nodes: [1, 2, 3].map((id) => node(id)),
-  hintsPending: 0,
-  transfers: 0,
-  timeLeftMs: 0,
-  staged: 0,
-  membershipLock: null,
-  underReplicated: 0,
-  rebuilding: 0,
-  rootsAgree: true,
-  differing: [],
-  hintsUnmerged: 0,
-  singleRackPartitions: 0,
-  addressChangePending: false,
-  missingLinks: [],
-  healthIssues: [],
-  damagedTables: [],
-};
+import type { Status } from "../../src/index.ts";
+import { healthy, node } from "../support/status-fixture.ts";
 
 test("status lists nodes with a full disk and is unhealthy", () => {
   expect([isHealthy(healthy), isConverged(healthy)]).toEqual([true, true]);
@@ -64,7 +27,9 @@ test("status says that owners are counted by data centre, if there are several",
 
 test("status reports partitions in a single rack, and stays healthy", () => {
   const status = { ...healthy, singleRackPartitions: 36 };
-  expect(statusText(status)).toContain("! 36 partitions with all replicas in one rack; add nodes");
+  expect(statusText(status)).toContain(
+    "! 36 partitions with all replicas in one rack\n    add nodes",
+  );
   expect([isHealthy(status), isConverged(status)]).toEqual([true, true]);
   expect(statusText(healthy)).not.toContain("one rack");
 });
@@ -126,8 +91,8 @@ test("the JSON status has each node's hints and partitions", () => {
 });
 
 test.each([
-  ["stalled-disk", "STALLED-DISK", "! node 1 has a stalled disk; check the disk", false],
-  ["flapping", "FLAPPING", "! node 1 has had repeated outages; check", true],
+  ["stalled-disk", "STALLED-DISK", "! node 1 has a stalled disk\n    check the disk", false],
+  ["flapping", "FLAPPING", "! node 1 has had repeated outages\n    check", true],
   ["recovering", "up", "  node 1 is recovering", true],
 ] as const)(
   "status names the cause %s, and --wait ignores a hold-down",
@@ -139,3 +104,10 @@ test.each([
     expect(isConverged(status)).toBe(ends);
   },
 );
+
+test("status prints the steps of a fault below it, once for faults that share them", () => {
+  const nodes = [{ ...node(1), clockSkewMs: 90_000 }, { ...node(2), clockSkewMs: 90_000 }, node(3)];
+  expect(statusText({ ...healthy, nodes })).toMatch(
+    /^! the clock of node 1 .*\n! the clock of node 2 .*\n {4}synchronize it with NTP\n/m,
+  );
+});

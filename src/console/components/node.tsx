@@ -1,7 +1,7 @@
 /** A node's colour, name and state, shown the same way on every page. */
 
+import { isDown } from "../../core/admin/findings.ts";
 import { severityOf } from "../../core/admin/health-issues.ts";
-import { needsRelay } from "../../core/peers/causes.ts";
 import type { NodeStatus } from "../model/api.ts";
 import { capitalize, formatDuration } from "../model/format.ts";
 import { severityTones } from "../model/health.ts";
@@ -24,7 +24,7 @@ export function NodeName({ id }: { id: number }) {
 
 export function NodeState({ node }: { node: NodeStatus }) {
   const downForMs = node.usage?.downForMs;
-  if (!node.live && !needsRelay(node.health))
+  if (isDown(node))
     return (
       <span class="badge danger">Down{downForMs ? ` for ${formatDuration(downForMs)}` : ""}</span>
     );

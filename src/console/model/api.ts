@@ -367,5 +367,7 @@ async function request(path: string, init: RequestInit = {}, token = storedToken
   if (response.headers.get("Content-Type")?.startsWith("application/problem+json")) {
     throw new ApiError(await response.json());
   }
-  throw unreachable(`Unexpected HTTP status ${response.status} from ${location.host}.`);
+  throw unreachable(
+    `Unexpected HTTP status ${response.status} from ${location.host}. Check that the node behind the proxy is running.`,
+  );
 }

@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import type { ListedBucket } from "../../core/admin/bucket-listing.ts";
 import { Field } from "../components/controls.tsx";
-import { Empty, Notice } from "../components/feedback.tsx";
+import { Empty, Notice, SeeOverview } from "../components/feedback.tsx";
 import { type Column, Table } from "../components/table.tsx";
 import type { BucketList, Status } from "../model/api.ts";
 import { formatDuration, formatKnown, formatNumber, formatSize } from "../model/format.ts";
@@ -30,7 +30,13 @@ export function Buckets({ list, status }: { list: BucketList; status: Status }) 
         </p>
       </header>
       {!complete && (
-        <Notice tone="warning">
+        <Notice
+          tone="warning"
+          steps={[
+            "To list the keys of a missing bucket, type its name on the Keys page.",
+            <SeeOverview key="overview" />,
+          ]}
+        >
           Buckets that were never created may be missing: a node is down, starting or not upgraded,
           or there are too many buckets.
         </Notice>

@@ -75,7 +75,12 @@ export function MissingNodes({ history, status }: { history: History; status: St
   if (missing.length === 0) return null;
   const ids = missing.map(({ id }) => id).join(", ");
   return (
-    <Notice tone="info">
+    <Notice
+      tone="info"
+      steps={[
+        'If this lasts, run "kvctl status", and check the process and the log of each such node.',
+      ]}
+    >
       The charts and events omit {missing.length === 1 ? "node" : "nodes"} {ids}, which did not
       answer.
     </Notice>

@@ -5,20 +5,14 @@ import { plural } from "../../core/base/quantities.ts";
 import { Chart } from "../components/chart.tsx";
 import { Field } from "../components/controls.tsx";
 import { Events } from "../components/events.tsx";
-import { Notice } from "../components/feedback.tsx";
+import { Findings } from "../components/findings.tsx";
 import { NodeName, NodeState } from "../components/node.tsx";
 import { Owners, Ring } from "../components/ring.tsx";
 import { type Column, Table } from "../components/table.tsx";
 import { TrafficCharts } from "../components/traffic-charts.tsx";
 import type { KeyName, NodeStatus, Status } from "../model/api.ts";
-import {
-  capitalize,
-  formatDuration,
-  formatKnown,
-  formatNumber,
-  formatSize,
-} from "../model/format.ts";
-import { type Cluster, describeHealth, severityTones } from "../model/health.ts";
+import { formatDuration, formatKnown, formatNumber, formatSize } from "../model/format.ts";
+import { type Cluster, describeHealth } from "../model/health.ts";
 import { alignSamples, type History, pointsOf } from "../model/history.ts";
 import { escapeText, unescapeText } from "../model/invisible.ts";
 import { MissingNodes } from "./latency.tsx";
@@ -30,7 +24,7 @@ interface OverviewProps {
 }
 
 export function Overview({ cluster, history, initialKey }: OverviewProps) {
-  const { status, ring } = cluster;
+  const { status } = cluster;
   const instants = history ? alignSamples(history) : [];
   const hints = pointsOf(instants, (all) => all.reduce((sum, one) => sum + one.hints, 0));
   const transfers = pointsOf(instants, (all) => Math.max(...all.map((one) => one.transfers)));
@@ -47,28 +41,7 @@ export function Overview({ cluster, history, initialKey }: OverviewProps) {
         <h1 class={`dot ${tone}`}>{sentence}</h1>
         <p class="muted">{`Cluster ${clusterId.slice(0, 8)} · epoch ${epoch} · n=${n}, r=${r}, w=${w}${describeData(status)}`}</p>
       </header>
-      {status.healthIssues?.map(({ severity, message, remedy }) => (
-        <Notice key={message} tone={severityTones[severity]}>
-          <strong>{capitalize(message)}.</strong> {capitalize(remedy)}.
-        </Notice>
-      ))}
-      {status.largePartitions?.map(({ partition, message, remedy }) => (
-        <Notice key={partition} tone="warning">
-          <strong>{capitalize(message)}.</strong> {capitalize(remedy)}.
-        </Notice>
-      ))}
-      {status.removals?.map(({ node, waitsFor, message }) => (
-        <Notice key={node} tone={waitsFor.length > 0 ? "warning" : "info"}>
-          {capitalize(message)}.
-        </Notice>
-      ))}
-      {status.membershipLock && <Notice tone="warning">{status.membershipLock}</Notice>}
-      {ring.staged.length > 0 && (
-        <Notice tone="info">
-          {plural(ring.staged.length, "membership change")} staged. Review with{" "}
-          <code>kvctl plan</code>.
-        </Notice>
-      )}
+      <Findings cluster={cluster} />
       {history && <MissingNodes history={history} status={status} />}
       <NodeTable cluster={cluster} />
       <TrafficCharts instants={instants} fields={["rate", "p99"]} />

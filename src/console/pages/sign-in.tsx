@@ -17,7 +17,12 @@ export function SignIn({ onSignedIn }: { onSignedIn(): void }) {
         </p>
       </header>
       {storedToken() !== null && (
-        <Notice tone="warning">Your token has expired or been revoked.</Notice>
+        <Notice
+          tone="warning"
+          steps={['Enter another one, or create one with "kvctl token create".']}
+        >
+          Your token has expired or been revoked.
+        </Notice>
       )}
       <label class="field">
         Token

@@ -52,7 +52,7 @@ const descriptions: Readonly<Record<HealthIssue["cause"], Description>> = {
   "poorly-connected": ["warning", "reaches too few peers", "check its firewall and routes"],
   "send-queue": ["warning", "has long send queues to", "lower the write rate, or add bandwidth"],
   "slow-sync": ["warning", "took over 1 s for an fsync", checkDisk],
-  recovering: ["info", "is recovering from a fault", "it leads again after its hold-down"],
+  recovering: ["info", "is recovering from a fault", "wait; it leads again after its hold-down"],
 };
 
 export const issueCauses = Object.keys(descriptions) as readonly HealthIssue["cause"][];

@@ -6,9 +6,10 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
+import { listNodes } from "../base/quantities.ts";
 import type { Propose, RingChange } from "../node-context.ts";
 import { admitNode, applyChanges } from "../ring/membership-changes.ts";
-import { listNodes, removedOwnersOf } from "../ring/removals.ts";
+import { removedOwnersOf } from "../ring/removals.ts";
 import {
   currentMembers,
   type JoinCandidate,

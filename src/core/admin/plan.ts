@@ -6,12 +6,13 @@
 import type { Failed } from "../base/failure.ts";
 import type { NodeId, Partition } from "../base/ids.ts";
 import { md5Hex } from "../base/md5.ts";
+import { listNodes } from "../base/quantities.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { applyChanges, lostNodesOf } from "../ring/membership-changes.ts";
 import { findRackConflicts, findSingleRackPartitions, type Owners } from "../ring/planner.ts";
 import { normalizeRing } from "../ring/reassign.ts";
-import { findDelayedRemovals, findRemovedMajorities, listNodes } from "../ring/removals.ts";
+import { findDelayedRemovals, findRemovedMajorities } from "../ring/removals.ts";
 import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
 import type { RingView } from "../ring/ring.ts";
 import {

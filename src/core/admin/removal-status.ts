@@ -1,8 +1,8 @@
 /** Describes the unfinished removals (ring/removals.ts) for `kvctl status` and the console. */
 import type { NodeId, Partition } from "../base/ids.ts";
-import { plural } from "../base/quantities.ts";
+import { listNodes, plural } from "../base/quantities.ts";
 import { moveSyncOf } from "../ring/move-rule.ts";
-import { findDelayedRemovals, listNodes, removedOwnersOf } from "../ring/removals.ts";
+import { findDelayedRemovals, removedOwnersOf } from "../ring/removals.ts";
 import type { RingView } from "../ring/ring.ts";
 
 /** A removed or replaced node whose partitions have not all moved to other nodes yet. */
@@ -13,8 +13,10 @@ export interface RemovalStatus {
   readonly partitions: number;
   /** The down nodes without which some of those partitions cannot move. */
   readonly waitsFor: readonly NodeId[];
-  /** The state of the removal, and what to do if it does not finish. */
+  /** The state of the removal. */
   readonly message: string;
+  /** What to do if the removal does not finish. */
+  readonly remedy: string;
 }
 
 export function describeRemovals(
@@ -36,11 +38,11 @@ export function describeRemovals(
     const waitsFor = [...new Set([...sources, ...owned.flatMap(syncingNodesOf)])]
       .filter((other) => !isLive(other))
       .sort((a, b) => a - b);
-    const progress = `node ${node} (${address}) is being removed, with ${plural(partitions, "partition")} left to move`;
+    const message = `node ${node} (${address}) is being removed, with ${plural(partitions, "partition")} left to move`;
     const remedy =
       waitsFor.length > 0
         ? `the removal waits for ${listNodes(waitsFor)} to be up; if a node is lost for good, run "kvctl remove" for it too`
         : `if that number stops falling, another owner may have incomplete data, and "kvctl remove ${node} --accept-loss" ends the wait`;
-    return { node, address, partitions, waitsFor, message: `${progress}; ${remedy}` };
+    return { node, address, partitions, waitsFor, message, remedy };
   });
 }

@@ -22,6 +22,10 @@ export const healthCauses = [
 
 export type HealthCause = (typeof healthCauses)[number];
 
+export function needsRelay(cause: HealthCause | null | undefined): boolean {
+  return cause === "partly-connected" || cause === "poorly-connected";
+}
+
 /** What a node tells one peer in each ping and pong. */
 export interface HealthReport {
   /** With `sequence`, orders the sender's reports. */

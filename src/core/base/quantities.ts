@@ -1,4 +1,4 @@
-/** Formats counts and TTLs for the messages of kvctl, nodes and the console. */
+/** Formats counts, durations and TTLs for the messages of kvctl, nodes and the console. */
 
 /** Formats an integer with thousands separators: "171,075". */
 export function count(value: number): string {
@@ -31,4 +31,19 @@ export const unitMs: Readonly<Record<string, number>> = {
 export function formatTtl(ms: number): string {
   const unit = ["d", "h", "m", "s"].find((name) => ms % unitMs[name]! === 0) ?? "ms";
   return `${ms / unitMs[unit]!}${unit}`;
+}
+
+/** Formats milliseconds: "45 ms", "1.24 s", "2 min 5 s". */
+export function duration(ms: number): string {
+  if (ms < 999.5) return `${Math.round(ms)} ms`;
+  if (ms < 59_950) return `${(ms / 1000).toFixed(ms < 9_995 ? 2 : 1)} s`;
+  const seconds = Math.round(ms / 1000);
+  if (seconds < 7_200) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
+  const minutes = Math.round(seconds / 60);
+  return `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+}
+
+/** Formats node IDs: "node 3", "nodes 2, 3". */
+export function listNodes(nodes: readonly number[]): string {
+  return `${nounFor(nodes.length, "node")} ${nodes.join(", ")}`;
 }

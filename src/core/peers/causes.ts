@@ -27,7 +27,3 @@ export function rankOfCause(cause: HealthCause | undefined): number {
 export function isDiskCause(cause: HealthCause | undefined): boolean {
   return cause === "slow-disk" || cause === "stalled-disk";
 }
-
-export function needsRelay(cause: HealthCause | null | undefined): boolean {
-  return cause === "partly-connected" || cause === "poorly-connected";
-}

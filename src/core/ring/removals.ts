@@ -12,7 +12,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import { groupBy } from "../base/group-by.ts";
 import type { NodeId } from "../base/ids.ts";
-import { plural } from "../base/quantities.ts";
+import { listNodes, plural } from "../base/quantities.ts";
 import type { Member, RingState } from "./ring-state.ts";
 
 /** The owners of one partition in one data centre, of which at least one is removed. */
@@ -78,8 +78,4 @@ export function checkRemovals(before: RingState, after: RingState): Failed | und
       : `keep node ${node} running until the removal of ${listNodes(earlier.map(({ id }) => id))} has finished`;
   const giveUp = `if node ${node} has stopped for good, run "kvctl remove ${node} --accept-loss"`;
   return failed("REMOVAL_UNSAFE", `${problem}; ${wait}, or, ${giveUp}`);
-}
-
-export function listNodes(nodes: readonly NodeId[]): string {
-  return `${nodes.length === 1 ? "node" : "nodes"} ${nodes.join(", ")}`;
 }

@@ -259,7 +259,7 @@ describe("expiry", () => {
     expect(status.nodes).toMatchObject([
       { certificateExpiresAt: expiryOf(pair), caExpiresAt: expiryOf(ca) },
     ]);
-    expect(statusText(status).match(/^.*certificate.*$/gm)).toEqual([
+    expect(statusText(status).match(/^(! | {2})\S.*certificate.*$/gm)).toEqual([
       expect.stringMatching(/^! a CA certificate of node 1 expires at \d{4}-/),
     ]);
     const response = await new Promise<IncomingMessage>((resolve, reject) =>

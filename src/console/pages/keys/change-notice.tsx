@@ -1,6 +1,5 @@
 /** Says that a key has changed during an edit, and what a save then does. */
 import { Notice } from "../../components/feedback.tsx";
-import { StoredText } from "../../components/stored-text.tsx";
 import { formatNumber } from "../../model/format.ts";
 import type { SavePlan } from "../../model/save-plan.ts";
 
@@ -17,9 +16,11 @@ const listedFieldsMax = 5;
 export function ChangeNotice({ plan, isAbsent, isOwnSave }: ChangeNoticeProps) {
   if (isOwnSave) return <Notice tone="good">The key has the value of your last save.</Notice>;
   return (
-    <Notice tone="warning">
-      <strong>This key {isAbsent ? "was deleted or expired" : "changed"} during your edit.</strong>{" "}
-      {plan && <StoredText text={describePlan(plan, isAbsent)} />}
+    <Notice
+      tone="warning"
+      steps={[plan ? describePlan(plan, isAbsent) : "Correct your draft to see what a save does."]}
+    >
+      <strong>This key {isAbsent ? "was deleted or expired" : "changed"} during your edit.</strong>
     </Notice>
   );
 }

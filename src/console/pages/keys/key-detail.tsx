@@ -4,7 +4,7 @@ import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { isPnCounter } from "../../../core/updates/counter.ts";
 import { decodeCollection, valueTypeOf } from "../../../core/updates/value-type.ts";
 import { Button, useInitialFocus } from "../../components/controls.tsx";
-import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
+import { Empty, ErrorNotice, Loading, Notice, SeeOverview } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
 import { deleteKey, type Entry, type KeyName, type Ttl } from "../../model/api.ts";
 import { type Bytes, isSameValues } from "../../model/bytes.ts";
@@ -136,12 +136,13 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
       {entry && <WatchNotice status={status} />}
       {change && <ChangeNotice {...change} />}
       {entry?.isDegraded && (
-        <Notice tone="warning">This read was degraded and may miss recent writes.</Notice>
+        <Notice tone="warning" steps={[<SeeOverview key="overview" />]}>
+          This read was degraded and may miss recent writes.
+        </Notice>
       )}
       {hasConflict && !change && (
-        <Notice tone="warning">
-          <strong>{count} siblings.</strong> These values were written concurrently. Saving one
-          replaces them all.
+        <Notice tone="warning" steps={["Keep one, or edit and save one. That replaces them all."]}>
+          <strong>{count} siblings.</strong> These values were written concurrently.
         </Notice>
       )}
       {entry && count === 0 && !edited && (

@@ -2,7 +2,7 @@
 import { useEffect, useReducer, useRef, useState } from "preact/hooks";
 import { isRowBucket } from "../../../core/base/rows.ts";
 import { Button } from "../../components/controls.tsx";
-import { Empty, ErrorNotice, Loading, Notice } from "../../components/feedback.tsx";
+import { Empty, ErrorNotice, Loading, Notice, SeeOverview } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
 import { ApiError, countKeys } from "../../model/api.ts";
 import { openBucket } from "../../model/json-check.ts";
@@ -99,7 +99,7 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
           </Empty>
         )}
         {bucket === "" && hasOpenBucket && (
-          <Notice tone="warning">
+          <Notice tone="info">
             This is the default bucket. Programs that use <code>open</code> keep their keys in the
             bucket <a href={routeHref({ ...route, bucket: openBucket })}>{openBucket}</a>.
           </Notice>
@@ -145,7 +145,7 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
 
 function DegradedNotice() {
   return (
-    <Notice tone="warning">
+    <Notice tone="warning" steps={[<SeeOverview key="overview" />]}>
       <strong>This listing is degraded.</strong> Too few owners of the partition key replied, so
       rows may be missing or out of date.
     </Notice>

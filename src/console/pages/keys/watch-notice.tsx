@@ -1,5 +1,5 @@
 /** Says why the key list or the selected key is not live. */
-import { Notice } from "../../components/feedback.tsx";
+import { Notice, SeeOverview } from "../../components/feedback.tsx";
 import { pollIntervalMs } from "../../model/polling.ts";
 import type { WatchStatus } from "../../model/watch.ts";
 
@@ -12,12 +12,16 @@ export function WatchNotice({ status }: { status: WatchStatus }) {
       </p>
     );
   }
+  const isStale = status.type === "stale";
   return (
-    <Notice tone="warning">
+    <Notice
+      tone="warning"
+      steps={[isStale ? <SeeOverview /> : "Use a token that may read these keys."]}
+    >
       <strong>Recent changes may be missing.</strong>{" "}
-      {status.type === "stale"
+      {isStale
         ? `Too few owners are reachable (${status.code}). Updates resume when they return.`
-        : `The node refused live updates (${status.code}). Use a token that may read these keys.`}
+        : `The node refused live updates (${status.code}).`}
     </Notice>
   );
 }
