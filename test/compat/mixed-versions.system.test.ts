@@ -10,6 +10,11 @@ import { Context, connect, open } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { RespClient } from "../server/redis/resp-client.mjs";
 import { Build } from "./build.mjs";
+import {
+  checkClientCalls,
+  checkHttpRequests,
+  checkPlainTransactionFunction,
+} from "./extended-transactions.mjs";
 import { releasedCheckout, releases, previousVersion as version } from "./released.mjs";
 import { checkTransactionsWork } from "./transactions.mjs";
 import { checkWatchesWork } from "./watches.mjs";
@@ -177,6 +182,38 @@ test("transactions, watches and scripts work beside a node of the previous relea
   await old.close();
   const upgraded = await world.start("scripts-1", { ...settings, listen: old.address });
   await check(protocolVersionMax, [upgraded, current]);
+});
+
+test("logs, ifPresent, and patch or expire in a transaction are refused at every node until the switch", async () => {
+  const settings = { partitions: 4, n: 2 };
+  const old = await startReleased("extended-1", settings);
+  const current = await world.start("extended-2", { ...settings, join: [old.address] });
+  await current.joined;
+  const options = { timeoutMs: 30_000, routing: "any", valueEncoding: "json" };
+  const addresses = [old.address, current.address];
+  // The same clients run before and after the switch, so they must notice it.
+  const clients = await Promise.all(addresses.map((address) => owned(connect(address, options))));
+  const name = "orders";
+  await clients[0].createBucket(name, { consistent: true });
+  const check = async (clusterProtocol, clientCode, httpCodes) => {
+    for (const [index, client] of clients.entries()) {
+      await expect
+        .poll(() => client.admin("status"))
+        .toMatchObject({ clusterProtocol, transfers: 0, missingLinks: [] });
+      const bucket = client.bucket(name);
+      await checkPlainTransactionFunction(bucket);
+      await checkClientCalls(bucket, clientCode);
+      await checkHttpRequests(bucket, { address: addresses[index], name }, httpCodes[index]);
+    }
+  };
+  // The HTTP listener of the previous release does not know these routes and operations.
+  const unknownRequest = expect.stringMatching(/^(ROUTE_UNKNOWN|INVALID_ARGUMENT)$/);
+  const unsupported = "PROTOCOL_UNSUPPORTED";
+  await check(protocolVersionMin, unsupported, [unknownRequest, unsupported]);
+
+  await old.close();
+  await world.start("extended-1", { ...settings, listen: old.address });
+  await check(protocolVersionMax, undefined, []);
 });
 
 test("counters stay exact beside a node of the previous release, and after its upgrade", async () => {
