@@ -58,6 +58,7 @@ import { serveCommand } from "./commands/serve.ts";
 import { statsCommand } from "./commands/stats.ts";
 import { statusCommand } from "./commands/status.ts";
 import { tokenCommand } from "./commands/token.ts";
+import { topCommand } from "./commands/top.ts";
 import { traceCommand } from "./commands/trace.ts";
 import { transfersCommand } from "./commands/transfers.ts";
 import { verifyCommand } from "./commands/verify.ts";
@@ -89,6 +90,7 @@ export const commands: readonly CommandSpec[] = [
   devCommand,
   serveCommand,
   statusCommand,
+  topCommand,
   locateCommand,
   versionsCommand,
   hintsCommand,

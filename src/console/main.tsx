@@ -3,7 +3,14 @@ import { render } from "preact";
 import { useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
 import { Button } from "./components/controls.tsx";
 import { ErrorNotice, Loading, Notice } from "./components/feedback.tsx";
-import { fetchBuckets, type Status, signOut, storedToken, unauthorizedEvent } from "./model/api.ts";
+import {
+  fetchBuckets,
+  fetchTop,
+  type Status,
+  signOut,
+  storedToken,
+  unauthorizedEvent,
+} from "./model/api.ts";
 import { loadCluster, loadHistory, type Polled, usePolling } from "./model/polling.ts";
 import { routeHref, useRoute } from "./model/route.ts";
 import { Buckets } from "./pages/buckets.tsx";
@@ -11,8 +18,15 @@ import { Keys } from "./pages/keys/keys.tsx";
 import { Latency } from "./pages/latency.tsx";
 import { Overview } from "./pages/overview.tsx";
 import { SignIn } from "./pages/sign-in.tsx";
+import { Top } from "./pages/top.tsx";
 
-const tabs = { overview: "Overview", latency: "Latency", buckets: "Buckets", keys: "Keys" };
+const tabs = {
+  overview: "Overview",
+  latency: "Latency",
+  top: "Top",
+  buckets: "Buckets",
+  keys: "Keys",
+};
 
 function App() {
   const route = useRoute();
@@ -23,11 +37,13 @@ function App() {
   const cluster = usePolling(loadCluster, !needsToken);
   const history = usePolling(loadHistory, canPoll);
   const buckets = usePolling(fetchBuckets, canPoll && (tab === "buckets" || tab === "keys"));
+  const top = usePolling(fetchTop, canPoll && tab === "top");
   const status = cluster.data?.status;
   useLayoutEffect(() => window.addEventListener(unauthorizedEvent, () => setNeedsToken(true)), []);
   if (cluster.data && !hasConnected) setHasConnected(true);
   let polled: Polled<unknown> = cluster;
   if (hasConnected && tab === "latency") polled = history;
+  if (hasConnected && tab === "top") polled = top;
   if (hasConnected && tab === "buckets") polled = buckets;
   return (
     <>
@@ -71,6 +87,7 @@ function App() {
         {tab === "latency" && status && history.data && (
           <Latency history={history.data} status={status} />
         )}
+        {tab === "top" && top.data && <Top reply={top.data} />}
         {tab === "buckets" && status && buckets.data && (
           <Buckets list={buckets.data} status={status} />
         )}

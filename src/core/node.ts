@@ -102,6 +102,7 @@ export interface NodeOptions {
   readonly monitor?: ReportDeps["monitor"];
   /** Holds the Redis scripts that peers share. Default: none. */
   readonly scriptCache?: AdminDeps["scriptCache"];
+  readonly keySampler?: AdminDeps["keySampler"];
   /** The URL of the Redis port that `status` reports for this node. Default: none. */
   readonly redisUrl?: ReportDeps["redisUrl"];
   /** Reads a wall clock whose steps must apply before the next tick. Default: the ticks' offset. */
@@ -363,6 +364,8 @@ export class Node implements EffectSink {
       certificateExpiry,
       monitor: options.monitor,
       scriptCache: options.scriptCache,
+      keySampler: options.keySampler,
+      leaderOf: (key) => this.leaderOf(key),
       redisUrl: options.redisUrl,
       clockSkews: () => this.#peers.pings.clockSkew.fromMedian(),
       health: peers.health,

@@ -27,9 +27,10 @@ import type { Store } from "../store/store.ts";
 import type { ProtocolStats } from "./metrics/request-metrics.ts";
 import { sealContext, versionSignerOf, withCountOnly } from "./requests/client-results.ts";
 import type { RequestService } from "./requests/request-service.ts";
+import { sampleCommand } from "./requests/sampled-calls.ts";
 
 export interface DirectReadsDeps {
-  readonly requests: Pick<RequestService, "node" | "isDraining" | "writePage">;
+  readonly requests: Pick<RequestService, "node" | "isDraining" | "writePage" | "keySampler">;
   readonly stats: ProtocolStats;
   readonly core: Pick<Node, "readDirectly" | "planDirectPage">;
   readonly store: DirectStore & Pick<Store, "run">;
@@ -98,6 +99,7 @@ export class DirectReads {
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
     if (this.#isTurnUsedUp) this.#waitingBytes += resultOverheadBytes + bytes;
     stats.get.record("OK", performance.now() - startedAt);
+    requests.keySampler.record(false, key.bucket, key.bytes);
     this.#deps.onGet?.();
     return { result, signVersion: versionSignerOf(requests.node) };
   }
@@ -118,6 +120,7 @@ export class DirectReads {
     const result = command.countOnly ? withCountOnly(page) : page;
     const signVersion = command.wantsContexts ? versionSignerOf(requests.node) : undefined;
     stats.scan.record("OK", performance.now() - startedAt);
+    sampleCommand(requests.keySampler, command, result);
     this.#deps.onPage?.(command);
     return { result, signedContext: undefined, signVersion };
   }

@@ -288,6 +288,7 @@ export class NodeServer implements RunningNode {
       self,
       clock,
       events: deps.events,
+      keySampler: requests.keySampler,
       requestTotals: () => deps.monitor.requestTotals(),
       hasSlowSync: () => deps.monitor.syncs.isSlow,
       backlog: () => ({ hints: this.#core.pendingHintCount, transfers: this.#ring.moves.length }),
@@ -304,6 +305,7 @@ export class NodeServer implements RunningNode {
       transferBytesPerSecond: settings.transferBytesPerSecond,
       certificateExpiry,
       monitor: this.#activity,
+      keySampler: requests.keySampler,
       scriptCache: deps.scriptCache,
       redisUrl: deps.redisUrl,
       wallTime: deps.isInMemory ? clock.wall : undefined,
@@ -452,7 +454,13 @@ export class NodeServer implements RunningNode {
       log,
       request: (command, reply) => this.#deps.requests.submit(command, "a node", reply),
     });
+    const sampleTokenPrefixes = (): void => {
+      const tokens = auth.files.current.tokens?.all ?? [];
+      this.#deps.requests.keySampler.setPrefixes(tokens.flatMap(({ scopes }) => scopes ?? []));
+    };
+    sampleTokenPrefixes();
     auth.files.onChecked((changed) => {
+      if (changed.has("tokens")) sampleTokenPrefixes();
       certificateRecorder.update(this.#ring, auth.nodeCertificate);
       if (changed.has("authority") || changed.has("secrets")) this.#peers.revalidate();
       this.#clients.revalidate(changed.has("authority") ? "ca-changed" : undefined);

@@ -3,6 +3,7 @@
 import type { ActivityReply } from "../../core/admin/activity.ts";
 import type { BucketListing } from "../../core/admin/bucket-listing.ts";
 import type { Status as FullStatus, NodeStatus } from "../../core/admin/status.ts";
+import type { TopReply } from "../../core/admin/top.ts";
 import { ttlMsMax } from "../../core/base/limits.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import type { ValueType } from "../../core/updates/value-type.ts";
@@ -153,6 +154,10 @@ export async function fetchBuckets(): Promise<BucketList> {
 
 export async function fetchActivity(lastMs?: number): Promise<ActivityReply> {
   return (await request(`v1/activity${queryString({ lastMs: `${lastMs ?? ""}` })}`)).json();
+}
+
+export async function fetchTop(): Promise<TopReply> {
+  return (await request("v1/top?limit=10")).json();
 }
 
 export async function listKeys(

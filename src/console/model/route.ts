@@ -24,7 +24,7 @@ export function navigate(route: Route): void {
 
 function parseRoute(hash: string): Route {
   const [, page = "overview", query] =
-    /^#\/(overview|latency|buckets|keys|new)(\?.*)?$/.exec(hash) ?? [];
+    /^#\/(overview|latency|top|buckets|keys|new)(\?.*)?$/.exec(hash) ?? [];
   const get = (name: string) => new URLSearchParams(query).get(name) ?? "";
   return {
     page,

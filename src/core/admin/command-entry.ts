@@ -12,6 +12,7 @@ import type { ScanDeps } from "./scan-buckets.ts";
 import type { StatusDeps } from "./status.ts";
 import { selectMembers } from "./storage.ts";
 import type { ScriptsAnswer, SurveyAnswers, SurveyQuestion } from "./survey-schema.ts";
+import type { TopDeps } from "./top.ts";
 
 export interface AdminCommandEntry<Reply = object> {
   /**
@@ -41,6 +42,7 @@ export interface CommandDeps
     BucketDeps,
     StatusDeps,
     ScanDeps,
+    TopDeps,
     OpenSnapshotDeps {
   shareScripts(request: AdminRequest<ScriptsAnswer>): void;
   /** Sends the question to the live `recipients` (default: all) and passes the answers to `done`. */

@@ -5,6 +5,7 @@
 
 import { failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
+import { topLimitMax } from "../base/limits.ts";
 import { setBucket } from "../ring/bucket-changes.ts";
 import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
 import type { ActivityReply } from "./activity.ts";
@@ -39,6 +40,7 @@ import { buildStatus } from "./status.ts";
 import { selectMembers, storageReply } from "./storage.ts";
 import type { ScriptsAnswer } from "./survey-schema.ts";
 import { parseQuestion, previousStatusOf } from "./survey-schema.ts";
+import { topReply } from "./top.ts";
 
 /** A snapshot delays the writes of all consistent buckets, and a lock has the values of other keys. */
 const snapshotAccess = { role: "read", unscopedAction: "use snapshots" } as const;
@@ -125,6 +127,19 @@ const adminCommands = {
   stats: serverCommand<{ readonly node: NodeId }>({ role: "admin" }),
 
   // Keys.
+  top: {
+    role: "read",
+    run: survey({
+      question: ({ args: { bucket, limit = 100, scopes } }) =>
+        parseQuestion("top", { bucket, limit, scopes }) ??
+        failed(
+          "INVALID_ARGUMENT",
+          `"bucket" must be a bucket's name, and "limit" an integer from 1 to ${topLimitMax}`,
+        ),
+      reply: (answers, { deps, recipients, question }) =>
+        topReply(deps, recipients, answers, question.limit),
+    }),
+  },
   locate: { role: "admin", run: local(locateKey) },
   versions: {
     role: "admin",

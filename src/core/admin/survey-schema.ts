@@ -8,7 +8,7 @@ import type { RepairTotals } from "../anti-entropy/exchange.ts";
 import type { ScrubAction, ScrubReport } from "../base/damage.ts";
 import { healthCauses } from "../base/health.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import { expiresAtMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
+import { expiresAtMax, keyBytesMax, topLimitMax, valueBytesMax } from "../base/limits.ts";
 import type { ResultCallback, ResultOf } from "../commands.ts";
 import type { VoterPosition } from "../consensus/vote.ts";
 import type { Promises } from "../consistent/promises.ts";
@@ -64,6 +64,7 @@ import {
   type VersionsReport,
 } from "./report.ts";
 import type { PreviousStatus } from "./status.ts";
+import { type TopAnswer, type TopQuestion, type TopReport, unknownPrefixAnswer } from "./top.ts";
 
 export interface AnswerDeps extends ReportDeps {
   /**
@@ -83,6 +84,7 @@ export interface AnswerDeps extends ReportDeps {
   runForPeer(command: PassedCommand, reply: ResultCallback): void;
   now(): Millis;
   readonly scriptCache?: ScriptSource | undefined;
+  readonly keySampler?: { report(question: TopQuestion): TopReport | undefined } | undefined;
 }
 
 /** A node's cache of Redis scripts. */
@@ -144,6 +146,7 @@ interface QuestionTypes {
     { readonly buckets: readonly string[] },
   ];
   activity: [ActivityQuestion, ActivityReport];
+  top: [TopQuestion, TopAnswer];
   /** `compact` starts a full compaction before the report. */
   storage: [{ readonly compact: boolean }, StorageReport];
   scripts: [ScriptsQuestion, ScriptsAnswer];
@@ -233,6 +236,24 @@ const isActivitySample = fields({
   requests: recordOf(fields({ errors: isNonNegative, latencies: listOf(isNonNegative) })),
   hints: isNonNegative,
   transfers: isNonNegative,
+});
+
+const isKeyRanking = fields({
+  busiest: listOf(
+    fields({
+      bucket: isString,
+      key: (key) => isString(key) && key.length <= keyBytesMax,
+      calls: isNonNegative,
+      variance: isNonNegative,
+    }),
+  ),
+  omittedCallsMax: isNonNegative,
+});
+
+const isAccessReport = fields({
+  calls: isNonNegative,
+  keys: isKeyRanking,
+  partitionKeys: isKeyRanking,
 });
 
 export const questions: {
@@ -369,6 +390,19 @@ export const questions: {
         fields({ time: isNumber, level: isString, event: isString, message: isString }),
       ),
     }),
+  },
+  top: {
+    isValid: fields({
+      bucket: optional(isBucket),
+      limit: (n) => isNumber(n) && Number.isInteger(n) && n >= 1 && n <= topLimitMax,
+      scopes: optional(listOf(fields({ bucket: isString, prefix: isString }))),
+    }),
+    answer: ({ keySampler }, question, reply) =>
+      reply(keySampler ? (keySampler.report(question) ?? unknownPrefixAnswer) : null),
+    isAnswer: anyOf(
+      fields({ failure: isString }),
+      fields({ durationMs: isNonNegative, reads: isAccessReport, writes: isAccessReport }),
+    ),
   },
   storage: {
     isValid: fields({ compact: isBoolean }),

@@ -40,7 +40,7 @@ function acceptsPartialAnswers(question: SurveyQuestion, answerCount: number): b
   if (question.ask === "buckets") return question.withUsage === true;
   // A script must reach one peer, and an offer has only one recipient.
   if (question.ask === "scripts") return answerCount > 0;
-  return question.ask === "epoch" || question.ask === "snapshot";
+  return question.ask === "top" || question.ask === "epoch" || question.ask === "snapshot";
 }
 
 interface PendingSurvey {

@@ -119,3 +119,6 @@ export const batchReceiptBytesMax = 24 << 10;
 
 /** Limit on the key digests in one message of anti-entropy, from protocol 7. */
 export const digestsPerPageMax = 4_096;
+
+/** The most keys in each list of the `top` command. */
+export const topLimitMax = 1_000;

@@ -87,7 +87,7 @@ function validateSnapshot(plan: SnapshotPlan | undefined, count: number): Failed
   return failed("INVALID_ARGUMENT", 'the snapshot plan is invalid; pass one from "snapshot-open"');
 }
 
-function validateKey(key: Key): Failed | undefined {
+export function validateKey(key: Key): Failed | undefined {
   const { bucket, bytes } = key;
   const { length } = bytes;
   if (length === 0) return failed("KEY_EMPTY", `key must be 1..${keyBytesMax} bytes, got 0`);

@@ -6,6 +6,7 @@
 import { isBucketCreated } from "../../core/admin/buckets.ts";
 import { adminCommandEntry } from "../../core/admin/command-table.ts";
 import { isObject, tryParseJson } from "../../core/admin/handler.ts";
+import { toBinary } from "../../core/base/binary.ts";
 import { callerIdCount } from "../../core/base/caller-counts.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { CallerId } from "../../core/base/ids.ts";
@@ -115,7 +116,7 @@ function authorizeAdminCommand(principal: Principal, command: string): Failed | 
 
 /**
  * Keeps reports within the caller's scopes. Such a caller gets the size of a bucket only if it may
- * read the whole bucket, and no node usage or events. Other commands are unchanged.
+ * read the whole bucket, and no node usage or events. `top` counts only its keys. Other commands are unchanged.
  */
 export function restrictToScopes({ scopes }: Principal, command: Command): Command {
   if (scopes === undefined || command.kind !== "admin") return command;
@@ -129,6 +130,8 @@ export function restrictToScopes({ scopes }: Principal, command: Command): Comma
 function reportLimits(command: string, scopes: readonly Scope[]): object | undefined {
   if (command === "status") return { withUsage: false };
   if (command === "activity") return { withEvents: false };
+  if (command === "top")
+    return { scopes: scopes.map(({ bucket, prefix }) => ({ bucket, prefix: toBinary(prefix) })) };
   if (command !== "bucket-list") return undefined;
   const whole = scopes.filter(({ prefix }) => prefix.length === 0);
   return { only: scopes.map(({ bucket }) => bucket), usageOnly: whole.map(({ bucket }) => bucket) };

@@ -24,7 +24,7 @@ import {
 } from "./key-handlers.ts";
 import { appendBody, appendToLog, readLog } from "./log-handlers.ts";
 import { describeOperation, type Operation, responses } from "./openapi.ts";
-import { parseQuery, type Query } from "./parameters.ts";
+import { listLimitDefault, parseQuery, type Query } from "./parameters.ts";
 import { hasPreconditions } from "./preconditions.ts";
 import { countKeys, deleteRange, listKeys } from "./range-handlers.ts";
 import { jsonResponse } from "./responses.ts";
@@ -317,6 +317,17 @@ const table: readonly ApiRoute[] = [
     responses: responses.activity,
     handle: async ({ operations }, { lastMs }) =>
       jsonResponse(await operations.admin("activity", { lastMs })),
+  },
+  {
+    method: "GET",
+    path: "/v1/top",
+    op: "admin",
+    operationId: "getTop",
+    summary: "Show the busiest keys of the last minute, in all buckets unless one is given",
+    parameters: ["bucket", "limit"],
+    responses: responses.top,
+    handle: async ({ operations }, { bucket, limit = listLimitDefault }) =>
+      jsonResponse(await operations.admin("top", { bucket, limit })),
   },
 ];
 

@@ -116,6 +116,28 @@ const activitySample = object({
   hints: integer,
   transfers: integer,
 });
+const busyKeys = array(
+  object(
+    {
+      bucket: string,
+      calls: integer,
+      margin: { ...integer, description: "The error of calls, with about 95 % confidence." },
+      perSecond: { type: "number" },
+      owners: array(integer),
+    },
+    {
+      key: string,
+      keyBase64: { ...string, description: "Replaces key if that is not UTF-8." },
+      leader: integer,
+    },
+  ),
+);
+const topCalls = object({
+  calls: integer,
+  perSecond: { type: "number" },
+  keys: busyKeys,
+  partitionKeys: busyKeys,
+});
 const clusterEvent = object({ time: integer, level: string, event: string, message: string });
 
 const applied = { type: "string", enum: ["no", "maybe", "yes"] };
@@ -370,6 +392,14 @@ export const responses = {
       nodes: array(
         object({ node: integer, samples: array(activitySample) }, { events: array(clusterEvent) }),
       ),
+    }),
+  },
+  top: {
+    200: json("The output of `kvctl top --json`.", {
+      durationMs: integer,
+      reads: topCalls,
+      writes: topCalls,
+      missing: array(object({ node: integer, message: string })),
     }),
   },
   ring: {

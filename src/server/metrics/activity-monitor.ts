@@ -13,6 +13,7 @@ import {
 import type { Millis, NodeId } from "../../core/base/ids.ts";
 import type { NodeClock } from "../clock.ts";
 import type { RecentEvents } from "../logging/recent-events.ts";
+import type { KeySampler } from "./key-sampler.ts";
 
 /** The requests of each operation since startup. */
 export type RequestTotals = ReadonlyMap<string, RequestSample>;
@@ -21,6 +22,7 @@ interface ActivityMonitorDeps {
   readonly self: NodeId;
   readonly clock: NodeClock;
   readonly events: RecentEvents;
+  readonly keySampler: Pick<KeySampler, "tick">;
   requestTotals(): RequestTotals;
   hasSlowSync(): boolean;
   backlog(): Pick<ActivitySample, "hints" | "transfers">;
@@ -80,6 +82,7 @@ export class ActivityMonitor implements ProcessMonitor {
     this.#totals = totals;
     this.#samples.push({ endedAt, durationMs, requests, ...this.#deps.backlog() });
     if (this.#samples.length > historyMs / sampleIntervalMs) this.#samples.shift();
+    this.#deps.keySampler.tick();
     void this.#readDisk();
   }
 

@@ -28,6 +28,7 @@ import {
   missingScriptOf,
   runKeyCall,
   runKeyCalls,
+  sampleKeyCall,
   type Watch,
 } from "./key-calls.ts";
 import { memoryOf, type TooManyArguments } from "./parser.ts";
@@ -204,6 +205,7 @@ export class Dispatcher {
     if (fence !== undefined && !hasKey(call))
       return fence.then(() => this.#run(call, waitForEarlier));
     if (!("keys" in call)) return this.#runSessionCall(call);
+    sampleKeyCall(this.#session, call);
     const reply = runKeyCall(this.#session, call);
     if (call.command.access !== "script") return reply;
     return reply.then(async (text) => {
@@ -368,6 +370,7 @@ export class Dispatcher {
       const last = calls.findIndex((call, i) => i >= from && isDatabaseCall(call));
       const segment = calls.slice(from, last === -1 ? calls.length : last + 1);
       const keyCalls = segment.filter(hasKey);
+      for (const call of keyCalls) sampleKeyCall(this.#session, call);
       const keyReplies = await runKeyCalls(this.#session, keyCalls, {
         locked,
         earlierReplyBytes: replyBytes,

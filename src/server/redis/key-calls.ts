@@ -115,6 +115,12 @@ export function checkKeyCall(
   return call;
 }
 
+/** Counts each key of the call for the `top` command. */
+export function sampleKeyCall(session: Session, call: KeyCall): void {
+  const isWrite = !isReadOnly(session, call);
+  for (const key of call.keys) session.server.requests.keySampler.record(isWrite, call.bucket, key);
+}
+
 /** Runs a command outside `MULTI`. */
 export async function runKeyCall(session: Session, call: KeyCall): Promise<string> {
   const { bucket, keys, locked } = call;

@@ -49,6 +49,7 @@ import {
 } from "../auth/authorization.ts";
 import type { ContextKeys } from "../auth/context-keys.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
+import { KeySampler } from "../metrics/key-sampler.ts";
 import { scaleToMemory } from "../resource-limits.ts";
 import {
   applyCountsRead,
@@ -67,6 +68,7 @@ import { NodeWrites } from "./node-writes.ts";
 import { OverwriteRetries } from "./overwrite-retries.ts";
 import { databaseBuckets, RedisDatabases } from "./redis-databases.ts";
 import { PauseDetector, sendTime, WriteAgeEstimator } from "./request-age.ts";
+import { sampleCommand } from "./sampled-calls.ts";
 import { scanWithinScope } from "./scoped-scan.ts";
 
 /** The parts of a started node that requests need. */
@@ -136,6 +138,7 @@ export class RequestService {
   readonly #log: Log;
   readonly #logRefusal: (fields: object) => void;
   readonly wallTime: () => Millis;
+  readonly keySampler: KeySampler;
   readonly #pauses = new PauseDetector();
   readonly #writes = new NodeWrites(this);
   /** The commands that the core has not answered yet. */
@@ -154,9 +157,10 @@ export class RequestService {
   #state: "serving" | "draining" | "closed" = "serving";
   #onDrained: (() => void) | undefined;
 
-  constructor(log: Log, wallTime: () => Millis = () => dateNow()) {
+  constructor(log: Log, wallTime: () => Millis = () => dateNow(), keySampler = new KeySampler()) {
     this.#log = log;
     this.wallTime = wallTime;
+    this.keySampler = keySampler;
     this.#logRefusal = throttleLog(
       (fields, suppressed) => log.audit("command.refused", { ...fields, suppressed }),
       refusalLogIntervalMs,
@@ -344,8 +348,11 @@ export class RequestService {
       const id = ++this.#lastRequestId;
       const settle: PageWrite["done"] = (result) => {
         this.release();
-        if ("kind" in result) reject(toError(result));
-        else resolve(result);
+        if ("kind" in result) return reject(toError(result));
+        // The caller sends each key without a result again, as a request.
+        for (let i = 0; i < keys.length; i++)
+          if (result[i] !== undefined) this.keySampler.record(true, bucket, keys[i]!.bytes);
+        resolve(result);
       };
       this.hold();
       this.#directCalls.add(id, settle);
@@ -484,6 +491,7 @@ export class RequestService {
       call && isWrite(command)
         ? fromIdempotentResult(command, given, call, this.node.ring())
         : given;
+    sampleCommand(this.keySampler, command, result);
     if (result.kind === "failed" && result.code === "NOT_READY" && isWrite(command))
       request.writeAges?.recordRefusal(command.operation, performance.now());
     if (hasContext(result) && "key" in command)

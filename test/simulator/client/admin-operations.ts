@@ -163,7 +163,7 @@ export const adminOperations: Record<string, Operation> = {
   },
 
   maintenance: (caller, name) => {
-    const command = caller.pick(["status", "repair", "compact", "hints"])!;
+    const command = caller.pick(["status", "repair", "compact", "hints", "top"])!;
     const attempt = { ...adminAttempt(caller, name), subject: command };
     return caller.model.attempt(attempt, () => caller.client.admin(command));
   },

@@ -287,7 +287,10 @@ export class ClientNetwork {
     const ring = this.cluster.ringOf(host.id);
     const { clusterId } = ring;
     const wallTime = () => incarnation.clock.wall();
-    const requests = this.globals.withGate(gate, () => new RequestService(throwingLog, wallTime));
+    const requests = this.globals.withGate(
+      gate,
+      () => new RequestService(throwingLog, wallTime, incarnation.keySampler),
+    );
     requests.attach({
       id: host.id,
       contextKeys: {

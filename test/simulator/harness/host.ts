@@ -20,6 +20,7 @@ import type { GcTuning } from "../../../src/core/tombstone-gc/collector.ts";
 import { ClusterError } from "../../../src/errors.ts";
 import { NodeClock } from "../../../src/server/clock.ts";
 import type { Driver } from "../../../src/server/driver.ts";
+import { KeySampler } from "../../../src/server/metrics/key-sampler.ts";
 import { ScriptCache } from "../../../src/server/redis/script-cache.ts";
 import { nodeTuning } from "../../../src/server/storage/data-directory.ts";
 import { Healer } from "../../../src/store/healing/healer.ts";
@@ -92,6 +93,7 @@ export interface SimIncarnation {
   /** The clock that timestamps the core's events. */
   readonly clock: NodeClock;
   readonly scriptCache: ScriptCache;
+  readonly keySampler: KeySampler;
   readonly pendingReplies: Map<number, (result: Result) => void>;
   /** Undefined until the node starts. */
   driver?: Driver;
@@ -272,6 +274,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const ring = storedRing ?? deps.ring;
   const { gcTuning, quorumTuning } = deps;
   const scriptCache = new ScriptCache();
+  const keySampler = new KeySampler(() => clock.now(), seededRandom(seed + deps.incarnation));
   const node: Node = new Node({
     self: host.id,
     started,
@@ -282,6 +285,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     gcTuning,
     quorumTuning,
     scriptCache,
+    keySampler,
   });
   const eventLoop = new EventLoop(timeline, deps.cpuMsPerKey, (action) =>
     whenRunning(host, action),
@@ -295,6 +299,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     eventLoop,
     clock,
     scriptCache,
+    keySampler,
     pendingReplies: new Map(),
   };
 }
