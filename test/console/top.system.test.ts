@@ -26,6 +26,12 @@ test.skipIf(shouldSkipBrowserTests())("the Top page lists and links the busiest 
   expect(await page.locator('td[data-label="Share"]').first().textContent()).toBe("67 %");
   await rows.get("later/1");
   await expect.poll(() => linksIn("Reads").allTextContents()).toEqual(["later/1", "later"]);
+  await rows.get("k".repeat(1_000));
+  await linksIn("Reads").getByText("kkkk").first().waitFor();
+  for (const width of [390, 1280]) {
+    await page.setViewportSize({ width, height: 800 });
+    expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(width);
+  }
 
   await nodes[2]!.close();
   await page.getByText("The calls of node 3 are missing").waitFor();

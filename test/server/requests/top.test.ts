@@ -64,6 +64,16 @@ test("a transaction counts each get and write, and an append counts for its log"
   expect([1, 2, 3]).toContain(reply.writes.keys[0]!.leader);
 });
 
+test.each([false, true])(
+  "modify counts a read and a write (consistent: %s)",
+  async (consistent) => {
+    const name = `modified-${consistent}`;
+    if (consistent) await client.createBucket(name, { consistent });
+    await client.bucket(name).modify("k", () => "1");
+    expect(summaryOf(await top({ bucket: name }))).toEqual({ reads: { k: 1 }, writes: { k: 1 } });
+  },
+);
+
 test("a partition key counts the calls of its rows and its row reads", async () => {
   const bucket = client.bucket("chat@rows");
   for (const key of ["a/1", "a/2", "b/1"]) await bucket.set(key, "1");
