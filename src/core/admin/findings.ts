@@ -5,11 +5,11 @@
  */
 
 import type { DamagedTable } from "../base/damage.ts";
+import { needsRelay } from "../base/health.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { certificateWarningMs, skewMsMax } from "../base/limits.ts";
-import { listNodes, count, duration, nounFor, plural } from "../base/quantities.ts";
+import { count, duration, listNodes, nounFor, plural } from "../base/quantities.ts";
 import type { KeyName, UnmergedKey } from "../base/unmerged-keys.ts";
-import { needsRelay } from "../base/health.ts";
 import type { HealthIssue } from "./health-issues.ts";
 import type { NodeStatus, Status } from "./status.ts";
 
@@ -173,13 +173,13 @@ const rules = {
     const absent = idsOf(nodes.filter((node) => node.hints > 0 && isDown(node)));
     const delivery =
       absent.length > 0
-        ? `start or remove ${listNodes(absent)}; delivery is automatic`
+        ? `start or remove ${listNodes(absent)}, and delivery is then automatic`
         : "delivery is automatic; if the number does not fall, repair the nodes that the hints are for";
     const unmerged = `${count(hintsUnmerged)} of them can be delivered only after you overwrite or delete the keys that are too large to merge`;
     return when(hintsPending > 0, {
       severity: "warning",
       message: `${plural(hintsPending, "hint")} pending delivery`,
-      steps: [`${delivery}, and "kvctl hints" lists them`, ...when(hintsUnmerged > 0, unmerged)],
+      steps: [`${delivery}; "kvctl hints" lists the hints`, ...when(hintsUnmerged > 0, unmerged)],
     });
   },
 
@@ -187,7 +187,9 @@ const rules = {
     when(rebuilding > 0, {
       severity: "warning",
       message: `${plural(rebuilding, "replica")} rebuilding${timeLeftMs === null ? "" : `, about ${duration(timeLeftMs)} left`}`,
-      steps: [`keep the other owners running, because it copies their data; ${waitUntilConverged}`],
+      steps: [
+        `keep all nodes running, because a rebuild copies from the other owners; ${waitUntilConverged}`,
+      ],
     }),
 
   removal: ({ removals = [] }) =>
@@ -280,15 +282,15 @@ function lostNodeSteps(status: ReportedStatus, node: NodeStatus): string[] {
     return [
       'if it is lost, cancel its join with "kvctl abort", which also cancels other staged changes and moves',
     ];
+  const acceptLoss = `make sure that it has stopped, and run "kvctl remove ${id} --accept-loss"; data that only it has is lost`;
   const isSoleOwner = status.n === 1 || status.nodes.filter((one) => one.dc === dc).length === 1;
-  if (partitions > 0 && isSoleOwner)
-    return [
-      `if it is lost, make sure that it has stopped, and run "kvctl remove ${id} --accept-loss"; data that only it has is lost`,
-    ];
+  if (partitions > 0 && isSoleOwner) return [`if it is lost, ${acceptLoss}`];
   const remove = `remove it with "kvctl remove ${id}"`;
-  if (state === "leaving") return [`if it is lost, ${remove}`];
+  const replace = `replace it with ${joinCommand(status, address)} (add its other options)`;
   return [
-    `if it is lost, replace it with ${joinCommand(status, address)} and its other settings, or ${remove}`,
+    `if it is lost, ${state === "leaving" ? remove : `${replace}, or ${remove}`}`,
+    // The node may share a partition with a node that is still being removed.
+    ...when(status.removals !== undefined, `if that fails with REMOVAL_UNSAFE, ${acceptLoss}`),
   ];
 }
 
@@ -304,7 +306,7 @@ function underReplicationSteps(status: ReportedStatus): Description["steps"] {
   const absent = idsOf(owners.filter(({ live }) => !live));
   const steps = when(
     absent.length > 0,
-    `recover ${listNodes(absent)} before you stop another node`,
+    `start, replace or remove ${listNodes(absent)} before you stop another node`,
   );
   for (const dc of new Set(owners.map((node) => node.dc))) {
     const missing = n - nodes.filter((node) => node.dc === dc).length;

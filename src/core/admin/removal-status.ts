@@ -41,7 +41,7 @@ export function describeRemovals(
     const message = `node ${node} (${address}) is being removed, with ${plural(partitions, "partition")} left to move`;
     const remedy =
       waitsFor.length > 0
-        ? `the removal waits for ${listNodes(waitsFor)} to be up; if a node is lost for good, run "kvctl remove" for it too`
+        ? `the removal waits for ${listNodes(waitsFor)} to be up; start each such node, or remove it too if it is lost`
         : `if that number stops falling, another owner may have incomplete data, and "kvctl remove ${node} --accept-loss" ends the wait`;
     return { node, address, partitions, waitsFor, message, remedy };
   });

@@ -79,12 +79,19 @@ test.each([
   expect(stepsOf("node-down", changes).match(/"kvctl .*?"/g) ?? []).toEqual(expected);
 });
 
+test("during another removal, a lost node also gets the command that accepts a loss", () => {
+  const removals = [{ waitsFor: [3], message: "removing", remedy: "wait" }];
+  expect(stepsOf("node-down", { ...down, removals })).toMatch(
+    /REMOVAL_UNSAFE.*"kvctl remove 3 --accept-loss"/,
+  );
+});
+
 test("a node that is reached through a relay is not down", () => {
   expect(stepsOf("node-down", withThird({ live: false, health: "partly-connected" }))).toBe("");
 });
 
 test.each([
-  [down, "recover node 3 before you stop another node"],
+  [down, "start, replace or remove node 3 before you stop another node"],
   [
     { nodes: [node(1)] },
     'add 2 nodes with "kvctl serve --data EMPTY_DIR --listen HOST:PORT --join h:1"',
