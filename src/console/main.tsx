@@ -85,7 +85,7 @@ function App() {
           <Overview cluster={cluster.data} history={history.data} initialKey={route} />
         )}
         {tab === "latency" && status && history.data && (
-          <Latency history={history.data} status={status} />
+          <Latency route={route} history={history.data} status={status} />
         )}
         {tab === "top" && top.data && <Top reply={top.data} />}
         {tab === "buckets" && status && buckets.data && (

@@ -192,6 +192,32 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await seeRows("a/b/c", "a/d", "e");
   });
 
+  test("lists folders first, and whole key names beside an open key", async () => {
+    const keys = Array.from({ length: 120 }, (_, i) => `session:${"0".repeat(60)}${100 + i}`);
+    await client.bucket("long").putMany([...keys, "users/1"].map((key) => [key, "value"]));
+    await openKey(keys[0]!, "long");
+    const links = page.locator(".key-list a");
+    await expect.poll(() => links.first().textContent()).toBe("users/");
+    expect(await links.nth(1).evaluate((link) => link.scrollWidth - link.clientWidth)).toBe(0);
+  });
+
+  test("tells a misspelt bucket from an empty one, and shows a default TTL exactly", async () => {
+    await client.createBucket("empty", { ttlMs: 100 * 60_000 });
+    await open("keys?bucket=emtpy");
+    await see('No bucket is named "emtpy".');
+    await open("keys?bucket=empty");
+    await see("This bucket is empty.");
+    await open("buckets");
+    await page.getByRole("row", { name: /^empty .* 100m / }).waitFor();
+  });
+
+  test("keeps the node of the Latency page after a reload", async () => {
+    await open("latency");
+    await field("Nodes").selectOption("2");
+    await page.reload();
+    expect(await field("Nodes").inputValue()).toBe("2");
+  });
+
   test("shows the items of a Redis hash as JSON strings, without Edit", async () => {
     const hash = encodeValue({ type: "hash", items: ["a%20b", "<b>A</b>\n", "id", "\xff"] });
     await client.put("hash", Buffer.from(hash, "latin1"));
@@ -383,6 +409,7 @@ describe.skipIf(shouldSkipBrowserTests())("the web console", () => {
     await edit();
     await see("Saved.");
     const [download] = await Promise.all([page.waitForEvent("download"), click("Download")]);
+    expect(download.suggestedFilename()).toMatch(new RegExp(`^${key}\\.(txt|bin)$`));
     expect(readFileSync(await download.path()).equals(value)).toBe(true);
   });
 

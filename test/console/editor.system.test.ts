@@ -353,6 +353,33 @@ describe.skipIf(shouldSkipBrowserTests())("the console's editor", () => {
     },
   );
 
+  test("keeps the text area in place at a change, and the error and focus at a refusal", async () => {
+    await client.bucket("consistent").set(key, "old");
+    await edit("consistent", "mine");
+    const top = () => page.evaluate("document.querySelector('textarea').offsetTop");
+    const before = await top();
+    await client.bucket("consistent").set(key, "theirs");
+    await field("Current value").waitFor();
+    expect(await top()).toBe(before);
+    await page.getByRole("button", { name: "Save", exact: true }).press("Enter");
+    const alert = page.getByRole("alert").filter({ hasText: "Nothing was written" });
+    const { y, height } = (await alert.boundingBox())!;
+    expect([y >= 0, y + height <= page.viewportSize()!.height]).toEqual([true, true]);
+    expect(await page.locator(":focus").textContent()).toBe("Save");
+  });
+
+  test("goes back to the previous page after the user has once declined to leave", async () => {
+    await client.bucket("ordinary").set(key, "old");
+    await open("buckets");
+    await edit("ordinary", "draft");
+    const url = page.url();
+    await answerDialog(() => page.evaluate("history.back()"), false);
+    await page.waitForFunction((expected) => location.href === expected, url);
+    expect(await draft().inputValue()).toBe("draft");
+    await answerDialog(() => page.evaluate("history.back()"), true);
+    await page.getByRole("heading", { name: "Buckets" }).waitFor();
+  });
+
   test("accepts no input during a save, which the save would discard", async () => {
     await client.bucket("ordinary").set(key, "old");
     await edit("ordinary", "new");

@@ -69,7 +69,7 @@ test("a large folder is skipped, and the keys and folders after it are listed", 
 test("a folder that is not UTF-8 is skipped and opened by its bytes", async () => {
   await write("binary", ["%00", "/a", ...numbered("%FF/é/", 150), "%FF//", "%FF/z", "%FF%FF"]);
   expect(keysOf(await list("binary"))).toEqual(["%00", "/", "%FF/", "%FF%FF"]);
-  expect(keysOf(await list("binary", "%FF/"))).toEqual(["%FF//", "%FF%2Fz", "%FF/é/"]);
+  expect(keysOf(await list("binary", "%FF/"))).toEqual(["%FF//", "%FF/z", "%FF/é/"]);
 });
 
 test("more rows load after a skipped folder, each once", async () => {
@@ -79,6 +79,41 @@ test("more rows load after a skipped folder, each once", async () => {
   await listing.loadMore();
   expect([keysOf(listing), listing.hasMore]).toEqual([["a/", ...numbered("b", 150)], false]);
   expect(keysOf(await list("paged", "", false))).toEqual(numbered("a/", 100));
+});
+
+test("folders are listed although 500 keys precede them, and follow their changes", async () => {
+  await write("hidden", [...numbered("item:", 500), "users/1", "users/2", "v", "w/1"]);
+  const listing = await list("hidden");
+  expect(keysOf(listing)).toEqual([...numbered("item:", 100), "users/", "w/"]);
+  expect([listing.hasMore, listing.mayHaveMoreFolders]).toEqual([true, false]);
+  await client.bucket("hidden").delete("users/1");
+  await client.bucket("hidden").delete("w/1");
+  listing.onChanges([
+    ...["users/1", "w/1"].map((key) => toChange({ type: "delete", key })),
+    toChange({ type: "put", key: "x/1", value: "" }),
+  ]);
+  await listing.loadMore();
+  expect(keysOf(listing)).toEqual([...numbered("item:", 200), "users/", "x/"]);
+});
+
+test("one load searches 10 pages for folders, and the next load continues", async () => {
+  // Each of these folders fills a page.
+  const folders = numbered("f", 14).map((name) => `${name}/`);
+  await write("bounded", [
+    ...numbered("a", 100),
+    ...numbered("b/", 1_000),
+    ...folders.flatMap((name) => numbered(name, 10)),
+  ]);
+  const listing = await list("bounded");
+  expect([keysOf(listing).slice(100), listing.mayHaveMoreFolders]).toEqual([
+    ["b/", ...folders.slice(0, 9)],
+    true,
+  ]);
+  await listing.loadMore();
+  expect([keysOf(listing).slice(100), listing.mayHaveMoreFolders]).toEqual([
+    ["b/", ...folders],
+    false,
+  ]);
 });
 
 test("a folder appears with its first key, and disappears with its last", async () => {
@@ -137,7 +172,7 @@ test("a listing and a count of rows whose owner is down are degraded", async () 
   await (await fixture.connect(node)).bucket("chat@rows").put(`${lost}2`, "hinted");
   const listing = await list("chat@rows", lost);
   expect([keysOf(listing), listing.isDegraded]).toEqual([[`${lost}2`], true]);
-  expect(await Array.fromAsync(countKeys("chat@rows", lost))).toEqual([
+  expect(await Array.fromAsync(countKeys({ bucket: "chat@rows", prefix: lost }))).toEqual([
     { keys: 1, isComplete: true, isDegraded: true },
   ]);
 });

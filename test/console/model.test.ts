@@ -6,7 +6,7 @@ import { formatKey, indentJson, parseHex, parseKey } from "../../src/console/mod
 import { formatCollection } from "../../src/console/model/collection.ts";
 import { createDraft, draftBytes } from "../../src/console/model/draft.ts";
 import { pathOf, relativeName } from "../../src/console/model/folders.ts";
-import { formatNumber } from "../../src/console/model/format.ts";
+import { fileNameOf, formatNumber } from "../../src/console/model/format.ts";
 import { addReply, alignSamples, groupEvents } from "../../src/console/model/history.ts";
 import { escapeText, unescapeText } from "../../src/console/model/invisible.ts";
 import { describeList, describeTotal } from "../../src/console/model/key-count.ts";
@@ -22,6 +22,25 @@ const bytes = fc.oneof(
 
 test("a displayed key parses to the same bytes", async () => {
   await fc.assert(fc.property(bytes, (key) => Buffer.from(key).equals(parseKey(formatKey(key)))));
+});
+
+test.each([
+  ["👩‍👩‍👧:می‌خواهم", "👩‍👩‍👧:می‌خواهم"],
+  ["user:%FF:é", "user:%FF:é"],
+  ["a%00b%C3", "a%00b%C3"],
+  ["%ED%A0%80%C0%AF%F0%9F%98x", "%ED%A0%80%C0%AF%F0%9F%98x"],
+  ["a\u200db é\u200d", "a%E2%80%8Db é%E2%80%8D"],
+])("the key %j is displayed as %j", (key, displayed) => {
+  expect(formatKey(parseKey(key))).toBe(displayed);
+});
+
+test.each([
+  ["user:42", "json", "user_42.json"],
+  ["photos/cat.png", "binary", "photos_cat.png"],
+  ["v1.2", "text", "v1.2.txt"],
+  [`${"x".repeat(100)}end`, "binary", `${"x".repeat(57)}end.bin`],
+])("the key %s of type %s is downloaded as %s", (key, type, name) => {
+  expect(fileNameOf(key, type)).toBe(name);
 });
 
 test("an unedited draft has the same bytes", async () => {

@@ -78,12 +78,21 @@ export interface PageRequest {
   readonly cursor?: string;
   /** Default: 100. */
   readonly limit?: number | undefined;
+  /** Omits each key's type, size and expiry, so that the nodes read no values. */
+  readonly keysOnly?: boolean;
+}
+
+export interface ListScope {
+  readonly bucket: string;
+  readonly prefix: string;
+  /** If a partition has fewer than r reachable owners, list with r = 1 instead of failing. */
+  readonly acceptsOneOwner?: boolean;
 }
 
 interface KeyPage {
   readonly keys: readonly ListedKey[];
   readonly next: string | null;
-  /** True if too few owners of a partition key replied, so that the page may lack rows. */
+  /** True if too few owners replied, so that the page may lack keys. */
   readonly isDegraded: boolean;
 }
 
@@ -161,33 +170,43 @@ export async function fetchTop(): Promise<TopReply> {
 }
 
 export async function listKeys(
-  bucket: string,
-  prefix: string,
-  { gt = "", gte = "", cursor = "", limit }: PageRequest,
+  scope: ListScope,
+  { gt = "", gte = "", cursor = "", limit, keysOnly }: PageRequest,
 ): Promise<KeyPage> {
-  const path = prefixPath(bucket, prefix, {
+  const page = await requestPage(scope, {
     gt: percentEncode(parseKey(gt)),
     gte: percentEncode(parseKey(gte)),
     cursor: encodeURIComponent(cursor),
     limit: `${limit ?? ""}`,
-    details: "true",
+    details: keysOnly ? "" : "true",
   });
-  const page = await requestPage<ListedKey>(path);
-  return { ...page, keys: page.keys.map((one) => ({ ...one, key: formatKey(parseKey(one.key)) })) };
+  const keys = page.keys.map((one) => (typeof one === "string" ? { key: one } : one));
+  return { ...page, keys: keys.map((one) => ({ ...one, key: formatKey(parseKey(one.key)) })) };
 }
 
-async function requestPage<Key>(path: string) {
-  const response = await request(path);
-  const page: { keys: Key[]; next: string | null } = await response.json();
-  return { ...page, isDegraded: response.headers.has("Everwrite-Degraded") };
+async function requestPage(scope: ListScope, parameters: Record<string, string>) {
+  const read = async (r: string) => {
+    const response = await request(prefixPath(scope.bucket, scope.prefix, { ...parameters, r }));
+    const page: { keys: (ListedKey | string)[]; next: string | null } = await response.json();
+    return { ...page, isDegraded: r !== "" || response.headers.has("Everwrite-Degraded") };
+  };
+  return read("").catch((error: unknown) => {
+    if (scope.acceptsOneOwner && allowsLowerQuorum(error)) return read("1");
+    throw error;
+  });
+}
+
+/** Whether a listing failed although each of its partitions has a reachable owner. */
+export function allowsLowerQuorum(error: unknown): boolean {
+  const isUnavailable = error instanceof ApiError && error.code === "QUORUM_UNAVAILABLE";
+  return isUnavailable && error.message.includes("list with r=");
 }
 
 /** Pages through the keys with a prefix, and yields the count so far. */
-export async function* countKeys(bucket: string, prefix: string) {
+export async function* countKeys(scope: ListScope) {
   let [keys, isDegraded] = [0, false];
   for (let cursor: string | null = ""; cursor !== null;) {
-    const path = prefixPath(bucket, prefix, { cursor: encodeURIComponent(cursor), limit: "1000" });
-    const page = await requestPage<string>(path);
+    const page = await requestPage(scope, { cursor: encodeURIComponent(cursor), limit: "1000" });
     isDegraded ||= page.isDegraded;
     keys += page.keys.length;
     cursor = page.next;

@@ -1,11 +1,11 @@
 /** Lossless conversions between bytes and the text that the console displays and edits. */
 import { scanForSyntaxError } from "../../core/base/json-syntax.ts";
-import { decodeText } from "../../core/updates/value-type.ts";
 import { invisibleCharacter } from "./invisible.ts";
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 
 const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 export function encodeText(text: string): Bytes {
   if (!text.isWellFormed()) throw new Error("The text has an unpaired surrogate. Remove it.");
@@ -41,11 +41,35 @@ export function parseKey(text: string): Bytes {
   );
 }
 
-/** The inverse of `parseKey`. Escapes binary keys and characters that would be invisible. */
+/** A joiner between two visible characters that are not ASCII is part of an emoji or of a word. */
+const joinerInWord = String.raw`(?<=[^\p{ASCII}\p{C}\p{Z}])[\u200c\u200d][^\p{ASCII}\p{C}\p{Z}]`;
+const ambiguous = new RegExp(
+  String.raw`%(?=[0-9a-fA-F]{2})|(?!${joinerInWord})\p{C}|[^\S ]|^ | $`,
+  "gu",
+);
+
+/** The inverse of `parseKey`. Escapes invalid UTF-8 and characters that would be invisible. */
 export function formatKey(key: Bytes): string {
-  const ambiguous = /%(?=[0-9a-f]{2})|\p{C}|[^\S ]|^ | $/giu;
-  const text = decodeText(key)?.replace(ambiguous, encodeURIComponent);
-  return text === undefined ? percentEncode(key) : escapeKeyText(text);
+  let [formatted, start] = ["", 0];
+  const formatText = (end: number): string =>
+    escapeKeyText(decoder.decode(key.subarray(start, end)).replace(ambiguous, encodeURIComponent));
+  for (let at = 0; at < key.length;) {
+    const length = characterLengthAt(key, at);
+    if (length === 0) {
+      formatted += formatText(at) + percentEncode(key.subarray(at, at + 1));
+      start = at + 1;
+    }
+    at += length || 1;
+  }
+  return formatted + formatText(key.length);
+}
+
+/** Returns the length of the UTF-8 sequence that starts at an offset, or 0 if it is invalid. */
+function characterLengthAt(bytes: Bytes, at: number): number {
+  if (bytes[at]! < 0x80) return 1;
+  // The first byte has one leading 1 bit for each byte of the sequence.
+  const sequence = bytes.subarray(at, at + Math.clz32(~bytes[at]! << 24));
+  return isSameBytes(encoder.encode(decoder.decode(sequence)), sequence) ? sequence.length : 0;
 }
 
 /** Escapes the invisible characters of a typed key or prefix. It still parses to the same bytes. */

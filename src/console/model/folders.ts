@@ -1,5 +1,5 @@
 /** Groups keys into folders. A folder is a key prefix that ends with "/". */
-import { type Bytes, formatKey, parseKey } from "./bytes.ts";
+import { formatKey, parseKey } from "./bytes.ts";
 
 /** A key with one character per byte. It sorts as the bytes do, and need not be valid UTF-8. */
 export type SortKey = string;
@@ -13,16 +13,9 @@ export function sortKeyOf(key: string): SortKey {
   return String.fromCharCode(...parseKey(key));
 }
 
-function bytesOf(key: SortKey): Bytes {
-  return Uint8Array.from(key, (byte) => byte.charCodeAt(0));
-}
-
-/** Formats each segment separately, so that a binary segment does not escape the others. */
+/** The inverse of `sortKeyOf`. */
 export function formatPath(path: SortKey): string {
-  return path
-    .split("/")
-    .map((segment) => formatKey(bytesOf(segment)))
-    .join("/");
+  return formatKey(Uint8Array.from(path, (byte) => byte.charCodeAt(0)));
 }
 
 /** Returns the key up to its first "/" after the prefix, or undefined if it has none. */

@@ -53,6 +53,17 @@ export function formatDuration(ms: number): string {
   return `${formatNumber(days)} ${nounFor(days, "day")}`;
 }
 
+const extensions: Readonly<Record<string, string>> = { json: "json", text: "txt", integer: "txt" };
+/** File systems allow 255 bytes, and a character takes up to 4. */
+const fileNameCharactersMax = 60;
+
+/** Names the download of a value after the end of its key. Adds an extension if the key has none. */
+export function fileNameOf(key: string, type: ValueType["type"]): string {
+  const safe = key.replace(/[/\\:*?"<>|]/g, "_");
+  const name = [...safe].slice(-fileNameCharactersMax).join("");
+  return /.\.[a-z][a-z\d]{0,4}$/i.test(name) ? name : `${name}.${extensions[type ?? ""] ?? "bin"}`;
+}
+
 export function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

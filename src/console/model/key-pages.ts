@@ -1,14 +1,15 @@
 /** Reads the pages of the key list. With grouping, it keeps only the first key of each folder. */
-import { type ListedKey, listKeys, type PageRequest } from "./api.ts";
+import { type ListedKey, type ListScope, listKeys, type PageRequest } from "./api.ts";
 import { folderEnd, folderOf, formatPath, type SortKey, sortKeyOf } from "./folders.ts";
 import { addPreviews, type PreviewedKey } from "./preview.ts";
 
 /** The page size after a page that one folder filled. The next folder is likely to be large too. */
 const limitAfterLargeFolder = 10;
 
-export interface ListScope {
-  readonly bucket: string;
-  readonly prefix: string;
+/** The page size of a search for folders, which reads no values. */
+const folderSearchLimit = 1000;
+
+export interface ListView extends ListScope {
   readonly isGrouped: boolean;
 }
 
@@ -21,12 +22,12 @@ export interface Page {
 }
 
 export class KeyPages {
-  readonly #scope: ListScope;
+  scope: ListView;
   readonly #prefix: SortKey;
   readonly first: PageRequest;
 
-  constructor(scope: ListScope) {
-    this.#scope = scope;
+  constructor(scope: ListView) {
+    this.scope = scope;
     this.#prefix = sortKeyOf(scope.prefix);
     // Skipping a folder needs key order. Without a bound, a node may fall back to token order.
     this.first = scope.isGrouped ? { gte: "%00" } : {};
@@ -34,26 +35,44 @@ export class KeyPages {
 
   /** Returns the folder that the list shows instead of a key, if any. */
   folderOf(key: SortKey): SortKey | undefined {
-    return this.#scope.isGrouped ? folderOf(key, this.#prefix) : undefined;
+    return this.scope.isGrouped ? folderOf(key, this.#prefix) : undefined;
+  }
+
+  /** Returns the keys with their previews, and the first key of each folder. */
+  async read(request: PageRequest): Promise<Page> {
+    const page = await this.#list(request);
+    const isShown = ({ key }: ListedKey) => !this.#isInFolder(key);
+    return { ...page, keys: await addPreviews(this.scope.bucket, page.keys, isShown) };
+  }
+
+  /** Returns only the first key of each folder. */
+  async readFolders(request: PageRequest): Promise<Page> {
+    const page = await this.#list({
+      ...request,
+      limit: request.limit ?? folderSearchLimit,
+      keysOnly: true,
+    });
+    return { ...page, keys: page.keys.filter(({ key }) => this.#isInFolder(key)) };
+  }
+
+  #isInFolder(key: string): boolean {
+    return this.folderOf(sortKeyOf(key)) !== undefined;
   }
 
   /** If the page ends in a folder, the next one starts after that folder's last key. */
-  async read(request: PageRequest): Promise<Page> {
-    const { bucket, prefix } = this.#scope;
-    const page = await listKeys(bucket, prefix, request);
+  async #list(request: PageRequest): Promise<Page> {
+    const page = await listKeys(this.scope, request);
     const folders = page.keys.map(({ key }) => this.folderOf(sortKeyOf(key)));
-    const kept = page.keys.filter(
+    const keys = page.keys.filter(
       (_, i) => folders[i] === undefined || folders[i] !== folders[i - 1],
     );
-    const isShown = ({ key }: ListedKey) => this.folderOf(sortKeyOf(key)) === undefined;
-    const keys = await addPreviews(bucket, kept, isShown);
     const { isDegraded } = page;
     if (page.next === null) return { keys, next: null, isDegraded };
     const last = folders.at(-1);
     // A cursor is valid only with the bound of its page.
     if (last === undefined)
       return { keys, next: { gte: request.gte, cursor: page.next }, isDegraded };
-    const limit = kept.length === 1 ? limitAfterLargeFolder : undefined;
+    const limit = keys.length === 1 ? limitAfterLargeFolder : undefined;
     return { keys, next: { gte: formatPath(folderEnd(last)), limit }, isDegraded };
   }
 
@@ -62,7 +81,7 @@ export class KeyPages {
     let isDegraded = false;
     for (let cursor: string | null = ""; cursor !== null;) {
       const request: PageRequest = { gt: key, cursor, limit: 1 };
-      const page = await listKeys(this.#scope.bucket, formatPath(folder), request);
+      const page = await listKeys({ ...this.scope, prefix: formatPath(folder) }, request);
       isDegraded ||= page.isDegraded;
       if (page.keys.length > 0) return { keys: page.keys, isDegraded };
       cursor = page.next;

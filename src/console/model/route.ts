@@ -1,4 +1,4 @@
-/** Keeps the page, bucket, prefix, list view and selected key in the URL fragment. */
+/** Keeps the page, bucket, prefix, list view, selected key and node in the URL fragment. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import { escapeKeyText } from "./bytes.ts";
 
@@ -9,6 +9,8 @@ export interface Route {
   readonly key: string;
   /** The key list groups keys into folders unless this is "flat". */
   readonly view: "" | "flat";
+  /** The ID of the node that the Latency page shows. Empty or absent for all nodes. */
+  readonly node?: string;
 }
 
 let hasUnsavedEdits: (() => boolean) | undefined;
@@ -32,6 +34,7 @@ function parseRoute(hash: string): Route {
     prefix: escapeKeyText(get("prefix")),
     key: escapeKeyText(get("key")),
     view: get("view") === "flat" ? "flat" : "",
+    node: /^[1-9]\d*$/.test(get("node")) ? get("node") : "",
   };
 }
 
@@ -48,13 +51,14 @@ export function confirmClosingEditor(): boolean {
 export function useRoute(): Route {
   const [route, setRoute] = useState(() => parseRoute(location.hash));
   useLayoutEffect(() => {
-    window.onhashchange = ({ oldURL }) => {
+    const shownEntry = navigation.currentEntry!.key;
+    window.onhashchange = () => {
       const next = parseRoute(location.hash);
-      const { prefix, view } = route;
-      const closesEditor = routeHref({ ...next, prefix, view }) !== routeHref(route);
-      if (closesEditor && !confirmClosingEditor()) {
-        history.replaceState(null, "", oldURL);
-      } else setRoute(next);
+      const { prefix, view, node = "" } = route;
+      const closesEditor = routeHref({ ...next, prefix, view, node }) !== routeHref(route);
+      // Rewriting the URL instead would overwrite the history entry that Back has just reached.
+      if (closesEditor && !confirmClosingEditor()) navigation.traverseTo(shownEntry);
+      else setRoute(next);
     };
     window.onbeforeunload = (event) => {
       if (hasUnsavedEdits?.()) event.preventDefault();

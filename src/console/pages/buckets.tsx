@@ -2,11 +2,12 @@
 
 import { useState } from "preact/hooks";
 import type { ListedBucket } from "../../core/admin/bucket-listing.ts";
+import { formatTtl } from "../../core/base/quantities.ts";
 import { Field } from "../components/controls.tsx";
 import { Empty, Notice, SeeOverview } from "../components/feedback.tsx";
 import { type Column, Table } from "../components/table.tsx";
 import type { BucketList, Status } from "../model/api.ts";
-import { formatDuration, formatKnown, formatNumber, formatSize } from "../model/format.ts";
+import { formatKnown, formatNumber, formatSize } from "../model/format.ts";
 import { escapeText } from "../model/invisible.ts";
 import { routeHref } from "../model/route.ts";
 
@@ -87,7 +88,7 @@ function columnsOf(status: Status): Column<ListedBucket>[] {
       title: "Type",
       cell: ({ consistent, home }) => (consistent ? `Consistent, home ${home}` : "Ordinary"),
     },
-    { title: "Default TTL", cell: ({ ttlMs }) => (ttlMs === 0 ? "None" : formatDuration(ttlMs)) },
+    { title: "Default TTL", cell: ({ ttlMs }) => (ttlMs === 0 ? "None" : formatTtl(ttlMs)) },
     { title: "Read quorum", cell: quorum("r") },
     { title: "Write quorum", cell: quorum("w") },
   ];

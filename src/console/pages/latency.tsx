@@ -1,6 +1,5 @@
 /** The Latency page: request rate, errors and latency of the cluster or of one node. */
 
-import { useState } from "preact/hooks";
 import { Loading, Notice } from "../components/feedback.tsx";
 import { NodeName } from "../components/node.tsx";
 import { type Column, Table } from "../components/table.tsx";
@@ -8,6 +7,7 @@ import { TrafficCharts } from "../components/traffic-charts.tsx";
 import type { Status } from "../model/api.ts";
 import { formatDuration, formatKnown, formatNumber } from "../model/format.ts";
 import { alignSamples, type History } from "../model/history.ts";
+import { navigate, type Route } from "../model/route.ts";
 import { dataOperations, type Traffic, trafficOf } from "../model/traffic.ts";
 
 const titles = { rate: "Requests/s", errorRate: "Errors/s", p50: "p50 (ms)", p99: "p99 (ms)" };
@@ -18,8 +18,17 @@ const trafficColumns: Column<Traffic>[] = fields.map((field) => ({
   cell: (traffic) => formatKnown(traffic[field], formatNumber),
 }));
 
-export function Latency({ history, status }: { history: History; status: Status }) {
-  const [selected, setSelected] = useState<number>();
+export function Latency({
+  route,
+  history,
+  status,
+}: {
+  route: Route;
+  history: History;
+  status: Status;
+}) {
+  // The URL may name a node that has left.
+  const selected = [...history.samples.keys()].find((id) => `${id}` === route.node);
   const instants = alignSamples(history, selected);
   const nodes = [...history.samples].sort(([a], [b]) => a - b);
   const shown = nodes.flatMap(([id, samples]) => ((selected ?? id) === id ? [samples] : []));
@@ -34,7 +43,8 @@ export function Latency({ history, status }: { history: History; status: Status 
         </div>
         <select
           aria-label="Nodes"
-          onChange={(event) => setSelected(Number(event.currentTarget.value) || undefined)}
+          value={selected ?? ""}
+          onChange={(event) => navigate({ ...route, node: event.currentTarget.value })}
         >
           <option value="">All nodes</option>
           {nodes.map(([id]) => (

@@ -29,6 +29,8 @@ interface EditorProps {
   /** Fields to show above the value. */
   readonly children?: ComponentChildren;
   readonly haveChildrenChanged?: boolean;
+  /** Shown above the buttons. */
+  readonly notice?: ComponentChildren;
   readonly save: Save;
   /** A second button, which saves over a concurrent write. */
   readonly replace?: { readonly label: string; readonly save: Save } | undefined;
@@ -62,13 +64,21 @@ export function Editor(props: EditorProps) {
     return () => setUnsavedEditsCheck(undefined);
   });
 
-  /** Set during a save: the element that had the focus, which it loses when it is disabled. */
-  const [saving, setSaving] = useState<{ readonly focused: Element | null }>();
+  const [isSaving, setIsSaving] = useState(false);
+  /** The element that had the focus before a save, which it loses when it is disabled. */
+  const focused = useRef<Element | null>(null);
+  const buttons = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
-    if (saving === undefined) return undefined;
-    const { focused } = saving;
-    return () => queueMicrotask(() => focused instanceof HTMLElement && focused.focus());
-  }, [saving]);
+    if (error === undefined || isSaving) return;
+    const previous = focused.current;
+    focused.current = null;
+    if (previous instanceof HTMLElement) {
+      const target = previous.isConnected ? previous : buttons.current?.querySelector("button");
+      target?.focus({ preventScroll: true });
+    }
+    // The error is directly above the buttons.
+    buttons.current?.scrollIntoView({ block: "nearest" });
+  }, [error, isSaving]);
 
   const close = (isSaved: boolean) => {
     isClosed.current = true;
@@ -92,6 +102,7 @@ export function Editor(props: EditorProps) {
   };
   const submit = (save: Save) =>
     run(async () => {
+      focused.current = document.activeElement;
       const value = valueToSave(draft);
       const problem = skipsJsonCheck ? undefined : findJsonProblem(props.bucket, original, value);
       if (problem !== undefined) {
@@ -99,15 +110,15 @@ export function Editor(props: EditorProps) {
         throw new Error(`${problem} Nothing was written.`);
       }
       const chosenTtl = ttl();
-      setSaving({ focused: document.activeElement });
-      await save(value, chosenTtl).finally(() => setSaving(undefined));
+      setIsSaving(true);
+      await save(value, chosenTtl).finally(() => setIsSaving(false));
       close(true);
     });
 
   // The form is disabled during a save, because a successful one would discard later input.
   return (
     <Form class="stack" onSubmit={() => submit(props.save)}>
-      <fieldset class="stack" disabled={saving !== undefined}>
+      <fieldset class="stack" disabled={isSaving}>
         {children}
         <div class="value">
           <header class="row spread wrap">
@@ -165,6 +176,7 @@ export function Editor(props: EditorProps) {
           )}
         </div>
       </fieldset>
+      {props.notice}
       <ErrorNotice
         error={error}
         hints={hints}
@@ -180,7 +192,7 @@ export function Editor(props: EditorProps) {
           The application uses another encoding; write these bytes as they are
         </label>
       )}
-      <div class="row wrap">
+      <div class="row wrap" ref={buttons}>
         <button type="submit" class="primary" disabled={isBusy}>
           Save
         </button>

@@ -44,9 +44,8 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
   const { entry, status } = live;
   const lastExpiresAt = useRef<number | undefined>(undefined);
   if (entry?.values.length) lastExpiresAt.current = entry.expiresAt;
-  const change = useMemo(() => {
-    // During a save, the change may be the user's own.
-    if (isSaving || !edited || !entry || isSameValues(edited.entry.values, entry.values)) return;
+  const latestChange = useMemo(() => {
+    if (!edited || !entry || isSameValues(edited.entry.values, entry.values)) return;
     const [original, displayed] = [edited.entry.values, entry.values];
     const [draft, uncertain] = [validValueOf(edited.draft), edited.saver.uncertainDrafts(name)];
     const edit = draft && { original, displayed, uncertain, draft };
@@ -56,6 +55,10 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
       isOwnSave: isOneOf(displayed, uncertain),
     };
   }, [isSaving, edited, entry, resolver, isConsistent]);
+  // During a save, a new change may be the user's own, so the page keeps what it showed before.
+  const shownChange = useRef(latestChange);
+  if (!isSaving) shownChange.current = latestChange;
+  const change = shownChange.current;
   const { run, isBusy, error = live.error } = useAction();
   const heading = useInitialFocus<HTMLHeadingElement>(edited === undefined);
   const count = entry?.values.length ?? 0;
@@ -133,8 +136,27 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
       {!edited && confirmation && <Notice tone="good">{confirmation}</Notice>}
       <ErrorNotice error={error} hints={hints} />
       {!entry && !error && <Loading>Reading the key…</Loading>}
+      {/* What can appear during an edit comes after the editor, so that the text area does not move. */}
+      {edited && (
+        <Editor
+          bucket={name.bucket}
+          original={edited.value}
+          draft={edited.draft}
+          onDraft={(draft) => setEdited((old) => old && { ...old, draft })}
+          save={(value, ttl) => save(edited.saver, edited.entry, value, ttl)}
+          replace={
+            entry && change?.plan && change.plan.kind !== "replace" && !change.isOwnSave
+              ? {
+                  label: replaceLabel(change.isAbsent),
+                  save: (value, ttl) => save(edited.saver, entry, value, ttl),
+                }
+              : undefined
+          }
+          notice={change && <ChangeNotice {...change} />}
+          onClose={closeEditor}
+        />
+      )}
       {entry && <WatchNotice status={status} />}
-      {change && <ChangeNotice {...change} />}
       {entry?.isDegraded && (
         <Notice tone="warning" steps={[<SeeOverview key="overview" />]}>
           This read was degraded and may miss recent writes.
@@ -154,6 +176,7 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
             <ValueView
               key={i}
               title={count > 1 ? `Sibling ${i + 1}` : edited ? "Current value" : "Value"}
+              keyName={name.key}
               value={value}
               note={describeWrite(entry, i)}
             >
@@ -172,24 +195,6 @@ export function KeyDetail({ name, resolver, isConsistent }: KeyDetailProps) {
             </ValueView>
           ))}
         </div>
-      )}
-      {edited && (
-        <Editor
-          bucket={name.bucket}
-          original={edited.value}
-          draft={edited.draft}
-          onDraft={(draft) => setEdited((old) => old && { ...old, draft })}
-          save={(value, ttl) => save(edited.saver, edited.entry, value, ttl)}
-          replace={
-            entry && change?.plan && change.plan.kind !== "replace" && !change.isOwnSave
-              ? {
-                  label: replaceLabel(change.isAbsent),
-                  save: (value, ttl) => save(edited.saver, entry, value, ttl),
-                }
-              : undefined
-          }
-          onClose={closeEditor}
-        />
       )}
     </section>
   );

@@ -4,7 +4,8 @@ import { isRowBucket } from "../../../core/base/rows.ts";
 import { Button } from "../../components/controls.tsx";
 import { Empty, ErrorNotice, Loading, Notice, SeeOverview } from "../../components/feedback.tsx";
 import { useAction } from "../../model/action.ts";
-import { ApiError, countKeys } from "../../model/api.ts";
+import { ApiError, allowsLowerQuorum, countKeys } from "../../model/api.ts";
+import { escapeText } from "../../model/invisible.ts";
 import { openBucket } from "../../model/json-check.ts";
 import { describeList, describeTotal, type Total } from "../../model/key-count.ts";
 import { KeyListing } from "../../model/key-listing.ts";
@@ -19,6 +20,8 @@ interface KeyListProps {
   readonly route: Route;
   /** The approximate number of keys in the whole bucket, if it is known. */
   readonly bucketKeys: number | undefined;
+  /** No bucket has this name. False if that is not known. */
+  readonly isUnknownBucket: boolean;
   /** The cluster has the bucket that `open` uses by default. */
   readonly hasOpenBucket: boolean;
   /** Called after a deletion by prefix, also after one that failed part of the way. */
@@ -44,7 +47,8 @@ const rowHints = {
     'A prefix that includes the "/", such as channel:42/, needs only the owners of its partition key.',
 };
 
-export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyListProps) {
+export function KeyList(props: KeyListProps) {
+  const { route, bucketKeys, isUnknownBucket, hasOpenBucket, onDeleted } = props;
   const { bucket, prefix } = route;
   const [, render] = useReducer<number, void>((count) => count + 1, 0);
   const isGrouped = route.view !== "flat";
@@ -55,7 +59,7 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
   const { run, isBusy, error } = useAction();
   const isMounted = useRef(true);
   const countAll = async () => {
-    for await (const progress of countKeys(bucket, prefix)) {
+    for await (const progress of countKeys(listing.scope)) {
       if (!isMounted.current) return;
       setCounted({ ...progress, revision });
     }
@@ -85,18 +89,26 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
     return () => clearTimeout(timer);
   }, [relistAt, relistCount, status.type]);
 
+  const failure = error ?? listing.error;
+  const errorNotice = (
+    <>
+      <ErrorNotice error={failure} hints={isRowBucket(bucket) ? rowHints : hints} />
+      {allowsLowerQuorum(failure) && (
+        <Button disabled={isBusy} onClick={() => run(() => listing.acceptOneOwner())}>
+          List with r=1
+        </Button>
+      )}
+    </>
+  );
   if (rows.length === 0) {
-    if (listing.error)
-      return <ErrorNotice error={listing.error} hints={isRowBucket(bucket) ? rowHints : hints} />;
+    if (listing.error) return errorNotice;
     if (hasMore) return <Loading>Listing keys…</Loading>;
     return (
       <>
         {isDegraded ? (
           <DegradedNotice />
         ) : (
-          <Empty title="No keys">
-            {prefix ? "No key starts with this prefix." : "This bucket is empty."}
-          </Empty>
+          <NoKeys route={route} isUnknownBucket={isUnknownBucket} />
         )}
         {bucket === "" && hasOpenBucket && (
           <Notice tone="info">
@@ -121,7 +133,10 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
     <>
       {isDegraded && <DegradedNotice />}
       <KeyTable route={route} rows={rows} />
-      <ErrorNotice error={error ?? listing.error} />
+      {listing.mayHaveMoreFolders && (
+        <p class="muted">More folders may follow. Press Load more, or enter a longer prefix.</p>
+      )}
+      {errorNotice}
       <WatchNotice status={status} />
       <footer class="row wrap muted">
         <span class="grow">{describeList(counts)}</span>
@@ -136,18 +151,32 @@ export function KeyList({ route, bucketKeys, hasOpenBucket, onDeleted }: KeyList
           </Button>
         )}
       </footer>
-      {prefix !== "" && (
+      {/* A degraded list would understate what is deleted. */}
+      {prefix !== "" && !isDegraded && (
         <DeletePrefix route={route} total={describeTotal(counts)} onDone={onDeleted} />
       )}
     </>
   );
 }
 
+function NoKeys({ route, isUnknownBucket }: Pick<KeyListProps, "route" | "isUnknownBucket">) {
+  if (!isUnknownBucket) {
+    const reason = route.prefix ? "No key starts with this prefix." : "This bucket is empty.";
+    return <Empty title="No keys">{reason}</Empty>;
+  }
+  return (
+    <Empty title="No such bucket">
+      No bucket is named "{escapeText(route.bucket)}". Check the name on the{" "}
+      <a href="#/buckets">Buckets</a> page, or press New key to start this bucket.
+    </Empty>
+  );
+}
+
 function DegradedNotice() {
   return (
     <Notice tone="warning" steps={[<SeeOverview key="overview" />]}>
-      <strong>This listing is degraded.</strong> Too few owners of the partition key replied, so
-      rows may be missing or out of date.
+      <strong>This listing is degraded.</strong> Too few owners replied, so keys may be missing or
+      out of date. The page lists them again until enough owners reply.
     </Notice>
   );
 }

@@ -1,4 +1,4 @@
-/** The rows of the key list: folders, and keys with their preview, type, size and TTL. */
+/** The rows of the key list: folders first, then keys with their preview, type, size and TTL. */
 import { StoredText } from "../../components/stored-text.tsx";
 import { type Column, Table } from "../../components/table.tsx";
 import { relativeName } from "../../model/folders.ts";
@@ -25,9 +25,10 @@ export function KeyTable({ route, rows }: { route: Route; rows: readonly Row[] }
     },
     { title: "TTL", isNumber: true, cell: (row) => !row.isFolder && formatTimeLeft(row) },
   ];
+  const sorted = rows.toSorted((a, b) => Number(!a.isFolder) - Number(!b.isFolder));
   return (
     <div class="key-list">
-      <Table columns={columns} rows={rows} keyOf={({ key }) => key} />
+      <Table columns={columns} rows={sorted} keyOf={({ key }) => key} />
     </div>
   );
 }

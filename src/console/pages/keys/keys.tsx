@@ -35,6 +35,9 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
   };
   const listed = bucketList?.buckets ?? [];
   const bucketKeys = listed.find(({ name }) => name === bucket)?.keys ?? undefined;
+  // A token that is limited to key prefixes gets no usage, and may not see every bucket.
+  const knowsAllBuckets = bucketList?.complete === true && cluster?.status.usage !== undefined;
+  const isUnknownBucket = knowsAllBuckets && !listed.some(({ name }) => name === bucket);
   const buckets = cluster?.ring.buckets ?? [];
   const settings = buckets.find(({ name }) => name === bucket);
   const isConsistent = settings?.consistency !== undefined;
@@ -73,6 +76,7 @@ export function Keys({ route, cluster, bucketList }: KeysProps) {
             key={listId}
             route={route}
             bucketKeys={bucketKeys}
+            isUnknownBucket={isUnknownBucket}
             hasOpenBucket={hasOpenBucket}
             onDeleted={onDeleted}
           />

@@ -5,23 +5,25 @@ import { useMemo, useState } from "preact/hooks";
 import { plural } from "../../../core/base/quantities.ts";
 import { formatStructured } from "../../../core/base/structured-text.ts";
 import { isPnCounter } from "../../../core/updates/counter.ts";
-import { decodeCollection, decodeText } from "../../../core/updates/value-type.ts";
+import { decodeCollection, decodeText, valueTypeOf } from "../../../core/updates/value-type.ts";
 import { Button, FormatPicker } from "../../components/controls.tsx";
 import { StoredText } from "../../components/stored-text.tsx";
 import { type Bytes, hexDump, indentJson } from "../../model/bytes.ts";
 import { countElements, formatCollection } from "../../model/collection.ts";
-import { formatSize, typeNames } from "../../model/format.ts";
+import { fileNameOf, formatSize, typeNames } from "../../model/format.ts";
 
 /** Longer text is truncated until the user asks for all of it, because its layout is slow. */
 const previewLength = 32_768;
 
 export function ValueView({
   title,
+  keyName,
   value,
   note,
   children,
 }: {
   title: string;
+  keyName: string;
   value: Bytes;
   note: string | undefined;
   children: ComponentChildren;
@@ -63,7 +65,7 @@ export function ValueView({
       </pre>
       <footer class="row wrap">
         {children}
-        <Button onClick={() => download(value)}>Download</Button>
+        <Button onClick={() => download(keyName, value)}>Download</Button>
         {collection && <span class="muted">Change it with Redis commands.</span>}
         {isCounter && (
           <span class="muted">
@@ -81,10 +83,10 @@ export function ValueView({
   );
 }
 
-function download(value: Bytes): void {
+function download(key: string, value: Bytes): void {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([value], { type: "application/octet-stream" }));
-  link.download = "value.bin";
+  link.download = fileNameOf(key, valueTypeOf([value]).type);
   link.click();
   URL.revokeObjectURL(link.href);
 }
