@@ -157,6 +157,38 @@ describe.skipIf(skipNginx)("behind nginx", () => {
       expect(await page.getByText("Refreshing every").count()).toBe(0);
     });
 
+    test("the console saves a key that a proxy would normalize, and loads every page", async () => {
+      const key = "x/../a//b";
+      const page = await openPage(`/db/console/#/new?prefix=${encodeURIComponent(key)}`);
+      const outside: string[] = [];
+      page.on("request", (request) => {
+        if (!request.url().startsWith(`http://${proxy.address}/db/`)) outside.push(request.url());
+      });
+      await page.getByLabel("New value").fill("proxied");
+      await page.getByRole("button", { name: "Save" }).click();
+      await page.locator("pre", { hasText: "proxied" }).waitFor();
+      expect((await client.get(key, { valueEncoding: "utf8" })).value).toBe("proxied");
+      for (const [tab, text] of [
+        ["Overview", "The only node is up"],
+        ["Latency", "By operation"],
+        ["Buckets", "Default bucket"],
+      ]) {
+        await page.getByRole("link", { name: tab, exact: true }).click();
+        await page.getByText(text).waitFor();
+      }
+      expect(outside).toEqual([]);
+    });
+
+    test("the console explains the proxy's 502, and recovers with the node", async () => {
+      const page = await openPage("/db/console/");
+      await page.getByText("The only node is up").waitFor();
+      await node.close();
+      const notice = page.getByText("Check that the node behind the proxy is running.");
+      await notice.waitFor();
+      node = await fixture.start("node", { n: 1, listen: node.address });
+      await notice.waitFor({ state: "detached" });
+    });
+
     test("an EventSource closes on the proxy's 502, and a new one resumes from its cursor", async () => {
       const page = await openPage("/db/console/");
       const url = "/db/v1/watch?prefix=resumed/&valueEncoding=utf8";

@@ -5,6 +5,7 @@ import type { RunningNode } from "../../../src/server/server.ts";
 import { startCluster } from "../cluster-fixture.ts";
 import { scrape } from "../metrics/scrape.ts";
 import { NodeFixture } from "../node-fixture.ts";
+import { fillDisk } from "./full-disk.ts";
 
 let fixture: NodeFixture;
 
@@ -16,16 +17,6 @@ afterEach(async () => {
   vi.restoreAllMocks();
   await fixture.close();
 });
-
-/** Makes writes to files fail with ENOSPC. Returns a function that undoes it. */
-function fillDisk(): () => void {
-  const { writeSync } = fs;
-  const spy = vi.spyOn(fs, "writeSync").mockImplementation((descriptor, ...rest) => {
-    if (descriptor <= 2) return writeSync(descriptor, ...rest);
-    throw Object.assign(new Error("ENOSPC: no space left on device"), { code: "ENOSPC" });
-  });
-  return () => spy.mockRestore();
-}
 
 const refused = { code: "DISK_FULL", applied: "no" };
 
