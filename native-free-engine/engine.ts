@@ -44,6 +44,7 @@ import { type KeyEncoding, type ValueCodec, viewCodec } from "./base/value-encod
 import { garbageBytes } from "./blob/usage.ts";
 import { createCheckpoint } from "./checkpoint.ts";
 import { type EngineComponents, flushMemtables } from "./components.ts";
+import type { DiskSpace } from "./env/disk-space.ts";
 import { argumentError, EngineError, wrapSystemError } from "./errors.ts";
 import { toScanBounds } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
@@ -84,7 +85,14 @@ import {
   toDeleteOperations,
   toPutOperations,
 } from "./write/bulk.ts";
-import { spaceCheck, spaceReclamation, spaceShortage, usableSpace } from "./write/space-check.ts";
+import {
+  lastSpace,
+  lowSpaceReclamation,
+  spaceCheck,
+  spaceReclamation,
+  spaceShortage,
+  usableSpace,
+} from "./write/space-check.ts";
 import { type HasStallQueue, type StallQueue, stallQueue } from "./write/stall-queue.ts";
 import { type HasSyncTimes, type SyncTimes, syncTimes } from "./write/sync-latency.ts";
 import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
@@ -138,6 +146,14 @@ export class LsmEngine
 
   [usableSpace](): Promise<number> {
     return this.#components.diskSpace.compactionBytesAvailable(false);
+  }
+
+  [lastSpace](): DiskSpace | undefined {
+    return this.#components.diskSpace.space;
+  }
+
+  [lowSpaceReclamation](): void {
+    this.#components.reclaimer.reclaimIfLow();
   }
 
   [spaceCheck](): void {

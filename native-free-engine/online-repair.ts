@@ -15,8 +15,10 @@ export {
 } from "./repair/table-repair.ts";
 export {
   checkSpaceForPut,
+  diskSpaceOf,
   lacksSpaceForPut,
   measureUsableSpace,
+  reclaimIfLow,
   reclaimSpace,
 } from "./write/space-check.ts";
 export { stallQueueOf } from "./write/stall-queue.ts";

@@ -68,6 +68,8 @@ export const advice: Readonly<Record<string, string>> = {
     'see "kvctl ring force"',
   READ_TIMEOUT: 'retry, or start the nodes that "kvctl status" shows as down',
   IDEMPOTENCY_KEY_REUSED: "nothing was written; send a new key with each new request",
+  INSUFFICIENT_SPACE:
+    'nothing was changed; to preview a change together with a join, pass --stage to both and run "kvctl plan"',
   REMOVAL_UNSAFE:
     'nothing was changed; "kvctl status" shows unfinished removals, and "kvctl remove --accept-loss" gives up the data of a stopped node',
   RESULT_TOO_LARGE: "the write was applied; do not repeat it, but read its keys",

@@ -3,7 +3,7 @@
 import { count, unitMs } from "../../src/core/base/quantities.ts";
 import { CommandError, usageError } from "./exit.ts";
 
-export { count, duration, formatTtl, plural } from "../../src/core/base/quantities.ts";
+export { count, duration, formatTtl, plural, size } from "../../src/core/base/quantities.ts";
 
 /** Parses a TTL such as "90s", "1.5h" or "7d" to whole milliseconds. The unit is required. */
 export function parseDuration(text: string): number {
@@ -39,18 +39,6 @@ export function parseByteRate(text: string): number {
   if (Number.isSafeInteger(bytes)) return bytes;
   const hint = "give bytes per second, such as 500KiB, 50MB or 1GiB, or 0 for no limit";
   throw usageError(`invalid --rate: ${JSON.stringify(text)}`, hint);
-}
-
-/** Formats bytes in binary units: "0 B", "4.0 KiB", "16.2 MiB". */
-export function size(bytes: number): string {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
-  let unit = 0;
-  let value = bytes;
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024;
-    unit += 1;
-  }
-  return `${unit === 0 ? value : value.toFixed(value < 100 ? 1 : 0)} ${units[unit]}`;
 }
 
 /** Formats a rate per second with at most three significant digits. */

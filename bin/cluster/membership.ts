@@ -8,6 +8,7 @@ import { exitCodes } from "../cli/exit.ts";
 import { formatTable } from "../cli/table.ts";
 import { plural, size } from "../cli/units.ts";
 import { type AdminReply, sendAdminRequest, withClient } from "./connection.ts";
+import { formatKnown } from "./usage-text.ts";
 
 type MembershipChangeReply = AdminReply<MembershipCommand["name"]>;
 type NodeChange = "leave" | "remove" | "weight";
@@ -105,7 +106,7 @@ function stagedText({ staged }: MembershipChangeReply): string {
   return `staged${others}; review with "kvctl plan", then run "kvctl commit"\n`;
 }
 
-/** Formats a plan: the changes, the required transfers and the resulting ownership. */
+/** Formats a plan: the changes, the required transfers, and the resulting ownership and disk use. */
 export function planText(plan: Plan): string {
   const { id, epoch, changes, moves, copies, copiesMin, bytes, balance, warnings } = plan;
   const addresses = new Map(balance.map(({ node, address }) => [node, address]));
@@ -136,6 +137,10 @@ export function planText(plan: Plan): string {
     owns: (row) => row.before,
     "will own": (row) => row.after,
     change: (row) => formatSigned(row.after - row.before),
+    "on disk": (row) => formatKnown(row.diskBytes, size),
+    "will use": (row) => formatKnown(row.diskBytesAfter, size),
+    "will be free": (row) =>
+      formatKnown(row.diskFreeBytesAfter, (free) => (free < 0 ? `-${size(-free)}` : size(free))),
   });
   const warningText = warnings.map((warning) => `! ${warning}\n`).join("");
   return [`plan ${id} at epoch ${epoch}`, ...lines, moved, table + warningText].join("\n");

@@ -54,6 +54,7 @@ async function watchTransfers(invocation: Invocation, client: Client): Promise<v
   const { output } = invocation;
   const progress = createProgress(output);
   let total = 0;
+  const shownPauses = new Set<string>();
   try {
     for (let polls = 1; !output.isClosed; polls++) {
       const reply = await sendAdminRequest(invocation, client, "transfers");
@@ -62,10 +63,16 @@ async function watchTransfers(invocation: Invocation, client: Client): Promise<v
       if (output.json || total === 0 || left === 0)
         await output.result(reply, transfersText(reply));
       if (left === 0) return;
+      const pauses = pauseLines(reply);
+      for (const pause of pauses) {
+        // The first poll has printed its pauses with the table.
+        if (!output.json && total > 0 && !shownPauses.has(pause)) output.note(`! ${pause}`);
+        shownPauses.add(pause);
+      }
       total = Math.max(total, left);
       const bar = progressBar(1 - left / total, 20);
       const eta = reply.timeLeftMs ? `, about ${duration(reply.timeLeftMs)} left` : "";
-      const line = `${bar} ${total - left} of ${total} partitions transferred${eta}`;
+      const line = `${bar} ${total - left} of ${total} partitions transferred${pauses.length > 0 ? ", paused" : eta}`;
       progress.update(() => line);
       if (!output.canRedraw && !output.json && polls % pollsPerNote === 0) output.note(line);
       await setTimeout(pollIntervalMs);
@@ -83,7 +90,13 @@ function transfersText(reply: AdminReply<"transfers">): string {
     ([rate, nodes]) =>
       `rate limit: ${size(rate)}/s on ${nodes.length === 1 ? "node" : "nodes"} ${nodes.join(", ")}\n`,
   );
-  return progressText(reply) + limits.join("");
+  return [progressText(reply), ...pauseLines(reply).map((line) => `! ${line}\n`), ...limits].join(
+    "",
+  );
+}
+
+function pauseLines({ pauses = [] }: AdminReply<"transfers">): string[] {
+  return pauses.map(({ message, remedy }) => `${message}; ${remedy}`);
 }
 
 function progressText({ moves, timeLeftMs, transfers: all }: AdminReply<"transfers">): string {
@@ -92,7 +105,8 @@ function progressText({ moves, timeLeftMs, transfers: all }: AdminReply<"transfe
   const inPhase = (wanted: (typeof all)[number]["phase"]) =>
     all.filter(({ phase }) => phase === wanted);
   const active = [...inPhase("streaming"), ...inPhase("verifying")];
-  const waiting = all.length - active.length;
+  const paused = inPhase("paused").length;
+  const waiting = all.length - active.length - paused;
   const rows = active.slice(0, displayedTransfersMax);
   const table = formatTable(rows, {
     partition: (row) => row.partition,
@@ -108,7 +122,7 @@ function progressText({ moves, timeLeftMs, transfers: all }: AdminReply<"transfe
   const bytes = all.reduce((sum, { bytesDone }) => sum + bytesDone, 0);
   const left = timeLeftMs === null ? "" : `, about ${duration(timeLeftMs)} left`;
   const head =
-    `${plural(all.length, "transfer")}, ${count(waiting)} queued; ` +
+    `${plural(all.length, "transfer")}, ${count(waiting)} queued${paused > 0 ? `, ${count(paused)} paused` : ""}; ` +
     `${size(bytes)} transferred${left}\n`;
   const tail = more > 0 ? `… and ${count(more)} more\n` : "";
   return `${head}${rows.length === 0 ? "" : table}${tail}`;

@@ -11,7 +11,7 @@
  * A background timer runs two kinds of check:
  * - An expiry check examines only the tables with expired entries. It keeps up with TTL streams.
  * - A full check examines the memtable and all tables, including entries shadowed by newer ones.
- *   While puts are rejected, every check is a full one.
+ *   While puts are rejected, every check is a full one. `reclaimIfLow` asks for one such check.
  *
  * A compaction that drops a blob reference leaves the value as garbage in its blob file. That amount
  * is known exactly, and every check then collects the blob files that have enough of it.
@@ -94,6 +94,9 @@ export class SpaceReclaimer {
   #cancelTimer: (() => void) | undefined;
   #runningCheck: Promise<void> | undefined;
   #isStopped = false;
+  /** The state of the check that `reclaimIfLow` asked for. */
+  #isLowSpaceCheckDue = false;
+  #isLowSpaceCheckRunning = false;
   #lastFullCheckMs = 0;
   #fullChecksPausedUntilMs = 0;
   #lastCheckSequence = 0;
@@ -163,6 +166,11 @@ export class SpaceReclaimer {
     return this.#runningCheck;
   }
 
+  /** If space is low, the next check frees all garbage, although puts may still be accepted. */
+  reclaimIfLow(): void {
+    this.#isLowSpaceCheckDue = true;
+  }
+
   /** Starts at another table in each run, and ends with the first step that finds no garbage. */
   async #reclaimInSteps(): Promise<void> {
     const { tree, clock, settings } = this.#deps;
@@ -199,9 +207,16 @@ export class SpaceReclaimer {
     return { version: tree.tableSet.version, load, memtableBytes: settings.memtableBytes };
   }
 
-  /** Work that only a full disk justifies ends once puts are accepted again. */
+  /** Work that only a lack of space justifies ends once there is space again. */
   #shouldContinue(load: Load): boolean {
-    return this.isActive && (load !== "disk-full" || this.#deps.diskSpace.rejectsPuts);
+    return this.isActive && (load !== "disk-full" || this.#lacksSpace);
+  }
+
+  get #lacksSpace(): boolean {
+    const { diskSpace } = this.#deps;
+    return (
+      diskSpace.rejectsPuts || (this.#isLowSpaceCheckRunning && diskSpace.space?.isLow === true)
+    );
   }
 
   #collect(files: readonly BlobFileUsage[], load: Load): Promise<void> {
@@ -232,18 +247,22 @@ export class SpaceReclaimer {
   }
 
   async #check(isForced = false): Promise<void> {
-    const { tree, settings, errors, diskSpace } = this.#deps;
+    const { tree, settings, errors } = this.#deps;
+    this.#isLowSpaceCheckRunning = this.#isLowSpaceCheckDue;
+    this.#isLowSpaceCheckDue = false;
+    const lacksSpace = this.#lacksSpace;
     const writtenBytes = tree.sequence - this.#lastCheckSequence;
     this.#lastCheckSequence = tree.sequence;
     // On a full disk, heavy writes are deletes, and no later flush may come.
-    const isBusy =
-      !diskSpace.rejectsPuts && writtenBytes > busyMemtableFraction * settings.memtableBytes;
+    const isBusy = !lacksSpace && writtenBytes > busyMemtableFraction * settings.memtableBytes;
     const isFull = this.#startFullCheckIfDue(isBusy) || isForced;
+    // A pause between full checks only postpones the check for low space.
+    this.#isLowSpaceCheckDue = this.#isLowSpaceCheckRunning && lacksSpace && !isFull;
     const isQuiet =
       isFull &&
       tree.sequence - this.#lastFullCheckSequence < idleWrittenBytesMax(this.#garbageState("idle"));
     if (isFull) this.#lastFullCheckSequence = tree.sequence;
-    const lightLoad = diskSpace.rejectsPuts ? "disk-full" : isQuiet ? "idle" : "normal";
+    const lightLoad = lacksSpace ? "disk-full" : isQuiet ? "idle" : "normal";
     const load = isBusy ? "busy" : lightLoad;
     try {
       if (errors.backoffLeftMs("table-garbage") === 0) await this.#checkTables(load, isFull);
@@ -299,8 +318,8 @@ export class SpaceReclaimer {
   }
 
   #startFullCheckIfDue(isBusy: boolean): boolean {
-    const { clock, diskSpace } = this.#deps;
-    const lightIntervalMs = diskSpace.rejectsPuts ? 0 : fullCheckIntervalMs;
+    const { clock } = this.#deps;
+    const lightIntervalMs = this.#lacksSpace ? 0 : fullCheckIntervalMs;
     const intervalMs = isBusy ? busyFullCheckIntervalMs : lightIntervalMs;
     const elapsedMs = clock.elapsed();
     if (elapsedMs < this.#fullChecksPausedUntilMs) return false;
@@ -318,9 +337,7 @@ export class SpaceReclaimer {
     this.#fullCheckCount += 1;
     const isLazy =
       settings.tuning.opensLazily && tree.sequence - this.#openedSequence < lazyWrittenBytesMax;
-    return isLazy && !this.#deps.diskSpace.rejectsPuts
-      ? this.#fullCheckCount
-      : Number.POSITIVE_INFINITY;
+    return isLazy && !this.#lacksSpace ? this.#fullCheckCount : Number.POSITIVE_INFINITY;
   }
 
   /** Only a full check examines the memtable, and looks for newer versions of the sampled keys. */

@@ -18,6 +18,17 @@ const outOfSpacePauseMs = 1_000;
 /** Fraction of the reserved disk space that compactions never use, so that flushes can run. */
 const minimumReserveFraction = 1 / 8;
 
+/** Spare space below this fraction of the reserve is low. By default, the largest record fits in it. */
+const lowSpareFraction = 1 / 4;
+
+export interface DiskSpace {
+  readonly freeBytes: number;
+  /** The free bytes above the level at which puts resume. Negative below that level. */
+  readonly spareBytes: number;
+  /** True if little or no spare space is left. */
+  readonly isLow: boolean;
+}
+
 interface DiskSpaceDeps {
   readonly disk: Disk;
   readonly directory: string;
@@ -40,6 +51,7 @@ export class DiskSpaceMonitor {
   #loanCount = 0;
   /** The last measurement. During a loan, `freeBytes` includes the space that the borrower holds. */
   #last = { freeBytes: 0, writtenBytes: 0 };
+  #isMeasured = false;
   #pendingRefresh: Promise<void> | undefined;
   #refreshedAt = Number.NEGATIVE_INFINITY;
   #cancelRecheck: (() => void) | undefined;
@@ -91,6 +103,21 @@ export class DiskSpaceMonitor {
   }
 
   /**
+   * The last measurement, less the bytes written since. Undefined if free space cannot be measured.
+   * Starts a new check if the last one is too old, but does not wait for it.
+   */
+  get space(): DiskSpace | undefined {
+    this.#refreshIfStale();
+    if (!this.#isMeasured) return undefined;
+    const { reserveBytes, resumeRatio, writtenBytes } = this.#deps;
+    const freeBytes = Math.max(0, this.#last.freeBytes - writtenBytes() + this.#last.writtenBytes);
+    // An exceeded quota rejects puts although the file system has free space.
+    const spareBytesMax = this.rejectsPuts ? 0 : Number.POSITIVE_INFINITY;
+    const spareBytes = Math.min(spareBytesMax, freeBytes - resumeRatio * reserveBytes);
+    return { freeBytes, spareBytes, isLow: spareBytes <= lowSpareFraction * reserveBytes };
+  }
+
+  /**
    * Called after each WAL write. Checks free space again if the last check is too old. Checks must
    * be frequent, because compactions and other programs also use space, and flushes need the
    * reserve. `budget.startedAt` approximates the current time and saves a clock read.
@@ -116,6 +143,7 @@ export class DiskSpaceMonitor {
       const unlent = this.#last.freeBytes - (writtenBytes - this.#last.writtenBytes);
       const credited = this.#loanCount > 0 ? Math.max(free, unlent) : free;
       this.#last = { freeBytes: credited, writtenBytes };
+      this.#isMeasured = Number.isFinite(credited);
       const hasSpace =
         this.#diskFullError === undefined
           ? credited >= reserveBytes && free >= reserveBytes / 2
@@ -127,6 +155,7 @@ export class DiskSpaceMonitor {
       this.#rejectsDeletes =
         free < reserveBytes * (mayDeleteOnLoan ? minimumReserveFraction / 2 : 1 / 2);
     } catch {
+      this.#isMeasured = false;
       this.#diskFullError = this.isRecoveryPending ? this.#createDiskFullError(0) : undefined;
       this.#rejectsDeletes = false;
     } finally {

@@ -5,6 +5,7 @@
 
 import type { DamagedTable, ScrubAction, ScrubReport } from "./base/damage.ts";
 import type { DiscardedValues } from "./base/discarded-values.ts";
+import type { DiskSpace } from "./base/disk-space.ts";
 import type { Failed, Failure } from "./base/failure.ts";
 import type { HealthCause } from "./base/health.ts";
 import type {
@@ -192,6 +193,8 @@ export type StoreWork =
       readonly round: number;
       /** Set if the entries are a sorted key range that this node mostly lacks, which saves reads. */
       readonly isRange?: true;
+      /** If the disk has less spare space than this, nothing is merged. Outcome: `no-spare-space`. */
+      readonly spareBytesMin?: number;
     } & MergeRules)
   /** Like `merge`, but each write has its own GC round and result. Outcome: `replicated`. */
   | ({
@@ -520,12 +523,15 @@ export type StoreOutcome =
       readonly kind: "measured";
       readonly bytes: number;
       readonly diskFull: boolean;
+      /** Absent if the free space cannot be measured. */
+      readonly space?: DiskSpace | undefined;
       readonly damagedTables?: readonly DamagedTable[] | undefined;
       /** The keys whose records are too large to take a peer's versions. */
       readonly unmergedKeys?: readonly Key[];
     }
   /** `rounds` has the tombstone GC round of each partition. */
   | { readonly kind: "snapshot"; readonly rounds: readonly number[] }
+  | { readonly kind: "no-spare-space" }
   | { readonly kind: "reserved"; readonly buckets: readonly string[] }
   | { readonly kind: "value-search"; readonly hasValue: boolean }
   | { readonly kind: "discarded"; readonly report: DiscardedValues; readonly exportError?: string }

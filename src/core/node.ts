@@ -456,7 +456,8 @@ export class Node implements EffectSink {
 
   healthIssues(hasSlowSync: boolean): HealthIssue[] {
     const view = { ring: () => this.#ring, health: this.health, peers: this.#peers };
-    return knownIssues(view, hasSlowSync);
+    const hasPausedTransfers = this.#rebalancer.transfers.isPaused;
+    return knownIssues(view, { hasSlowSync, hasPausedTransfers });
   }
 
   /** How often results have waited for the replica on `node`. */

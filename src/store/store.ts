@@ -11,7 +11,11 @@ import { changeLogBytesDefault } from "../../native-free-engine/base/change-log.
 import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
 import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
-import { lacksSpaceForPut } from "../../native-free-engine/online-repair.ts";
+import {
+  diskSpaceOf,
+  lacksSpaceForPut,
+  reclaimIfLow,
+} from "../../native-free-engine/online-repair.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../core/base/damage.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
@@ -384,7 +388,11 @@ export class Store {
         this.#writer.writeBatch(work, done);
         return;
       case "merge":
-        this.#writer.merge(work, done);
+        if (this.#hasSpareSpace(work)) this.#writer.merge(work, done);
+        else {
+          reclaimIfLow(this.#context.engine);
+          this.#outcomes.deliver(done, { kind: "no-spare-space" });
+        }
         return;
       case "replicate":
         this.#context.horizons.advance();
@@ -552,6 +560,12 @@ export class Store {
     return { kind: "reserved", buckets: await findReservedBuckets(this.#context, work) };
   }
 
+  #hasSpareSpace({ spareBytesMin }: StoreWorkOf<"merge">): boolean {
+    if (spareBytesMin === undefined) return true;
+    const space = diskSpaceOf(this.#context.engine);
+    return space === undefined || space.spareBytes >= spareBytesMin;
+  }
+
   #measureSize(): StoreOutcome {
     const stats = this.#context.engine.stats();
     const damagedTables = this.#healing?.damagedTables();
@@ -559,6 +573,7 @@ export class Store {
       kind: "measured",
       bytes: storeBytesOf(stats),
       diskFull: stats.diskFull,
+      space: diskSpaceOf(this.#context.engine),
       damagedTables,
       unmergedKeys: this.#records.unmerged.keys,
     };
@@ -639,6 +654,7 @@ export class Store {
       }
     } finally {
       this.#droppingPartitions.delete(partition);
+      reclaimIfLow(this.#context.engine);
     }
     this.#context.dotAllocator.renewActor(partition, []);
     return { kind: "durable" };

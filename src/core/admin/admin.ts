@@ -246,9 +246,7 @@ export class Admin {
         const { peers } = this.#deps;
         const isLive = (node: NodeId): boolean => peers.isUp(node);
         const diagnosis = diagnoseQuorumLoss({ state: this.#deps.ring().state, reports, isLive });
-        const faults = knownIssues(this.#deps, false).filter(
-          ({ severity }) => severity === "fault",
-        );
+        const faults = knownIssues(this.#deps).filter(({ severity }) => severity === "fault");
         done(
           [...faults.map(({ message }) => message), diagnosis ?? []].flat().join("; ") || undefined,
         );

@@ -10,8 +10,8 @@ import { currentMemberIds } from "../ring/ring-state.ts";
 /** A condition of a running node that an operator should know of. */
 export interface HealthIssue {
   readonly node: NodeId;
-  /** `slow-sync` and `send-queue` are absolute limits, which can apply to all nodes at once. */
-  readonly cause: HealthCause | "slow-sync" | "send-queue";
+  /** The last three causes are absolute limits, which can apply to all nodes at once. */
+  readonly cause: HealthCause | "slow-sync" | "send-queue" | "transfers-paused";
   /** A `fault` lasts until the node is repaired. `info` needs no action. */
   readonly severity: "fault" | "warning" | "info";
   /** The other ends of the affected links. */
@@ -26,7 +26,11 @@ export interface NodeHealth {
   readonly unreachable?: readonly NodeId[];
   readonly congested?: readonly NodeId[];
   readonly hasSlowSync?: boolean;
+  readonly hasPausedTransfers?: boolean;
 }
+
+/** The conditions of a node that are not measured by its view of the peers. */
+type LocalConditions = Pick<NodeHealth, "hasSlowSync" | "hasPausedTransfers">;
 
 type Description = readonly [severity: HealthIssue["severity"], problem: string, remedy: string];
 
@@ -52,6 +56,11 @@ const descriptions: Readonly<Record<HealthIssue["cause"], Description>> = {
   "poorly-connected": ["warning", "reaches too few peers", "check its firewall and routes"],
   "send-queue": ["warning", "has long send queues to", "lower the write rate, or add bandwidth"],
   "slow-sync": ["warning", "took over 1 s for an fsync", checkDisk],
+  "transfers-paused": [
+    "warning",
+    "has paused its incoming transfers to keep disk space for writes",
+    'free space on it or add a node, and they resume; or cancel a join, leave or weight change with "kvctl abort"',
+  ],
   recovering: ["info", "is recovering from a fault", "wait; it leads again after its hold-down"],
 };
 
@@ -61,15 +70,15 @@ export function severityOf(cause: HealthCause): HealthIssue["severity"] {
   return descriptions[cause][0];
 }
 
-export function ownHealth(self: NodeId, view: HealthView, hasSlowSync: boolean): NodeHealth {
+export function ownHealth(self: NodeId, view: HealthView, local: LocalConditions): NodeHealth {
   const cause = view.causeOf(self);
   // While a peer starts, it is briefly reachable only through a relay. That is no verdict yet.
   const unreachable = cause === undefined ? [] : view.unreachablePeers();
-  return { cause, unreachable, congested: view.congestedPeers(), hasSlowSync };
+  return { cause, unreachable, congested: view.congestedPeers(), ...local };
 }
 
 export function issuesOf(node: NodeId, health: NodeHealth): HealthIssue[] {
-  const { cause, unreachable = [], congested = [], hasSlowSync } = health;
+  const { cause, unreachable = [], congested = [], hasSlowSync, hasPausedTransfers } = health;
   const issues: HealthIssue[] = [];
   const add = (found: HealthIssue["cause"], peers: readonly NodeId[] = []): void => {
     const [severity, problem, remedy] = descriptions[found];
@@ -81,17 +90,18 @@ export function issuesOf(node: NodeId, health: NodeHealth): HealthIssue[] {
   if (unreachable.length > 0) add("partly-connected", unreachable);
   if (congested.length > 0) add("send-queue", congested);
   if (hasSlowSync && !isDiskCause(cause)) add("slow-sync");
+  if (hasPausedTransfers) add("transfers-paused");
   return issues;
 }
 
 /** Returns the issues that a node knows without a survey: its own, and the verdicts on its live peers. */
 export function knownIssues(
   { ring, health, peers }: Pick<NodeContext, "ring" | "peers"> & { readonly health: HealthView },
-  hasSlowSync: boolean,
+  local: LocalConditions = {},
 ): HealthIssue[] {
   const { self, state } = ring();
   return currentMemberIds(state).flatMap((node) => {
-    if (node === self) return issuesOf(node, ownHealth(self, health, hasSlowSync));
+    if (node === self) return issuesOf(node, ownHealth(self, health, local));
     return peers.isUp(node) ? issuesOf(node, { cause: health.causeOf(node) }) : [];
   });
 }

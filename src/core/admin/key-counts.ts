@@ -20,6 +20,8 @@ export interface KeyCountReport {
   readonly total: KeyCount;
   /** The complete replicas that the node has counted. */
   readonly replicas: readonly ReplicaSize[];
+  /** The bytes of the partitions that have moved away and are not dropped yet. Absent if none. */
+  readonly formerBytes?: number;
   /** Set if a counted replica has keys of a row bucket. */
   readonly hasRows?: boolean;
 }
@@ -57,15 +59,23 @@ export function reportKeyCounts(
   now: Millis,
   reply: (report: KeyCountReport) => void,
 ): void {
-  const held = deps.ring().heldPartitions();
-  countKeys(deps, now, held, ({ partitions, buckets }) => {
+  const ring = deps.ring();
+  const held = ring.heldPartitions();
+  countKeys(deps, now, [...ring.state.owners.keys()], ({ partitions: all, buckets }) => {
+    const partitions = all.filter(({ partition }) => ring.holds(partition));
+    const formerBytes = sumSizes(all).bytes - sumSizes(partitions).bytes;
     const replicas = partitions.flatMap(({ partition, keys, bytes }): ReplicaSize[] => {
       const state = deps.replicaState.of(partition);
       return state === "rebuilding" ? [] : [[partition, keys, bytes, state !== "catching-up"]];
     });
     const hasRows = hasRowBucket(buckets);
     const total = extrapolate(sumSizes(partitions), partitions.length, held.length, hasRows);
-    reply({ total: total ?? unknownCount, replicas, ...(hasRows && { hasRows }) });
+    reply({
+      total: total ?? unknownCount,
+      replicas,
+      ...(formerBytes > 0 && { formerBytes }),
+      ...(hasRows && { hasRows }),
+    });
   });
 }
 

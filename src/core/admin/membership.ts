@@ -19,10 +19,16 @@ import {
   type StagedChange,
 } from "../ring/ring-state.ts";
 import { abortChanges, commitStaged, stageChange, stageJoin } from "../ring/staging.ts";
+import { DiskUseEstimator, insufficientSpace } from "./disk-use.ts";
 import { diagnoseQuorumLoss, type ForceDeps, forceRing, type Reports } from "./force.ts";
 import { type AdminArguments, type AdminRequest, quoteArgument } from "./handler.ts";
-import { type CanReceive, canAllOwnersReceive, checkOwnersCanReceive } from "./join-check.ts";
-import { buildPlan, estimateSizes, type Plan, planIdOf } from "./plan.ts";
+import {
+  type CanReceive,
+  canAllOwnersReceive,
+  checkOwnersCanReceive,
+  collectReportsForChange,
+} from "./join-check.ts";
+import { buildPlan, findRefusedShortages, type Plan, planIdOf } from "./plan.ts";
 
 type MemberChange = Exclude<StagedChange, { readonly kind: "join" }>;
 
@@ -41,17 +47,44 @@ export interface MembershipChangeReply extends Pick<RingState, "epoch" | "genera
 type ChangeRequest = AdminRequest<MembershipChangeReply>;
 
 export function changeMember(kind: MemberChange["kind"]) {
-  return (deps: MembershipDeps, { now, deadlineMs, args, answer }: ChangeRequest): void => {
+  return (deps: MembershipDeps, request: ChangeRequest): void => {
+    const { args, answer } = request;
     const change = parseChange({ ...args, kind }, deps.ring().state);
     const isStaged = args["stage"] === true;
     if (change.kind === "failed") answer(change);
     else if (isStaged && change.kind === "remove" && change.acceptLoss) answer(stagedLoss);
+    else if (isStaged) propose(deps, request, request, (state) => stageChange(state, change));
+    else if (change.kind === "remove")
+      propose(deps, request, request, (state) => applyChanges(state, [change]));
     else {
-      const apply: RingChange = (state) =>
-        isStaged ? stageChange(state, change) : applyChanges(state, [change]);
-      deps.propose(now, apply, (outcome) => answer(toReply(outcome)), deadlineMs);
+      const question = { withUsage: true, skipSlowNodes: true };
+      collectReportsForChange(deps, request, question, (reports, remaining) => {
+        const sizes = new DiskUseEstimator(deps.ring().state.owners, reports);
+        propose(deps, request, remaining, (state) =>
+          ifFits({ state, changes: [change], sizes }, applyChanges(state, [change])),
+        );
+      });
     }
   };
+}
+
+function propose(
+  deps: MembershipDeps,
+  { answer }: ChangeRequest,
+  { now, deadlineMs }: Pick<ChangeRequest, "now" | "deadlineMs">,
+  change: RingChange,
+): void {
+  deps.propose(now, change, (outcome) => answer(toReply(outcome)), deadlineMs);
+}
+
+/** Returns `next`, unless it gives a node more data than its disk has space for. */
+function ifFits(
+  input: Parameters<typeof findRefusedShortages>[0],
+  next: RingState | Failed,
+): RingState | Failed {
+  if ("kind" in next) return next;
+  const shortages = findRefusedShortages(input, next);
+  return shortages.length === 0 ? next : insufficientSpace(shortages);
 }
 
 const stagedLoss = failed(
@@ -60,10 +93,13 @@ const stagedLoss = failed(
 );
 
 export function handleCommit(deps: MembershipDeps, request: ChangeRequest): void {
-  const { args, answer } = request;
-  checkOwnersCanReceive(deps, request, (canReceive, { now, deadlineMs }) => {
-    const change: RingChange = (state) => commitReviewedPlan(state, args["plan"], canReceive);
-    deps.propose(now, change, (outcome) => answer(toReply(outcome)), deadlineMs);
+  collectReportsForChange(deps, request, { withUsage: true }, (reports, remaining) => {
+    const canReceive = canAllOwnersReceive(deps, reports);
+    const sizes = new DiskUseEstimator(deps.ring().state.owners, reports);
+    propose(deps, request, remaining, (state) => {
+      const next = commitReviewedPlan(state, request.args["plan"], canReceive);
+      return ifFits({ state, changes: state.staged, sizes }, next);
+    });
   });
 }
 
@@ -150,13 +186,15 @@ export function handlePlan(deps: MembershipDeps, { deadlineMs, args, answer }: A
     return;
   }
   const preview = (reports: Reports): void => {
-    const sizes = estimateSizes(deps.ring(), reports);
+    const { state } = deps.ring();
+    const sizes = new DiskUseEstimator(state.owners, reports);
+    const rebuildingReplicas = reports.values().reduce((sum, one) => sum + one.rebuilding, 0);
     const isLive = (node: NodeId): boolean => deps.peers.isUp(node);
     const mayRegroup = canAllOwnersReceive(deps, reports) === "yes";
     const valid = changes.filter((change) => change.kind !== "failed");
-    const input = { state: deps.ring().state, changes: valid, ...sizes, isLive, mayRegroup };
+    const input = { state, changes: valid, sizes, rebuildingReplicas, isLive, mayRegroup };
     // Without a voter quorum, only `ring force` can remove a node.
-    const isForced = diagnoseQuorumLoss({ state: input.state, reports, isLive }) !== null;
+    const isForced = diagnoseQuorumLoss({ state, reports, isLive }) !== null;
     answer(buildPlan(isForced ? { ...input, changes: valid.map(acceptingLoss) } : input));
   };
   deps.collectReports(deadlineMs, answer, preview, { withUsage: true });

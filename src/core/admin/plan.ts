@@ -1,6 +1,6 @@
 /**
  * Previews a membership change. The preview lists the moves, the estimated bytes to transfer, each
- * node's partition count before and after, and any warnings. The code performs no I/O.
+ * node's partition count and disk use before and after, and any warnings. The code performs no I/O.
  */
 
 import type { Failed } from "../base/failure.ts";
@@ -14,7 +14,6 @@ import { findRackConflicts, findSingleRackPartitions, type Owners } from "../rin
 import { normalizeRing } from "../ring/reassign.ts";
 import { findDelayedRemovals, findRemovedMajorities } from "../ring/removals.ts";
 import { withoutReplicaEpochs } from "../ring/replica-epochs.ts";
-import type { RingView } from "../ring/ring.ts";
 import {
   countPartitionsByNode,
   currentMemberIds,
@@ -23,8 +22,13 @@ import {
   type StagedChange,
   withoutCertificates,
 } from "../ring/ring-state.ts";
-import { shareOfPartition } from "./key-counts.ts";
-import type { StateReport } from "./report.ts";
+import {
+  type DiskUseEstimator,
+  describeShortage,
+  type NodeDiskUse,
+  type SpaceShortage,
+  shortageRemedy,
+} from "./disk-use.ts";
 
 export interface PlannedMove {
   readonly partition: Partition;
@@ -32,7 +36,7 @@ export interface PlannedMove {
   readonly to: readonly NodeId[];
 }
 
-export interface NodePartitionCounts {
+export interface NodePartitionCounts extends NodeDiskUse {
   readonly node: NodeId;
   readonly address: string;
   readonly dc: string;
@@ -56,7 +60,7 @@ export interface Plan {
   readonly copiesMin: number;
   /** Estimated bytes to transfer; null if no owner of a moving partition reported its size. */
   readonly bytes: number | null;
-  /** Each node's number of partitions before and after the change. */
+  /** Each node's number of partitions and disk use before and after the change. */
   readonly balance: readonly NodePartitionCounts[];
   readonly warnings: readonly string[];
 }
@@ -64,35 +68,11 @@ export interface Plan {
 export interface PlanInput {
   readonly state: RingState;
   readonly changes: readonly StagedChange[];
-  /** Returns the estimated size of one replica of the partition. */
-  replicaBytes(partition: Partition): number | undefined;
+  readonly sizes: DiskUseEstimator;
   isLive(node: NodeId): boolean;
   readonly mayRegroup?: boolean;
   /** Number of rebuilding replicas in the cluster. */
   readonly rebuildingReplicas: number;
-}
-
-/**
- * Estimates the size of a partition's replica as its share of an owner's disk use, and uses the
- * largest estimate. An owner without key counts is assumed to have partitions of equal size.
- */
-export function estimateSizes(
-  ring: RingView,
-  reports: ReadonlyMap<NodeId, StateReport>,
-): Pick<PlanInput, "replicaBytes" | "rebuildingReplicas"> {
-  const owned = countPartitionsByNode(ring.state.owners);
-  let rebuildingReplicas = 0;
-  for (const { rebuilding } of reports.values()) rebuildingReplicas += rebuilding;
-  const replicaBytes = (partition: Partition): number | undefined => {
-    const estimates = ring.owners(partition).flatMap((node) => {
-      const report = reports.get(node);
-      if (report === undefined) return [];
-      const share = shareOfPartition(report.keyCounts, partition);
-      return [report.bytes * (share ?? 1 / Math.max(1, owned.get(node) ?? 0))];
-    });
-    return estimates.length === 0 ? undefined : Math.max(...estimates);
-  };
-  return { replicaBytes, rebuildingReplicas };
 }
 
 export function buildPlan(input: PlanInput): Plan | Failed {
@@ -103,7 +83,7 @@ export function buildPlan(input: PlanInput): Plan | Failed {
   const moves = target
     .map((to, partition) => ({ partition, from: state.owners[partition] ?? [], to }))
     .filter(({ from, to }) => !isSameSet(from, to));
-  const balance = nodePartitionCounts(state, next, target);
+  const balance = nodePartitionCounts(input, next, target);
   return {
     id: planIdOf(next),
     epoch: state.epoch,
@@ -132,12 +112,38 @@ export function targetOwners({ owners, moves }: RingState): Owners {
   return owners.map((row, partition) => targets.get(partition) ?? row);
 }
 
+/**
+ * Returns the shortages for which the `changes` from `state` to `next` are refused. Removals and
+ * replacements restore lost replicas, so the data that they alone would move is never a reason.
+ */
+export function findRefusedShortages(
+  { state, changes, sizes }: Pick<PlanInput, "state" | "changes" | "sizes">,
+  next: RingState,
+): readonly SpaceShortage[] {
+  const isRemoval = (change: StagedChange): boolean =>
+    change.kind === "remove" || (change.kind === "join" && change.replaces !== undefined);
+  if (changes.every(isRemoval)) return [];
+  const base = applyChanges(state, changes.filter(isRemoval));
+  return sizes.findShortages(targetOwners("kind" in base ? state : base), targetOwners(next));
+}
+
+function spaceWarnings(input: PlanInput, next: RingState): string[] {
+  const refused = findRefusedShortages(input, next);
+  const isRefused = refused.length > 0;
+  const shortages = isRefused
+    ? refused
+    : input.sizes.findShortages(input.state.owners, targetOwners(next));
+  if (shortages.length === 0) return [];
+  const effect = isRefused ? "the change will be refused" : "transfers will pause";
+  return [...shortages.map(describeShortage), `${effect} for lack of space; ${shortageRemedy}`];
+}
+
 function newOwnersOf({ from, to }: PlannedMove): readonly NodeId[] {
   return to.filter((node) => !from.includes(node));
 }
 
 function nodePartitionCounts(
-  state: RingState,
+  { state, sizes }: PlanInput,
   next: RingState,
   target: Owners,
 ): readonly NodePartitionCounts[] {
@@ -153,13 +159,14 @@ function nodePartitionCounts(
       state: role,
       before: before.get(id) ?? 0,
       after: after.get(id) ?? 0,
+      ...sizes.useOf(id, target),
     }));
 }
 
-function estimateBytes(moves: readonly PlannedMove[], { replicaBytes }: PlanInput): number | null {
+function estimateBytes(moves: readonly PlannedMove[], { sizes }: PlanInput): number | null {
   let bytes = 0;
   for (const move of moves) {
-    const size = replicaBytes(move.partition);
+    const size = sizes.replicaBytes(move.partition);
     if (size === undefined) return null;
     bytes += size * newOwnersOf(move).length;
   }
@@ -202,7 +209,7 @@ function removalWarnings(input: PlanInput, next: RingState): string[] {
 
 function collectWarnings(input: PlanInput, next: RingState, moves: PlannedMove[]): string[] {
   const { isLive } = input;
-  const warnings = removalWarnings(input, next);
+  const warnings = [...removalWarnings(input, next), ...spaceWarnings(input, next)];
   for (const [node, copies] of countPartitionsByNode(moves.map(newOwnersOf))) {
     if (isLive(node)) continue;
     warnings.push(`node ${node} is down but must receive ${copies} replicas; start or remove it`);

@@ -5,6 +5,7 @@
 
 import type { DamagedTable } from "../base/damage.ts";
 import type { DiscardedValues } from "../base/discarded-values.ts";
+import type { DiskSpace } from "../base/disk-space.ts";
 import { type Hash, type Millis, type NodeId, type Partition, wordToHex } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
@@ -20,7 +21,7 @@ import { rowBuckets, supports } from "../ring/features.ts";
 import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { ProcessMonitor, ResourceReport } from "./activity.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
-import { type NodeHealth, ownHealth } from "./health-issues.ts";
+import { issuesOf, type NodeHealth, ownHealth } from "./health-issues.ts";
 import { type KeyCountReport, reportKeyCounts } from "./key-counts.ts";
 
 export interface VersionsQuestion {
@@ -70,6 +71,8 @@ export interface StateReport extends CertificateExpiry {
   readonly bytes: number;
   /** True while the node rejects writes for lack of disk space. */
   readonly diskFull: boolean;
+  /** Absent if the node cannot measure its free space, or runs release 0.6.0. */
+  readonly space?: DiskSpace | undefined;
   readonly damagedTables?: readonly DamagedTable[] | undefined;
   /** Keys that are too large to merge, in records or hints. Absent if there are none. */
   readonly unmergedKeys?: readonly KeyName[] | undefined;
@@ -129,7 +132,7 @@ export function reportState(
   const states = held.map((partition) => deps.replicaState.of(partition));
   const roots: Record<string, string | null> = {};
   let hints: StateReport["hints"] = [];
-  let measured: Pick<StateReport, "bytes" | "diskFull" | "damagedTables"> = {
+  let measured: Pick<StateReport, "bytes" | "diskFull" | "space" | "damagedTables"> = {
     bytes: 0,
     diskFull: false,
   };
@@ -142,24 +145,29 @@ export function reportState(
     waiting -= 1;
     if (waiting > 0) return;
     const discardedValues = deps.discardedValues();
+    const transfers = deps.transfers();
     answer({
       version: releaseVersion,
       protocol: protocolVersionMax,
       epoch: ring.state.epoch,
       addressChangePending: deps.isAddressChangePending(),
       unreachable: currentMemberIds(ring.state).filter((node) => !deps.peers.isConnected(node)),
-      health: ownHealth(deps.self, deps.health, deps.monitor?.hasSlowSync() === true),
+      health: ownHealth(deps.self, deps.health, {
+        hasSlowSync: deps.monitor?.hasSlowSync() === true,
+        hasPausedTransfers: transfers.some(isPaused),
+      }),
       hasForgottenVotes: deps.hasForgottenVotes(),
       hints,
       rebuilding: states.filter((state) => state === "rebuilding").length,
       catchingUp: states.filter((state) => state === "catching-up").length,
       bytes: measured.bytes,
       diskFull: measured.diskFull,
+      space: measured.space,
       damagedTables: measured.damagedTables,
       ...reportUnmergedKeys(refusedKeys, deps.tooLargeHints?.() ?? []),
       ...(discardedValues.length > 0 && { discardedValues }),
       reservedBuckets,
-      timeLeftMs: estimateTransferTime(deps.transfers()),
+      timeLeftMs: estimateTransferTime(transfers),
       roots,
       keyCounts,
       resources: withUsage ? deps.monitor?.resources() : undefined,
@@ -228,7 +236,20 @@ export function transfersReply(state: RingState, reports: ReadonlyMap<NodeId, Tr
     .sort((a, b) => a.node - b.node);
   const byNode = [...reports.values()].map(({ transfers }) => transfers);
   const timeLeftMs = estimateRebalanceTime(state, byNode.map(estimateTransferTime));
-  return { moves: state.moves.length, timeLeftMs, transfers: byNode.flat(), rateLimits };
+  const pauses = [...reports]
+    .flatMap(([node, one]) => issuesOf(node, { hasPausedTransfers: one.transfers.some(isPaused) }))
+    .sort((a, b) => a.node - b.node);
+  return {
+    moves: state.moves.length,
+    timeLeftMs,
+    transfers: byNode.flat(),
+    rateLimits,
+    ...(pauses.length > 0 && { pauses }),
+  };
+}
+
+function isPaused({ phase }: TransferReport): boolean {
+  return phase === "paused";
 }
 
 /** Estimates the time left, assuming that queued transfers take as long as running transfers. */
@@ -240,7 +261,7 @@ function estimateTransferTime(transfers: readonly TransferReport[]): Millis | nu
       ? []
       : [{ etaMs, wholeMs: (etaMs * keysTotal) / (keysTotal - keysDone) }],
   );
-  if (estimates.length === 0) return null;
+  if (estimates.length === 0 || transfers.some(isPaused)) return null;
   const waiting = transfers.filter(({ phase }) => phase === "waiting").length;
   const totalMs = estimates.reduce((sum, one) => sum + one.wholeMs, 0) / estimates.length;
   const lastMs = Math.max(...estimates.map(({ etaMs }) => etaMs));

@@ -182,6 +182,7 @@ const isKeyCountReport = fields({
   replicas: listOf(
     (size) => Array.isArray(size) && size.length >= 4 && size.slice(0, 3).every(isNonNegative),
   ),
+  formerBytes: optional(isNonNegative),
   hasRows: optional(isBoolean),
 });
 
@@ -209,6 +210,7 @@ const isStateReport = fields({
     unreachable: listOf(isNonNegative),
     congested: listOf(isNonNegative),
     hasSlowSync: isBoolean,
+    hasPausedTransfers: optional(isBoolean),
   }),
   hasForgottenVotes: isBoolean,
   hints: listOf(fields({ target: isNonNegative, keys: isNonNegative })),
@@ -216,6 +218,9 @@ const isStateReport = fields({
   catchingUp: isNonNegative,
   bytes: isNonNegative,
   diskFull: isBoolean,
+  space: optional(
+    fields({ freeBytes: isNonNegative, spareBytes: Number.isFinite, isLow: isBoolean }),
+  ),
   damagedTables: optional(nullable(listOf(isTableProblem))),
   unmergedKeys: optional(listOf(fields({ bucket: isBucket, key: isString }))),
   hintsUnmerged: optional(isNonNegative),

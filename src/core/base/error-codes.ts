@@ -56,6 +56,11 @@ export const clusterCodes = {
     "no",
     "kvctl ring force, which drops lost nodes, was refused because a majority of members is live",
   ),
+  INSUFFICIENT_SPACE: info(
+    4,
+    "no",
+    "a leave, weight change or commit would give a node more data than its disk has space for",
+  ),
   REMOVAL_UNSAFE: info(
     4,
     "no",

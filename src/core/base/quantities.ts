@@ -1,4 +1,4 @@
-/** Formats counts, durations and TTLs for the messages of kvctl, nodes and the console. */
+/** Formats counts, sizes, durations and TTLs for the messages of kvctl, nodes and the console. */
 
 /** Formats an integer with thousands separators: "171,075". */
 export function count(value: number): string {
@@ -15,6 +15,18 @@ export function nounFor(value: number, one: string, many = `${one}s`): string {
 /** Formats a count with its noun: "1 table", "3 tables". */
 export function plural(value: number, one: string, many?: string): string {
   return `${count(value)} ${nounFor(value, one, many)}`;
+}
+
+/** Formats bytes in binary units: "0 B", "4.0 KiB", "16.2 MiB". */
+export function size(bytes: number): string {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  let unit = 0;
+  let value = bytes;
+  while (value >= 1024 && unit < units.length - 1) {
+    value /= 1024;
+    unit += 1;
+  }
+  return `${unit === 0 ? value : value.toFixed(value < 100 ? 1 : 0)} ${units[unit]}`;
 }
 
 /** The length of each unit that kvctl accepts in a duration. */

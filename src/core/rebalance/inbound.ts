@@ -23,14 +23,17 @@ import { limitedChunkMs } from "./transfer-tuning.ts";
  * The outcome of an inbound transfer or of its initial check. `skipped`: no stream is needed,
  * because the local replica is nearly complete. `differs`: the data must be streamed. `busy`,
  * `refused` and `timeout` are failures of the source node, and `store` is a local failure.
+ * `no-space`: the next chunk would take disk space that writes need.
  */
 export type InboundResult = "streamed" | "skipped" | "differs" | InboundFailure;
-type InboundFailure = "busy" | "refused" | "timeout" | "store";
+type InboundFailure = "busy" | "refused" | "timeout" | "store" | "no-space";
 
 export interface InboundTransferDeps extends NodeContext {
   readonly partition: Partition;
   readonly tuning: TransferTuning;
   readonly throttle: TransferThrottle;
+  /** True if the local replica is complete, so that a stream adds only the writes that it missed. */
+  isReplicaComplete(): boolean;
   nextRequestId(): number;
   onEnd(now: Millis, end: InboundResult): void;
 }
@@ -61,6 +64,8 @@ export class InboundTransfer {
   changedKeyCount = 0;
   receivedKeyCount = 0;
   receivedBytes = 0;
+  /** The size of the last chunk that this node tried to merge. */
+  lastChunkBytes = 0;
   /** The fraction of the partition's keys up to `resumeAfterKey`, from 0 to 1. */
   fractionDone = 0;
   #localMerkleRoot: Hash = { high: 0, low: 0 };
@@ -204,9 +209,12 @@ export class InboundTransfer {
     }
     this.#isMerging = true;
     const { entries, round } = chunk;
-    this.#deps.effects.store({ kind: "merge", entries, round, isRange: true }, (outcome, later) => {
+    const bytes = entries.reduce((sum, entry) => sum + payloadBytesOf(entry), 0);
+    this.lastChunkBytes = bytes;
+    const limit = this.#deps.isReplicaComplete() ? undefined : { spareBytesMin: bytes };
+    const work = { kind: "merge", entries, round, isRange: true, ...limit } as const;
+    this.#deps.effects.store(work, (outcome, later) => {
       this.#isMerging = false;
-      const bytes = entries.reduce((sum, entry) => sum + payloadBytesOf(entry), 0);
       this.#deps.throttle.record(later, bytes, later - now);
       // The source keeps a key that is too large to merge, as an owner or until its handover succeeds.
       const isMerged =
@@ -221,7 +229,7 @@ export class InboundTransfer {
         // A new request was sent during the merge. Continue with the new request's chunks.
         if (this.#request !== undefined) this.#mergeNext(later, this.#request);
       } else if (isMerged) this.#onMerged(later, request, chunk);
-      else this.#end(later, "store");
+      else this.#end(later, outcome.kind === "no-spare-space" ? "no-space" : "store");
     });
   }
 

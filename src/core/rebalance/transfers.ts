@@ -3,6 +3,9 @@
  * one live owner. The scheduler prefers a source in the local data centre, then the source with the
  * fewest streams to this node. Anti-entropy fetches any missing keys afterwards, so a stream can
  * safely be interrupted, repeated or skipped.
+ *
+ * The store refuses a chunk that does not fit in the disk's spare space (base/disk-space.ts). No
+ * stream then starts until that chunk fits, so the remaining space stays available for writes.
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
@@ -26,7 +29,8 @@ export interface TransferReport {
   /** The node that sends the data. Set only in the `streaming` phase. */
   readonly source: NodeId | undefined;
   readonly target: NodeId;
-  readonly phase: "waiting" | "streaming" | "verifying";
+  /** `paused`: the target lacks disk space. The transfer resumes by itself once there is space. */
+  readonly phase: "waiting" | "paused" | "streaming" | "verifying";
   /** Number of keys received so far. */
   readonly keysDone: number;
   /** Estimated number of keys in the partition. Undefined before the first chunk arrives. */
@@ -52,6 +56,8 @@ interface TransferTask {
 
 /** Limit on concurrent checks of whether a partition must be streamed. */
 const probesMax = 8;
+/** How often a node with paused transfers checks its free space. */
+const spaceCheckIntervalMs = 500;
 
 export class Transfers {
   readonly #deps: TransferDeps;
@@ -62,6 +68,9 @@ export class Transfers {
   #lastRequestId: number;
   #nextCheckAt: Millis = 0;
   #now: Millis = 0;
+  /** While streams are paused, the spare disk space at which they resume. */
+  #awaitedSpareBytes: number | undefined;
+  #nextSpaceCheckAt: Millis = 0;
   /** The current rate limit. A change applies to running transfers. */
   bytesPerSecond: number;
 
@@ -91,8 +100,36 @@ export class Transfers {
     if (now >= this.#nextCheckAt) {
       this.#nextCheckAt = now + maintenanceIntervalMs;
       this.#syncTasks();
+      this.#resumeIfSpace(now);
     }
     this.#startTransfers(now);
+  }
+
+  /** True while a transfer waits for disk space on this node. */
+  get isPaused(): boolean {
+    return this.#tasks.values().some((task) => this.#isTaskPaused(task));
+  }
+
+  #isTaskPaused({ inbound, needsStream, isStreamed }: TransferTask): boolean {
+    if (this.#awaitedSpareBytes === undefined) return false;
+    const isWaiting = needsStream && !isStreamed && inbound.source === undefined;
+    return isWaiting && !this.#isComplete(inbound.partition);
+  }
+
+  #isComplete(partition: Partition): boolean {
+    return this.#deps.replicaState.of(partition) !== "rebuilding";
+  }
+
+  #resumeIfSpace(now: Millis): void {
+    if (this.#tasks.size === 0) this.#awaitedSpareBytes = undefined;
+    const bytes = this.#awaitedSpareBytes;
+    if (bytes === undefined || now < this.#nextSpaceCheckAt) return;
+    this.#nextSpaceCheckAt = now + spaceCheckIntervalMs;
+    this.#deps.effects.store({ kind: "measure" }, (outcome) => {
+      if (outcome.kind !== "measured") return;
+      const { space } = outcome;
+      if (space === undefined || space.spareBytes >= bytes) this.#awaitedSpareBytes = undefined;
+    });
   }
 
   /** Yields the incomplete replicas that are past the bulk transfer and ready for anti-entropy. */
@@ -125,6 +162,7 @@ export class Transfers {
     const inbound = new InboundTransfer({
       partition,
       throttle: this.#inboundThrottle,
+      isReplicaComplete: () => this.#isComplete(partition),
       nextRequestId: () => ++this.#lastRequestId,
       onEnd: (now, end) => this.#onTransferEnd(now, task, end),
       ...this.#deps,
@@ -160,7 +198,7 @@ export class Transfers {
     for (const task of this.#tasks.values()) {
       const { inbound, needsStream, isStreamed, notBefore } = task;
       if (isStreamed || inbound.source !== undefined || now < notBefore) continue;
-      if (freeSlots[needsStream ? "streams" : "probes"] <= 0) continue;
+      if (freeSlots[needsStream ? "streams" : "probes"] <= 0 || this.#isTaskPaused(task)) continue;
       const source = this.#pickSource(now, task, streamsBySource);
       if (source === undefined) continue;
       takeSlot(source, needsStream);
@@ -226,13 +264,18 @@ export class Transfers {
       case "store":
         task.notBefore = now + pause;
         break;
+      case "no-space":
+        this.#awaitedSpareBytes = inbound.lastChunkBytes;
+        break;
       default:
         unreachable(end);
     }
     if (end === "streamed") this.#startTransfers(now);
   }
 
-  #reportProgress({ inbound, needsStream, isStreamed }: TransferTask): TransferReport {
+  #reportProgress(task: TransferTask): TransferReport {
+    const { inbound, needsStream, isStreamed } = task;
+    const idlePhase = this.#isTaskPaused(task) ? "paused" : "waiting";
     const { partition, source, startedAt, receivedKeyCount: keysDone } = inbound;
     const fraction = isStreamed ? 1 : inbound.fractionDone;
     const tookMs = startedAt === undefined ? 0 : this.#now - startedAt;
@@ -242,12 +285,15 @@ export class Transfers {
       partition,
       source: isStreaming ? source : undefined,
       target: this.#deps.self,
-      phase: isStreamed ? "verifying" : isStreaming ? "streaming" : "waiting",
+      phase: isStreamed ? "verifying" : isStreaming ? "streaming" : idlePhase,
       keysDone,
       keysTotal: hasEstimate ? Math.round(keysDone / fraction) : undefined,
       bytesDone: inbound.receivedBytes,
       startedAt,
-      etaMs: hasEstimate ? Math.round((tookMs * (1 - fraction)) / fraction) : undefined,
+      etaMs:
+        hasEstimate && idlePhase !== "paused"
+          ? Math.round((tookMs * (1 - fraction)) / fraction)
+          : undefined,
     };
   }
 }

@@ -1,16 +1,14 @@
 /** Key counts when some partitions have no reported count, or are much larger than the others. */
 import { expect, test } from "vitest";
+import { DiskUseEstimator } from "../../../src/core/admin/disk-use.ts";
 import {
   combineBucketSizes,
   countClusterKeys,
   countPartitionKeys,
 } from "../../../src/core/admin/key-counts.ts";
 import { findLargePartitions } from "../../../src/core/admin/large-partitions.ts";
-import { estimateSizes } from "../../../src/core/admin/plan.ts";
 import type { StateReport } from "../../../src/core/admin/report.ts";
-import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { membersOf, ringWith } from "../harness/rings.ts";
 
 const ring = { owners: [[1], [2]] } as unknown as RingState;
 const unknown = { keys: null, bytes: null };
@@ -72,12 +70,14 @@ test.each([
 });
 
 test("a plan divides a node's disk use among its partitions by their size", () => {
-  const view = new Ring(ringWith(membersOf(1), [[1], [1]]), 1);
   const replicas = [[0, 9, 90, true] as const, [1, 1, 10, true] as const];
   const sizesWith = (keyCounts: StateReport["keyCounts"]) => {
     const report = { bytes: 1_000, rebuilding: 0, keyCounts } as StateReport;
-    return [0, 1].map(estimateSizes(view, new Map([[1, report]])).replicaBytes);
+    const sizes = new DiskUseEstimator([[1], [1]], new Map([[1, report]]));
+    return [sizes.replicaBytes(0), sizes.replicaBytes(1)];
   };
   expect(sizesWith({ total: { keys: 10, bytes: 100 }, replicas })).toEqual([900, 100]);
+  const withMovedData = { total: { keys: 10, bytes: 100 }, replicas, formerBytes: 100 };
+  expect(sizesWith(withMovedData)).toEqual([450, 50]);
   expect(sizesWith(undefined)).toEqual([500, 500]);
 });

@@ -33,8 +33,8 @@ function run(outcome: StoreOutcome, isAccepted: boolean) {
     ring: () => ring,
     peers: { isUp: () => true },
     effects: {
-      store: (_: unknown, then: (outcome: StoreOutcome, now: number) => void) => {
-        counts.treeReads += 1;
+      store: ({ kind }: { kind: string }, then: (outcome: StoreOutcome, now: number) => void) => {
+        counts.treeReads += Number(kind === "tree");
         due.push(() => then(outcome, now));
       },
     },

@@ -32,6 +32,9 @@ class MoveHarness {
   readonly dropped: number[] = [];
   readonly handovers: number[] = [];
   readonly notices: Notice[] = [];
+  /** Nodes that refuse a handover. */
+  readonly full = new Set<number>();
+  isLowOnSpace = false;
   isEmpty = false;
   isHandoverAccepted = true;
   outcome: StoreOutcome = { kind: "durable" };
@@ -65,9 +68,9 @@ class MoveHarness {
     this.cleanup = new FormerOwnerCleanup({
       ...common,
       tuning: { ...formerOwnerDefaults, graceMs },
-      handOver: ({ partition }, done) => {
+      handOver: ({ partition, peer }, done) => {
         this.handovers.push(partition);
-        done(this.isHandoverAccepted);
+        done(this.isHandoverAccepted && !this.full.has(peer));
       },
     });
   }
@@ -93,6 +96,7 @@ class MoveHarness {
       const root = { high: 0, low: this.isEmpty ? 0 : 7 };
       return { kind: "tree", ready: true, round: 0, hashes: [root] };
     }
+    if (work.kind === "measure") return { kind: "measured", space: { isLow: this.isLowOnSpace } };
     if (work.kind !== "drop-partition") throw new Error(work.kind);
     this.dropped.push(work.partition);
     return this.outcome;
@@ -354,6 +358,38 @@ describe("data on a former owner", () => {
     harness.isHandoverAccepted = true;
     harness.run(10_000);
     expect([...harness.dropped].sort()).toEqual(gone);
+  });
+
+  test("is dropped early on a low disk, once the new owner has it and every owner is complete", () => {
+    const before = ringWithJoin();
+    const harness = new MoveHarness(before, 3);
+    harness.isLowOnSpace = true;
+    harness.run(100);
+    harness.install(finishMoves(before, before.moves));
+    harness.complete = allNodes;
+    harness.full.add(4);
+    harness.run(10_000);
+    expect(harness.dropped).toEqual([]);
+    harness.complete = new Set([1, 3, 4]);
+    harness.full.clear();
+    harness.run(5_000);
+    expect(harness.dropped).toEqual([]);
+    harness.complete = allNodes;
+    harness.run(1_000);
+    expect([...harness.dropped].sort()).toEqual(lostPartitions(before, harness.state, 3));
+  });
+
+  test("is dropped early after a restart only once a majority of the owners has it", () => {
+    const before = ringWithJoin();
+    const harness = new MoveHarness(finishMoves(before, before.moves), 3);
+    harness.isLowOnSpace = true;
+    harness.complete = allNodes;
+    harness.full.add(1).add(2);
+    harness.run(10_000);
+    expect(harness.dropped).toEqual([]);
+    harness.full.delete(2);
+    harness.run(3_000);
+    expect([...harness.dropped].sort()).toEqual(lostPartitions(before, harness.state, 3));
   });
 
   test("needs no handover if the partition is empty", () => {

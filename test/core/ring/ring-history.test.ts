@@ -3,6 +3,7 @@
  * avoid unnecessary moves, and data may be lost only when its last complete replica is removed.
  */
 import { expect, test } from "vitest";
+import { DiskUseEstimator } from "../../../src/core/admin/disk-use.ts";
 import { buildPlan, targetOwners } from "../../../src/core/admin/plan.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
@@ -205,7 +206,8 @@ class History {
  * leaving member's partitions.
  */
 function expectLeastMoves({ state, step }: History): void {
-  const input = { replicaBytes: () => 1, isLive: () => true, rebuildingReplicas: 0, state };
+  const sizes = new DiskUseEstimator(state.owners, new Map());
+  const input = { sizes, isLive: () => true, rebuildingReplicas: 0, state };
   for (const { id } of state.members.filter((one) => one.state === "member")) {
     const plan = buildPlan({ ...input, changes: [{ kind: "leave", node: id }] });
     if ("kind" in plan) continue;

@@ -1,5 +1,6 @@
 /** Tests staging, committing and aborting ring changes, and node replacement. */
 import { describe, expect, test } from "vitest";
+import { DiskUseEstimator } from "../../../src/core/admin/disk-use.ts";
 import { buildPlan, planIdOf } from "../../../src/core/admin/plan.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
@@ -270,12 +271,19 @@ test("abort keeps the moves of under-replicated partitions", () => {
 });
 
 describe("a plan", () => {
-  const input = { replicaBytes: () => 1_000, isLive: () => true, rebuildingReplicas: 0 };
+  const { owners } = ringOf(membersOf(3));
+  const sizesWith = (reports: [number, object][]) => new DiskUseEstimator(owners, new Map(reports));
+  const input = { sizes: sizesWith([]), isLive: () => true, rebuildingReplicas: 0 };
 
   test("reports moves, copies, bytes and the resulting balance", () => {
     const state = unwrap(stageJoin(ringOf(membersOf(3)), candidateOf(9)));
-    const plan = buildPlan({ ...input, state, changes: state.staged });
+    const sizes = sizesWith([[1, { bytes: 8_000, space: { freeBytes: 500, spareBytes: -100 } }]]);
+    const plan = buildPlan({ ...input, sizes, state, changes: state.staged });
     if ("kind" in plan) throw new Error(plan.message);
+    expect(plan.balance.slice(0, 2)).toMatchObject([
+      { diskBytes: 8_000, diskBytesAfter: 6_000, diskFreeBytesAfter: 2_500 },
+      { diskBytes: null, diskBytesAfter: null, diskFreeBytesAfter: null },
+    ]);
     expect(plan).toMatchObject({ copies: 6, copiesMin: 6, bytes: 6_000, epoch: state.epoch });
     expect(plan.moves).toHaveLength(6);
     for (const { from, to } of plan.moves) {
@@ -288,12 +296,7 @@ describe("a plan", () => {
       [4, 0, 6],
     ]);
     expect(plan.warnings).toEqual([]);
-    const unknown = buildPlan({
-      ...input,
-      state,
-      changes: state.staged,
-      replicaBytes: () => undefined,
-    });
+    const unknown = buildPlan({ ...input, state, changes: state.staged });
     expect(unknown).toMatchObject({ bytes: null });
   });
 

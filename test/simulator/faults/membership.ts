@@ -23,6 +23,8 @@ const [syncMsMin, syncMsMax] = [50, 300];
 const startSpreadMs = 1_000;
 /** Some removals come before the nodes have detected the partition, and some after. */
 const removalDelayMsMax = 3_500;
+/** A former owner can drop a partition from about 4 s after a change. */
+const [lowSpaceMsMin, lowSpaceMsMax] = [2_000, 6_000];
 export const dataCentres = ["east", "north", "west"];
 
 export class MembershipFaults {
@@ -74,6 +76,11 @@ export class MembershipFaults {
         name: "shrink",
         everyMs: 8_000,
         inject: (cluster, random) => this.#shrink(cluster, random),
+      },
+      {
+        name: "low-space",
+        everyMs: 5_000,
+        inject: (cluster, random) => this.#changeOnLowSpace(cluster, random),
       },
       { name: "staged", everyMs: 8_000, inject: (cluster, random) => this.#stage(cluster, random) },
     ];
@@ -187,6 +194,29 @@ export class MembershipFaults {
       await operator.command(cluster, via, "leave", { node, stage: true }),
       await operator.command(cluster, via, "commit", {}),
     ].join(", ");
+  }
+
+  /**
+   * Takes the spare space of some disks for a few seconds, just before or after a change. The change is
+   * then refused, or its transfers pause, or the former owners drop their partitions early.
+   */
+  async #changeOnLowSpace(cluster: SimCluster, random: Random): Promise<string> {
+    const nodes = cluster.ids.filter(() => random.below(4) > 0);
+    const states = nodes.map((id) => cluster.hostOf(id)!.diskState);
+    const takeSpace = async (): Promise<string> => {
+      for (const state of states) state.isLowOnSpace = true;
+      // A node's disk monitor starts this check every second.
+      for (const id of cluster.live) cluster.engineOf(id).stats();
+      await cluster.run(100);
+      return nodes.length === 0 ? "" : `nodes ${nodes.join(" ")} have no spare space`;
+    };
+    const change = [this.#join, this.#leave, this.#changeWeight][random.below(3)]!;
+    const steps = [takeSpace, () => change.call(this, cluster, random)];
+    const done: string[] = [];
+    for (const step of random.below(3) === 0 ? steps : steps.reverse()) done.push(await step());
+    await cluster.run(lowSpaceMsMin + random.below(lowSpaceMsMax - lowSpaceMsMin));
+    for (const state of states) state.isLowOnSpace = false;
+    return done.filter(Boolean).join(", ");
   }
 
   #join(cluster: SimCluster, random: Random): Promise<string> {

@@ -48,6 +48,8 @@ export interface DiskState {
   syncDelayMs: number;
   /** Whether the free space is so low that the engine refuses puts, but not deletes. */
   isBelowReserve: boolean;
+  /** Whether the disk has space for writes, but none to spare for transfers. */
+  isLowOnSpace?: boolean;
   /** Whether an I/O error was injected since the process started. */
   isFailing?: boolean;
   isDamaged?: boolean;
@@ -211,10 +213,11 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const { disk, nodeId } = host.image;
   // Refuse another node's directory, as the real server does by checking the identity record.
   if (nodeId !== host.id) throw new Error(`the directory belongs to node ${nodeId}`);
-  // The reserve is four memtables. Deletes may use half of it.
+  // The reserve is four memtables. Deletes may use half of it, and transfers leave six memtables free.
   disk.freeBytes = async (directory) => {
     const free = await MemoryDisk.prototype.freeBytes.call(disk, directory);
-    return host.diskState.isBelowReserve ? Math.min(free, 3 * memtableBytes) : free;
+    if (host.diskState.isBelowReserve) return Math.min(free, 3 * memtableBytes);
+    return host.diskState.isLowOnSpace ? Math.min(free, 6 * memtableBytes) : free;
   };
   const engineClock = new EngineClock(timeline, host.clock);
   if (deps.selfHealing) engineClock.enableBackgroundTimers();
