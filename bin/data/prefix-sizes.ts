@@ -19,12 +19,12 @@ export interface Grouping {
   readonly limit: number;
 }
 
-export interface Size {
+interface Size {
   keys: number;
   bytes: number;
 }
 
-export interface PrefixSize extends Size {
+interface PrefixSize extends Size {
   readonly prefix: Uint8Array;
 }
 
