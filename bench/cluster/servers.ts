@@ -11,6 +11,8 @@ export interface ServerProcess {
   readonly pid: number;
   /** The first line of stdout. */
   readonly firstLine: Promise<string>;
+  /** Rejects when the process exits, with the last lines of its output. */
+  readonly failure: Promise<never>;
   /** Sends the signal and waits for the process to exit. Escalates to SIGKILL after 5 s by default. */
   stop(signal?: NodeJS.Signals, timeoutMs?: number): Promise<void>;
 }
@@ -31,6 +33,12 @@ export interface ServerProcessOptions {
   readonly stdio?: StdioOptions;
 }
 
+interface PollOptions {
+  readonly timeoutMs?: number;
+  readonly intervalMs?: number;
+  readonly signal?: AbortSignal;
+}
+
 const stopTimeoutMs = 5_000;
 const readyTimeoutMs = 30_000;
 const pollIntervalMs = 50;
@@ -48,16 +56,20 @@ export function startServer(options: ServerProcessOptions): ServerProcess {
       resolve();
     });
   });
-  const firstLine = new Promise<string>((resolve, reject) => {
-    child.stdout?.once("data", (text: string) => resolve(text.split("\n", 1)[0] ?? ""));
+  const failure = new Promise<never>((_, reject) => {
     child.once("error", reject);
     child.once("close", () => reject(new Error(`${command} exited: ${lastLines().join("; ")}`)));
+  });
+  const firstLine = new Promise<string>((resolve, reject) => {
+    child.stdout?.once("data", (text: string) => resolve(text.split("\n", 1)[0] ?? ""));
+    failure.catch(reject);
   });
   // Most callers never await `firstLine`, so prevent an unhandled rejection.
   firstLine.catch(() => undefined);
   return {
     pid: child.pid ?? 0,
     firstLine,
+    failure,
     stop: async (signal = "SIGTERM", timeoutMs = stopTimeoutMs) => {
       if (signal === "SIGTERM") stopChild(child);
       else child.kill(signal);
@@ -119,9 +131,14 @@ export async function withFreePorts<T>(
 }
 
 /** Polls `isReady`. On timeout, throws an error that includes the last failure. */
-export async function waitUntilReady(name: string, isReady: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + readyTimeoutMs;
+export async function waitUntilReady(
+  name: string,
+  isReady: () => Promise<boolean>,
+  { timeoutMs = readyTimeoutMs, intervalMs = pollIntervalMs, signal }: PollOptions = {},
+): Promise<void> {
+  const deadline = performance.now() + timeoutMs;
   for (;;) {
+    signal?.throwIfAborted();
     let reason = "";
     try {
       if (await isReady()) return;
@@ -129,8 +146,8 @@ export async function waitUntilReady(name: string, isReady: () => Promise<boolea
       reason = error instanceof Error ? `: ${error.message}` : "";
     }
     if (performance.now() > deadline)
-      throw new Error(`${name} is not ready after ${readyTimeoutMs} ms${reason}`);
-    await sleep(pollIntervalMs);
+      throw new Error(`${name} is not ready after ${timeoutMs} ms${reason}`);
+    await sleep(intervalMs);
   }
 }
 

@@ -29,6 +29,8 @@ export interface StoreClient {
   readMany(indexes: readonly number[]): Promise<readonly unknown[]>;
   /** Overwrites distinct keys in one transaction. Absent if the store has no transactions. */
   readonly writeAtomically?: ((entries: readonly StoreEntry[]) => Promise<unknown>) | undefined;
+  /** Prepares the keys that transactions have written for `write`. Its time is not measured. */
+  afterTransactions?(): Promise<void>;
   /** Returns the value in a `read` result, or undefined if the key was not found. */
   valueIn(answer: unknown): Uint8Array | string | undefined;
   /** Returns the servers' cumulative counters of requests and messages. */

@@ -139,7 +139,12 @@ function transactions(options: WorkloadOptions, length: number): Workload | unde
   };
   return {
     operate: (caller) => writeAtomically(Array.from({ length }, () => nextEntry(caller))),
-    verify: () => verifyVersions(lastVersions, options),
+    async verify() {
+      await verifyVersions(lastVersions, options);
+      // Other workloads overwrite these keys before this one runs again.
+      lastVersions.clear();
+      await client.afterTransactions?.();
+    },
   };
 }
 

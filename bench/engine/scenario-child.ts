@@ -1,13 +1,17 @@
 /** The process that runs one phase of a scenario on one engine. */
-import { serveCalls } from "../lib/child-calls.ts";
+import { childTask, serveCalls } from "../lib/child-calls.ts";
+import type { Metric } from "../lib/scenario.ts";
 import { cold } from "./scenarios/cold.ts";
+import type { ScenarioInput } from "./scenarios/input.ts";
 import { capacityLoad, capacityRead, large } from "./scenarios/large.ts";
 import { loop } from "./scenarios/loop.ts";
 import { mixed } from "./scenarios/mixed.ts";
 import { openClean, openKilled, replayLog, writeAll, writeLog } from "./scenarios/recovery.ts";
 
-export type Phases = typeof phases;
+export type PhaseName = keyof typeof phases;
+export type ScenarioCalls = typeof calls;
 
+/** A phase that is a generator takes several turns, and yields at the end of each. */
 const phases = {
   loop,
   cold,
@@ -22,4 +26,14 @@ const phases = {
   capacityRead,
 };
 
-serveCalls(phases);
+const { phase, input } = childTask<{ phase: PhaseName; input: ScenarioInput }>();
+
+async function* runPhase(): AsyncGenerator<void, Metric[]> {
+  const running = phases[phase](input);
+  return running instanceof Promise ? await running : yield* running;
+}
+
+const turns = runPhase();
+const calls = { nextTurn: () => turns.next() };
+
+serveCalls(calls);

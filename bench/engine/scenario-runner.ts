@@ -1,7 +1,8 @@
 /** The engine benchmarks that report named metrics, such as the time of a recovery. */
 
+import { mkdtempDisposableSync } from "node:fs";
+import { join } from "node:path";
 import { forkCallable } from "../lib/child-calls.ts";
-import { withTempDirectory } from "../lib/cleanup.ts";
 import type { BenchCommand } from "../lib/commands.ts";
 import {
   integer,
@@ -18,10 +19,10 @@ import { shapeNames, shapes } from "../lib/shapes.ts";
 import { scenarioTables } from "../report/scenario-tables.ts";
 import { describeDataset } from "../report/table.ts";
 import { defineBenchmark, type Run } from "../runner/benchmark.ts";
-import { reportFailure } from "../runner/rounds.ts";
+import { countDatabases, type EngineRound, reportFailure, runRounds } from "../runner/rounds.ts";
 import { defaultEngine, engineParameters, selectEngines } from "./engines.ts";
 import { peerEngines } from "./peer-engines.ts";
-import type { Phases } from "./scenario-child.ts";
+import type { PhaseName, ScenarioCalls } from "./scenario-child.ts";
 import type { ScenarioDataset, ScenarioInput } from "./scenarios/input.ts";
 import { checkDiskSpace, keyCount, loadRateMin } from "./suite.ts";
 import { type EngineChoice, noopEngine } from "./targets/choice.ts";
@@ -40,7 +41,7 @@ const phasesOf = {
     ["writeAll", "openClean", "openKilled"],
   ],
   cold: [["cold"]],
-} satisfies Record<string, (keyof Phases)[][]>;
+} satisfies Record<string, PhaseName[][]>;
 
 type ScenarioName = keyof typeof phasesOf;
 
@@ -141,25 +142,25 @@ function planShapes(
   return { ...options, datasets, engines: selectEngines(options, peerEngines, run) };
 }
 
-/** Interleaves the engines' rounds. Prints and saves the results of each data set. */
+/** Runs the engines in turns. Prints and saves the results of each data set. */
 async function runScenario(scene: ScenarioName, plan: ScenarioPlan, run: Run): Promise<void> {
   const { datasets, engines, rounds, seconds = 0, pauseSeconds = 0 } = plan;
-  await checkDiskSpace(datasets, run);
+  await checkDiskSpace(datasets, countDatabases(engines), run);
   for (const dataset of datasets) {
     const metrics: BenchMetric[] = [];
     const failures: string[] = [];
-    for (let round = 1; round <= rounds; round++) {
-      for (const engine of engines) {
-        run.step(`${describeDataset(dataset)}, round ${round} of ${rounds}: ${engine.name}`);
-        try {
-          const input = { ...dataset, engine, seconds, pauseSeconds };
-          for (const phases of phasesOf[scene])
-            metrics.push(...metricsOf(engine.name, await runPhases(phases, input, run)));
-        } catch (error) {
-          failures.push(reportFailure(engine.name, error, run));
-        }
+    const title = describeDataset(dataset);
+    await runRounds({ title, engines, rounds }, run, async function* (engine, round) {
+      try {
+        const input = { ...dataset, engine, seconds, pauseSeconds };
+        for (const phases of phasesOf[scene])
+          metrics.push(
+            ...metricsOf(engine.name, yield* runPhases(phases, input, round, engines.length)),
+          );
+      } catch (error) {
+        failures.push(reportFailure(engine.name, error, run));
       }
-    }
+    });
     const facts = metrics.filter(({ atSeconds }) => atSeconds === undefined);
     const series = metrics.filter(({ atSeconds }) => atSeconds !== undefined);
     const report = { scene, ...dataset, facts, series, failures };
@@ -168,18 +169,26 @@ async function runScenario(scene: ScenarioName, plan: ScenarioPlan, run: Run): P
   }
 }
 
-function runPhases(
-  phases: readonly (keyof Phases)[],
+/** Yields at the end of each turn of a phase, except the last. */
+async function* runPhases(
+  phases: readonly PhaseName[],
   input: Omit<ScenarioInput, "directory">,
-  run: Run,
-): Promise<Metric[]> {
-  const secondsMax = timeoutMarginSeconds + input.n / loadRateMin + 10 * input.seconds;
-  return withTempDirectory(run.directory, async (directory) => {
-    const metrics: Metric[] = [];
-    for (const phase of phases) {
-      await using child = forkCallable<Phases>({ script: "scenario-child", task: {}, secondsMax });
-      metrics.push(...(await child.call(phase, { ...input, directory })));
-    }
-    return metrics;
-  });
+  { directory: parent, pids }: EngineRound,
+  engineCount: number,
+): AsyncGenerator<void, Metric[]> {
+  // A process also lives through the turns of the other engines.
+  const secondsMax =
+    engineCount * (timeoutMarginSeconds + input.n / loadRateMin + 10 * input.seconds);
+  using directory = mkdtempDisposableSync(join(parent, "database-"));
+  const metrics: Metric[] = [];
+  for (const phase of phases) {
+    const task = { phase, input: { ...input, directory: directory.path } };
+    await using child = forkCallable<ScenarioCalls>({ script: "scenario-child", task, secondsMax });
+    pids.add(child.pid);
+    let turn = await child.call("nextTurn");
+    for (; !turn.done; turn = await child.call("nextTurn")) yield;
+    pids.delete(child.pid);
+    metrics.push(...turn.value);
+  }
+  return metrics;
 }

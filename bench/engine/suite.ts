@@ -19,7 +19,12 @@ import {
 import { getWorkload, type PlanKind, workloads } from "../lib/workloads.ts";
 import { baselineName, costsTable, describeDataset, ratesTable } from "../report/table.ts";
 import { defineBenchmark, type Run } from "../runner/benchmark.ts";
-import { compareEngines, type MeasureRow, type Turn } from "../runner/rounds.ts";
+import {
+  compareEngines,
+  countDatabases,
+  type EngineRound,
+  type MeasureRow,
+} from "../runner/rounds.ts";
 import type { EngineCalls, EngineTask } from "./engine-child.ts";
 import { engineParameters, type PeerEngines, selectEngines } from "./engines.ts";
 import { noopEngine } from "./targets/choice.ts";
@@ -72,9 +77,9 @@ export function engineBenchmark(peers: PeerEngines): BenchCommand {
       const datasets = keyCounts.flatMap((n) =>
         valueSizes.map((valueBytes) => ({ n, valueBytes })),
       );
-      await checkDiskSpace(datasets, run);
       run.footnote(...describeMethod(options));
       const engines = [...selectEngines(options, peers, run), noopEngine];
+      await checkDiskSpace(datasets, countDatabases(engines), run);
       const stages = planStages(options);
       for (const dataset of datasets) {
         const results: ReportRow[] = [];
@@ -87,7 +92,7 @@ export function engineBenchmark(peers: PeerEngines): BenchCommand {
               engines,
               rows: stage.map((load) => ({ ...load, ...dataset })),
               rounds,
-              start: (engine, turn) => startChild({ ...task, engine }, turn),
+              start: (engine, round) => startChild({ ...task, engine }, round, engines.length),
             },
             run,
           );
@@ -130,27 +135,35 @@ function planStages({ workloadNames, callerCounts }: Options): RowLoad[][] {
 
 async function startChild(
   task: Omit<EngineTask, "round" | "directory">,
-  { round, directory, cleanup }: Turn,
+  { round, directory, cleanup, pids }: EngineRound,
+  engineCount: number,
 ): Promise<MeasureRow<RowLoad>> {
   const { n, workloads, secondsMax, pauseSeconds = 0 } = task;
   const loadSeconds = n / loadRateMin + pauseSeconds;
   const child = forkCallable<EngineCalls>({
     script: "engine-child",
     task: { ...task, round, directory },
-    secondsMax: timeoutMarginSeconds + loadSeconds + 3 * workloads.length * secondsMax,
+    // The process also lives through the turns of the other engines.
+    secondsMax:
+      engineCount * (timeoutMarginSeconds + loadSeconds + 3 * workloads.length * secondsMax),
   });
   cleanup.defer(child.close);
+  pids.add(child.pid);
   await child.call("open");
   return (row) => child.call("measure", row);
 }
 
 /**
- * Throws if the largest data set may not fit. A compaction or checkpoint can briefly store the data
- * twice, LMDB's pages are half full, and an empty RocksDB database takes 74 MiB.
+ * Throws if the largest data set may not fit in each database. A compaction or checkpoint can briefly
+ * store the data twice, LMDB's pages are half full, and an empty RocksDB database takes 74 MiB.
  */
-export async function checkDiskSpace(datasets: readonly Dataset[], run: Run): Promise<void> {
+export async function checkDiskSpace(
+  datasets: readonly Dataset[],
+  databases: number,
+  run: Run,
+): Promise<void> {
   const dataBytes = Math.max(...datasets.map(({ n, valueBytes }) => n * (keyBytes + valueBytes)));
-  const neededMB = Math.ceil(100 + (3 * dataBytes) / 1e6);
+  const neededMB = databases * Math.ceil(100 + (3 * dataBytes) / 1e6);
   const freeMB = Math.floor((await readFreeBytes(run.directory)) / 1e6);
   if (freeMB >= neededMB) return;
   throw new Error(

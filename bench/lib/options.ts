@@ -149,6 +149,11 @@ export function warmUpOption(help: string, seconds: number): Parameter<number> {
   return option("--warm-up <seconds>", help, integer(1, 86_400), `${seconds}`);
 }
 
+export const warmUpLimitOption = warmUpOption(
+  "time limit of each store's warm-up, which ends when its rate is steady",
+  300,
+);
+
 export function valueOption(bytes: number, bytesMax = 1 << 20): Parameter<number> {
   return option("--value <bytes>", "size of each value", integer(1, bytesMax), `${bytes}`);
 }

@@ -24,8 +24,8 @@ const headlines: readonly Headline[] = [
   {
     name: "cluster",
     lines: [
-      "cluster speed --stores everwrite-sync,everwrite-consistent,etcd,redis-wait --n 50000 --callers 64",
-      "--workloads write,putMany,read,getMany,atomic-2,atomic-10,insert --rounds 1 --warm-up 20 --seconds 30",
+      "cluster speed --stores everwrite-sync,everwrite-consistent,redis-wait,etcd,cassandra --n 50000 --callers 64",
+      "--workloads write,putMany,read,getMany,atomic-2,atomic-10,insert --rounds 3 --seconds 2 --warm-up 180",
     ],
     chartFile: "cluster.svg",
   },
@@ -39,7 +39,9 @@ const headlines: readonly Headline[] = [
   },
   {
     name: "large",
-    lines: ["large --shapes 100b,4k --scale 25 --peers lmdb --cache 1024 --rounds 3 --pause 3"],
+    lines: [
+      "large --shapes 100b,4k --scale 25 --peers lmdb --cache 1024 --rounds 3 --pause 3 --seconds 1",
+    ],
   },
 ];
 

@@ -24,6 +24,7 @@ const colors: Readonly<Record<string, string>> = {
   "everwrite-consistent": "#14532d",
   "redis-wait": "#e29a8f",
   etcd: "#9a6fb0",
+  cassandra: "#4a90b8",
 };
 
 /** The report must have rows, and only one data set. */

@@ -56,7 +56,8 @@ export class ReportWriter {
     const earlier = this.#report;
     this.#report = {
       ...earlier,
-      notes: [...earlier.notes, ...notes],
+      // A store that fails to start reports the same error for each row and round.
+      notes: [...new Set([...earlier.notes, ...notes])],
       rows: [...earlier.rows, ...rows],
       micro: [...earlier.micro, ...micro],
       scenes: [...earlier.scenes, ...scenes],

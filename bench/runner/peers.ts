@@ -17,22 +17,24 @@ export interface Requirements {
   readonly package?: string;
   /** A program that must be on the PATH. */
   readonly program?: string;
+  /** Installs what npm cannot. Returns the reason why the peer cannot run, or undefined on success. */
+  install?(run: Run): string | undefined;
 }
 
 /** Part of the note about a peer that cannot run. `bench publish` refuses a result that has it. */
 export const skippedMarker = ": skipped because ";
 
-const installMinutesMax = 15;
+export const installMinutesMax = 15;
 /** Retry only once: with npm's defaults, an offline machine waits for minutes. */
 const retryFlags = ["--fetch-retries=1", "--fetch-retry-mintimeout=1000", "--prefer-offline"];
 const installFlags = ["--ignore-scripts", "--no-package-lock", "--no-audit", "--no-fund"];
 /** This module runs from a folder of dist/. */
-const benchDirectory = fileURLToPath(new URL("../../bench/", import.meta.url));
+export const benchDirectory = fileURLToPath(new URL("../../bench/", import.meta.url));
 
 /** Installs the peers' packages. Returns the peers that can run, and notes why the others cannot. */
 export function installPeers<T extends Requirements>(peers: readonly T[], run: Run): T[] {
   return peers.filter((peer) => {
-    const problem = findProblem(peer, run);
+    const problem = findProblem(peer, run) ?? peer.install?.(run);
     if (problem === undefined) return true;
     const line = `${peer.name}${skippedMarker}${problem}`;
     run.note(line);

@@ -1,9 +1,11 @@
 /**
- * Measures the same workloads on several engines or stores. The rounds are interleaved (A B C A B C
- * and so on), so that machine noise affects all of them alike.
+ * Measures the same rows on several engines or stores. They take turns for each row, in reverse order
+ * in every second round (A B C, then C B A), so that machine noise affects all of them alike.
  */
+import { mkdtempSync, rmSync } from "node:fs";
+import { join } from "node:path";
 import { messageOf } from "../../src/errors.ts";
-import { Cleanup, withTempDirectory } from "../lib/cleanup.ts";
+import { Cleanup } from "../lib/cleanup.ts";
 import {
   type EngineRow,
   type Measurement,
@@ -13,16 +15,19 @@ import {
   unsupportedReason,
 } from "../lib/measurement.ts";
 import { median } from "../lib/statistics.ts";
-import { formatFigure, isEverwrite } from "../report/table.ts";
+import { canSuspend, resume, suspend } from "../lib/suspend.ts";
+import { baselineName, formatFigure, isEverwrite } from "../report/table.ts";
 import type { Run } from "./benchmark.ts";
 
 /** One engine's part of one round. */
-export interface Turn {
+export interface EngineRound {
   readonly round: number;
   /** An empty directory. */
   readonly directory: string;
-  /** Runs its steps at the end of the turn. */
+  /** Runs its steps after the engine's last turn in the round. */
   readonly cleanup: Cleanup;
+  /** The engine adds its processes here. They are suspended between its turns. */
+  readonly pids: Set<number>;
 }
 
 /** Returns undefined if the engine lacks the row's operation. */
@@ -32,42 +37,127 @@ export interface Comparison<Engine, Row> {
   /** Names the comparison in progress lines. */
   readonly title: string;
   readonly engines: readonly Engine[];
-  /** In each turn, these run in order on one database. */
+  /** In each round, these run in order on one database. */
   readonly rows: readonly Row[];
   readonly rounds: number;
   /** Opens and loads a new database. */
-  start(engine: Engine, turn: Turn): Promise<MeasureRow<Row>>;
+  start(engine: Engine, round: EngineRound): Promise<MeasureRow<Row>>;
 }
 
 type Outcome = Measurement | Error | undefined;
 
+/** Gives each engine a new database in each round. */
 export async function compareEngines<Engine extends { readonly name: string }, Row extends RowKey>(
-  { title, engines, rows, rounds, start }: Comparison<Engine, Row>,
+  comparison: Comparison<Engine, Row>,
   run: Run,
 ): Promise<ReportRow[]> {
-  const outcomes = new Map(engines.map((engine) => [engine, rows.map((): Outcome[] => [])]));
-  for (let round = 1; round <= rounds; round++) {
-    for (const [engine, outcomesByRow] of outcomes) {
-      run.step(`${title}, round ${round} of ${rounds}: ${engine.name}`);
-      await withTempDirectory(run.directory, async (directory) => {
-        await using cleanup = new Cleanup();
-        const started = start(engine, { round, directory, cleanup });
-        for (const [i, row] of rows.entries()) {
-          // If the start fails, every row fails with its error.
-          const outcome = await started
-            .then((measure) => measure(row))
-            .catch((error: unknown) => new Error(messageOf(error)));
-          outcomesByRow[i]!.push(outcome);
-          run.note(`    ${rowLabel(row)}: ${describeOutcome(outcome)}`);
-          if (outcome instanceof Error) reportFailure(engine.name, outcome, run);
-        }
-      });
+  const { engines, rows, start } = comparison;
+  const results = new Results(rows, engines, run);
+  await runRounds(comparison, run, async function* (engine, round) {
+    const measure = await start(engine, round).catch(failEveryRow);
+    for (const row of rows) {
+      // With one row, an engine finishes its round in one turn, and frees its disk space at once.
+      if (rows.length > 1) yield;
+      await results.record(engine, row, measure(row));
+    }
+  });
+  return results.toRows();
+}
+
+/** Stands in for an engine that has failed to start. */
+export function failEveryRow(error: unknown): MeasureRow<unknown> {
+  return () => Promise.reject(error);
+}
+
+/** Runs `turnsOf` for each engine and round. Each `yield` ends the engine's turn. */
+export async function runRounds<Engine extends { readonly name: string }>(
+  { title, engines, rounds }: Pick<Comparison<Engine, unknown>, "title" | "engines" | "rounds">,
+  run: Run,
+  turnsOf: (engine: Engine, round: EngineRound) => AsyncGenerator<void, void>,
+): Promise<void> {
+  // A single engine has no rival to alternate with. Without SIGSTOP, a waiting engine would use the CPU.
+  const takesTurns = canSuspend && countDatabases(engines) > 1;
+  async function* runRound(engine: Engine, round: number): AsyncGenerator<void, void> {
+    run.step(`${title}, round ${round} of ${rounds}: ${engine.name}`);
+    await using cleanup = new Cleanup();
+    const directory = mkdtempSync(join(run.directory, "engine-"));
+    cleanup.defer(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
+    const pids = new Set<number>();
+    for await (const _ of turnsOf(engine, { round, directory, cleanup, pids })) {
+      if (!takesTurns) continue;
+      suspend([...pids]);
+      yield;
+      resume([...pids]);
     }
   }
-  return rows.map((row, i) => ({
-    ...row,
-    engines: [...outcomes].map(([{ name }, outcomesByRow]) => engineRow(name, outcomesByRow[i]!)),
-  }));
+  for (let round = 1; round <= rounds; round++) {
+    const waiting = inTurnOrder(engines, round).map((engine) => runRound(engine, round));
+    for (let next = waiting.shift(); next !== undefined; next = waiting.shift())
+      if (!(await next.next()).done) waiting.push(next);
+  }
+}
+
+/** The number of databases that can exist at once. The no-op baseline has none. */
+export function countDatabases(engines: readonly { readonly name: string }[]): number {
+  return engines.filter(({ name }) => name !== baselineName).length;
+}
+
+/** Rounds count from 1. */
+function inTurnOrder<T>(sides: readonly T[], round: number): readonly T[] {
+  return round % 2 === 1 ? sides : sides.toReversed();
+}
+
+/** A store that keeps running through all rounds. */
+export interface RunningEngine<Row> {
+  readonly name: string;
+  readonly measure: MeasureRow<Row>;
+}
+
+/** Uses the same databases in all rounds. `measure` suspends and resumes their processes. */
+export async function compareRunningEngines<Row extends RowKey>(
+  { title, engines, rows, rounds }: Omit<Comparison<RunningEngine<Row>, Row>, "start">,
+  run: Run,
+): Promise<ReportRow[]> {
+  const results = new Results(rows, engines, run);
+  for (let round = 1; round <= rounds; round++) {
+    for (const row of rows) {
+      run.step(`${title}, round ${round} of ${rounds}: ${rowLabel(row)}`);
+      for (const engine of inTurnOrder(engines, round))
+        await results.record(engine, row, engine.measure(row));
+    }
+  }
+  return results.toRows();
+}
+
+/** The outcomes of each row and engine, with one for each round. */
+class Results {
+  readonly #outcomes: ReadonlyMap<RowKey, ReadonlyMap<string, Outcome[]>>;
+  readonly #run: Run;
+
+  constructor(rows: readonly RowKey[], engines: readonly { name: string }[], run: Run) {
+    this.#outcomes = new Map(
+      rows.map((row) => [row, new Map(engines.map(({ name }) => [name, []]))]),
+    );
+    this.#run = run;
+  }
+
+  async record(
+    { name }: { name: string },
+    row: RowKey,
+    measurement: Promise<Measurement | undefined>,
+  ): Promise<void> {
+    const outcome = await measurement.catch((error: unknown) => new Error(messageOf(error)));
+    this.#outcomes.get(row)!.get(name)!.push(outcome);
+    this.#run.note(`    ${rowLabel(row)}, ${name}: ${describeOutcome(outcome)}`);
+    if (outcome instanceof Error) reportFailure(name, outcome, this.#run);
+  }
+
+  toRows(): ReportRow[] {
+    return [...this.#outcomes].map(([row, byEngine]) => ({
+      ...row,
+      engines: [...byEngine].map(([name, outcomes]) => engineRow(name, outcomes)),
+    }));
+  }
 }
 
 /** Measures the sides in turns, in reverse order in every second round. Returns the results of each side. */
@@ -77,9 +167,8 @@ export async function alternate<Side, Result>(
   measure: (side: Side) => Promise<Result>,
 ): Promise<Result[][]> {
   const results = new Map(sides.map((side) => [side, [] as Result[]]));
-  for (let round = 0; round < rounds; round++)
-    for (const side of round % 2 === 0 ? sides : sides.toReversed())
-      results.get(side)!.push(await measure(side));
+  for (let round = 1; round <= rounds; round++)
+    for (const side of inTurnOrder(sides, round)) results.get(side)!.push(await measure(side));
   return [...results.values()];
 }
 

@@ -2,11 +2,13 @@
 import { readdirSync } from "node:fs";
 import { expect, test } from "vitest";
 import { ratesTable } from "../../bench/report/table.ts";
-import { compareEngines } from "../../bench/runner/rounds.ts";
+import { compareEngines, compareRunningEngines } from "../../bench/runner/rounds.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 
-/** Runs two rounds of the workloads "write" and "read". */
-async function compare(names: string[], start) {
+const rowOf = (workload) => ({ workload, callers: 1, n: 1, valueBytes: 1 });
+
+/** Runs two rounds of the workloads. */
+async function compare(names: string[], start, workloads = ["write", "read"]) {
   const [failures, footnotes]: string[][] = [[], []];
   const run = {
     directory: scratch(),
@@ -15,21 +17,38 @@ async function compare(names: string[], start) {
     fail: (problem) => failures.push(problem),
     footnote: (line) => footnotes.push(line),
   };
-  const rows = ["write", "read"].map((workload) => ({ workload, callers: 1, n: 1, valueBytes: 1 }));
+  const rows = workloads.map(rowOf);
   const engines = names.map((name) => ({ name }));
   const results = await compareEngines({ title: "", engines, rows, rounds: 2, start }, run);
   expect(readdirSync(run.directory)).toEqual([]);
   return { table: ratesTable(results), failures, footnotes };
 }
 
-test("engines take turns, and each turn's cleanup runs before the next turn", async () => {
+test.each([
+  [
+    "write,read",
+    "a1 b1 a:write b:write a:read a. b:read b. b2 a2 b:write a:write b:read b. a:read a.",
+  ],
+  ["write", "a1 a:write a. b1 b:write b. b2 b:write b. a2 a:write a."],
+])("engines take turns for each of %s, in reverse order in round 2", async (workloads, order) => {
   const events: string[] = [];
-  await compare(["a", "b"], async ({ name }, { round, cleanup }) => {
+  const start = async ({ name }, { round, cleanup }) => {
     events.push(`${name}${round}`);
-    cleanup.defer(() => events.push("."));
-    return async () => ({ rate: 1 });
-  });
-  expect(events.join("")).toBe("a1.b1.a2.b2.");
+    cleanup.defer(() => events.push(`${name}.`));
+    return async ({ workload }) => ({ rate: events.push(`${name}:${workload}`) });
+  };
+  await compare(["a", "b"], start, workloads.split(","));
+  expect(events.join(" ")).toBe(order);
+});
+
+test("running stores take turns for each row, in reverse order in round 2", async () => {
+  let turns = 0;
+  const engines = ["a", "b"].map((name) => ({ name, measure: async () => ({ rate: ++turns }) }));
+  const comparison = { title: "", engines, rows: ["write", "read"].map(rowOf), rounds: 2 };
+  const rows = await compareRunningEngines(comparison, { step() {}, note() {} });
+  expect(ratesTable(rows)).toMatch(
+    /^write +3.50 \(1.00–6.00\) +3.50 \(2.00–5.00\)\nread +5.50 \(3.00–8.00\) +5.50 \(4.00–7.00\)$/m,
+  );
 });
 
 test("one failed round invalidates only its row, and an unsupported row shows a dash", async () => {

@@ -1,5 +1,6 @@
 /** The stores of `bench cluster rows`. Each keeps JSON rows, and returns them decoded. */
 import type { Bucket } from "../../../src/index.ts";
+import { connectCassandra } from "../stores/cassandra.ts";
 import { connectEtcd } from "../stores/etcd.ts";
 
 export type Row = readonly [key: string, value: unknown];
@@ -27,7 +28,7 @@ export function everwriteRows(bucket: Pick<Bucket<unknown, string>, "setMany" | 
   };
 }
 
-export async function etcdRows(endpoints: readonly string[]): Promise<RowStore & Disposable> {
+export async function etcdRows(endpoints: readonly string[]): Promise<RowStore & AsyncDisposable> {
   const client = await connectEtcd(endpoints);
   const toPut = ([key, value]: Row) => ({
     request_put: { key: Buffer.from(key), value: Buffer.from(JSON.stringify(value)) },
@@ -40,7 +41,27 @@ export async function etcdRows(endpoints: readonly string[]): Promise<RowStore &
       const { kvs } = await client.kv.range(range);
       return kvs.map(({ key, value }) => [key.toString(), JSON.parse(value.toString())]);
     },
-    [Symbol.dispose]: () => client.close(),
+    [Symbol.asyncDispose]: async () => client.close(),
+  };
+}
+
+/** The prefix is the partition key, and the key is the clustering column, in descending order. */
+export async function cassandraRows(
+  endpoints: readonly string[],
+): Promise<RowStore & AsyncDisposable> {
+  const client = await connectCassandra(endpoints);
+  const toInsert = ([key, value]: Row) => ({
+    query: "INSERT INTO bench.chat (prefix, key, value) VALUES (?, ?, ?)",
+    params: [key.slice(0, key.indexOf("/") + 1), key, JSON.stringify(value)],
+  });
+  return {
+    write: (rows) => client.batch(rows.map(toInsert)),
+    async last(prefix, limit) {
+      const query = "SELECT key, value FROM bench.chat WHERE prefix = ? LIMIT ?";
+      const { rows } = await client.execute<{ key: string; value: string }>(query, [prefix, limit]);
+      return rows.map(({ key, value }) => [key, JSON.parse(value)]);
+    },
+    [Symbol.asyncDispose]: () => client.shutdown(),
   };
 }
 

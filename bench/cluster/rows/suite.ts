@@ -11,16 +11,21 @@ import {
   roundsOption,
   secondsOption,
   toggle,
+  warmUpLimitOption,
 } from "../../lib/options.ts";
+import { resume, takeTurn } from "../../lib/suspend.ts";
 import { alignColumns } from "../../report/table.ts";
 import { defineBenchmark, type Run } from "../../runner/benchmark.ts";
 import { installPeers } from "../../runner/peers.ts";
 import { alternate, medianCells } from "../../runner/rounds.ts";
+import { warmUpUntilSteady } from "../../runner/warm-up.ts";
 import { fetchNodeStats, sumCounters } from "../node-stats.ts";
 import { spawnBenchCluster, waitUntilStable } from "../nodes.ts";
 import { totalCpuMs } from "../process-usage.ts";
-import { etcdRequirements, startEtcd } from "../stores/etcd.ts";
+import { cassandraStore } from "../stores/cassandra.ts";
+import { etcdStore } from "../stores/etcd.ts";
 import {
+  cassandraRows,
   etcdRows,
   everwriteRows,
   type Row,
@@ -47,6 +52,7 @@ const parameters = {
   isConsistent: toggle("--consistent", "use consistent buckets in a cluster"),
   rounds: roundsOption(5),
   seconds: secondsOption("duration of each measurement", 1),
+  warmUpSeconds: warmUpLimitOption,
   hasPeers: toggle("--no-peers", "measure only Everwrite"),
 };
 
@@ -60,10 +66,16 @@ interface Side {
   readonly rowCount: number;
   /** The store's server processes. */
   readonly pids: readonly number[];
+  /** The processes to suspend between the side's turns. Set for a peer's servers. */
+  readonly suspendedPids?: readonly number[];
   /** Set for Everwrite's nodes. */
   readonly endpoints?: readonly string[];
 }
 
+const peers = [
+  { ...etcdStore, connectRows: etcdRows },
+  { ...cassandraStore, connectRows: cassandraRows },
+];
 const rowsPerChannel = 1_000;
 const rowsPerRead = 50;
 const writers = 8;
@@ -77,7 +89,8 @@ const figureNames = [
 
 export const rowsBenchmark = defineBenchmark({
   name: "cluster rows",
-  summary: "measure reads of the last rows of a partition key, beside etcd or SQLite",
+  summary:
+    "measure reads of the last rows of a partition key, beside Cassandra and etcd, or SQLite",
   parameters,
   async measure(options, run) {
     const { nodes, rounds, seconds } = options;
@@ -85,13 +98,17 @@ export const rowsBenchmark = defineBenchmark({
     const sides = await (nodes === 0 ? openDirectory : startCluster)(options, run, cleanup);
     for (const side of sides) {
       run.step(`loading ${side.name}`);
-      await load(side);
+      await takeTurn(side.suspendedPids ?? [], () => load(side));
     }
     const { endpoints } = sides[0]!;
     if (endpoints !== undefined) await waitUntilStable(endpoints, { converged: true });
     const callers = nodes === 0 ? 1 : options.callers;
-    const measure = (side: Side) => measureReads(side, callers, seconds);
-    await alternate(sides, 2, measure);
+    const measure = (side: Side) =>
+      takeTurn(side.suspendedPids ?? [], () => measureReads(side, callers, seconds));
+    for (const side of sides) {
+      const pass = async (): Promise<number> => (await measure(side))[0]!;
+      await warmUpUntilSteady(side.name, pass, options.warmUpSeconds, run);
+    }
     const results = await alternate(sides, rounds, measure);
     const lines = figureNames.map((name, at) => [
       name,
@@ -158,21 +175,17 @@ async function startCluster(options: Options, run: Run, cleanup: Cleanup): Promi
     pids,
     endpoints,
   });
-  if (!options.hasPeers || installPeers([etcdRequirements], run).length === 0) return sides;
-  const etcd = await startEtcd(directory);
-  cleanup.defer(etcd.stop);
-  const store = await etcdRows(etcd.endpoints);
-  cleanup.defer(store[Symbol.dispose]);
-  return [
-    ...sides,
-    {
-      name: "etcd",
-      store,
-      prefixes: prefixesOf(options),
-      rowCount: rowsPerChannel,
-      pids: etcd.pids,
-    },
-  ];
+  for (const { name, start, connectRows } of installPeers(options.hasPeers ? peers : [], run)) {
+    run.step(`starting ${name}`);
+    const { endpoints, pids, stop } = await start(directory);
+    cleanup.defer(stop);
+    const store = await connectRows(endpoints);
+    cleanup.defer(store[Symbol.asyncDispose]);
+    cleanup.defer(() => resume(pids));
+    const prefixes = prefixesOf(options);
+    sides.push({ name, store, prefixes, rowCount: rowsPerChannel, pids, suspendedPids: pids });
+  }
+  return sides;
 }
 
 /** Writes the rows of the partition keys in turns, as a chat does. Each value has 100 bytes of JSON. */

@@ -1,5 +1,7 @@
 /** Adapter for Everwrite: three nodes with n = 3, r = 2 and w = 2. */
 import { type Bucket, type Context, connect, type Found } from "../../../src/index.ts";
+import { forEachIndex } from "../../lib/concurrency.ts";
+import { batchCallers, keysPerBatch } from "../load-generator.ts";
 import { fetchNodeStats, sumCounters } from "../node-stats.ts";
 import { spawnBenchCluster } from "../nodes.ts";
 import type { StoreAdapter, StoreClient, StoreConnectOptions, StoreEntry } from "../store.ts";
@@ -67,6 +69,14 @@ function storeClient(
     },
     readMany: (indexes) => bucket.getMany(indexes.map(keyOf)),
     writeAtomically: isConsistent ? writeAtomically : undefined,
+    async afterTransactions() {
+      const indexes = contexts.flatMap((context, index) => (context === undefined ? index : []));
+      await forEachIndex(Math.ceil(indexes.length / keysPerBatch), batchCallers, async (i) => {
+        const batch = indexes.slice(i * keysPerBatch, (i + 1) * keysPerBatch);
+        const answers = await bucket.getMany(batch.map(keyOf));
+        for (const [at, index] of batch.entries()) contexts[index] = (answers[at] as Found).context;
+      });
+    },
     valueIn: (answer) => (answer as Found).value,
     counts: async () => sumCounters(await fetchNodeStats(endpoints)),
   };

@@ -92,6 +92,8 @@ export async function startRedis(
     const args = [
       ...["--port", String(port), "--bind", "127.0.0.1", "--dir", dataDirectory, "--save", ""],
       ...(appendfsync === undefined ? [] : ["--appendonly", "yes", "--appendfsync", appendfsync]),
+      // By default, a replica that was suspended for 60 s disconnects from its primary.
+      ...["--repl-timeout", "86400"],
       ...(i === 0 ? ["--repl-diskless-sync-delay", "0"] : []),
       ...(i === 0 ? [] : ["--replicaof", "127.0.0.1", String(primary)]),
     ];

@@ -29,7 +29,8 @@ const noopSeconds = 0.2;
 
 type Row = readonly [name: string, value: number | undefined, unit: string];
 
-export async function large(request: ScenarioInput): Promise<Metric[]> {
+/** Yields before each row after the load, so that the engines take turns. */
+export async function* large(request: ScenarioInput): AsyncGenerator<void, Metric[]> {
   const { engine, directory, n } = request;
   const isNoop = engine.kind === "no-op";
   const seconds = isNoop ? noopSeconds : request.seconds;
@@ -40,10 +41,11 @@ export async function large(request: ScenarioInput): Promise<Metric[]> {
   const load: Row = ["load", (1000 * n) / (performance.now() - before.sampledAt), "/s"];
   if (!isNoop) await sleep(1000 * request.pauseSeconds);
   const diskAtFirstRead = diskBytes(directory);
-  const reads = await measureReads(driver, target, seconds);
+  const reads = yield* measureReads(driver, target, seconds);
   const wait = await measureDrain(target);
   const written = writtenBytesSince(before);
   const diskAfterDrain = diskBytes(directory);
+  yield;
   const overwrites = { operate: () => driver.overwrite(target) };
   const overwriteRate = await measureRate(overwrites, overwriteCallers, seconds);
   const rates: Row[] = [load, ...reads, [`overwrite ×${overwriteCallers}`, overwriteRate, "/s"]];
@@ -79,7 +81,7 @@ export async function capacityLoad(request: ScenarioInput): Promise<Metric[]> {
 }
 
 /** Opens the database that `capacityLoad` left, and reads from it. */
-export async function capacityRead(request: ScenarioInput): Promise<Metric[]> {
+export async function* capacityRead(request: ScenarioInput): AsyncGenerator<void, Metric[]> {
   const { engine, directory, seconds } = request;
   const driver = createShapeDriver(request);
   const startedAt = performance.now();
@@ -87,7 +89,7 @@ export async function capacityRead(request: ScenarioInput): Promise<Metric[]> {
   const openMs = performance.now() - startedAt;
   await driver.get(target);
   const firstGetMs = performance.now() - startedAt;
-  const reads = await measureReads(driver, target, seconds);
+  const reads = yield* measureReads(driver, target, seconds);
   await target.close();
   return toMetrics([
     ["open", openMs, "ms"],
@@ -102,11 +104,11 @@ export function createShapeDriver({ engine, shape, n }: ScenarioInput): ShapeDri
   return new ShapeDriver({ shape, n, skipVerification: engine.kind === "no-op" });
 }
 
-async function measureReads(
+async function* measureReads(
   driver: ShapeDriver,
   target: BenchTarget,
   seconds: number,
-): Promise<Row[]> {
+): AsyncGenerator<void, Row[]> {
   const operations: [string, ShapeOperation][] = [
     ["uniform get", driver.gets(target, "uniform")],
     ["skewed get", driver.gets(target, "skewed")],
@@ -115,6 +117,7 @@ async function measureReads(
   await measureRate(driver.gets(target, "uniform"), 1, cacheFillRows * seconds);
   const rows: Row[] = [];
   for (const [name, operation] of operations) {
+    yield;
     await measureRate(operation, 1, Math.min(seconds, warmUpSeconds));
     rows.push([name, await measureRate(operation, 1, seconds), "/s"]);
   }
