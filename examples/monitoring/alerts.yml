@@ -116,7 +116,7 @@ groups:
           severity: warning
         annotations:
           summary: "The p99 latency of {{ $labels.instance }} is over 250 ms"
-          description: Check CPU use, write stalls and disk latency. kvctl trace shows the slow replica.
+          description: Look for request.slow in the log of the node, which gives the cause. kvctl trace shows the time of each replica.
 
       - alert: EverwriteHintsPending
         expr: everwrite_hints_pending > 0

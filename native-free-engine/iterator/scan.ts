@@ -57,8 +57,15 @@ export interface ScanSettings {
 export interface ScanSource {
   /** Returns undefined while a memtable is still being sorted. Call again to continue. */
   createIterator(): MergingIterator | undefined;
+  /** The number of deleted and expired entries that the iterator has stepped over. */
+  readonly tombstonesPassed: number;
   /** Releases the scan's memtables and tables. Called once. */
   close(): void;
+}
+
+/** Returns the number of deleted and expired entries that the scan has stepped over so far. */
+export function tombstonesPassedBy(scan: Scan): number {
+  return scan instanceof EngineScan ? scan.tombstonesPassed : 0;
 }
 
 export class EngineScan implements Scan {
@@ -90,6 +97,10 @@ export class EngineScan implements Scan {
     this.#readableBounds = options.bounds;
     this.#remainingEntryCount = options.limit;
     this.#emptyValue = options.values ? undefined : allocateResultBytes(0);
+  }
+
+  get tombstonesPassed(): number {
+    return this.#source.tombstonesPassed;
   }
 
   nextMany(count: number, bytesMax = Number.POSITIVE_INFINITY): Promise<Pair[]> {

@@ -28,6 +28,8 @@ export interface TombstoneSkipperOptions {
 }
 
 export class TombstoneSkipper {
+  /** The number of entries that the scan has passed, in all runs. */
+  passedCount = 0;
   readonly #options: TombstoneSkipperOptions;
   #keyCount = 0;
   #seekCount = 0;
@@ -45,6 +47,7 @@ export class TombstoneSkipper {
    * key, stop because the scan's range has ended, or seek past the returned range.
    */
   visit(entry: CursorEntry): "step" | "stop" | EmptyRange {
+    this.passedCount += 1;
     if (isExpiring(entry.kind)) this.#latestExpiry = Math.max(this.#latestExpiry, entry.expiry);
     if (++this.#keyCount % keysPerLookup !== 0) return "step";
     const { ranges, time, reverse, endKey } = this.#options;

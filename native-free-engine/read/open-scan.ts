@@ -104,6 +104,10 @@ class TreeScanSource implements ScanSource {
       : new ForwardMergingIterator(cursors, readPoint, skipper);
   }
 
+  get tombstonesPassed(): number {
+    return this.#skipper?.passedCount ?? 0;
+  }
+
   close(): void {
     this.#skipper?.endRun();
     for (const cursor of this.#cursors ?? []) cursor.close();

@@ -156,7 +156,10 @@ export interface CallOptions {
    * changes, see "Strict quorums" in docs/guarantees.md.
    */
   readonly strict?: boolean | undefined;
-  /** Returns a timeline of the request in the result's `trace`. Default: false. */
+  /**
+   * Returns a timeline of the request in the result's `trace`. In a consistent bucket, the result then
+   * waits up to 1 s for the replicas outside the majority. Default: false.
+   */
   readonly trace?: boolean | undefined;
 }
 

@@ -176,6 +176,8 @@ export type Command =
       readonly countOnly?: boolean | undefined;
       /** Replaces the read quorum of an ordinary bucket. */
       readonly r?: number | undefined;
+      /** The command as this node received it, which identifies its copies (requests/waits.ts). Not sent. */
+      readonly original?: object | undefined;
       readonly deadlineMs: number;
     }
   /** One page of a key range, in key order. */
@@ -195,6 +197,8 @@ export type Command =
       readonly watchDc?: string | undefined;
       /** Replaces the read quorum of an ordinary bucket. */
       readonly r?: number | undefined;
+      /** As in a scan. */
+      readonly original?: object | undefined;
       readonly deadlineMs: number;
     } & RangeQuery)
   /** Asks for the keys that have changed on one node. `deadlineMs` excludes the wait. */

@@ -23,6 +23,7 @@ import type { KeyCounts } from "./base/key-counts.ts";
 import type { PubSubCall } from "./base/pubsub-messages.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { KeyName, UnmergedEntry } from "./base/unmerged-keys.ts";
+import type { WaitCause } from "./base/wait-causes.ts";
 import type { Changes, Poll } from "./base/watch-poll.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "./commands.ts";
 import type { DigestRange, KeyDigest, Message, ReplicaStatus } from "./messages.ts";
@@ -584,6 +585,8 @@ export type StoreOutcome =
       readonly wallTime?: Millis | undefined;
       /** Set for a `range` if the disk is too full for a put. */
       readonly isDiskFull?: true;
+      /** Set for a listing if most of the records that it read were of deleted or expired keys. */
+      readonly isMostlyTombstones?: true | undefined;
       readonly round: number;
     }
   /** Keys that have a durable value and no lock. For a count, `keys` is empty and `count` is set. */
@@ -595,6 +598,8 @@ export type StoreOutcome =
       readonly digest?: Hash | undefined;
       /** The last key of the page. Undefined at the end of the range. */
       readonly scannedTo: Key | undefined;
+      /** As in `entries`. */
+      readonly isMostlyTombstones?: true | undefined;
     }
   /** `records` has an entry for each key, if the poll wants states. */
   | ({
@@ -698,6 +703,20 @@ export type Notice =
   | { readonly kind: "hedged"; readonly node: NodeId }
   /** A result waits, because `node` is far behind with its acknowledgements. */
   | { readonly kind: "back-pressure"; readonly node: NodeId }
+  /** A request took longer than the threshold. docs/monitoring.md describes the fields. */
+  | {
+      readonly kind: "slow-request";
+      readonly op: string;
+      readonly bucket: string;
+      readonly key: string | undefined;
+      readonly ms: Millis;
+      readonly code: string;
+      readonly cause: WaitCause | "unknown";
+      readonly causeMs: Millis | undefined;
+      readonly nodes: readonly NodeId[] | undefined;
+      readonly from: NodeId | undefined;
+      readonly suppressed: number;
+    }
   /** A mutating admin command finished. `outcome` is `ok` or an error code. */
   | {
       readonly kind: "audit";

@@ -7,6 +7,7 @@ import type { CountRule, PageCount } from "./base/page-count.ts";
 import type { PubSubMessage } from "./base/pubsub-messages.ts";
 import type { ScanFilter } from "./base/scan-filter.ts";
 import type { UnmergedEntry } from "./base/unmerged-keys.ts";
+import type { TimedWait } from "./base/wait-causes.ts";
 import type { Command, RangeQuery, Result } from "./commands.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
@@ -82,7 +83,12 @@ type ReplicaBody =
       /** The caller at the sender, so that the receiver can shed load by caller. */
       readonly caller?: CallerId | undefined;
     }
-  | { readonly kind: "forward-reply"; readonly result: Result }
+  | {
+      readonly kind: "forward-reply";
+      readonly result: Result;
+      /** What the request mainly waited for at the replying node, if that node has sampled it. */
+      readonly waited?: TimedWait | undefined;
+    }
   /** The caller of a forwarded transaction has closed its connection. */
   | { readonly kind: "caller-closed" }
   /** Asks the receiver to send the key's sets and puts to its first owner. No reply. */
@@ -141,6 +147,8 @@ type ReplicaBody =
       readonly isLookup?: boolean | undefined;
       /** True if a later request may succeed, or exclude fewer partitions. */
       readonly isStarting: boolean;
+      /** Set if the replica mostly read tombstones, with the time that the read took. */
+      readonly waited?: TimedWait | undefined;
       readonly failure: string | undefined;
     }
   | {
@@ -150,6 +158,8 @@ type ReplicaBody =
       readonly isEnd: boolean;
       /** The last key that a replica with a filter examined, unless `isEnd`. */
       readonly scannedTo?: Key | undefined;
+      /** As in a `range-reply`. */
+      readonly waited?: TimedWait | undefined;
       readonly failure: string | undefined;
     };
 

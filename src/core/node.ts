@@ -68,6 +68,7 @@ import { type RunInThread, redisEvaluator, redisTransactionEvaluator } from "./r
 import type { RedisOutcome } from "./redis/run.ts";
 import { withMergeRules } from "./requests/merge-rules.ts";
 import { type QuorumTuning, quorumDefaults } from "./requests/pending-request.ts";
+import { type SlowRequestOptions, SlowRequests } from "./requests/slow-requests.ts";
 import { checkUnsavedRing } from "./requests/unsaved-ring.ts";
 import { consistentBucketsOf, homeOwnersOf } from "./ring/consistent-buckets.ts";
 import { isUnsupportedBucket, rowBuckets, supports } from "./ring/features.ts";
@@ -80,7 +81,7 @@ import { Transactions } from "./transactions/transactions.ts";
 import { valueEvaluator } from "./updates/evaluator.ts";
 import { StateReporter } from "./watch/state-reporter.ts";
 
-export interface NodeOptions {
+export interface NodeOptions extends SlowRequestOptions {
   readonly self: NodeId;
   /** Process start time. Increases with each restart. */
   readonly started: Millis;
@@ -131,6 +132,7 @@ const timedWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]
 ]);
 
 export class Node implements EffectSink {
+  readonly slowRequests: SlowRequests;
   readonly #self: NodeId;
   #ring: Ring;
   #effects: Effect[] = [];
@@ -195,6 +197,16 @@ export class Node implements EffectSink {
     this.#peers = peers;
     const { probes } = peers;
     const context: NodeContext = { peers, load: peers.health, ...common };
+    this.slowRequests = new SlowRequests({
+      slowRequestMs: options.slowRequestMs,
+      slowRequestKeys: options.slowRequestKeys,
+      // A transaction waits for what its steps wait for, so the steps come first.
+      sampleWaits: (sample) => {
+        this.#coordinator.sampleWaits(sample);
+        this.#transactions.sampleWaits(sample);
+      },
+      ...context,
+    });
     const propose: Propose = (...args) => this.#epochs.propose(...args);
     // `...context` comes last for speed: a leading spread gives each object its own V8 hidden
     // class.
@@ -305,6 +317,7 @@ export class Node implements EffectSink {
     });
     this.#coordinator = new Coordinator({
       handovers: this.#handovers,
+      slowRequests: this.slowRequests,
       checkForward: (command) =>
         this.#checkUnsavedRing(command) ??
         // Only the commands of a single key can run with the tokens of release 0.6.0.
@@ -543,7 +556,7 @@ export class Node implements EffectSink {
         break;
       case "write-page":
         this.#backgroundBudget.onClientRequest();
-        this.#consistentKeys.soleWrites.start(now, event.call);
+        this.#consistentKeys.soleWrites.start(now, this.slowRequests.trackPage(event.call));
         break;
       case "flush":
         this.#pubsub.flush(now);
@@ -624,10 +637,12 @@ export class Node implements EffectSink {
     return effects;
   }
 
-  #onRequest(now: Millis, id: RequestId, command: Command, caller = unknownCaller, by = ""): void {
-    const answer = (result: Result): void => {
+  #onRequest(now: Millis, id: RequestId, given: Command, caller = unknownCaller, by = ""): void {
+    const isPage = given.kind === "scan" || given.kind === "range";
+    const command = isPage ? { ...given, original: given } : given;
+    const answer = this.slowRequests.track(command, (result: Result): void => {
       this.#effects.push({ kind: "reply", id, result });
-    };
+    });
     if (command.kind !== "admin" && command.kind !== "changes")
       this.#backgroundBudget.onClientRequest();
     const state = this.#ring.selfState;
@@ -781,6 +796,7 @@ export class Node implements EffectSink {
   }
 
   #tick(now: Millis): void {
+    this.slowRequests.tick(now);
     this.#backgroundBudget.tick(now);
     // While the node serves clients, most ticks skip maintenance, to save CPU time.
     if (now >= this.#maintenanceAt || !this.#backgroundBudget.isServing(now))

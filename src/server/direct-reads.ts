@@ -19,6 +19,7 @@ import type { DirectStore } from "../core/consistent/leader.ts";
 import { contextFor } from "../core/consistent/register.ts";
 import type { PageResults, Replacement, StoreOutcome } from "../core/events.ts";
 import type { Node } from "../core/node.ts";
+import { isMostlyTombstones } from "../core/pages/page-replica.ts";
 import type { SignVersion } from "../core/protocol/signed-context.ts";
 import type { Update } from "../core/updates/update.ts";
 import { formatKeyVersion } from "../core/versions/ballots.ts";
@@ -32,7 +33,7 @@ import { sampleCommand } from "./requests/sampled-calls.ts";
 export interface DirectReadsDeps {
   readonly requests: Pick<RequestService, "node" | "isDraining" | "writePage" | "keySampler">;
   readonly stats: ProtocolStats;
-  readonly core: Pick<Node, "readDirectly" | "planDirectPage">;
+  readonly core: Pick<Node, "readDirectly" | "planDirectPage" | "slowRequests">;
   readonly store: DirectStore & Pick<Store, "run">;
   /** The clock of the core's events. */
   readonly clock: { now(): Millis };
@@ -98,7 +99,9 @@ export class DirectReads {
     const bytes = result.values[0]?.length ?? 0;
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
     if (this.#isTurnUsedUp) this.#waitingBytes += resultOverheadBytes + bytes;
-    stats.get.record("OK", performance.now() - startedAt);
+    const durationMs = performance.now() - startedAt;
+    stats.get.record("OK", durationMs);
+    core.slowRequests.onDirectRead("get", key, durationMs, "replica");
     requests.keySampler.record(false, key.bucket, key.bytes);
     this.#deps.onGet?.();
     return { result, signVersion: versionSignerOf(requests.node) };
@@ -119,7 +122,11 @@ export class DirectReads {
     if (page === undefined) return undefined;
     const result = command.countOnly ? withCountOnly(page) : page;
     const signVersion = command.wantsContexts ? versionSignerOf(requests.node) : undefined;
-    stats.scan.record("OK", performance.now() - startedAt);
+    const durationMs = performance.now() - startedAt;
+    stats.scan.record("OK", durationMs);
+    const start = { bucket: command.bucket, bytes: command.range.gte };
+    const cause = isMostlyTombstones(outcome) ? "tombstones" : "replica";
+    core.slowRequests.onDirectRead("scan", start, durationMs, cause);
     sampleCommand(requests.keySampler, command, result);
     this.#deps.onPage?.(command);
     return { result, signedContext: undefined, signVersion };

@@ -285,7 +285,7 @@ export class Driver {
       case "forgotten":
       case "moves-stuck":
       case "snapshot-dropped":
-      // The only event with a key, which the operator needs for the remedy.
+      // This event always has a key, which the operator needs for the remedy.
       case "unmerged-key":
       case "clock-stepped":
         log.warn(`node.${kind}`, fields);
@@ -301,6 +301,9 @@ export class Driver {
         break;
       case "clock-synchronized":
         log.info("peer.clock-synchronized", fields);
+        break;
+      case "slow-request":
+        log.warn("request.slow", fields);
         break;
       case "refused":
         this.#logRefusal({ what: notice.what, why: notice.why });

@@ -303,6 +303,8 @@ export class NodeServer implements RunningNode {
       w,
       gcTuning: deps.isReadOnly ? { ...gcTuning, attemptsMax: 0 } : gcTuning,
       transferBytesPerSecond: settings.transferBytesPerSecond,
+      slowRequestMs: settings.slowRequestMs,
+      slowRequestKeys: settings.slowRequestKeys,
       certificateExpiry,
       monitor: this.#activity,
       keySampler: requests.keySampler,

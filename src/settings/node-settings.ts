@@ -217,6 +217,13 @@ export const nodeSettings = {
     argument: "<level>",
     help: "silent, error, warn, info or debug",
   },
+  slowRequestMs: {
+    ...integer(0, 60_000, "milliseconds"),
+    defaultText: "250",
+    argument: "<ms>",
+    help: "log requests that take this long as request.slow; 0 logs none (default 250)",
+  },
+  slowRequestKeys: { ...boolean, help: "include the key in each request.slow event" },
   tuning: {
     values: "an object of numbers",
     schema: (z) => z.record(z.string(), z.number()),

@@ -1,15 +1,11 @@
 /** Row reads of an ordinary bucket on five `kvctl serve` processes, through a network partition. */
 
-import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { linksBetween } from "../../bench/cluster/injection/links.ts";
 import { LoopbackNetwork } from "../../bench/cluster/injection/network.ts";
 import { type Client, connect } from "../../src/index.ts";
-import { serve } from "../support/kvctl-process.mjs";
-import { reservePort } from "../support/process-cluster.mjs";
 import { needsProc } from "../support/skips.ts";
-import { timeouts } from "../support/timeouts.mjs";
-import { kvctlInProcess, scratch } from "./run-kvctl.ts";
+import { startProxiedNodes, waitUntilHealthy } from "./proxied-nodes.ts";
 
 const bucket = "chat@rows";
 const nodes = [1, 2, 3, 4, 5];
@@ -23,29 +19,6 @@ interface Channel {
 
 const keysOf = (prefix: string, first: number, count: number): string[] =>
   Array.from({ length: count }, (_, n) => `${prefix}${String(first + n).padStart(4, "0")}`);
-
-/** Starts the nodes with default settings, each behind a proxy, and returns the proxies' addresses. */
-async function startNodes(network: LoopbackNetwork): Promise<string[]> {
-  const directory = scratch();
-  const ports = await Promise.all(nodes.map(() => reservePort()));
-  const proxies = await Promise.all(nodes.map((id) => network.addProxy(id, ports[id - 1]!)));
-  const start = async (hostId: number) => {
-    const args = [
-      ...["--data", join(directory, `n${hostId}`), "--listen", `127.0.0.1:${ports[hostId - 1]}`],
-      ...["--advertise", proxies[hostId - 1]!, "--bootstrap-expect", "5", "--join", proxies.join()],
-    ];
-    const node = await serve(args, { onSpawn: (pid: number) => network.pids.set(hostId, pid) });
-    onTestFinished(async () => void (await node.end("SIGKILL")));
-  };
-  await Promise.all(nodes.map(start));
-  await waitUntilHealthy(proxies);
-  return proxies;
-}
-
-async function waitUntilHealthy(endpoints: readonly string[]): Promise<void> {
-  const args = ["-e", endpoints.join(), "status", "--wait", `${timeouts.waitMs}ms`];
-  expect(await kvctlInProcess(args)).toMatchObject({ code: 0 });
-}
 
 async function locateChannel(client: Client, endpoints: string[], id: number): Promise<Channel> {
   const prefix = `channel:${id}/`;
@@ -71,7 +44,7 @@ async function readLastRows(client: Client, prefix: string, strict = false) {
 test("each side of a split lists its rows, degraded without two owners", needsProc, async () => {
   const network = new LoopbackNetwork();
   onTestFinished(() => network.close());
-  const endpoints = await startNodes(network);
+  const { endpoints } = await startProxiedNodes(network, nodes.length);
   const clients = await Promise.all(endpoints.map((one) => connect(one, { routing: "any" })));
   onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
   const channels = await Promise.all(

@@ -38,6 +38,11 @@ export class EventLoopMonitor {
     return this.lateMs > busyLateMs;
   }
 
+  /** How long the next tick has been overdue at the current event. */
+  get overdueMs(): Millis {
+    return Math.max(0, this.now - this.#tickDueAt);
+  }
+
   onEvent(now: Millis): void {
     this.pauseMs = now - this.now > pauseMsMin ? now - this.now : 0;
     if (this.pauseMs > 0) this.resumedAt = now;

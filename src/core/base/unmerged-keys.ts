@@ -43,6 +43,6 @@ export const unmergedKeyRemedy =
   "values that the write did not see return as siblings";
 
 /** The encoded key is printable ASCII, so that no log or terminal interprets it. */
-export function nameOfKey({ bucket, bytes }: Key): KeyName {
+export function nameOfKey({ bucket, bytes }: Pick<Key, "bucket" | "bytes">): KeyName {
   return { bucket, key: percentEncode(bytes) };
 }

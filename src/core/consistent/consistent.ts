@@ -6,6 +6,7 @@ import type { BallotReply, MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView, UnfencedRebuild } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import type { RingView } from "../ring/ring.ts";
 import { LocalSnapshots } from "../snapshots/local-snapshots.ts";
 import { BallotAcceptor } from "./acceptor.ts";
@@ -127,6 +128,11 @@ export class ConsistentKeys {
 
   submit(task: KeyTask): void {
     this.#leader.submit(task);
+  }
+
+  sampleWaits(sample: WaitSample): void {
+    this.#leader.sampleWaits(sample);
+    this.soleWrites.sampleWaits(sample);
   }
 
   readonly prepare: Leader["prepare"] = (now, key) => this.#leader.prepare(now, key);

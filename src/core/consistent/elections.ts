@@ -146,7 +146,7 @@ export class Elections {
       if (state.election === election) this.#backOff(at, state);
     };
     const promise = (at: Millis, ballot: Ballot, epoch: number): void =>
-      rounds.start(at, {
+      void rounds.start(at, {
         request: { kind: "promise", id: rounds.nextId(), partition, ballot },
         // A promise may wait for a running save, and then for its own. These may be the first slow syncs.
         get deadlineAt() {

@@ -36,8 +36,10 @@ import {
   KeyQueues,
   type KeyTask,
   latestDeadlineOf,
+  tracesOf,
 } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { consistentBucketsOf, homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { committedLockReads, supports } from "../ring/features.ts";
@@ -179,6 +181,10 @@ export class Leader {
     this.#continue(queue);
   }
 
+  sampleWaits(sample: WaitSample): void {
+    this.#queues.sampleWaits(sample);
+  }
+
   #enqueue(task: KeyTask): void {
     const queue = this.#queues.add(task);
     if (queue !== undefined) this.#schedule(queue);
@@ -272,7 +278,10 @@ export class Leader {
     const batches: Batch[] = [];
     for (const queue of this.#ready.splice(0)) {
       const batch = this.#takeBatch(now, queue);
-      if (batch !== undefined) batches.push(batch);
+      if (batch === undefined) continue;
+      batches.push(batch);
+      queue.batch = this.#interrupted.get(queue) ?? batch;
+      queue.step = "replica";
     }
     if (batches.length === 0) return;
     const reads = batches.map(({ queue }) => ({ key: queue.key, targets: noTargets }));
@@ -312,6 +321,7 @@ export class Leader {
     if (this.#interrupted.get(queue)?.tasks.every(({ isAnswered }) => isAnswered))
       this.#interrupted.delete(queue);
     const isResuming = this.#interrupted.has(queue);
+    queue.batch = this.#interrupted.get(queue);
     if (!isResuming && this.#queues.release(queue)) return undefined;
     const home = consistentBucketsOf(ring.state).get(queue.key.bucket)?.home;
     // A restamp would supersede the ordinary writes that followed the drop.
@@ -331,6 +341,9 @@ export class Leader {
     } else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
+      if (queue.step !== "election")
+        for (const { trace } of queue.tasks) trace?.add(now, self, "waits for an election");
+      queue.step = "election";
       // After a timeout here, a forwarding node would try the next owner, which would campaign too.
       for (const task of queue.tasks) task.refuseIfOutOfTime?.(now);
       this.#parked.push(queue);
@@ -438,7 +451,7 @@ export class Leader {
     const digest = digestOf(local.versions);
     const { contactVersion } = this.#deps.peers;
     let isBehind = false;
-    rounds.start(now, {
+    queue.step = rounds.start(now, {
       request: {
         kind: "read",
         id: rounds.nextId(),
@@ -449,6 +462,7 @@ export class Leader {
       },
       deadlineAt: latestDeadlineOf(this.#interrupted.get(queue)?.tasks ?? batch.tasks),
       asksMajorityFirst: true,
+      traces: tracesOf(this.#interrupted.get(queue)?.tasks ?? batch.tasks),
       isDone: (at, round) => {
         for (const vote of round.votes) {
           const { node, reply } = vote;
@@ -583,9 +597,11 @@ export class Leader {
         if (batch.isConfirmed) this.#succeed(later, batch, outcome);
         else this.#confirm(later, [[batch, outcome]]);
       };
+      batch.queue.step = "queue";
       if (this.#groups.hold(batch.tasks, steps, resume)) return undefined;
       return this.#commit(at, batch, stored, receipts, options, steps);
     };
+    batch.queue.step = "script";
     const steps = this.#evaluatorOf(batch.tasks[0]).evaluate(input, (laterSteps, later) => {
       // A task that has timed out was reported as not applied, so the outcome must not be stored.
       if (!this.#isLeading(batch) || batch.tasks.some(({ isAnswered }) => isAnswered))
@@ -683,7 +699,7 @@ export class Leader {
     const firstRing = ring();
     const hasMajority = (round: Round): boolean =>
       round.hasMajority(ring()) || (firstRing !== ring() && round.hasMajority(firstRing));
-    rounds.start(now, {
+    queue.step = rounds.start(now, {
       request: {
         kind: "write",
         id: rounds.nextId(),
@@ -694,6 +710,7 @@ export class Leader {
         round: gcRound,
       },
       home: batch.home,
+      traces: tracesOf(tasks),
       // A write that times out ends the term, so one short timeout must not cause an election.
       deadlineAt: Math.max(latestDeadlineOf(tasks), now + silentMsMax),
       isDone: (at, round) => {
@@ -739,10 +756,11 @@ export class Leader {
       for (const [batch, outcome] of group) this.#succeed(now, batch, outcome);
       return;
     }
-    rounds.start(now, {
+    const confirmation = rounds.start(now, {
       request: { kind: "promise", id: rounds.nextId(), partition, ballot: term.ballot },
       deadlineAt: Math.max(...group.map(([{ tasks }]) => latestDeadlineOf(tasks))),
       asksMajorityFirst: true,
+      traces: group.some(isTraced) ? tracesOf(group.flatMap(([{ tasks }]) => tasks)) : undefined,
       onEnd: (at, round, isMet) => {
         if (round.isFenced) term.isEnded = true;
         for (const [batch, outcome] of group) {
@@ -751,6 +769,7 @@ export class Leader {
         }
       },
     });
+    for (const [{ queue }] of group) queue.step = confirmation;
   }
 
   #succeed(now: Millis, batch: Batch, outcome: BatchOutcome): void {
@@ -833,6 +852,10 @@ export class Leader {
 
 function isStep({ command }: KeyTask): boolean {
   return stepOf(command) !== undefined;
+}
+
+function isTraced([{ tasks }]: readonly [Batch, BatchOutcome]): boolean {
+  return tracesOf(tasks) !== undefined;
 }
 
 function isRead({ command }: KeyTask): boolean {

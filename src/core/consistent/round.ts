@@ -1,6 +1,10 @@
 /** One request to the owners of a partition, and the replies so far. */
+
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { Wait } from "../base/wait-causes.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
+import type { Trace } from "../requests/trace.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
 import { bucketQuorumsOf, type Quorums, quorumsOf } from "../ring/move-rule.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -29,6 +33,8 @@ export interface RoundSpec {
   readonly only?: NodeId;
   /** Asks only the fastest majority, unless it is slow. With three owners, that halves the messages. */
   readonly asksMajorityFirst?: true;
+  /** These get each owner's reply. A traced round asks all owners at once. */
+  readonly traces?: readonly Trace[] | undefined;
   /** Decides whether the round is over. Default: `hasMajority`. */
   isDone?(now: Millis, round: Round): boolean | undefined;
   /** `isMet` is false after the deadline, or once too few owners are left to reply. */
@@ -88,6 +94,11 @@ export class Round {
       const reply = this.replyOf(ring, node);
       return reply?.status === "ok" && (reply.isComplete || !mustBeComplete);
     });
+  }
+
+  waitsIn(sample: WaitSample): readonly Wait[] {
+    const isAwaited = ({ reply }: Vote): boolean => (reply?.status ?? "not-ready") === "not-ready";
+    return sample.replicas(this.votes.filter(isAwaited));
   }
 
   get isFenced(): boolean {

@@ -12,6 +12,7 @@ import { payloadBytesOf } from "../versions/versions.ts";
 import type { BallotAcceptor } from "./acceptor.ts";
 import { fullOwnersToAsk } from "./failed-writes.ts";
 import { hasJointMajority, Round, type RoundSpec, type Vote } from "./round.ts";
+import { RoundTraces } from "./round-traces.ts";
 
 export interface RoundsDeps extends NodeContext {
   readonly acceptor: Pick<BallotAcceptor, "serve">;
@@ -19,6 +20,8 @@ export interface RoundsDeps extends NodeContext {
 
 /** After this time, a round that has asked only a majority asks the other owners too. */
 const askAllAfterMs = 10;
+
+const noTraces: readonly never[] = [];
 
 interface UnsentBatch {
   readonly to: NodeId;
@@ -29,6 +32,7 @@ interface UnsentBatch {
 export class Rounds {
   readonly #deps: RoundsDeps;
   readonly #running = new NumberTable<Round>();
+  readonly #traces = new RoundTraces();
   #unsent: UnsentBatch[] = [];
   #lastId: number;
 
@@ -43,14 +47,19 @@ export class Rounds {
   }
 
   /** Never calls `spec.onEnd` synchronously. */
-  start(now: Millis, spec: RoundSpec): void {
+  start(now: Millis, spec: RoundSpec): Round {
     const round = new Round(spec, now);
     this.#running.add(spec.request.id, round);
     this.#sendToNewOwners(now, round);
+    for (const trace of spec.traces ?? noTraces)
+      for (const node of round.quorumsIn(this.#deps.ring()).owners)
+        if (!this.#deps.peers.isUp(node)) trace.add(now, node, "is down");
+    return round;
   }
 
   receive(now: Millis, from: NodeId, epoch: number, replies: readonly BallotReply[]): void {
     for (const reply of replies) {
+      this.#traces.onReply(now, from, reply);
       const round = this.#running.get(reply.id);
       const vote = round?.voteOf(from);
       if (round === undefined || vote === undefined) continue;
@@ -65,6 +74,7 @@ export class Rounds {
   /** Skips rounds younger than `askAllAfterMs`, which neither ask more owners nor resend. */
   tick(now: Millis): void {
     this.checkAll(now, askAllAfterMs);
+    this.#traces.tick();
   }
 
   /** Call after a ring change. */
@@ -127,7 +137,8 @@ export class Rounds {
   #sendToNewOwners(now: Millis, round: Round): void {
     const ring = this.#deps.ring();
     const { peers } = this.#deps;
-    const { request, asksMajorityFirst, others, only } = round.spec;
+    const { request, others, only, traces } = round.spec;
+    const asksMajorityFirst = round.spec.asksMajorityFirst && traces === undefined;
     const { owners, pending } = round.quorumsIn(ring);
     let asked = pending.reduce(unionOf, others ? [...owners, ...others] : owners);
     // Each tick comes here for every write, which has usually gone to all owners at its start.
@@ -145,6 +156,7 @@ export class Rounds {
     for (const node of full ?? asked) {
       if (round.voteOf(node) !== undefined || !peers.isUp(node)) continue;
       round.votes.push({ node, sentAt: now, isInFlight: true, reply: undefined, epoch: 0 });
+      this.#traces.onSent(now, round, node);
       this.#send(node, request);
     }
   }
@@ -164,6 +176,7 @@ export class Rounds {
     }
     vote.isInFlight = true;
     vote.sentAt = now;
+    this.#traces.onSent(now, round, node);
     this.#send(node, round.spec.request);
   }
 

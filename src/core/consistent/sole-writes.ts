@@ -24,6 +24,7 @@ import type { PageWrite, Replacement, StampedWrite, StoreOutcome } from "../even
 import type { NodeContext } from "../node-context.ts";
 import { endWrite, type KeyQueue } from "../requests/key-queues.ts";
 import { validateUpdate } from "../requests/validate.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { findBucket } from "../ring/buckets.ts";
 import { isUnsupportedBucket } from "../ring/features.ts";
 import { addToDecimal } from "../updates/counter.ts";
@@ -107,6 +108,11 @@ export class SoleWrites {
     };
     this.#waiting.add(page);
     this.#storeIfElected(now, page);
+  }
+
+  sampleWaits(sample: WaitSample): void {
+    for (const { call } of this.#waiting) sample.bySubject.set(call.keys, sample.here("election"));
+    for (const { call } of this.#storing) sample.bySubject.set(call.keys, sample.here("replica"));
   }
 
   onElected(): void {

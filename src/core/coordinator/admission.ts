@@ -80,6 +80,7 @@ export function commandWaiter<C extends Command>(
   start: (now: Millis, command: C) => void,
 ): Waiter {
   return {
+    command,
     start: (now) => start(now, afterWait(command, queuedAt, now)),
     refuse: (_, failure) => answer(failure),
     checkLate: (now) => checkLate(context, now, command),
@@ -89,6 +90,7 @@ export function commandWaiter<C extends Command>(
 /** A task that waits at its key's owner. That is no delay, because the key's writes keep their order. */
 export function taskWaiter(context: NodeContext, task: KeyTask, start: () => void): Waiter {
   return {
+    command: task.command,
     start,
     sharesBatch: true,
     refuse: (now, failure) => task.finish(now, failure),

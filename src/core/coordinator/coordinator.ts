@@ -14,6 +14,7 @@ import { rowPositionOf } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
 import {
+  type Command,
   type CommandOf,
   isKeyCommand,
   type OwnerCommand,
@@ -62,6 +63,7 @@ import {
   type QuorumCommand,
   validateCommand,
 } from "../requests/validate.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
 import { repeatedIds, supports } from "../ring/features.ts";
@@ -111,6 +113,8 @@ export class Coordinator {
   #deferredReplies: ReplicaReply[] = [];
   /** The gets and puts that the next `flush` starts. */
   #queued: BatchedCommand<GetOrPut>[] = [];
+  /** The listing for which each running `RequestTable.read` reads its key. */
+  readonly #parentsOfReads = new Map<Key, Command>();
   #unansweredCount = 0;
   #isDraining = false;
   #lastRequestId: RequestId;
@@ -160,7 +164,14 @@ export class Coordinator {
           command.kind === "put"
             ? this.#coordinateUnlessFull(now, command, answer)
             : this.#coordinate(now, command, answer),
-        read: (now, command, answer) => this.#route(now, command, answer, localOrigin(undefined)),
+        read: (now, command, answer, parent) => {
+          const onResult: ResultCallback = (result) => {
+            this.#parentsOfReads.delete(command.key);
+            answer(result);
+          };
+          this.#parentsOfReads.set(command.key, parent);
+          this.#route(now, command, onResult, localOrigin(undefined));
+        },
       },
     };
     const shedderFor = (needs: "disk" | "memory"): LoadShedder =>
@@ -271,7 +282,7 @@ export class Coordinator {
       return;
     }
     if (message.kind === "forward-reply") {
-      this.forwarder.onReply(now, from, message.request, message.result);
+      this.forwarder.onReply(now, from, message);
       return;
     }
     if (message.kind === "caller-closed") {
@@ -342,6 +353,22 @@ export class Coordinator {
     this.#deps.backlogs.tick(now);
     this.forwarder.tick(now);
     this.watches.tick(now);
+  }
+
+  sampleWaits(sample: WaitSample): void {
+    for (const id of this.#pendingRequests.keys()) {
+      const pending = this.#pendingRequests.get(id);
+      if (pending?.id === id) pending.sampleWaits?.(sample);
+    }
+    this.#deps.backlogs.sampleWaits(sample);
+    this.forwarder.sampleWaits(sample);
+    this.#readShedder.sampleWaits(sample);
+    this.#writeShedder.sampleWaits(sample);
+    this.#reservations.sampleWaits(sample);
+    this.#deps.leader.sampleWaits(sample);
+    // Updates and listings wait for what their gets and puts wait for, so they come last.
+    this.#ordinaryUpdates.sampleWaits(sample);
+    for (const [key, parent] of this.#parentsOfReads) sample.set(parent, sample.of(key));
   }
 
   /** Rejects further forwarded and relayed writes, so that their senders try another owner. */

@@ -3,6 +3,7 @@
  * each caller, and the callers take turns. So the heaviest callers wait longest, and are refused first.
  * A request is refused only before it starts, so that its outcome is known.
  */
+
 import { CallerCounts } from "../base/caller-counts.ts";
 import { type Failed, overloaded } from "../base/failure.ts";
 import type { CallerId, Millis } from "../base/ids.ts";
@@ -17,6 +18,8 @@ import {
   retryMs,
   silentMsMax,
 } from "../base/timeouts.ts";
+import type { Command } from "../commands.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { ConcurrencyLimit, type ConcurrencyLimitDeps, type Running } from "./concurrency-limit.ts";
 
 /** A waiting request keeps this fraction of its time for running. With a short timeout, it keeps half. */
@@ -65,6 +68,7 @@ export class Admission {
 }
 
 export interface Waiter {
+  readonly command: Command;
   start(now: Millis): void;
   refuse(now: Millis, failure: Failed): void;
   /** Returns the refusal of a write that its sender no longer allows to start. */
@@ -190,6 +194,12 @@ export class LoadShedder {
     this.#recordTimeout(now, request.timeoutMs);
     this.#markOverloaded(now);
     return this.#refusalOf(now, request);
+  }
+
+  sampleWaits(sample: WaitSample): void {
+    const waits = sample.here("queue");
+    for (const queue of this.#queues.values())
+      for (const { waiter } of queue) sample.set(waiter!.command, waits);
   }
 
   tick(now: Millis): void {

@@ -15,6 +15,7 @@ import {
   type KeyTask,
 } from "../requests/key-queues.ts";
 import type { CoordinatorDeps } from "../requests/pending-request.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { isEdit } from "./key-editor.ts";
 import { remainingMsOf, UpdatePlanner, updateOf } from "./update-planner.ts";
 
@@ -73,6 +74,10 @@ export class OrdinaryUpdates {
     }
   }
 
+  sampleWaits(sample: WaitSample): void {
+    this.#queues.sampleWaits(sample);
+  }
+
   #startBatch(queue: KeyQueue): void {
     const { self, ring, now, peers, handovers } = this.#deps;
     const partition = ring().partitionOf(queue.key);
@@ -82,6 +87,8 @@ export class OrdinaryUpdates {
     const start = (): void => this.#read(batch);
     const batch: Batch = { queue, partition, start, tasks: [], isCancelled: false };
     if (isFirst) this.#unwritten.add(batch);
+    queue.batch = batch;
+    queue.step = "election";
     handovers.startBatch(now(), partition, start);
   }
 
@@ -108,6 +115,7 @@ export class OrdinaryUpdates {
     batch.tasks = taken;
     const { key, r, strict } = updateOf(taken[0]!);
     const deadlineMs = remainingMsOf(this.#deps.now(), taken);
+    queue.step = { waitsIn: (sample) => sample.of(key) };
     this.#deps.run(
       { kind: "get", key, r, strict, deadlineMs, trace: false, wantsStored: true },
       (result) => {
@@ -149,6 +157,7 @@ export class OrdinaryUpdates {
     tasks.forEach((task, index) => {
       task.mayBeApplied = outcomes[index]!.kind === "applied";
     });
+    queue.step = { waitsIn: (sample) => sample.of(put.key) };
     this.#deps.run(put, finish);
   }
 

@@ -9,7 +9,12 @@
 import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import { lockReplyMarginMs, replyMarginMs, retryMs } from "../base/timeouts.ts";
+import {
+  lockReplyMarginMs,
+  replyMarginMs,
+  retryMs,
+  tracedReplyWaitMsMax,
+} from "../base/timeouts.ts";
 import {
   hasSmallResult,
   isReadOnly,
@@ -17,6 +22,7 @@ import {
   type OwnerCommand,
   type Result,
   type ResultCallback,
+  type ResultOf,
 } from "../commands.ts";
 import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ForwardPath } from "../messages.ts";
@@ -29,6 +35,7 @@ import {
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
 import { Trace } from "../requests/trace.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { homeOwnersOf, majorityOf } from "../ring/consistent-buckets.ts";
 import { isTransactionStep } from "../updates/transaction-step.ts";
 import { passesOver } from "./slow-owner.ts";
@@ -48,6 +55,8 @@ export interface OwnerRoute {
   };
 }
 
+type TracedResult = ResultOf<"found" | "stored">;
+
 const noNodes: readonly NodeId[] = [];
 
 export class PendingOwnerRequest extends PendingRequest implements KeyTask {
@@ -55,6 +64,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   deadlineAt: Millis = 0;
   mayBeApplied = false;
   hasMetLock = false;
+  /** Only for a consistent key. In an ordinary bucket, the result has the trace of its put. */
+  trace: Trace | undefined;
   readonly #route: OwnerRoute;
   readonly #answer: ResultCallback;
   #state: "waiting" | "local" | Forward = "waiting";
@@ -66,8 +77,8 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   #lastFailure: Failed | undefined;
   /** The last CORRUPTION that an owner has reported. */
   #damage: Failed | undefined;
-  /** Only for a consistent key. In an ordinary bucket, the result has the trace of its put. */
-  #trace: Trace | undefined;
+  /** A result that waits for the remaining replies of its trace, until `until`. */
+  #held: { readonly result: TracedResult; readonly until: Millis } | undefined;
   #attemptedAt: Millis = 0;
 
   constructor(
@@ -87,7 +98,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   start(now: Millis): Millis {
     this.deadlineAt = now + this.command.deadlineMs;
-    if (this.command.trace && this.#route.home !== undefined) this.#trace = new Trace(now);
+    if (this.command.trace && this.#route.home !== undefined) this.trace = new Trace(now);
     if (this.#mayForward) this.#tryNextOwner(now);
     else this.#runLocally(now);
     return Math.min(now + timeoutCheckIntervalMs, this.deadlineAt);
@@ -98,11 +109,15 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   finish(now: Millis, result: Result): void {
     if (this.isAnswered) return;
-    if (result.kind !== "failed" || !this.#mayForward || !this.#mayTryAgain(result)) {
-      this.#reply(this.#withTrace(now, result));
+    if (this.trace !== undefined && (result.kind === "found" || result.kind === "stored")) {
+      this.#finishTrace(now, this.trace, result);
       return;
     }
-    this.#trace?.add(now, this.#triedNodes.at(-1)!, `failed with ${result.code}`);
+    if (result.kind !== "failed" || !this.#mayForward || !this.#mayTryAgain(result)) {
+      this.#reply(result);
+      return;
+    }
+    this.trace?.add(now, this.#triedNodes.at(-1)!, `failed with ${result.code}`);
     this.#lastFailure = result;
     if (result.code === "CORRUPTION") this.#damage = result;
     this.#refusedBy = [...this.#refusedBy, ...this.#triedNodes.slice(-1)];
@@ -130,6 +145,10 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
   }
 
   onTimer(now: Millis): Millis {
+    if (this.#held !== undefined) {
+      if (now >= this.#held.until) this.finishEarly(now);
+      return this.#held.until;
+    }
     const marginMs = this.#lockMarginMs(now);
     const timeoutAt = this.deadlineAt - marginMs;
     if (this.deps.loop.hasExpired(now, timeoutAt))
@@ -335,16 +354,33 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   #recordAttempt(now: Millis, what: string): void {
     this.#attemptedAt = now;
-    this.#trace?.add(now, this.deps.self, what);
+    this.trace?.add(now, this.deps.self, what);
   }
 
-  #withTrace(now: Millis, result: Result): Result {
-    const trace = this.#trace;
-    if (trace === undefined || (result.kind !== "found" && result.kind !== "stored")) return result;
+  /** A trace shows every replica, so its result waits a limited time for those outside the majority. */
+  #finishTrace(now: Millis, trace: Trace, result: TracedResult): void {
+    const isLocal = this.#state === "local";
     trace.append(result.trace, this.#attemptedAt);
-    const what = this.#state === "local" ? "confirmed by a majority" : "the leader replied";
-    trace.add(now, this.deps.self, what);
-    return { ...result, trace: trace.text() };
+    trace.add(now, this.deps.self, isLocal ? "confirmed by a majority" : "the leader replied");
+    const until = now + Math.min(tracedReplyWaitMsMax, (this.deadlineAt - now) / 4);
+    this.#held = { result, until };
+    this.markAnswered();
+    if (isLocal && trace.unanswered.length > 0)
+      trace.whenAllReplied((later) => this.finishEarly(later));
+    else this.finishEarly(now);
+  }
+
+  /** The forwarder and the key's queue report the other waits. */
+  override sampleWaits(sample: WaitSample): void {
+    if (this.#held !== undefined) sample.set(this.command, sample.replicas(this.trace!.unanswered));
+  }
+
+  /** Sends the held result, without waiting for more replies. */
+  override finishEarly(now: Millis): void {
+    if (this.#held === undefined || this.isDone) return;
+    this.trace!.close(now);
+    this.end();
+    this.#answer({ ...this.#held.result, trace: this.trace!.text() });
   }
 
   #failWithTimeout(when: string): void {
@@ -369,6 +405,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
 
   #reply(result: Result): void {
     if (typeof this.#state !== "string") this.deps.forwarder.cancel(this.#state);
+    if (this.trace !== undefined) this.trace.isClosed = true;
     this.markAnswered();
     this.end();
     const reported = this.#withCause(result);

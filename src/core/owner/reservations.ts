@@ -13,6 +13,7 @@ import { type Key, toMapKey } from "../base/key.ts";
 import { reservationMsMax } from "../base/limits.ts";
 import { isReadOnly, type OwnerCommand, type PutCommand, type Result } from "../commands.ts";
 import { timeoutCheckIntervalMs } from "../requests/pending-request.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { isTransactionStep } from "../updates/transaction-step.ts";
 
 export interface KeyRequest {
@@ -66,6 +67,12 @@ export class Reservations {
     }
   }
 
+  sampleWaits(sample: WaitSample): void {
+    const waits = sample.here("lock");
+    for (const key of this.#keys.values())
+      for (const { request } of key.waiters) sample.set(request.command, waits);
+  }
+
   #keyOf(key: Key): ReservedKey {
     const name = toMapKey(key);
     if (!this.#keys.has(name)) this.#keys.set(name, new ReservedKey());
@@ -86,6 +93,10 @@ class ReservedKey {
 
   get isIdle(): boolean {
     return this.#holder === undefined && this.#ready.length === 0;
+  }
+
+  get waiters(): readonly Waiter[] {
+    return [...this.#reads, ...this.#delayedWrites, ...this.#ready];
   }
 
   add(now: Millis, waiter: Waiter): void {

@@ -1,11 +1,17 @@
 /** Serves the pages of listings to coordinators: a partition in token order, or a key range. */
 
-import type { NodeId, Partition } from "../base/ids.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { pageKeysMax, scanPageBytesTarget } from "../base/limits.ts";
+import type { TimedWait } from "../base/wait-causes.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { MessageOf } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
-import { isUnsupportedBucket, supports, unindexedDeletes } from "../ring/features.ts";
+import {
+  isUnsupportedBucket,
+  reportedWaits,
+  supports,
+  unindexedDeletes,
+} from "../ring/features.ts";
 
 export interface ReplicaDeps extends NodeContext {
   readonly replicaState: ReplicaStateView;
@@ -18,10 +24,12 @@ export interface ReplicaDeps extends NodeContext {
 type Page = Extract<StoreOutcome, { kind: "entries" }>;
 
 export function servePartitionPage(
-  { effects, ring, replicaState, watermarks }: ReplicaDeps,
+  deps: ReplicaDeps,
   from: NodeId,
   { request, partition, after, limit, filter }: MessageOf<"list">,
 ): void {
+  const { effects, ring, replicaState, watermarks } = deps;
+  const startedAt = deps.loop.now;
   const reply = (failure: string | undefined, page?: Page): void =>
     effects.send(from, {
       kind: "list-reply",
@@ -30,6 +38,7 @@ export function servePartitionPage(
       entries: page?.entries ?? [],
       isEnd: page?.isEnd ?? true,
       scannedTo: page?.scannedTo,
+      waited: page && reportedWaitOf(deps, page, startedAt),
       failure,
     });
   if (!ring().holds(partition)) reply("not-owner");
@@ -44,7 +53,7 @@ export function servePartitionPage(
 }
 
 export function serveRangePage(
-  { effects, ring, replicaState, watermarks }: ReplicaDeps,
+  deps: ReplicaDeps,
   from: NodeId,
   {
     request,
@@ -58,6 +67,8 @@ export function serveRangePage(
     isVote,
   }: MessageOf<"range">,
 ): void {
+  const { effects, ring, replicaState, watermarks } = deps;
+  const startedAt = deps.loop.now;
   // The partitions of a snapshot were checked when it was taken.
   const isSnapshot = snapshot !== undefined;
   const isComplete = (partition: Partition): boolean =>
@@ -119,9 +130,33 @@ export function serveRangePage(
       isCatchingUp: voted !== undefined && replicaState.of(voted) !== "current",
       isDiskFull: isVote && page?.isDiskFull,
       isStarting: isStarting || failure === "INDEX_BUILDING" || failure === "NOT_READY",
+      waited: reportedWaitOf(deps, outcome, startedAt),
       failure,
     });
   });
+}
+
+export function isMostlyTombstones(outcome: StoreOutcome): boolean {
+  return "isMostlyTombstones" in outcome && outcome.isMostlyTombstones === true;
+}
+
+/** Blames tombstones for the `ms` that the node's store took, if they were most of what it read. */
+export function tombstoneWaitOf(
+  node: NodeId,
+  outcome: StoreOutcome,
+  ms: Millis,
+): TimedWait | undefined {
+  if (!isMostlyTombstones(outcome)) return undefined;
+  return { cause: "tombstones", nodes: [node], ms: Math.round(ms) };
+}
+
+function reportedWaitOf(
+  { self, ring, loop }: ReplicaDeps,
+  outcome: StoreOutcome,
+  startedAt: Millis,
+): TimedWait | undefined {
+  const wait = tombstoneWaitOf(self, outcome, loop.now - startedAt);
+  return wait && supports(ring().state, reportedWaits) ? wait : undefined;
 }
 
 export function clampLimit(limit: number): number {

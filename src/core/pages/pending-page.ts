@@ -15,7 +15,7 @@ import type { Key } from "../base/key.ts";
 import { deadlineMsMin } from "../base/limits.ts";
 import type { PageCount } from "../base/page-count.ts";
 import { notReadyRetryMs } from "../base/timeouts.ts";
-import type { CommandOf, Result } from "../commands.ts";
+import type { CommandOf, Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { downNodesNote } from "../requests/outages.ts";
 import {
@@ -24,6 +24,7 @@ import {
   replicaTimeoutOf,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
+import { RemoteWait, type WaitSample } from "../requests/waits.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { majorityOf } from "../ring/consistent-buckets.ts";
 import { bucketQuorumsOf } from "../ring/move-rule.ts";
@@ -95,6 +96,8 @@ export interface PageQuery extends PageSource {
   sentAt: Millis;
   isUnresponsive: boolean;
   reply: PageReply | undefined;
+  /** Set once the wait for the reply has been sampled. */
+  wait?: RemoteWait | undefined;
 }
 
 /** What a request derives from the quorums of its plan. */
@@ -158,6 +161,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     if (lacksReplica(message) && this.#restartIfMoved(now)) return;
     const reply = this.replyOf(message, query);
     if (reply === undefined) return;
+    if ("waited" in message) query.wait?.onReply(message.waited, now - query.sentAt);
+    query.wait = undefined;
     // GC may have removed the tombstone of a value that another replica's older page still has.
     if (query.lookup !== undefined && query.lookup.earlier.gcRounds !== reply.gcRounds) {
       this.restart(now);
@@ -177,6 +182,15 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     if (!this.isDone && this.deps.loop.hasExpired(now, this.startedAt + deadlineMs))
       this.onDeadline(now);
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
+  }
+
+  override sampleWaits(sample: WaitSample): void {
+    const awaited = this.queries.filter(({ reply }) => reply?.isStarting ?? true);
+    for (const query of awaited) query.wait ??= new RemoteWait("replica", query.node);
+    sample.set(
+      this.command,
+      awaited.map(({ wait }) => wait!),
+    );
   }
 
   protected onDeadline(_now: Millis): void {
@@ -315,7 +329,9 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     const deadlineMs = Math.max(deadlineMsMin, Math.floor(this.startedAt + timeoutMs - now));
     const { table } = this.deps;
     const options = { keysOnly, deadlineMs };
-    readUnconfirmedEntries(page, options, (get, done) => table.read(now, get, done), this.answer);
+    const read = (get: CommandOf<"get">, done: ResultCallback): void =>
+      table.read(now, get, done, this.command);
+    readUnconfirmedEntries(page, options, read, this.answer);
   }
 
   #isLate(node: NodeId): boolean {
@@ -358,6 +374,7 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       isUnresponsive: false,
       reply: undefined,
       lookup: undefined,
+      wait: undefined,
     };
     this.queries.push(query);
     this.#send(now, query);

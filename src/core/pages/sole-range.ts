@@ -10,11 +10,15 @@ import {
   type RequestDeps,
   timeoutCheckIntervalMs,
 } from "../requests/pending-request.ts";
+import { RemoteWait, type WaitSample } from "../requests/waits.ts";
+import { tombstoneWaitOf } from "./page-replica.ts";
 import { PendingRange } from "./range.ts";
 import type { SolePage } from "./sole-page.ts";
 
 export class PendingSoleRange extends PendingCommand<CommandOf<"range">> {
   readonly #page: SolePage;
+  /** Set once the wait for the store has been sampled. */
+  #wait: RemoteWait | undefined;
 
   constructor(deps: RequestDeps, id: RequestId, page: SolePage, answer: ResultCallback) {
     super(deps, id, page.command, answer);
@@ -37,6 +41,11 @@ export class PendingSoleRange extends PendingCommand<CommandOf<"range">> {
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }
 
+  override sampleWaits(sample: WaitSample): void {
+    this.#wait ??= new RemoteWait("replica", this.deps.self);
+    sample.set(this.command, [this.#wait]);
+  }
+
   protected override reply(result: Result): void {
     super.reply(result);
     this.end();
@@ -45,6 +54,8 @@ export class PendingSoleRange extends PendingCommand<CommandOf<"range">> {
   #onOutcome(now: Millis, outcome: StoreOutcome): void {
     if (this.isDone) return;
     const { deps, command, answer } = this;
+    const waitedMs = now - this.startedAt;
+    this.#wait?.onReply(tombstoneWaitOf(deps.self, outcome, waitedMs), waitedMs);
     const page = this.#page.finish(now, outcome);
     if (page !== undefined) {
       this.reply(page);

@@ -6,6 +6,7 @@ import type { Actor } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { bucketsMax, pageKeysMax, repeatedOperationsMax, siblingSetMax } from "../base/limits.ts";
 import type { ScanFilter } from "../base/scan-filter.ts";
+import { waitCauses } from "../base/wait-causes.ts";
 import {
   type Command,
   isWrite,
@@ -287,6 +288,12 @@ export const extensionFields: readonly Field[] = [
   property(121, message("forward"), "caller", varint),
   property(123, health, "fullForMs", varint),
   property(124, command("put", "update", "atomic"), "writeId", writeId),
+  property(
+    123,
+    message("forward-reply", "list-reply", "range-reply"),
+    "waited",
+    struct({ cause: oneOf(waitCauses, "cause of a wait"), nodes: varints, ms: varint }),
+  ),
   property(125, result("changes"), "kinds", {
     write: (w, kinds) => {
       for (const kind of kinds) changeKind.write(w, kind);

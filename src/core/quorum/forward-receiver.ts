@@ -4,11 +4,19 @@ import { setBounded } from "../base/bounded-map.ts";
 import { forwardedCaller } from "../base/caller-counts.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
-import { type Command, isReadOnly, isWrite, type ResultCallback } from "../commands.ts";
+import type { TimedWait } from "../base/wait-causes.ts";
+import {
+  type Command,
+  isReadOnly,
+  isWrite,
+  type Result,
+  type ResultCallback,
+} from "../commands.ts";
 import type { ForwardPath, MessageOf } from "../messages.ts";
 import type { CoordinatorDeps } from "../requests/pending-request.ts";
 import type { DataCommand } from "../requests/validate.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
+import { reportedWaits, supports } from "../ring/features.ts";
 
 /** Where a request came from. */
 export interface Origin {
@@ -59,10 +67,11 @@ export class ForwardReceiver {
     if (senderStarted !== undefined && started < senderStarted) return;
     const command = this.#context.peerClocks.fromForward(now, from, message);
     const cacheKey = `${from} ${started} ${request}`;
-    const answer: ResultCallback = (result) => {
+    const reply = (result: Result, main?: TimedWait): void => {
       if (result.kind === "failed" && result.applied === "no")
         setBounded(this.#rejections, cacheKey, result, rejectionCacheSize);
-      this.#context.effects.send(from, { kind: "forward-reply", request, result });
+      const waited = main && supports(this.#context.ring().state, reportedWaits) ? main : undefined;
+      this.#context.effects.send(from, { kind: "forward-reply", request, result, waited });
     };
     const caller = forwardedCaller(from, message.caller);
     const delayMs = this.#context.peerClocks.delayOf(now, from, message);
@@ -72,8 +81,9 @@ export class ForwardReceiver {
       (receiver === this.#context.started
         ? validateForward(command, senderStarted)
         : wrongIncarnationError(receiver));
-    if (rejection !== undefined) answer(rejection);
+    if (rejection !== undefined) reply(rejection);
     else if (command.kind !== "admin" && !this.#isDuplicateUpdate(cacheKey, command)) {
+      const answer = this.#context.slowRequests.track(command, reply, from);
       if (command.kind === "atomic") {
         const hasCallerClosed = (): boolean => this.#closedCallers.has(cacheKey);
         this.#coordinate(now, { ...command, hasCallerClosed }, answer, origin);

@@ -28,6 +28,7 @@ import {
 import { hasSameQuorums, type ReadCandidates, readCandidatesOf } from "../requests/placement.ts";
 import { Trace } from "../requests/trace.ts";
 import { toFoundResult } from "../requests/visible.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf, majorityOf } from "../ring/consistent-buckets.ts";
@@ -182,6 +183,13 @@ export class PendingGet extends PendingBatch {
 
   override finishEarly(): void {
     if (this.isAnswered) this.end();
+  }
+
+  override sampleWaits(sample: WaitSample): void {
+    if (this.isAnswered) return;
+    const awaited = this.reads.filter((read) => isInFlight(read) || read.state === "starting");
+    const waits = sample.replicas(awaited);
+    for (const { command } of this.gets) sample.set(command, waits);
   }
 
   protected splitOff(index: number): this {

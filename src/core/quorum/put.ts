@@ -32,6 +32,7 @@ import {
 import { evaluateJointQuorum, type QuorumStatus } from "../requests/quorum.ts";
 import { backlogWeightOf } from "../requests/replica-backlogs.ts";
 import { Trace } from "../requests/trace.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { consistentBucketsOf } from "../ring/consistent-buckets.ts";
@@ -110,6 +111,15 @@ export class PendingPut extends PendingWrite {
     if (!this.isAnswered || this.isDone) return;
     this.convertPendingToHints();
     this.end();
+  }
+
+  override sampleWaits(sample: WaitSample): void {
+    if (this.isAnswered) return;
+    // The other replicas get the writes only after the local store has applied them.
+    const awaited = this.placement.writes.filter(({ state }) => state === "waiting");
+    const isSent = this.written.length > 0 && awaited.length > 0;
+    const waits = isSent ? sample.replicas(awaited) : sample.here("replica");
+    for (const { command } of this.puts) sample.set(command, waits);
   }
 
   protected splitOff(index: number): this {
@@ -275,7 +285,7 @@ export class PendingPut extends PendingWrite {
     if (overrun === undefined) sendResults();
     else {
       for (const _ of puts) effects.notice({ kind: "back-pressure", node: overrun });
-      backlogs.hold(now, overrun, this.#deadlineAt - now, sendResults);
+      backlogs.hold(now, overrun, this.#deadlineAt - now, sendResults, puts);
     }
   }
 

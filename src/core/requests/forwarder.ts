@@ -7,11 +7,12 @@ import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../base/limits.ts";
 import { lockReplyMarginMs, replyMarginMs, retryMs, silentMsMax } from "../base/timeouts.ts";
 import { type Command, isKeyCommand, isReadOnly, isWrite, type Result } from "../commands.ts";
-import type { ForwardPath } from "../messages.ts";
+import type { ForwardPath, MessageOf } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
 import { isTransactionStep } from "../updates/transaction-step.ts";
 import { LateCheck } from "./late-writes.ts";
+import { RemoteWait, type WaitSample } from "./waits.ts";
 
 export interface ForwarderDeps extends NodeContext {
   readonly probes: OwnerProbes;
@@ -50,6 +51,9 @@ export interface Forward {
   receiver: Millis | undefined;
   /** When a transaction's step, or a write with an ID whose node has been unresponsive, counts as lost. */
   lostAt: Millis;
+  readonly startedAt: Millis;
+  /** Set once the forward has been sampled. */
+  wait: RemoteWait | undefined;
 }
 
 export class Forwarder {
@@ -80,6 +84,8 @@ export class Forwarder {
       via,
       receiver: undefined,
       lostAt: Infinity,
+      startedAt: now,
+      wait: undefined,
     };
     this.#pending.set(id, forward);
     const receiver = spec.toOwner ? probes.startedOf(now, via) : (startedOf(via) ?? 0);
@@ -93,9 +99,14 @@ export class Forwarder {
     this.#pending.delete(id);
   }
 
-  onReply(now: Millis, from: NodeId, request: RequestId, result: Result): void {
+  onReply(
+    now: Millis,
+    from: NodeId,
+    { request, result, waited }: MessageOf<"forward-reply">,
+  ): void {
     const forward = this.#pending.get(request);
     if (forward?.via !== from) return;
+    forward.wait?.onReply(waited, now - forward.startedAt);
     if (forward.spec.toOwner) this.#deps.probes.recordReply(now, from);
     this.#end(now, forward, result);
   }
@@ -112,6 +123,16 @@ export class Forwarder {
         : isReadOnly(command);
     for (const forward of [...this.#pending.values()])
       if (forward.via === peer && isLost(forward)) this.#giveUp(now, forward);
+  }
+
+  /** Of several forwards of one request, the latest counts. */
+  sampleWaits(sample: WaitSample): void {
+    for (const forward of this.#pending.values()) {
+      const { command, to } = forward.spec;
+      if (command.kind === "changes") continue;
+      forward.wait ??= new RemoteWait("forward", to);
+      sample.set(command, [forward.wait]);
+    }
   }
 
   tick(now: Millis): void {

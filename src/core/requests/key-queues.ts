@@ -1,4 +1,5 @@
 /** The queues in which a key's owner collects the requests that it applies together. */
+
 import { overloaded } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
@@ -6,6 +7,8 @@ import { KeyTable } from "../base/key-table.ts";
 import { retryMs } from "../base/timeouts.ts";
 import { isResolve, type OwnerCommand, type Result } from "../commands.ts";
 import type { Dot } from "../versions/versions.ts";
+import type { Trace } from "./trace.ts";
+import type { BatchStep, WaitSample } from "./waits.ts";
 
 /** A request in the queue of its key. */
 export interface KeyTask {
@@ -17,6 +20,8 @@ export interface KeyTask {
   mayBeApplied: boolean;
   /** Set once the task has waited for a transaction. */
   hasMetLock: boolean;
+  /** Set if the request is traced, and its key is consistent. */
+  readonly trace?: Trace | undefined;
   /** Under overload, fails the task if too little time is left for its write. */
   refuseIfOutOfTime?(now: Millis): void;
   finish(now: Millis, result: Result): void;
@@ -30,6 +35,9 @@ export interface KeyTask {
 export interface KeyQueue {
   readonly key: Key;
   tasks: KeyTask[];
+  /** The running batch and its current step, which only `sampleWaits` reads. */
+  batch: { readonly tasks: readonly KeyTask[] } | undefined;
+  step: BatchStep;
   /** The write for which a leader awaits a majority. */
   uncommitted: UncommittedWrite | undefined;
   /** The transaction that has the queue, or gets it after the running batch (consistent/latches.ts). */
@@ -54,13 +62,32 @@ export class KeyQueues {
 
   /** The key must have no queue. */
   create(key: Key, tasks: KeyTask[] = []): KeyQueue {
-    const queue = { key, tasks, uncommitted: undefined, latch: undefined };
+    const queue: KeyQueue = {
+      key,
+      tasks,
+      batch: undefined,
+      step: "queue",
+      uncommitted: undefined,
+      latch: undefined,
+    };
     this.#queues.set(key, queue);
     return queue;
   }
 
   find(key: Key): KeyQueue | undefined {
     return this.#queues.get(key);
+  }
+
+  /** The tasks behind a running batch wait in a queue, unless a transaction or an election blocks the key. */
+  sampleWaits(sample: WaitSample): void {
+    for (const { tasks, batch, step, latch } of this.#queues.values()) {
+      const running = typeof step === "string" ? sample.here(step) : step.waitsIn(sample);
+      const queued = step === "election" ? running : sample.here("queue");
+      for (const { command, isAnswered } of batch?.tasks ?? [])
+        if (!isAnswered) sample.set(command, running);
+      for (const { command, isAnswered, hasMetLock } of tasks)
+        if (!isAnswered) sample.set(command, hasMetLock || latch ? sample.here("lock") : queued);
+    }
   }
 
   /** Removes the queue, or passes it to its latch, and returns true, unless a task is waiting in it. */
@@ -102,6 +129,13 @@ export function deferTasks(now: Millis, queue: KeyQueue, tasks: readonly KeyTask
     deadlineAt - now < command.deadlineMs / 2 && !mayBeApplied && !isResolve(command);
   queue.tasks = [...tasks.filter((task) => !isLate(task)), ...queue.tasks];
   for (const task of tasks.filter(isLate)) task.finish(now, refusal);
+}
+
+/** Returns undefined if no task is traced. */
+export function tracesOf(tasks: readonly KeyTask[]): Trace[] | undefined {
+  let traces: Trace[] | undefined;
+  for (const { trace } of tasks) if (trace !== undefined) traces = [...(traces ?? []), trace];
+  return traces;
 }
 
 export function latestDeadlineOf(tasks: readonly KeyTask[]): Millis {

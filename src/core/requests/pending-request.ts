@@ -20,7 +20,9 @@ import type { Forwarder } from "./forwarder.ts";
 import type { KeyTask } from "./key-queues.ts";
 import type { ReplicaBacklogs } from "./replica-backlogs.ts";
 import type { ReplicaGroups } from "./replica-groups.ts";
+import type { SlowRequests } from "./slow-requests.ts";
 import type { QuorumCommand } from "./validate.ts";
+import type { WaitSample } from "./waits.ts";
 
 export const quorumDefaults = {
   /** A read is hedged after this factor times the average latency of its slowest replica. */
@@ -63,6 +65,7 @@ export interface CoordinatorDeps extends NodeContext {
   /** Returns the newer ring that a full or stalled disk keeps this node from installing. */
   readonly unsavableRing?: () => RingState | undefined;
   readonly probes: OwnerProbes;
+  readonly slowRequests: Pick<SlowRequests, "track">;
   /** Keeps two owners from applying ordinary updates at once. */
   readonly handovers: {
     startBatch(now: Millis, partition: Partition, run: () => void): void;
@@ -78,6 +81,7 @@ export interface CoordinatorDeps extends NodeContext {
   readonly leader: {
     submit(task: KeyTask): void;
     prepare(now: Millis, key: Key): void;
+    sampleWaits(sample: WaitSample): void;
     readonly dueExpiries: {
       has(key: Key): boolean;
       apply(key: Key, stored: Versions): Versions;
@@ -105,8 +109,8 @@ export interface RequestTable {
   addPart(part: PendingRequest): void;
   /** Coordinates the command on this node. Forwards only a put that the full disk refuses. */
   coordinate(now: Millis, command: QuorumCommand, answer: ResultCallback): void;
-  /** Runs a read for an admitted request. It is not shed here, where it would wait for that request's room. */
-  read(now: Millis, command: CommandOf<"get">, answer: ResultCallback): void;
+  /** Runs a read for the admitted request `parent`. It is not shed here, where it would wait for that request's room. */
+  read(now: Millis, command: CommandOf<"get">, answer: ResultCallback, parent: Command): void;
 }
 
 export const timeoutCheckIntervalMs = 50;
@@ -152,6 +156,8 @@ export abstract class PendingRequest {
   abstract onTimer(now: Millis): Millis;
   /** Stops waiting for the remaining replicas, at shutdown or above `backgroundRequestsMax`. */
   finishEarly?(now: Millis): void;
+  /** Reports what its clients are waiting for. Reports nothing once they have their results. */
+  sampleWaits?(sample: WaitSample): void;
 
   protected markAnswered(): void {
     this.isAnswered = true;

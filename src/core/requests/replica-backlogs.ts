@@ -5,7 +5,9 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { Command } from "../commands.ts";
 import type { PeerView } from "../node-context.ts";
+import type { WaitSample } from "./waits.ts";
 
 export interface BacklogTuning {
   /** Answered writes that a replica may leave unacknowledged before results wait for it. */
@@ -17,6 +19,7 @@ export interface BacklogTuning {
 interface HeldResult {
   readonly until: Millis;
   readonly release: () => void;
+  readonly writes: readonly { readonly command: Command }[];
 }
 
 interface Backlog {
@@ -66,11 +69,23 @@ export class ReplicaBacklogs {
   }
 
   /** Calls `release` when `node` has caught up, and after a quarter of `remainingMs` at the latest. */
-  hold(now: Millis, node: NodeId, remainingMs: Millis, release: () => void): void {
+  hold(
+    now: Millis,
+    node: NodeId,
+    remainingMs: Millis,
+    release: () => void,
+    writes: HeldResult["writes"],
+  ): void {
     const until = now + Math.min(this.#tuning.backPressureMsMax, remainingMs / 4);
     const backlog = this.#backlogOf(node);
-    backlog.held.push({ until, release });
+    backlog.held.push({ until, release, writes });
     backlog.holdCount += 1;
+  }
+
+  sampleWaits(sample: WaitSample): void {
+    for (const [node, { held }] of this.#byNode)
+      for (const { writes } of held)
+        for (const { command } of writes) sample.set(command, sample.replicas([{ node }]));
   }
 
   holdCountOf(node: NodeId): number {

@@ -11,13 +11,42 @@ interface TraceEntry {
 export class Trace {
   readonly #startedAt: Millis;
   readonly #entries: TraceEntry[] = [];
+  /** The requests to replicas that have no reply yet. */
+  unanswered: { readonly node: NodeId; readonly id: number }[] = [];
+  #onAllReplied: ((now: Millis) => void) | undefined;
+  /** Once true, the trace takes no more entries. */
+  isClosed = false;
 
   constructor(startedAt: Millis) {
     this.#startedAt = startedAt;
   }
 
   add(now: Millis, node: NodeId, what: string): void {
+    if (this.isClosed) return;
     this.#entries.push({ atMs: roundToHundredths(now - this.#startedAt), node, what });
+  }
+
+  /** Adds an entry for request `id` to `node`, and expects its reply. */
+  addRequest(now: Millis, node: NodeId, id: number, what: string): void {
+    this.add(now, node, what);
+    this.unanswered.push({ node, id });
+  }
+
+  addReply(now: Millis, node: NodeId, id: number, what: string): void {
+    this.add(now, node, what);
+    this.unanswered = this.unanswered.filter((one) => one.node !== node || one.id !== id);
+    if (!this.isClosed && this.unanswered.length === 0) this.#onAllReplied?.(now);
+  }
+
+  whenAllReplied(callback: (now: Millis) => void): void {
+    this.#onAllReplied = callback;
+  }
+
+  /** Adds an entry for each node whose reply is still missing. */
+  close(now: Millis): void {
+    for (const node of new Set(this.unanswered.map((one) => one.node)))
+      this.add(now, node, "has not replied");
+    this.isClosed = true;
   }
 
   /** Adds a forwarded request's trace, shifted to start at local time `from`. */

@@ -111,3 +111,6 @@ export function isUnsupportedBucket(ring: RingState, bucket: string): boolean {
 
 /** Anti-entropy compares the key digests of Merkle leaves in pages (anti-entropy/digest-page.ts). */
 export const pagedDigests: Feature = { protocol: 7, release: "0.7.0" };
+
+/** A reply says what the request waited for, for the sender's log of slow requests (requests/slow-requests.ts). */
+export const reportedWaits: Feature = { protocol: 7, release: "0.7.0" };

@@ -31,10 +31,12 @@ import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { concurrentValueBytesMax, deadlineMsMin, transactionLimits } from "../base/limits.ts";
 import { peerTimeoutMs, stepRetryMs } from "../base/timeouts.ts";
+import type { Wait } from "../base/wait-causes.ts";
 import type { CommitOutcome, Latches } from "../consistent/latches.ts";
 import { staleLockMs, versionsPerLock } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
 import { findBucket } from "../ring/buckets.ts";
 import type { RingState } from "../ring/ring-state.ts";
@@ -172,6 +174,19 @@ export class Group {
         attempt.renewAt = this.#deps.now() + renewIntervalMs;
       });
     }
+  }
+
+  sampleWaits(sample: WaitSample): void {
+    const waits = this.#waitsOf(this.#attempt!, sample);
+    for (const { command } of this.#members) sample.set(command, waits);
+  }
+
+  #waitsOf({ phase, latch, keys }: Attempt, sample: WaitSample): readonly Wait[] {
+    if (phase === "evaluating") return sample.here("script");
+    // A latch waits only for this node's store: for an election, an earlier write, its read or its commit.
+    if (latch !== undefined && phase !== "aborted") return sample.here("replica");
+    if (this.#retry !== undefined && this.#hasMetLock) return sample.here("lock");
+    return keys.flatMap((key) => sample.of(key));
   }
 
   /** Fails the members whose timeouts are shorter than those of the steps. A latch has no timeout. */

@@ -39,13 +39,13 @@ export type ReadCallback = (result: Result | undefined) => void;
 const changedPassesMax = 3;
 
 export class ReadTransaction {
+  readonly command: AtomicCommand;
   readonly keys: readonly Key[];
   /** The result of `toMapKey` for each key. */
   readonly names: readonly string[];
   /** True if it still waited for another transaction's lock after half of its timeout. */
   isDelayedByLocks = false;
   readonly #deps: ReadTransactionDeps;
-  readonly #command: AtomicCommand;
   readonly #deadlineAt: Millis;
   readonly #done: ReadCallback;
   /** The latest reply with a state, indexed like the keys. */
@@ -72,7 +72,7 @@ export class ReadTransaction {
     this.keys = keysOf(command.operations);
     this.names = this.keys.map(toMapKey);
     this.#deps = deps;
-    this.#command = command;
+    this.command = command;
     this.#deadlineAt = deadlineAt;
     this.#done = done;
   }
@@ -84,7 +84,7 @@ export class ReadTransaction {
     this.#hasChanged = false;
     this.#isContended = false;
     this.#failure = undefined;
-    const consistency = findBucket(this.#deps.ring().state, this.#command.key.bucket)?.consistency;
+    const consistency = findBucket(this.#deps.ring().state, this.command.key.bucket)?.consistency;
     // A transaction with locks reports what is wrong with the bucket.
     if (consistency === undefined || consistency.pending) this.#done(undefined);
     else
@@ -100,7 +100,7 @@ export class ReadTransaction {
     const fingerprint = this.#reads[index]?.fingerprint ?? "";
     const step = {
       kind: "read",
-      attempt: this.#command.operation,
+      attempt: this.command.operation,
       fingerprint,
       valueBytesMax,
     } as const;
@@ -118,7 +118,7 @@ export class ReadTransaction {
     this.#valueBytes += valueBytesOf(found) - valueBytesOf(old);
     this.#hasChanged ||= old !== found;
     this.#isContended ||= old !== undefined && found?.hasWaited === true;
-    if (found?.hasWaited && this.#remainingMs < this.#command.deadlineMs / 2)
+    if (found?.hasWaited && this.#remainingMs < this.command.deadlineMs / 2)
       this.isDelayedByLocks = true;
     if (found === undefined) this.#large.push({ index, bytes: result.valueBytes! });
   }
@@ -149,7 +149,7 @@ export class ReadTransaction {
     const keys = new Map(this.names.map((name, index) => [name, found[index]!]));
     const readAt = Math.max(...found.map(({ lockedAt }) => lockedAt));
     const now = Math.min(readAt, ...found.map(({ state }) => (state.expiresAt || Infinity) - 1));
-    this.#deps.evaluate(this.#command, { keys, now, bucketTtlMs: 0 }, ({ result }) =>
+    this.#deps.evaluate(this.command, { keys, now, bucketTtlMs: 0 }, ({ result }) =>
       this.#done(result),
     );
   }
@@ -157,14 +157,14 @@ export class ReadTransaction {
   /** Reports the codes that a transaction with locks would. */
   #onFailure(failure: Failed): void {
     const isTimeout = failure.code === "READ_TIMEOUT";
-    const problem = `too few of a key's owners answered within ${this.#command.deadlineMs} ms`;
+    const problem = `too few of a key's owners answered within ${this.command.deadlineMs} ms`;
     if (
       (isTimeout || failure.retry === "later") &&
       this.#remainingMs > 2 * stepRetryMs + deadlineMsMin
     )
       this.#nextPassAt = this.#deps.now() + stepRetryMs;
     else if (isTimeout && this.isDelayedByLocks)
-      this.#done(keysHeldFailure({ command: this.#command }));
+      this.#done(keysHeldFailure({ command: this.command }));
     else
       this.#done(isTimeout ? failed("QUORUM_UNAVAILABLE", problem) : { ...failure, applied: "no" });
   }

@@ -6,6 +6,7 @@ import type { CallerId, Millis } from "../base/ids.ts";
 import { deadlineMsMin, requestsMax } from "../base/limits.ts";
 import { retryMs } from "../base/timeouts.ts";
 import type { AtomicCommand, ResultCallback } from "../commands.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { LimitShare } from "./limit-share.ts";
 import { ReadTransaction, type ReadTransactionDeps } from "./read-transaction.ts";
 import type { Transaction } from "./transaction.ts";
@@ -113,6 +114,15 @@ export class ReadTransactions {
       this.#dequeue(read);
       this.#refuse(answer);
     }
+  }
+
+  sampleWaits(sample: WaitSample): void {
+    for (const { command } of this.#waiting.keys()) sample.set(command, sample.here("queue"));
+    for (const { command, keys } of this.#running)
+      sample.set(
+        command,
+        keys.flatMap((key) => sample.of(key)),
+      );
   }
 
   #dequeue(read: ReadTransaction): void {

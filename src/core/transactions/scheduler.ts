@@ -21,6 +21,7 @@ import { type Failed, failed, overloaded } from "../base/failure.ts";
 import type { CallerId, Millis } from "../base/ids.ts";
 import { groupOperationsMax, groupTransactionsMax, requestsMax } from "../base/limits.ts";
 import { retryMs } from "../base/timeouts.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { groupKeysMaxFor } from "../updates/atomic.ts";
 import { Backlog } from "./backlog.ts";
 import { Group, type GroupDeps, type GroupScheduler } from "./group.ts";
@@ -136,6 +137,12 @@ export class Scheduler implements GroupScheduler {
       else if (one.partCount > 1) this.#refuseIfStalled(one);
     }
     if (this.#waiting.size === 0) for (const limit of this.#limits) limit.forgetTurns();
+  }
+
+  sampleWaits(sample: WaitSample): void {
+    for (const group of this.#running.keys()) group.sampleWaits(sample);
+    for (const one of this.#waiting)
+      sample.set(one.command, sample.here(this.#limitOf(one).ready.has(one) ? "queue" : "lock"));
   }
 
   requeue(member: Transaction): void {

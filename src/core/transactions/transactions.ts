@@ -19,6 +19,7 @@ import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
 import { needsThread } from "../redis/run.ts";
 import { describeLockOutage } from "../requests/outages.ts";
 import { validateCommand } from "../requests/validate.ts";
+import type { WaitSample } from "../requests/waits.ts";
 import { applyOperations, type TransactionInput } from "../updates/atomic.ts";
 import { applyParts } from "../updates/atomic-batch.ts";
 import type { TransactionStep } from "../updates/transaction-step.ts";
@@ -183,6 +184,12 @@ export class Transactions {
       this.#reads.startWaiting();
       this.#scheduler.advance();
     } while (this.#ended.length > 0);
+  }
+
+  /** The sample must already have the waits of the steps. */
+  sampleWaits(sample: WaitSample): void {
+    this.#reads.sampleWaits(sample);
+    this.#scheduler.sampleWaits(sample);
   }
 
   tick(now: Millis): void {

@@ -181,6 +181,13 @@ export interface NodeConfig {
    */
   readonly logLevel?: LogLevel | undefined;
   /**
+   * A request that takes at least this many ms is logged as `request.slow`, with its main cause. From 1
+   * to 60,000, or 0 to log none. Default: 250.
+   */
+  readonly slowRequestMs?: number | undefined;
+  /** Includes the request's key in each `request.slow` event. Default: false. */
+  readonly slowRequestKeys?: boolean | undefined;
+  /**
    * Overrides of internal tombstone GC parameters, such as `cleanup.intervalMs`, for tests and
    * experiments. Unknown keys are ignored. Default: none.
    */

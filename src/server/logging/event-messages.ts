@@ -74,6 +74,7 @@ export const eventMessages: Readonly<Record<string, string>> = {
   "protection.unlinked":
     "a credential file was replaced, but its mount still shows the old content; mount the " +
     "directory instead of the file, and restart the node",
+  "request.slow": "a request took longer than slowRequestMs; cause says what it mainly waited for",
   "ring.join-finished": "a new member owns all its partitions",
   "ring.leave-finished": "a leaving member is out of the ring and holds no partitions",
   "ring.settled": "no partition moves remain",

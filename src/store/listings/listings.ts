@@ -37,6 +37,7 @@ import { isCopy } from "../state/row-copies.ts";
 import type { StoreContext } from "../store-context.ts";
 import type { IndexScan } from "./expired-ranges.ts";
 import { decodeKeyOrThrow } from "./pages.ts";
+import { tombstoneFlagOf } from "./tombstone-share.ts";
 
 /** An engine snapshot, and each partition's GC watermark and the expiry horizons at that time. */
 export interface PastState {
@@ -49,7 +50,9 @@ interface Listing {
   /** Default: the current data. */
   readonly past?: PastState | undefined;
   /** Yields engine keys. */
-  readonly scan: IndexScan;
+  readonly scan: Scan;
+  /** Is read in place of `scan`, and may omit some of its entries. */
+  readonly filteredScan?: IndexScan | undefined;
   /** Returns the key's record, or for `keysOnly` its header. Returns no bytes if the record must be read. */
   readFromIndex(key: Key, scannedValue: Uint8Array): Uint8Array | Promise<Uint8Array>;
   keyOf(engineKey: Uint8Array): Key;
@@ -59,6 +62,13 @@ interface Listing {
   /** The page ends after this many keys with a value. Deleted and expired keys do not count. */
   readonly limit: number;
   readonly bytes: number;
+}
+
+interface ListedPage {
+  readonly entries: Entry[];
+  readonly isEnd: boolean;
+  readonly scannedTo: Key | undefined;
+  readonly isMostlyTombstones?: true;
 }
 
 /** Limits on the work for one page, of which the replica may send little. */
@@ -102,7 +112,8 @@ export async function readRangePage(
   });
   const page = await readPage(context, {
     past,
-    scan: filter?.(scan, { gte, lt }) ?? scan,
+    scan,
+    filteredScan: filter?.(scan, { gte, lt }),
     readFromIndex: (key, entry) => {
       if (hasCopies && isCopy(entry)) return context.index.contentOf(entry);
       if (!keysOnly || entry.length === 0) return noBytes;
@@ -194,14 +205,32 @@ export async function readFilteredPage(
 
 async function readPage(
   { engine, decode, watermarks, clock, unrefilledKeys }: StoreContext,
-  { past, scan, readFromIndex, keyOf, wantedPartitionOf, keysOnly, limit, bytes }: Listing,
-): Promise<{ entries: Entry[]; isEnd: boolean; scannedTo: Key | undefined }> {
+  {
+    past,
+    scan,
+    filteredScan = scan,
+    readFromIndex,
+    keyOf,
+    wantedPartitionOf,
+    keysOnly,
+    limit,
+    bytes,
+  }: Listing,
+): Promise<ListedPage> {
   const entries: Entry[] = [];
   const now = clock.now();
   const read = (engineKey: Uint8Array): ReturnType<typeof getDirect> =>
     past ? engine.get(engineKey, { snapshot: past.snapshot }) : getDirect(engine, engineKey);
   let [liveKeys, examinedKeys, sentBytes, readBytes] = [0, 0, 0, 0];
   let scannedTo: Key | undefined;
+  /** The keys that were read, and the keys that the page omits without reading them. */
+  let [readKeys, omittedKeys] = [0, 0];
+  const pageTo = (end: Key | undefined, isEnd = false): ListedPage => ({
+    entries,
+    isEnd,
+    scannedTo: end,
+    ...tombstoneFlagOf(scan, readKeys - liveKeys, liveKeys + omittedKeys),
+  });
   try {
     // One key past the limit shows whether the listing has ended.
     for (
@@ -209,16 +238,19 @@ async function readPage(
       ;
       size = Math.min(2 * size, keysPerReadMax)
     ) {
-      const pairs = await scan.nextMany(size);
+      const pairs = await filteredScan.nextMany(size);
       let key: Key | undefined;
       for (let at = 0; at < pairs.length; at++) {
         key = keyOf(pairs[at]![0]);
         const partition = wantedPartitionOf(key);
-        if (partition === undefined) continue;
+        if (partition === undefined) {
+          omittedKeys += 1;
+          continue;
+        }
         const isFull = liveKeys >= limit || entries.length >= pageKeysMax;
-        if (isFull || sentBytes >= bytes || readBytes >= readBytesMax)
-          return { entries, isEnd: false, scannedTo };
+        if (isFull || sentBytes >= bytes || readBytes >= readBytesMax) return pageTo(scannedTo);
         scannedTo = key;
+        readKeys += 1;
         // Records are read one at a time, because any of them may fill the page. An `await` for each
         // would add a quarter to the CPU time of small ones.
         let indexed = readFromIndex(key, pairs[at]![1]);
@@ -238,12 +270,12 @@ async function readPage(
         sentBytes += key.bytes.length + (keysOnly ? 0 : record.length);
         readBytes += record.length;
       }
-      if (pairs.length < size) return { entries, isEnd: true, scannedTo: undefined };
+      if (pairs.length < size) return pageTo(undefined, true);
       scannedTo = key;
       examinedKeys += pairs.length;
-      if (examinedKeys >= examinedKeysMax) return { entries, isEnd: false, scannedTo };
+      if (examinedKeys >= examinedKeysMax) return pageTo(scannedTo);
     }
   } finally {
-    await scan.close();
+    await filteredScan.close();
   }
 }

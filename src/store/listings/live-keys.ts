@@ -20,6 +20,7 @@ import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
 import { indexPrefixOf, rangeOfIndex } from "../encoding/keyspace.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
 import type { StoreContext } from "../store-context.ts";
+import { tombstoneFlagOf } from "./tombstone-share.ts";
 
 export interface LiveKeysDeps extends StoreContext {
   /** False once the store is closed, or a write has failed, which the counts may still include. */
@@ -121,9 +122,10 @@ export class LiveKeys {
     const prefixLength = indexPrefixOf(bucket).length;
     const toKey = ([indexKey]: Pair) => keyOf(bucket, indexKey.subarray(prefixLength));
     const scannedTo = isEnd ? undefined : toKey(pairs.at(-1)!);
+    const flag = tombstoneFlagOf(scan, 0, pairs.length);
     return countMax === undefined
-      ? { kind: "live-keys", keys: pairs.map(toKey), count: undefined, scannedTo }
-      : { kind: "live-keys", keys: [], count: pairs.length, digest, scannedTo };
+      ? { kind: "live-keys", keys: pairs.map(toKey), count: undefined, scannedTo, ...flag }
+      : { kind: "live-keys", keys: [], count: pairs.length, digest, scannedTo, ...flag };
   }
 
   #onRecordsRead(work: Work, count: number): void {

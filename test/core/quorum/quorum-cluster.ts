@@ -123,6 +123,7 @@ export class QuorumNode {
       scheduleFlush: () => cluster.schedule(0, () => this.coordinator.flush(cluster.now)),
       peerClocks: new PeerClocks(stubContext()),
       tuning: { ...quorumDefaults, ...tuning },
+      slowRequests: { track: (_: unknown, answer: unknown) => answer },
     };
     const leader = { dueExpiries: new DueExpiries() };
     this.coordinator = new Coordinator({ stateReporter: { tick() {} }, leader, ...deps });

@@ -64,7 +64,8 @@ test("an idle owner gets the command after its probe reply, with an earlier dead
   expect(sent).toEqual([]);
   node.onProbeReply(100);
   expect(sent).toMatchObject([{ request: 9, receiver: 7, command: { deadlineMs: 4_850 } }]);
-  for (const from of [3, 2, 2]) forwarder.onReply(200, from, 9, { from } as never);
+  for (const from of [3, 2, 2])
+    forwarder.onReply(200, from, { request: 9, result: { from } as never });
   expect(outcomes).toEqual([{ from: 2 }]);
 });
 

@@ -31,6 +31,7 @@ test("every setting except data has a default", async () => {
     redisErrors: "standard",
     redisSplitMulti: false,
     scrubIntervalMs: 30_000,
+    slowRequestKeys: false,
     stage: false,
     tuning: {},
   });

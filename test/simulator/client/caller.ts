@@ -62,6 +62,7 @@ export class Caller {
   readonly via: readonly NodeId[] | undefined;
   /** The callers of the run, each with its own client. */
   peers: readonly Caller[] = [this];
+  #traceableCount = 0;
   readonly #dc: string | undefined;
   /** A client queues its calls of one key, so they would not be concurrent. */
   #busyKeys = new Set<ModelKey>();
@@ -187,6 +188,11 @@ export class Caller {
   /** Makes some writes of an ordinary row bucket strict, because a strict row read must see those. */
   withStrictness(attempt: Attempt, bucket: ModelBucket): Attempt {
     return { ...attempt, isStrict: bucket.hasRows && !bucket.isConsistent && this.chance(40) };
+  }
+
+  /** Traces every 16th of the calls that can have a trace. */
+  withTracing(attempt: Attempt): Attempt {
+    return { ...attempt, isTraced: ++this.#traceableCount % 16 === 0 };
   }
 
   handleOf({ name }: ModelBucket): Bucket<string> {

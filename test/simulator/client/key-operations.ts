@@ -53,7 +53,9 @@ export function lastVersionOf({ calls }: ModelKey): string | undefined {
 
 function set(caller: Caller, name: string, bucket: ModelBucket, isConditional = false) {
   const key = caller.pickKey(bucket);
-  const attempt = caller.withStrictness(caller.newAttempt(name, "write"), bucket);
+  const attempt = caller.withTracing(
+    caller.withStrictness(caller.newAttempt(name, "write"), bucket),
+  );
   const amount = key.nextAmount();
   const ttlMs = caller.pickTtlMs();
   const version = caller.chance(50) ? lastVersionOf(key) : undefined;
@@ -63,9 +65,11 @@ function set(caller: Caller, name: string, bucket: ModelBucket, isConditional = 
     timeoutMs,
     strict: attempt.isStrict,
     ttlMs: ttlMs || never,
+    trace: attempt.isTraced,
     ...(isConditional && { ifVersion: version }),
   };
-  return caller.call(attempt, [bucket, key], { kind: "set", amount, ttlMs, condition }, async () =>
+  const request = { kind: "set", amount, ttlMs, condition, isTraced: attempt.isTraced } as const;
+  return caller.call(attempt, [bucket, key], request, async () =>
     observeStored(await caller.handleOf(bucket).set(key.name, key.add(undefined, amount), options)),
   );
 }
@@ -127,10 +131,14 @@ export function writeMany(
 
 export const keyOperations: Record<string, Operation> = {
   get: onKey((caller, name, bucket) => {
-    const [attempt, key] = [caller.newAttempt(name, "read"), caller.pickKey(bucket)];
-    const { timeoutMs } = attempt;
-    return caller.call(attempt, [bucket, key], { kind: "get" }, async () =>
-      observeFound(bucket, await caller.handleOf(bucket).get(key.name, { timeoutMs })),
+    const attempt = caller.withTracing(caller.newAttempt(name, "read"));
+    const key = caller.pickKey(bucket);
+    const options = { timeoutMs: attempt.timeoutMs, trace: attempt.isTraced };
+    return caller.call(
+      attempt,
+      [bucket, key],
+      { kind: "get", isTraced: attempt.isTraced },
+      async () => observeFound(bucket, await caller.handleOf(bucket).get(key.name, options)),
     );
   }),
 

@@ -3,6 +3,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../../src/core/base/protocol-version.ts";
 import type { QuorumTuning } from "../../../src/core/requests/pending-request.ts";
+import type { SlowRequestOptions } from "../../../src/core/requests/slow-requests.ts";
 import { planOwners } from "../../../src/core/ring/planner.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../../src/core/tombstone-gc/collector.ts";
@@ -39,6 +40,7 @@ export interface SimClusterOptions {
   /** Overrides the timing of tombstone GC. */
   readonly gcTuning?: Partial<GcTuning>;
   readonly quorumTuning?: Partial<QuorumTuning>;
+  readonly slowRequests?: SlowRequestOptions;
   /**
    * Whether the partitions start in few owner sets, each with one first owner, as in a new cluster.
    * Default: false, as in a cluster that was upgraded from 0.3.0, where every node leads.
@@ -67,6 +69,7 @@ export function resolveSimOptions(options: SimClusterOptions): Required<SimClust
     owners: undefined,
     gcTuning: {},
     quorumTuning: {},
+    slowRequests: {},
     protocol: protocolVersionMax,
     dcOf,
     ...options,

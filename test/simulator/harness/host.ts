@@ -15,6 +15,7 @@ import type { Event, StoreOutcome, StoreWork } from "../../../src/core/events.ts
 import { Node } from "../../../src/core/node.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import type { QuorumTuning } from "../../../src/core/requests/pending-request.ts";
+import type { SlowRequestOptions } from "../../../src/core/requests/slow-requests.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../../src/core/tombstone-gc/collector.ts";
 import { ClusterError } from "../../../src/errors.ts";
@@ -117,6 +118,7 @@ export interface IncarnationDeps {
   readonly w: number;
   readonly gcTuning: Partial<GcTuning>;
   readonly quorumTuning: Partial<QuorumTuning>;
+  readonly slowRequests: SlowRequestOptions;
   /** The ring to start with if the data directory has no stored ring. */
   readonly ring: RingState;
   onDamage(partition: Partition | undefined): void;
@@ -289,6 +291,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     quorumTuning,
     scriptCache,
     keySampler,
+    ...deps.slowRequests,
   });
   const eventLoop = new EventLoop(timeline, deps.cpuMsPerKey, (action) =>
     whenRunning(host, action),

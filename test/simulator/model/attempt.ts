@@ -13,6 +13,8 @@ export interface Attempt {
   readonly timeoutMs: number | undefined;
   /** Whether only owners count towards the call's quorums. */
   readonly isStrict?: boolean | undefined;
+  /** Whether the call asks for a trace, and so also waits for the replicas outside its majority. */
+  readonly isTraced?: boolean | undefined;
   /** The calls of workloads must make progress, but the reported shares omit them. */
   readonly isWorkload?: boolean;
   /** The nodes that the caller can use. Undefined if it follows the ring. */

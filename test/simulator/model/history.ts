@@ -23,6 +23,8 @@ export interface KeyRequest
     Call,
     "ttlMs" | "setsExpiry" | "removes" | "condition" | "isRedis" | "pipeline" | "hasNoResult"
   > {
+  /** As in `Attempt`. */
+  readonly isTraced?: boolean | undefined;
   /** `put` has no context. `list` and `clear` stand for one key of a call on a range. */
   readonly kind:
     | "get"
