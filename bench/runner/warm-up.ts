@@ -31,7 +31,7 @@ export async function warmUpUntilSteady(
  * Compares the last third of the passes with the third before it. The windows grow with the warm-up,
  * so that they detect a rate that rises slowly for a long time.
  */
-export function isSteady(rates: readonly number[]): boolean {
+function isSteady(rates: readonly number[]): boolean {
   const window = Math.max(windowPassesMin, Math.floor(rates.length / 3));
   if (rates.length < 2 * window) return false;
   return sum(rates.slice(-window)) <= steadyFactor * sum(rates.slice(-2 * window, -window));
