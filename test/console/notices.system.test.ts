@@ -1,5 +1,5 @@
 /** Checks in Chromium that the console shows each fault of a real cluster with its next step. */
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import fs, { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import {
@@ -11,6 +11,7 @@ import {
   expect,
   onTestFinished,
   test,
+  vi,
 } from "vitest";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import type { RunningNode } from "../../src/index.ts";
@@ -133,7 +134,14 @@ describe.skipIf(shouldSkipBrowserTests())("the console", () => {
     const node = await fixture.start("node", { n: 1 });
     await open(node, "new?prefix=key");
     await page.getByLabel("New value").waitFor();
-    const freeSpace = fillDisk();
+    const allowWrites = fillDisk();
+    // Otherwise the node's next check of the free space ends the fault before the page polls.
+    const stats = { ...fs.statfsSync(fixture.directory), bavail: 0 };
+    const statfs = vi.spyOn(fs.promises, "statfs").mockResolvedValue(stats);
+    const freeSpace = () => {
+      allowWrites();
+      statfs.mockRestore();
+    };
     onTestFinished(freeSpace);
     await click("Save");
     await notice("DISK_FULL").getByRole("link", { name: "Overview" }).click();
