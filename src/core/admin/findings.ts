@@ -28,7 +28,7 @@ export interface Finding extends Description {
   readonly kind: FindingKind;
 }
 
-export interface FindingContext {
+interface FindingContext {
   /** The wall clock time, for the expiry of certificates. */
   readonly now: Millis;
   /** Names a key and its bucket in the caller's notation for binary keys. */
