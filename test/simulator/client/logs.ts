@@ -197,7 +197,8 @@ export class Logs implements Workload {
   /** Continues after the last entry of the previous follower, on any client. */
   async #resumeFollower(log: Log): Promise<void> {
     await this.#stopFollower(log);
-    const { timeline } = this.#deps.network.cluster;
+    const { cluster } = this.#deps.network;
+    const { timeline } = cluster;
     const [controller, bucket] = [new AbortController(), this.#pick(this.#buckets)];
     const follow = async (): Promise<void> => {
       const options = { after: log.followedTo, follow: true, signal: controller.signal };
@@ -208,13 +209,16 @@ export class Logs implements Workload {
         log.followedTo = entry[0];
       }
     };
-    const done = follow().catch((error) => {
+    const onError = async (error: unknown): Promise<void> => {
       if (controller.signal.aborted && isClusterError(error, "ABORTED")) return;
+      // As a watch does, a follower ends at a damaged key of a single node. The application then resumes it.
+      if (isClusterError(error, "CORRUPTION") && cluster.hasDamagedSoleCopy)
+        return cluster.pause(1_000).then(follow).catch(onError);
       this.#deps.consistentViolations.push(
         `log ${log.name}: a follower failed: ${messageOf(error)}`,
       );
-    });
-    log.follower = { controller, done };
+    };
+    log.follower = { controller, done: follow().catch(onError) };
   }
 
   async #stopFollower({ follower }: Log): Promise<void> {
