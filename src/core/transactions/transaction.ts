@@ -109,6 +109,6 @@ export function byArrival(a: Transaction, b: Transaction): number {
 }
 
 export function keysHeldFailure({ command }: Pick<Transaction, "command">): Failed {
-  const problem = `other transactions held the keys for ${command.deadlineMs} ms`;
+  const problem = `other transactions held the keys, and left too little of the ${command.deadlineMs} ms timeout`;
   return failed("CONFLICT", `${problem}; retry, or raise the timeout`);
 }

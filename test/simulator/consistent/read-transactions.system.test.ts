@@ -265,7 +265,7 @@ test.each([
     };
     expect(await cluster.settle(reply)).toMatchObject({
       code: "CONFLICT",
-      message: expect.stringContaining("held the keys for 1000 ms"),
+      message: expect.stringContaining("too little of the 1000 ms timeout"),
     });
     if (lost === "lock") expect(ages[0]).toBeGreaterThanOrEqual(650);
     cluster.intercept = () => false;
