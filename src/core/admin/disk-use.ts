@@ -13,7 +13,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId, Partition } from "../base/ids.ts";
 import { size } from "../base/quantities.ts";
 import type { Owners } from "../ring/planner.ts";
-import { countPartitionsByNode } from "../ring/ring-state.ts";
+import { countPartitionsByNode, type RingState } from "../ring/ring-state.ts";
 import type { Reports } from "./force.ts";
 import { shareOfPartition } from "./key-counts.ts";
 import type { StateReport } from "./report.ts";
@@ -100,15 +100,24 @@ function heldBytesOf({ bytes, keyCounts }: StateReport): number {
   return held === null || !former ? bytes : Math.round((bytes * held) / (held + former));
 }
 
-export const shortageRemedy =
-  "add a node, free disk space, or lower the weight of a node that lacks space";
+/** In a data centre with at most n members, each member holds every partition, whatever its weight. */
+export function shortageRemedy(shortages: readonly SpaceShortage[], next: RingState): string {
+  const members = next.members.filter(({ state }) => state === "member");
+  const dependsOnWeight = ({ node }: SpaceShortage): boolean => {
+    const dc = members.find(({ id }) => id === node)?.dc;
+    return members.filter((member) => member.dc === dc).length > next.n;
+  };
+  return shortages.some(dependsOnWeight)
+    ? "add a node, free disk space, or lower the weight of a node that lacks space"
+    : "add a node, or free disk space";
+}
 
 export function describeShortage({ node, neededBytes, availableBytes }: SpaceShortage): string {
   return `node ${node} needs ${size(neededBytes)} more disk space, but has ${size(availableBytes)} available`;
 }
 
-export function insufficientSpace(shortages: readonly SpaceShortage[]): Failed {
+export function insufficientSpace(shortages: readonly SpaceShortage[], next: RingState): Failed {
   const problems = shortages.map(describeShortage).join("; ");
   const problem = `the change does not fit beside the space that each node keeps for writes: ${problems}`;
-  return failed("INSUFFICIENT_SPACE", `${problem}; ${shortageRemedy}`);
+  return failed("INSUFFICIENT_SPACE", `${problem}; ${shortageRemedy(shortages, next)}`);
 }

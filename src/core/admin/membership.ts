@@ -84,7 +84,7 @@ function ifFits(
 ): RingState | Failed {
   if ("kind" in next) return next;
   const shortages = findRefusedShortages(input, next);
-  return shortages.length === 0 ? next : insufficientSpace(shortages);
+  return shortages.length === 0 ? next : insufficientSpace(shortages, next);
 }
 
 const stagedLoss = failed(

@@ -135,7 +135,8 @@ function spaceWarnings(input: PlanInput, next: RingState): string[] {
     : input.sizes.findShortages(input.state.owners, targetOwners(next));
   if (shortages.length === 0) return [];
   const effect = isRefused ? "the change will be refused" : "transfers will pause";
-  return [...shortages.map(describeShortage), `${effect} for lack of space; ${shortageRemedy}`];
+  const remedy = shortageRemedy(shortages, next);
+  return [...shortages.map(describeShortage), `${effect} for lack of space; ${remedy}`];
 }
 
 function newOwnersOf({ from, to }: PlannedMove): readonly NodeId[] {

@@ -19,9 +19,11 @@ export interface RemovalStatus {
   readonly remedy: string;
 }
 
+/** `paused` lists the nodes that have paused their transfers for lack of disk space. */
 export function describeRemovals(
   ring: RingView,
   isLive: (node: NodeId) => boolean,
+  paused: readonly NodeId[],
 ): RemovalStatus[] {
   const { state } = ring;
   const delayed = findDelayedRemovals(state, isLive);
@@ -39,10 +41,16 @@ export function describeRemovals(
       .filter((other) => !isLive(other))
       .sort((a, b) => a - b);
     const message = `node ${node} (${address}) is being removed, with ${plural(partitions, "partition")} left to move`;
-    const remedy =
-      waitsFor.length > 0
-        ? `the removal waits for ${listNodes(waitsFor)} to be up; start each such node, or remove it too if it is lost`
-        : `if that number stops falling, another owner may have incomplete data, and "kvctl remove ${node} --accept-loss" ends the wait`;
+    const remedy = remedyFor(node, waitsFor, paused);
     return { node, address, partitions, waitsFor, message, remedy };
   });
+}
+
+/** Accepting a loss is offered only if no known cause explains the wait. */
+function remedyFor(removed: NodeId, down: readonly NodeId[], paused: readonly NodeId[]): string {
+  if (down.length > 0)
+    return `the removal waits for ${listNodes(down)} to be up; start each such node, or remove it too if it is lost`;
+  if (paused.length > 0)
+    return `transfers to ${listNodes(paused)} are paused for lack of disk space; free space there, or add a node`;
+  return `if that number stops falling, another owner may have incomplete data, and "kvctl remove ${removed} --accept-loss" ends the wait`;
 }

@@ -185,7 +185,8 @@ export function buildStatus(
     reports.get(node)?.health ?? { cause: deps.health.causeOf(node) };
   const running = present.filter(({ id }) => isLive(id) || deps.health.relayFor(id) !== undefined);
   const differing = findDifferingPartitions(state, reports, earlier);
-  const removals = describeRemovals(deps.ring(), isLive);
+  const paused = running.map(({ id }) => id).filter((id) => healthOf(id).hasPausedTransfers);
+  const removals = describeRemovals(deps.ring(), isLive, paused);
   const largePartitions = withUsage ? findLargePartitions(countPartitionKeys(state, reports)) : [];
   return {
     clusterId: state.clusterId,

@@ -48,8 +48,13 @@ test("a change that does not fit is refused, but a dead node can be removed", as
   const { epoch } = cluster.newestRing;
   const refusal =
     /INSUFFICIENT_SPACE.*node 1 needs [\d.]+ \w+ more disk space, but has [\d.]+ \w+ available; add a node/;
-  await expect(cluster.admin(2, "leave", { node: 4 })).rejects.toThrow(refusal);
-  await expect(cluster.admin(2, "weight", { node: 1, weight: 3 })).rejects.toThrow(refusal);
+  // Each of the three nodes that remain would hold every partition, so a lower weight cannot help.
+  await expect(cluster.admin(2, "leave", { node: 4 })).rejects.toThrow(
+    new RegExp(`${refusal.source}, or free disk space`),
+  );
+  await expect(cluster.admin(2, "weight", { node: 1, weight: 3 })).rejects.toThrow(
+    new RegExp(`${refusal.source}.* or lower the weight`),
+  );
   expect(cluster.newestRing.epoch).toBe(epoch);
 
   await cluster.admin(2, "leave", { node: 4, stage: true });
@@ -66,6 +71,12 @@ test("a change that does not fit is refused, but a dead node can be removed", as
   await cluster.admin(2, "remove", { node: 4, stage: true });
   expect((await cluster.admin(2, "plan", {})).warnings.join("; ")).toMatch(/transfers will pause/);
   expect(await cluster.admin(2, "commit", {})).toMatchObject({ staged: 0 });
+
+  await cluster.run(10_000);
+  const { removals } = await cluster.admin(2, "status", {});
+  expect(removals.map(({ remedy }) => remedy)).toEqual([
+    "transfers to node 1 are paused for lack of disk space; free space there, or add a node",
+  ]);
 });
 
 async function startPausedLeave() {
