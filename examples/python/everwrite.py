@@ -51,12 +51,16 @@ class Client:
     ) -> None:
         if isinstance(urls, str) or not urls:
             raise ValueError('urls must be a list of nodes, such as ["http://127.0.0.1:7400"]')
+        for url in urls:
+            if not url.startswith(("http://", "https://")):
+                raise ValueError(f"a URL must start with http:// or https://, got {url!r}")
         if not 0 <= retry_s <= RETRY_S_MAX:
             raise ValueError(f"retry_s must be from 0 to {RETRY_S_MAX}, got {retry_s}")
         self._urls = [url.rstrip("/") for url in urls]
         self._current = 0
         self._bucket = bucket
-        self._authorization = {"Authorization": f"Bearer {token}"} if token else {}
+        # The file that `kvctl token create` writes ends with a line break.
+        self._authorization = {"Authorization": f"Bearer {token.strip()}"} if token else {}
         self._retry_s = retry_s
 
     def create_bucket(self) -> None:

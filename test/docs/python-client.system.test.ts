@@ -57,6 +57,17 @@ describe.runIf(hasPython)("the Python client", () => {
       expect((await python("everwrite.py", ...urls())).match(/.+/g)).toEqual(expected);
   });
 
+  test("refuses an address without a scheme", async () => {
+    await expect(python("everwrite.py", cluster.nodes[0]!.address)).rejects.toThrow(
+      "a URL must start with http://",
+    );
+  });
+
+  test("accepts a token with the line break of its file", async () => {
+    const program = `import sys, everwrite; everwrite.Client(sys.argv[1:], "t", token="a\\n").create_bucket()`;
+    expect(await python("-c", program, ...urls())).toBe("");
+  });
+
   test("appends once if its node is killed between the commit and the response", async () => {
     const victim = cluster.nodes[0]!;
     const statuses: (number | undefined)[] = [];
