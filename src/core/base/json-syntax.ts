@@ -18,6 +18,7 @@ const mistakes: readonly (readonly [RegExp, string])[] = [
   [/^(#|\/[/*])/, "JSON does not allow comments"],
   [/^(NaN|[+-]?Infinity|undefined)/, "JSON does not allow NaN, Infinity or undefined"],
   [/^['\u2018\u2019\u201c\u201d]/, 'JSON needs straight double quotes (")'],
+  [/^\ufeff/, "JSON does not allow a byte order mark"],
   [/^\\/, "unknown escape; write a backslash as \\\\"],
   [/^[\t\r\n]/, "a string has a tab or a line break, or lacks its closing quote"],
   [/^\p{L}/u, "a field name or a string lacks its double quotes"],

@@ -64,6 +64,8 @@ test("a value that does not fit the encoding gives an error with its key", async
   const list = (query: string) => call(`GET /v1/kv?bucket=c&values=true&${query}`);
   expect((await list("prefix=bad/&valueEncoding=json")).json).toMatchObject(error("bad/text"));
   expect((await list("prefix=binary/&valueEncoding=utf8")).json).toMatchObject(error("binary/1"));
+  await client.bucket("c").set("bom/1", "\ufeff{}");
+  expect((await list("prefix=bom/&valueEncoding=json")).json).toMatchObject(error("order mark"));
   const batch = await call("POST /v1/batch/get?bucket=c&valueEncoding=json", {
     keys: ["bad/text"],
   });
