@@ -9,6 +9,7 @@ import { backoffMs, withJitter } from "../core/base/backoff.ts";
 import type { Key } from "../core/base/key.ts";
 import { type KeyRange, keyRangeOf, rangeAfter } from "../core/base/key-range.ts";
 import type { PageEntry } from "../core/commands.ts";
+import { notConsistent } from "../core/ring/buckets.ts";
 import { entryKeyOf, entrySuffixBytes, lastNumberOf } from "../core/updates/append.ts";
 import { parseDecimal } from "../core/updates/counter.ts";
 import { ClusterError, invalidArgument } from "../errors.ts";
@@ -66,9 +67,8 @@ export function checkedEntryNumber(
   throw new ClusterError("RANGE_INVALID", problem);
 }
 
-export function ordinaryLogError(): ClusterError {
-  const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
-  return invalidArgument(`only a consistent bucket has logs; ${remedy}`);
+export function ordinaryLogError(bucket: string): ClusterError {
+  return invalidArgument(notConsistent(bucket).message);
 }
 
 /** Returns the number of the log's last entry. Throws if the reader has already passed it. */

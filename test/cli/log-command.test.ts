@@ -42,6 +42,17 @@ describe.each(["-e", "--db"])("with %s", (target) => {
     });
   });
 
+  test("both verbs name a bucket that is not consistent", async () => {
+    for (const args of [
+      ["append", "outbox", "1"],
+      ["read", "outbox"],
+    ])
+      expect(await run("--bucket", "other", ...args)).toMatchObject({
+        code: 2,
+        stderr: expect.stringContaining('transactions and logs, and bucket "other" is not one'),
+      });
+  });
+
   test("--follow waits for new entries", async () => {
     await db.append("live", 1);
     const following = printed("read", "live", "--after", "1", "--follow", "--limit", "2");

@@ -101,7 +101,7 @@ export class ClientLogReader
     const [range, { deps, bucket }] = [this.#range, this.#scope];
     if (range.limit === 0) return;
     const head = await this.#scope.read(this.#head.bytes, this.#limits);
-    if (!this.#scope.isConsistent(head)) throw ordinaryLogError();
+    if (!this.#scope.isConsistent(head)) throw ordinaryLogError(bucket);
     const last = checkedLastNumber(head.values, range.after);
     const limits = this.#limits;
     const scan: ScanRange = async function* (keys, reverse, limit) {

@@ -9,7 +9,7 @@ import { dateNow, performance } from "../../../native-free-engine/base/real-time
 import { throwIfFailed } from "../../calls/transaction-operations.ts";
 import { type Key, toMapKey } from "../../core/base/key.ts";
 import { deadlineMsMin } from "../../core/base/limits.ts";
-import { findBucket } from "../../core/ring/buckets.ts";
+import { findBucket, notConsistent } from "../../core/ring/buckets.ts";
 import {
   applyAppend,
   entrySuffixBytes,
@@ -209,10 +209,7 @@ export class FunctionRun {
     const refusal = checkValueBytes("old", oldBytes);
     if (refusal !== undefined) this.#forget(name);
     throwIfFailed(refusal);
-    if (!this.#scope.isConsistent(found)) {
-      const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
-      throw invalidArgument(`only a consistent bucket has transactions; ${remedy}`);
-    }
+    if (!this.#scope.isConsistent(found)) throwIfFailed(notConsistent(this.#scope.bucket));
     this.#oldBytes = oldBytes;
     this.#reads.get(name)!.found = found;
     return found;

@@ -1,4 +1,5 @@
 /** Bucket lookup and name validation. */
+import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax } from "../base/limits.ts";
 import type { BucketRecord, BucketResolver, RingBucket, RingState } from "./ring-state.ts";
 
@@ -39,4 +40,12 @@ export function validateBucketName(name: string): string | undefined {
   }
   if (/\p{Cc}/u.test(name)) return "bucket name must not contain control characters";
   return name.isWellFormed() ? undefined : "bucket name must not contain unpaired surrogates";
+}
+
+/** The refusal of a transaction or a log in a bucket that is ordinary or missing. */
+export function notConsistent(name: string): Failed {
+  const bucket = name === "" ? "the default bucket" : `bucket ${JSON.stringify(name)}`;
+  const problem = `only a consistent bucket has transactions and logs, and ${bucket} is not one`;
+  const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
+  return failed("INVALID_ARGUMENT", `${problem}; ${remedy}`);
 }

@@ -26,7 +26,7 @@
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { type Failed, failed } from "../base/failure.ts";
+import type { Failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { concurrentValueBytesMax, deadlineMsMin, transactionLimits } from "../base/limits.ts";
@@ -38,7 +38,7 @@ import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import type { WaitSample } from "../requests/waits.ts";
 import { bucketPending } from "../ring/bucket-changes.ts";
-import { findBucket } from "../ring/buckets.ts";
+import { findBucket, notConsistent } from "../ring/buckets.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { checkValueBytes } from "../updates/atomic.ts";
 import type { AttemptId, KeyWrite, LockedKey } from "../updates/transaction-step.ts";
@@ -578,6 +578,5 @@ export class Group {
 function checkBucket(ring: RingState, name: string): Failed | undefined {
   const consistency = findBucket(ring, name)?.consistency;
   if (consistency !== undefined) return consistency.pending && bucketPending(name);
-  const remedy = 'create one under an unused name with "kvctl bucket create NAME --consistent"';
-  return failed("INVALID_ARGUMENT", `only a consistent bucket has transactions; ${remedy}`);
+  return notConsistent(name);
 }

@@ -52,7 +52,7 @@ interface LogRead extends LogRange {
 /** Call it only for an authorized caller, because the error tells whether a bucket exists. */
 export function checkHasLogs(operations: Operations, bucket: string): void {
   if (operations.mayBeConsistent(bucket)) return;
-  if (bucket !== "") throw ordinaryLogError();
+  if (bucket !== "") throw ordinaryLogError(bucket);
   const remedy = "pass a consistent bucket, such as bucket=main for the logs of open()";
   throw invalidArgument(`the default bucket has no logs; ${remedy}`);
 }
