@@ -48,7 +48,7 @@ function hooked(db: Keyspace, calls: readonly string[], hook: Hook): Keyspace {
   return new Proxy(db, {
     get(target, name) {
       const member = Reflect.get(target, name);
-      if (name === "prefix") return (prefix: string) => hooked(target.prefix(prefix), calls, hook);
+      if (name === "prefix") return (...args) => hooked(target.prefix(...args), calls, hook);
       if (typeof name !== "string" || !calls.includes(name)) return member;
       return async (...args: unknown[]) => {
         await hook(name);
