@@ -37,6 +37,8 @@ interface Queue {
 
 /** A key has a queue while one of its turns is running. Keys are named by the result of `toMapKey`. */
 export class RerunQueues {
+  /** When a function last committed in its turn, in any queue. On the call clock. */
+  committedAt: number = Number.NEGATIVE_INFINITY;
   readonly #queues = new Map<string, Queue>();
   readonly #aborts = new AbortWatch<Waiter>((waiter) =>
     this.#leave(waiter, Promise.reject(abortedError(waiter.call.signal, "no"))),
@@ -86,8 +88,8 @@ export class RerunQueues {
 
   #startTurn(queue: Queue): Turn {
     let hasEnded = false;
-    const end = (committedAt = queue.committedAt): void => {
-      queue.committedAt = committedAt;
+    const end = (committedAt?: number): void => {
+      if (committedAt !== undefined) this.committedAt = queue.committedAt = committedAt;
       if (hasEnded) return;
       hasEnded = true;
       clearTimeout(timer);

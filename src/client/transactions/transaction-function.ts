@@ -39,6 +39,8 @@ const timeoutCodes: ReadonlySet<string> = new Set([
 
 /** A function runs again only with this share of its timeout left, or its commit could end with `applied: "maybe"`. */
 const rerunFractionMin = 0.1;
+/** Under lasting load, other functions commit for ever, so their commits restart a timeout only this often. */
+const restartsMax = 3;
 
 /** Runs as one queued call without keys, so that the `close` of a database waits for its commit. */
 export function runTransaction(
@@ -57,6 +59,7 @@ class FunctionTask implements Task {
   #conflictName: string | undefined;
   /** The time that was left at the start of the latest run. */
   #timeLeftMs = 0;
+  #restartCount = 0;
 
   constructor(scope: KeyScope, fn: TransactionFunction) {
     this.#scope = scope;
@@ -64,8 +67,8 @@ class FunctionTask implements Task {
   }
 
   async run(call: QueuedCall): Promise<unknown> {
-    const { queue, reruns } = this.#scope.deps;
-    const { deadline, signal } = call;
+    const { queue } = this.#scope.deps;
+    const { deadline } = call;
     try {
       for (let rerunCount = 0; ; rerunCount++) {
         const startedAt = performance.now();
@@ -85,14 +88,26 @@ class FunctionTask implements Task {
           // The turn lasts meanwhile, or the next function would meet the same other client.
           await queue.sleep(call, Math.min(ms, deadline.remainingMs()));
         }
-        if (!this.#turn?.renew(name)) this.#turn = await reruns.waitForTurn(name, call);
-        if (signal?.aborted) throw abortedError(signal, "no");
-        const neededMs = Math.max(deadlineMsMin, rerunFractionMin * deadline.timeoutMs);
-        if (this.#turn === undefined || deadline.remainingMs() <= neededMs)
-          throw this.#timeoutError(undefined);
+        await this.#waitForTurn(name, call);
       }
     } finally {
       this.#turn?.end();
+    }
+  }
+
+  /** Throws if the call is aborted, or has too little time left for another run. */
+  async #waitForTurn(name: string, call: QueuedCall): Promise<void> {
+    const { reruns } = this.#scope.deps;
+    const { deadline, signal } = call;
+    const neededMs = Math.max(deadlineMsMin, rerunFractionMin * deadline.timeoutMs);
+    for (;;) {
+      if (!this.#turn?.renew(name)) this.#turn = await reruns.waitForTurn(name, call);
+      if (signal?.aborted) throw abortedError(signal, "no");
+      if (this.#turn !== undefined && deadline.remainingMs() > neededMs) return;
+      // A function of several keys can lose to the rest of its burst, which commits in other keys' queues.
+      const hasProgress = !deadline.isHard && reruns.committedAt > deadline.startedAt;
+      if (!hasProgress || this.#restartCount++ === restartsMax) throw this.#timeoutError(undefined);
+      deadline.restart(reruns.committedAt);
     }
   }
 
