@@ -1,4 +1,4 @@
-/** A transaction function whose reads have used up its timeout. */
+/** Transaction functions that reach their timeout. */
 import { expect, test, vi } from "vitest";
 import { bindToGlobals } from "../../../native-free-engine/base/real-timers.ts";
 import { runInBucket } from "./scenario.ts";
@@ -26,3 +26,31 @@ test("a rerun that ends after the timeout starts no negative timer, for which No
     expect(delays.length).toBeGreaterThan(0);
     expect(delays.filter((ms) => ms < 0)).toEqual([]);
   }));
+
+test.each([
+  { losingMs: 8_000, outcome: "committed" },
+  { losingMs: Infinity, outcome: "CONFLICT" },
+])(
+  "a function that loses for $losingMs ms, while the client's others commit, ends as $outcome",
+  ({ losingMs, outcome }) =>
+    runInBucket("consistent", {}, async (s) => {
+      const [bucket, rival] = [await s.via([1]), await s.via([2])];
+      const startedAt = performance.now();
+      let hasEnded = false;
+      const increment = async (tx) => tx.set("b", ((await tx.get("b")).value ?? 0) + 1);
+      const contend = async () => {
+        while (!hasEnded) await bucket.transaction(increment);
+      };
+      const lose = async (tx) => {
+        await tx.get("a");
+        if (performance.now() - startedAt < losingMs) await rival.increment("a");
+        tx.set("a", 0);
+        return "committed";
+      };
+      const others = Promise.all([contend(), contend()]);
+      const result = await s.settle(bucket.transaction(lose).catch((error) => error.code));
+      hasEnded = true;
+      await s.settle(others);
+      expect(result).toBe(outcome);
+    }),
+);
