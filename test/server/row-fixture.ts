@@ -1,5 +1,5 @@
 /** A cluster in which one partition key of `chat@rows` has its owner, and another has lost it. */
-import { startCluster } from "./cluster-fixture.ts";
+import { startCluster, waitUntilSettled } from "./cluster-fixture.ts";
 import type { NodeFixture } from "./node-fixture.ts";
 
 /**
@@ -15,11 +15,13 @@ export async function startWithOneNodeDown(fixture: NodeFixture) {
       const key = Buffer.from(`channel:${i}/1`);
       const args = { bucket: "chat@rows", key: key.toString("hex") };
       if ((await client.admin("locate", args)).owners[0].id !== owner) continue;
-      await client.bucket("chat@rows").set(key, "first");
+      await client.bucket("chat@rows").set(key, "first", { strict: true });
       return `channel:${i}/`;
     }
   };
   const [kept, lost] = [await prefixOf(node.id), await prefixOf(other.id)];
+  // If the second node was slow, the first can hold a hint with its row.
+  await waitUntilSettled([node, other], { condition: ({ hintsPending }) => hintsPending === 0 });
   await other.close();
   return { node, kept, lost };
 }

@@ -53,8 +53,6 @@ export const refusalWaitMs = 8 * retryMs;
 export const roundResendMs = 10 * retryMs;
 /** After this time without a peer's reply, a request goes on without it. */
 export const peerTimeoutMs = unresponsiveMs + pingIntervalMs;
-/** How long the result of a traced request waits for the replicas outside its majority. */
-export const tracedReplyWaitMsMax = peerTimeoutMs;
 
 assert(notReadyRetryMs < roundResendMs, "a refused request is resent before an unanswered one");
 assert(refusalWaitMs < roundResendMs, "a refused write ends before it is resent");

@@ -9,12 +9,7 @@
 import { allowsTakeover, asUncertain, type Failed, failed, overloaded } from "../base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import {
-  lockReplyMarginMs,
-  replyMarginMs,
-  retryMs,
-  tracedReplyWaitMsMax,
-} from "../base/timeouts.ts";
+import { lockReplyMarginMs, peerTimeoutMs, replyMarginMs, retryMs } from "../base/timeouts.ts";
 import {
   hasSmallResult,
   isReadOnly,
@@ -362,7 +357,7 @@ export class PendingOwnerRequest extends PendingRequest implements KeyTask {
     const isLocal = this.#state === "local";
     trace.append(result.trace, this.#attemptedAt);
     trace.add(now, this.deps.self, isLocal ? "confirmed by a majority" : "the leader replied");
-    const until = now + Math.min(tracedReplyWaitMsMax, (this.deadlineAt - now) / 4);
+    const until = now + Math.min(peerTimeoutMs, (this.deadlineAt - now) / 4);
     this.#held = { result, until };
     this.markAnswered();
     if (isLocal && trace.unanswered.length > 0)

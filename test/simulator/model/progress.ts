@@ -1,6 +1,6 @@
 /** Checks that each call succeeded, completely and in time, unless an exemption applies. */
 
-import { tracedReplyWaitMsMax } from "../../../src/core/base/timeouts.ts";
+import { peerTimeoutMs } from "../../../src/core/base/timeouts.ts";
 import type { FinishedCall } from "./attempt.ts";
 import { Circumstances } from "./circumstances.ts";
 import { type Conditions, faultConditions } from "./conditions.ts";
@@ -128,7 +128,7 @@ function latencyLimitOf(call: FinishedCall, conditions: Conditions, roundMs: num
   );
   // A client sends the calls of one key in order, so a call can also wait for its rival's trace.
   const traceCount = [call, ...blockersOf(call)].filter(({ isTraced }) => isTraced).length;
-  const traceMs = bucket?.isConsistent ? traceCount * tracedReplyWaitMsMax : 0;
+  const traceMs = bucket?.isConsistent ? traceCount * peerTimeoutMs : 0;
   const waitMs = scriptMs + traceMs + queuedKeys * conditions.cpuMsPerKey;
   const { meetsOwnerChange } = new Circumstances(call, "latency", conditions);
   return workMs + (meetsOwnerChange ? workMs + ownerChangeMsMax : 0) + waitMs + extraLatencyMsMax;
