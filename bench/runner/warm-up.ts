@@ -5,10 +5,12 @@ import type { Run } from "./benchmark.ts";
 /** A rate that has risen by at most this factor counts as steady. */
 const steadyFactor = 1.05;
 const windowPassesMin = 2;
+/** A JVM's rate rises more slowly than a shared machine's noise, so one slow pass could end its warm-up early. */
+const storesWithFullWarmUp: ReadonlySet<string> = new Set(["cassandra"]);
 
 /**
  * Repeats `pass`, which runs a short load and returns its rate, until the rate is steady or
- * `secondsMax` has passed. Adds a footnote that says which of the two ended the warm-up.
+ * `secondsMax` has passed. Adds a footnote that says whether the rate was steady at the end.
  */
 export async function warmUpUntilSteady(
   name: string,
@@ -19,10 +21,11 @@ export async function warmUpUntilSteady(
   const startedAt = performance.now();
   const elapsedSeconds = (): number => (performance.now() - startedAt) / 1000;
   const rates: number[] = [];
+  const mayEndEarly = !storesWithFullWarmUp.has(name);
   do {
     rates.push(await pass());
     run.note(`    warm-up of ${name}, pass ${rates.length}: ${Math.round(rates.at(-1)!)}/s`);
-  } while (!isSteady(rates) && elapsedSeconds() < secondsMax);
+  } while (!(mayEndEarly && isSteady(rates)) && elapsedSeconds() < secondsMax);
   const result = isSteady(rates) ? "was steady" : "was not yet steady";
   run.footnote(`${name}: the rate ${result} after a warm-up of ${Math.round(elapsedSeconds())} s`);
 }

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { warmUpUntilSteady } from "../../bench/runner/warm-up.ts";
 
 /** Returns the number of passes, and the footnote. */
@@ -28,4 +28,17 @@ test("one slow pass does not end the warm-up of a rising rate", async () => {
 
 test("the footnote says if the time limit ended the warm-up", async () => {
   expect((await warmUp((pass) => pass, 0)).footnote).toContain("was not yet steady");
+});
+
+test("Cassandra's warm-up takes the full time, even at a constant rate", async () => {
+  let [passes, now] = [0, 0];
+  const clock = vi.spyOn(performance, "now").mockImplementation(() => now);
+  onTestFinished(() => clock.mockRestore());
+  const pass = async () => {
+    passes += 1;
+    now += 1000;
+    return 100;
+  };
+  await warmUpUntilSteady("cassandra", pass, 20, { note() {}, footnote() {} });
+  expect(passes).toBe(20);
 });
