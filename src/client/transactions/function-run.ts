@@ -30,6 +30,7 @@ import {
   type Condition,
   type KeyState,
   type Update,
+  type UpdateContext,
 } from "../../core/updates/update.ts";
 import { ClusterError, invalidArgument, isClusterCode } from "../../errors.ts";
 import type { BytesInput, Found } from "../api.ts";
@@ -150,8 +151,11 @@ export class FunctionRun {
       const states = new Map([[name, stateOf(found)]]);
       if (ofHead !== undefined) states.set(headName, stateOf(ofHead));
       const before = states.get(name);
-      for (const write of writes)
-        this.#apply(write, states, () => (states.get(name) === before ? found.version : undefined));
+      const version = () => (states.get(name) === before ? found.version : undefined);
+      const { wallTime = dateNow } = this.#scope.deps;
+      // The client's clock can be ahead of the node's, by which the key had not expired.
+      const now = Math.min(wallTime(), (before!.expiresAt || Number.POSITIVE_INFINITY) - 1);
+      for (const write of writes) this.#apply(write, states, { now, version });
       return states.get(name) === before ? found : withState(found, states.get(name)!);
     });
   }
@@ -230,12 +234,11 @@ export class FunctionRun {
   #apply(
     { name, operation: { key, update } }: Write,
     states: Map<string, KeyState>,
-    version: () => string | undefined,
+    { now, version }: Pick<UpdateContext, "now" | "version">,
   ): void {
-    const { ring, wallTime = dateNow } = this.#scope.deps;
-    const state = ring();
+    const state = this.#scope.deps.ring();
     const bucketTtlMs = (state && findBucket(state, key.bucket)?.ttlMs) ?? 0;
-    const context = { now: wallTime(), bucketTtlMs, version, add: addToDecimal };
+    const context = { now, bucketTtlMs, version, add: addToDecimal };
     assert(update !== undefined, "a write has an update");
     const outcome =
       update.kind === "append"

@@ -40,7 +40,12 @@ import { watchAborts } from "../updates/update-batch.ts";
 type Part = QueuedCall & { readonly task: TransactionTask };
 
 /** The errors of a batch that one part, or the total size, can cause. So can any error with an index. */
-const partErrorCodes = new Set(["CONFLICT", "FORBIDDEN", "PROTOCOL_UNSUPPORTED", "VALUE_TOO_LARGE"]);
+const partErrorCodes = new Set([
+  "CONFLICT",
+  "FORBIDDEN",
+  "PROTOCOL_UNSUPPORTED",
+  "VALUE_TOO_LARGE",
+]);
 /**
  * A part is sent again only if more than this fraction of its timeout is left. Otherwise it fails with
  * the error of its batch.

@@ -256,42 +256,47 @@ export const redisTransactionOperations: Record<string, Operation> = {
     );
   },
 
-  /** Another connection reads the keys meanwhile, because only a reader can see a wrong order. */
-  "redis-pipeline": async (caller, name) => {
+  "redis-pipeline": (caller, name) => {
     const bucket = caller.pickBucket(({ kind }) => kind === "redis");
-    const connection = bucket && connect(caller, name, "set");
-    if (bucket === undefined || connection === undefined) return;
-    const [keys, id] = [caller.pickGroup(bucket), caller.model.newId()];
-    let run: Run | undefined;
-    const { cluster } = caller.network;
-    const pipeline = pickPipeline(caller, keys);
-    if (pipeline.length > 1 && caller.chance(30))
-      await reserve(connection, keyOf(bucket.name, Buffer.from(pipeline[0]!.parts[0]!.key.name)));
-    // If the node crashed during the reservation, that wait took 20 s. The commands would get no reply
-    // from the crashed process, and the model would count them as failures of the restarted node.
-    if (!connection.isOpen()) return;
-    const start = cluster.timeline.now;
-    const positions = pipeline.map((_, index) => ({ id, index, successors: [] as number[] }));
-    const calls = pipeline.map((plan, index) => {
-      const perform = () =>
-        connection.send((...node) => {
-          run ??= openPipeline(...node);
-          return plan.perform(run);
-        });
-      const attempt = { ...connection.attempt, keys };
-      return runPlan(caller, attempt, bucket, plan, perform, positions[index]);
-    });
-    // A consumer of a queue reads the keys in the reverse order of their writes.
-    const readInReverse = async (): Promise<void> => {
-      const written = pipeline.filter((plan) => !isRead(plan)).map(({ parts }) => parts[0]!.key);
-      for (const key of new Set(written.toReversed())) {
-        await cluster.pause(caller.pick([0, 2, 10])!);
-        await runAlone(caller, name, bucket, getMany([key]));
-      }
-    };
-    await Promise.all([...calls, runAlone(caller, name, bucket, getMany(keys)), readInReverse()]);
-    const mayReorder = hadLeaderChange(caller, bucket, keys, start);
-    for (const position of positions)
-      position.successors = successorsOf(pipeline, position.index, mayReorder);
+    // The pauses between its calls must not admit a drop of the bucket.
+    return bucket && caller.model.holding([bucket], () => runPipeline(caller, name, bucket));
   },
 };
+
+/** Another connection reads the keys meanwhile, because only a reader can see a wrong order. */
+async function runPipeline(caller: Caller, name: string, bucket: ModelBucket): Promise<void> {
+  const connection = connect(caller, name, "set");
+  if (connection === undefined) return;
+  const [keys, id] = [caller.pickGroup(bucket), caller.model.newId()];
+  let run: Run | undefined;
+  const { cluster } = caller.network;
+  const pipeline = pickPipeline(caller, keys);
+  if (pipeline.length > 1 && caller.chance(30))
+    await reserve(connection, keyOf(bucket.name, Buffer.from(pipeline[0]!.parts[0]!.key.name)));
+  // If the node crashed during the reservation, that wait took 20 s. The commands would get no reply
+  // from the crashed process, and the model would count them as failures of the restarted node.
+  if (!connection.isOpen()) return;
+  const start = cluster.timeline.now;
+  const positions = pipeline.map((_, index) => ({ id, index, successors: [] as number[] }));
+  const calls = pipeline.map((plan, index) => {
+    const perform = () =>
+      connection.send((...node) => {
+        run ??= openPipeline(...node);
+        return plan.perform(run);
+      });
+    const attempt = { ...connection.attempt, keys };
+    return runPlan(caller, attempt, bucket, plan, perform, positions[index]);
+  });
+  // A consumer of a queue reads the keys in the reverse order of their writes.
+  const readInReverse = async (): Promise<void> => {
+    const written = pipeline.filter((plan) => !isRead(plan)).map(({ parts }) => parts[0]!.key);
+    for (const key of new Set(written.toReversed())) {
+      await cluster.pause(caller.pick([0, 2, 10])!);
+      await runAlone(caller, name, bucket, getMany([key]));
+    }
+  };
+  await Promise.all([...calls, runAlone(caller, name, bucket, getMany(keys)), readInReverse()]);
+  const mayReorder = hadLeaderChange(caller, bucket, keys, start);
+  for (const position of positions)
+    position.successors = successorsOf(pipeline, position.index, mayReorder);
+}
