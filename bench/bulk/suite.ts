@@ -7,15 +7,7 @@ import { etcdRequirements, startEtcd } from "../cluster/stores/etcd.ts";
 import { baselineOption, currentBuild, type EverwriteBuild } from "../lib/builds.ts";
 import { type CallableChild, forkCallable } from "../lib/child-calls.ts";
 import { Cleanup } from "../lib/cleanup.ts";
-import {
-  integer,
-  type OptionsOf,
-  operands,
-  option,
-  roundsOption,
-  secondsOption,
-  toggle,
-} from "../lib/options.ts";
+import { integer, type OptionsOf, operands, option, roundsOption, toggle } from "../lib/options.ts";
 import { alignColumns } from "../report/table.ts";
 import { defineBenchmark, type Run } from "../runner/benchmark.ts";
 import { installPeers } from "../runner/peers.ts";
@@ -32,7 +24,12 @@ const parameters = {
   isCluster: toggle("--cluster", "measure three nodes beside etcd, without the kvctl workloads"),
   n: option("--n <count>", "number of keys", integer(2_000, 10_000_000), "200000"),
   rounds: roundsOption(3),
-  seconds: secondsOption("duration of each measurement that does not take all keys", 1),
+  turnMs: option(
+    "--turn <ms>",
+    "duration of each measurement that does not take all keys",
+    integer(10, 3_600_000),
+    "1000",
+  ),
   baseline: baselineOption,
   hasPeers: toggle("--no-peers", "measure only Everwrite"),
 };
@@ -51,11 +48,11 @@ export const bulkBenchmark = defineBenchmark({
   summary: "measure scans, counts, batches, queues and imports, beside SQLite or etcd",
   parameters,
   async measure(options, run) {
-    const { names, n, rounds, seconds, isCluster } = options;
+    const { names, n, rounds, turnMs, isCluster } = options;
     await using cleanup = new Cleanup();
     const sides = await startSides(options, run, cleanup);
     const children = sides.map(({ address }) => {
-      const task: BulkTask = { address, n, seconds };
+      const task: BulkTask = { address, n, seconds: turnMs / 1000 };
       const child = forkCallable<BulkCalls>({ script: "bulk-child", task });
       cleanup.defer(child.close);
       return child;
