@@ -75,7 +75,7 @@ export class RedisConnection {
   readonly #deps: RedisConnectionDeps;
   readonly #input = new InputQueue();
   readonly #unsent: OutputQueue;
-  readonly #parser = new RespParser();
+  #parser = new RespParser();
   readonly #dispatcher: Dispatcher;
   readonly #replies: PendingReply[] = [];
   /** A task that waits for earlier ones, or "running" while an exclusive task runs. */
@@ -456,11 +456,19 @@ export class RedisConnection {
     };
   }
 
+  /** A closed connection counts as empty, but stays reachable until its socket's `close` event. */
+  #release(): void {
+    this.session.subscriber.close();
+    this.#parser = new RespParser();
+    this.#dispatcher.discard();
+    if (this.#exclusive !== "running") this.#exclusive = undefined;
+  }
+
   /** Reports the connection's memory, and makes a shutdown wait for its replies. */
   #account(): void {
     const { session, onBuffered } = this.#deps;
     const isOpen = this.#state !== "closed";
-    if (!isOpen) session.subscriber.close();
+    if (!isOpen) this.#release();
     const isHolding = isOpen && this.#replies.length > 0;
     if (isHolding !== this.#isHoldingDrain) {
       this.#isHoldingDrain = isHolding;

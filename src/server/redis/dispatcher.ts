@@ -133,7 +133,7 @@ export class Dispatcher {
         "keys" in command
           ? checkKeyCall(this.#session, command, argv, bucket)
           : this.#checkSessionCall({ command, argv, args, bucket });
-      if (name === "reset") this.#discard();
+      if (name === "reset") this.discard();
       if (this.#multi !== undefined && name !== "quit") return this.#queue(this.#multi, call);
       if ("keys" in call && call.locked !== undefined && !hasFallback(call)) op = "atomic";
       if (missingScriptOf(this.#session, argv) !== undefined) {
@@ -161,7 +161,7 @@ export class Dispatcher {
     } catch (error) {
       if (this.#multi !== undefined) this.#multi.isAborted = true;
       if (given.length > 1 && optionName(given[0]) === "exec") {
-        this.#discard();
+        this.discard();
         return immediate(encodeError("EXECABORT Transaction discarded: EXEC takes no arguments"));
       }
       return { op, isExclusive: false, run: () => errorReply(error) };
@@ -245,14 +245,15 @@ export class Dispatcher {
       this.#multi = { calls: [], ...sizes, bucket, keys: this.#watchedKeys(), isAborted: false };
     } else if (name === "unwatch") {
       if (multi !== undefined) return this.#queue(multi, { ...noOperation, bucket: multi.bucket });
-      this.#discard();
+      this.discard();
     } else if (multi === undefined) return refuse(`${name.toUpperCase()} without MULTI`);
     else if (name === "exec") return this.#prepareExec(multi);
-    else this.#discard();
+    else this.discard();
     return immediate(encodeReply(ok, 2));
   }
 
-  #discard(): void {
+  /** Forgets the queued commands and the watched keys. */
+  discard(): void {
     this.#multi = undefined;
     this.#watch = undefined;
     this.#hasWatchFailed = false;
@@ -314,7 +315,7 @@ export class Dispatcher {
     const { first: key, locked } = keys;
     const watch = this.#watch;
     const isRefused = isAborted || this.#hasWatchFailed;
-    this.#discard();
+    this.discard();
     if (isRefused)
       throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
     // A script without a key runs with the transaction's key, so that a limit undoes the other writes.

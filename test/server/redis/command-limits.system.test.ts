@@ -251,10 +251,11 @@ describe("with an old generation of 128 MiB", () => {
   });
 
   test("connections that together would fill the heap are closed", async () => {
-    const clients = await Promise.all(Array.from({ length: 20 }, connect));
+    // The node closes many of them in one turn of its event loop, and must free their commands at once.
+    const clients = await Promise.all(Array.from({ length: 60 }, connect));
     const unfinished = encodeCommand(["DEL", ...names(argumentsMax)]).slice(0, -1);
     for (const client of clients) client.write(unfinished);
-    await expect.poll(() => clients.filter(({ isClosed }) => isClosed).length).toBeGreaterThan(14);
-    expect(await writer.call("SET", "other", "1")).toEqual(ok);
+    await expect.poll(() => clients.filter(({ isClosed }) => isClosed).length).toBeGreaterThan(54);
+    expect(await writer.call("SET", "other", "1"), node.stderr).toEqual(ok);
   });
 });
