@@ -2,7 +2,6 @@
  * Tests that invalid cluster requests fail with the expected error and exit code, and that the node
  * stays up.
  */
-import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
@@ -67,8 +66,8 @@ describe("invalid requests are rejected", () => {
     ],
     ["put k v --context AAAA", ["put", "k", "v", "--context", "AAAA"], "CONTEXT_INVALID", 2],
     [
-      "random bytes as context",
-      ["put", "k", "v", "--context", randomBytes(60).toString("base64url")],
+      "arbitrary bytes as context",
+      ["put", "k", "v", "--context", Buffer.alloc(60, "no context").toString("base64url")],
       "CONTEXT_INVALID",
       2,
     ],
