@@ -153,7 +153,7 @@ export class FunctionRun {
       const before = states.get(name);
       const version = () => (states.get(name) === before ? found.version : undefined);
       const { wallTime = dateNow } = this.#scope.deps;
-      // The client's clock can be ahead of the node's, by which the key had not expired.
+      // The node found the key alive. A client's clock that is ahead must not make it expire here.
       const now = Math.min(wallTime(), (before!.expiresAt || Number.POSITIVE_INFINITY) - 1);
       for (const write of writes) this.#apply(write, states, { now, version });
       return states.get(name) === before ? found : withState(found, states.get(name)!);

@@ -456,7 +456,10 @@ export class RedisConnection {
     };
   }
 
-  /** A closed connection counts as empty, but stays reachable until its socket's `close` event. */
+  /**
+   * Frees the commands that a closed connection will not run. The listener's memory budget no longer
+   * counts them, and the connection stays reachable until its socket's `close` event.
+   */
   #release(): void {
     this.session.subscriber.close();
     this.#parser = new RespParser();

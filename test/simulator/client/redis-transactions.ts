@@ -258,7 +258,7 @@ export const redisTransactionOperations: Record<string, Operation> = {
 
   "redis-pipeline": (caller, name) => {
     const bucket = caller.pickBucket(({ kind }) => kind === "redis");
-    // The pauses between its calls must not admit a drop of the bucket.
+    // Holds the bucket, so that it is not dropped between the pipeline's calls.
     return bucket && caller.model.holding([bucket], () => runPipeline(caller, name, bucket));
   },
 };
