@@ -2,7 +2,7 @@
 import type { Database } from "../../src/index.ts";
 import { median } from "../lib/statistics.ts";
 import { formatFigure } from "../report/table.ts";
-import { alternate, medianCells } from "../runner/rounds.ts";
+import { alternate, averageCells } from "../runner/rounds.ts";
 import type { Appender } from "./appenders.ts";
 
 export interface WorkloadInput {
@@ -145,6 +145,6 @@ async function repeat(seconds: number, call: () => unknown): Promise<number> {
 
 /** The first round is a warm-up. */
 function rowsOf(label: string, sides: readonly { name: string }[], figures: number[][]): Rows {
-  const cells = medianCells(figures.map((all) => all.slice(1)));
+  const cells = averageCells(figures.map((all) => all.slice(1)));
   return sides.map(({ name }, i) => [`${label}, ${name}`, cells[i]!]);
 }

@@ -12,7 +12,7 @@ import { median } from "../lib/statistics.ts";
 import { alignColumns } from "../report/table.ts";
 import { defineBenchmark } from "../runner/benchmark.ts";
 import { installPeers } from "../runner/peers.ts";
-import { alternate, medianCells } from "../runner/rounds.ts";
+import { alternate, averageCells } from "../runner/rounds.ts";
 import type { Figure, StoreCalls, StoreTask, Workload } from "./store-child.ts";
 import { type StoreKind, storeKinds } from "./stores.ts";
 
@@ -128,7 +128,7 @@ async function compare<Side>(
   measure: (side: Side) => Promise<Figure>,
 ): Promise<string[][]> {
   const measured = (await alternate(sides, rounds + 1, measure)).map((figures) => figures.slice(1));
-  const cells = medianCells(measured.map((figures) => figures.map(({ value }) => value)));
+  const cells = averageCells(measured.map((figures) => figures.map(({ value }) => value)));
   const syncs = measured
     .map((figures) => figures.flatMap(({ syncsPerCall }) => syncsPerCall ?? []))
     .map((counts) => (counts.length > 0 ? median(counts).toFixed(2) : ""));

@@ -103,7 +103,7 @@ export function countDatabases(engines: readonly { readonly name: string }[]): n
 }
 
 /** Rounds count from 1. */
-function inTurnOrder<T>(sides: readonly T[], round: number): readonly T[] {
+export function inTurnOrder<T>(sides: readonly T[], round: number): readonly T[] {
   return round % 2 === 1 ? sides : sides.toReversed();
 }
 
@@ -172,13 +172,13 @@ export async function alternate<Side, Result>(
   return [...results.values()];
 }
 
-/** Formats the median of each side's figures. From the second side on, adds the first median divided by it. */
-export function medianCells(figures: readonly (readonly number[])[]): string[] {
+/** Formats the average of each side's figures. From the second side on, adds the first average divided by it. */
+export function averageCells(figures: readonly (readonly number[])[], average = median): string[] {
   return figures.map((own, side) => {
     if (own.length === 0) return "—";
-    const ratio = median(figures[0]!) / median(own);
+    const ratio = average(figures[0]!) / average(own);
     const ratioText = ratio < 0.1 ? ratio.toPrecision(2) : ratio.toFixed(2);
-    return formatFigure(median(own)) + (side > 0 ? ` (${ratioText})` : "");
+    return formatFigure(average(own)) + (side > 0 ? ` (${ratioText})` : "");
   });
 }
 

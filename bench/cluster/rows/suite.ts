@@ -17,7 +17,7 @@ import { resume, takeTurn } from "../../lib/suspend.ts";
 import { alignColumns } from "../../report/table.ts";
 import { defineBenchmark, type Run } from "../../runner/benchmark.ts";
 import { installPeers } from "../../runner/peers.ts";
-import { alternate, medianCells } from "../../runner/rounds.ts";
+import { alternate, averageCells } from "../../runner/rounds.ts";
 import { warmUpUntilSteady } from "../../runner/warm-up.ts";
 import { fetchNodeStats, sumCounters } from "../node-stats.ts";
 import { spawnBenchCluster, waitUntilStable } from "../nodes.ts";
@@ -112,7 +112,7 @@ export const rowsBenchmark = defineBenchmark({
     const results = await alternate(sides, rounds, measure);
     const lines = figureNames.map((name, at) => [
       name,
-      ...medianCells(results.map((ofSide) => ofSide.flatMap((figures) => figures[at] ?? []))),
+      ...averageCells(results.map((ofSide) => ofSide.flatMap((figures) => figures[at] ?? []))),
     ]);
     run.print(alignColumns([["", ...sides.map(({ name }) => name)], ...lines]));
     run.footnote(
