@@ -223,7 +223,7 @@ export class Driver {
       if (this.#isStopped) return;
       switch (effect.kind) {
         case "send":
-          if (effect.to === this.#deps.self) this.onMessage(effect.to, effect.message);
+          if (effect.to === this.#deps.self) this.#sendToSelf(effect.message);
           else this.#send(effect.to, effect.message);
           break;
         case "store":
@@ -251,6 +251,16 @@ export class Driver {
           break;
       }
     }
+  }
+
+  /**
+   * The request for a local page waits for the end of the turn, when those for the peers are written. The
+   * store would otherwise read its whole page first, and the replicas would read one after the other.
+   */
+  #sendToSelf(message: Message): void {
+    const { self, beforeFlush } = this.#deps;
+    if (message.kind !== "range" && message.kind !== "list") this.onMessage(self, message);
+    else beforeFlush(() => this.onMessage(self, message));
   }
 
   #send(to: NodeId, message: Message): void {

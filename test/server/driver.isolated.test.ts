@@ -80,6 +80,19 @@ test("a message to self is delivered after the current event", async () => {
   expect(done).toEqual(["ping to 2", "ping to 3"]);
 });
 
+test.each(["range", "list"])("a local %s page is read only at the end of the turn", (kind) => {
+  const actions: (() => void)[] = [];
+  const sends = [1, 2].map((to) => ({ kind: "send", to, message: { kind } }));
+  const { driver, events, done } = createDriver((event) => (event.kind === "link" ? sends : []), {
+    beforeFlush: (action) => actions.push(action),
+  });
+  driver.onLinkChanged(2, true);
+  expect(done).toEqual([`${kind} to 2`]);
+  expect(events).toHaveLength(1);
+  actions[0]();
+  expect(events[1]).toMatchObject({ kind: "message", from: 1, message: { kind } });
+});
+
 test("a flush sends the messages that follow from the store's immediate outcomes", () => {
   const actions: (() => void)[] = [];
   const ready: (() => void)[] = [];
