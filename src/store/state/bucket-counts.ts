@@ -24,7 +24,7 @@ interface KeyCounts {
   expiringBytes: number;
   /** Upper bound of the expiry times of the `expiring` keys. */
   latestExpiryAt: Millis;
-  /** The numbers of records of these two kinds. */
+  /** The numbers of records of these two kinds. A copy under a wrong token adds one to `uncertain`. */
   ordinary: number;
   uncertain: number;
 }
@@ -100,12 +100,11 @@ export class BucketCounts {
     }
     if (before && hadValue) adjust(counts, key, before, -1);
     if (after && hasValue) adjust(counts, key, after, 1);
-    if (kindBefore !== kindAfter) {
-      // Listings omit a copy under a wrong token.
-      const isCopy = !hasOwnToken(key);
-      adjustKind(counts, kindBefore, isCopy, -1);
-      adjustKind(counts, kindAfter, isCopy, 1);
-    }
+    adjustKind(counts, kindBefore, -1);
+    adjustKind(counts, kindAfter, 1);
+    // Listings omit a copy under a wrong token. The test hashes the key, so locks and overwrites skip it.
+    const added = Number(kindBefore === "deleted") - Number(kindAfter === "deleted");
+    if (added !== 0 && !hasOwnToken(key)) counts.uncertain += added;
     if (isZero(counts) && !this.#unscanned.has(partition)) {
       buckets.delete(key.bucket);
       this.#entryCount -= 1;
@@ -217,8 +216,8 @@ function isAlwaysVisible(sibling: Sibling): boolean {
   return expiresAt === 0 && holdsValue(sibling) && !isField(sibling) && role !== "degraded-set";
 }
 
-function adjustKind(counts: KeyCounts, kind: RecordKind, isCopy: boolean, delta: 1 | -1): void {
-  if (kind === "uncertain" || (isCopy && kind !== "deleted")) counts.uncertain += delta;
+function adjustKind(counts: KeyCounts, kind: RecordKind, delta: 1 | -1): void {
+  if (kind === "uncertain") counts.uncertain += delta;
   else if (kind === "ordinary") counts.ordinary += delta;
 }
 

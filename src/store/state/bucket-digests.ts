@@ -13,7 +13,7 @@ import { type Key, keyOf } from "../../core/base/key.ts";
 import { memoize } from "../../core/base/memoize.ts";
 import { isBallot, stampOf } from "../../core/versions/ballots.ts";
 import { digestOfWrites } from "../../core/versions/digest.ts";
-import type { Versions } from "../../core/versions/versions.ts";
+import { isSameDot, type Versions } from "../../core/versions/versions.ts";
 
 /**
  * Clients can use any number of bucket names, so the names hash to a fixed number of digests. If two
@@ -33,7 +33,9 @@ export class BucketDigests {
     // GC removes a dropped consistent bucket's stamp from an ordinary value without a write.
     const stamp = last === undefined || isBallot(last.dot.actor) ? stampOf(versions) : undefined;
     if (last === undefined && stamp === undefined) return;
-    const { high, low } = digestOfWrites(key, stamp, siblings);
+    // The stamp is usually the dot of the last sibling, which the digest covers anyway.
+    const otherStamp = stamp && isSameDot(stamp, last?.dot) ? undefined : stamp;
+    const { high, low } = digestOfWrites(key, otherStamp, siblings);
     const at = offsetOf(key.bucket);
     this.#words[at]! ^= high;
     this.#words[at + 1]! ^= low;

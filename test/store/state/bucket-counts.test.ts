@@ -47,7 +47,11 @@ test("a count is exact only while every record is certain to be listed or omitte
   const loaded = new BucketCounts();
   loaded.load(counts.save());
   expect(loaded.exactCountOf("b", false)).toBeUndefined();
+  counts.recordChange(1, underWrongToken, values([1]), values([1], 5));
+  counts.recordChange(1, underWrongToken, values([1], 5), values([1]));
+  expect(exact()).toEqual([undefined, undefined]);
   counts.recordChange(1, underWrongToken, values([1]), undefined);
+  expect(exact()).toEqual([0, 0]);
   counts.hasOverflowed = true;
   expect(exact()).toEqual([undefined, undefined]);
 });
