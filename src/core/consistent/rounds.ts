@@ -71,17 +71,16 @@ export class Rounds {
     }
   }
 
-  /** Skips rounds younger than `askAllAfterMs`, which neither ask more owners nor resend. */
   tick(now: Millis): void {
-    this.checkAll(now, askAllAfterMs);
+    this.checkAll(now, true);
     this.#traces.tick();
   }
 
   /** Call after a ring change. */
-  checkAll(now: Millis, ageMsMin = 0): void {
+  checkAll(now: Millis, skipsYoungRounds = false): void {
     for (const id of this.#running.keys()) {
       const round = this.#running.get(id);
-      if (round === undefined || now - round.startedAt < ageMsMin) continue;
+      if (round === undefined || (skipsYoungRounds && isYoung(now, round))) continue;
       this.#sendToNewOwners(now, round);
       for (const vote of round.votes) this.#resendIfDue(now, round, vote);
       this.#check(now, round);
@@ -194,4 +193,12 @@ export class Rounds {
     batch.requests.push(request);
     if (request.kind === "write") batch.bytes += payloadBytesOf(request);
   }
+}
+
+/**
+ * A young round neither asks more owners nor resends, so only a reply can advance it. Most writes of a large
+ * batch end at that age, which saves a check of each on every tick.
+ */
+function isYoung(now: Millis, { spec, startedAt }: Round): boolean {
+  return now - startedAt < (spec.request.kind === "write" ? notReadyRetryMs : askAllAfterMs);
 }
