@@ -98,8 +98,8 @@ export class BucketCounts {
       buckets.set(key.bucket, counts);
       this.#entryCount += 1;
     }
-    if (before && hadValue) adjust(counts, key, before, -1);
-    if (after && hasValue) adjust(counts, key, after, 1);
+    if (before && hadValue && !hasSameSize) adjust(counts, key, before, -1);
+    if (after && hasValue && !hasSameSize) adjust(counts, key, after, 1);
     adjustKind(counts, kindBefore, -1);
     adjustKind(counts, kindAfter, 1);
     // Listings omit a copy under a wrong token. The test hashes the key, so locks and overwrites skip it.

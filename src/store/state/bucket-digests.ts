@@ -6,6 +6,9 @@
  * A digest covers each key's token and the dots of its siblings. For a consistent key it also covers the
  * stamp, even that of a tombstone, because a write is committed only if a majority has it under one stamp.
  * The hashes of the keys combine by XOR, so the startup scan and new writes can add them in any order.
+ *
+ * A digest omits locked records, which saves most steps of a transaction a hash. While a bucket has such a
+ * record, its count is not exact (bucket-counts.ts), so the store does not send the digest.
  */
 
 import type { Hash } from "../../core/base/ids.ts";
@@ -13,6 +16,7 @@ import { type Key, keyOf } from "../../core/base/key.ts";
 import { memoize } from "../../core/base/memoize.ts";
 import { isBallot, stampOf } from "../../core/versions/ballots.ts";
 import { digestOfWrites } from "../../core/versions/digest.ts";
+import { lockSiblingOf } from "../../core/versions/locks.ts";
 import { isSameDot, type Versions } from "../../core/versions/versions.ts";
 
 /**
@@ -28,6 +32,7 @@ export class BucketDigests {
 
   /** Adds a record to its bucket's digest, or removes it: with XOR, both are the same update. */
   toggle(key: Key, versions: Versions): void {
+    if (lockSiblingOf(versions) !== undefined) return;
     const { siblings } = versions;
     const last = siblings.at(-1);
     // GC removes a dropped consistent bucket's stamp from an ordinary value without a write.

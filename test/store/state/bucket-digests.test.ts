@@ -38,3 +38,13 @@ test("saved statistics keep the digests", () => {
   loaded.load(JSON.parse(JSON.stringify(statisticsAfter(record(writer, 1, 1)).save())), 0);
   expect(loaded.bucketDigests.get("b")).toEqual(digestAfter(record(writer, 1, 1)));
 });
+
+test("a lock leaves no trace in the digest once the key is unlocked", () => {
+  const [before, after] = [record(ballot, 1, 1), record(ballot, 3, 3)];
+  const operation = { at: 1, nonce: 1, retried: false };
+  const lock = { ...before.siblings[0], dot: { actor: ballot, counter: 2 }, operation };
+  const locked = { ...before, siblings: [...before.siblings, lock] };
+  expect(statisticsAfter(before, locked).buckets.exactCountOf("b", true)).toBeUndefined();
+  expect(digestAfter(before, locked, after)).toEqual(digestAfter(after));
+  expect(statisticsAfter(before, locked, after).buckets.exactCountOf("b", true)).toBe(1);
+});
