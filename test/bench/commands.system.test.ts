@@ -37,8 +37,11 @@ test.runIf(isLongRun).for([
   ["recovery --rounds 1 --n 1000", /^1,000 keys after a kill: open, ms +[\d.]+$/m],
   ["cold --rounds 1 --n 1000", /^gets ×128, \/s +[1-9]/m],
   [`open ${short} --no-peers`, /^scan of 20, 1 at once \(calls\/s\) +[1-9]/m],
-  [`bulk ${short} --starts 1 --n 2000`, /^restore \(keys\) +[1-9]/m],
-  [`bulk count pop-short ${short} --n 2000 --cluster --no-peers`, /^pop-short \(calls\) +[1-9]/m],
+  ["bulk --starts 1 --rounds 1 --turn 100 --n 2000", /^restore \(keys\) +[1-9]/m],
+  [
+    "bulk count pop-short --rounds 1 --turn 100 --n 2000 --cluster --no-peers",
+    /^pop-short \(calls\) +[1-9]/m,
+  ],
   [`apps ${short} --n 1000`, /^CPU µs for two reads and two writes, atomic +[1-9]/m],
   [`cluster rows ${warm} --channels 1 --no-peers`, /^messages between nodes +2/m],
   [`apps ${short} --n 1000`, /^CPU µs for two reads and two writes, atomic +[1-9]/m],
