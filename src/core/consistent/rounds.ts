@@ -196,8 +196,8 @@ export class Rounds {
 }
 
 /**
- * A young round neither asks more owners nor resends, so only a reply can advance it. Most writes of a large
- * batch end at that age, which saves a check of each on every tick.
+ * A young round is not yet due to ask more owners or to resend, so a tick skips it. That saves a large batch
+ * most checks of its writes. A write can therefore take `notReadyRetryMs` to notice that an owner is down.
  */
 function isYoung(now: Millis, { spec, startedAt }: Round): boolean {
   return now - startedAt < (spec.request.kind === "write" ? notReadyRetryMs : askAllAfterMs);
