@@ -82,7 +82,6 @@ export class Connection {
   readonly #loop = new EventLoopMonitor();
   readonly #silence = new SilenceTimer(() => this.requestRing(), pingAfterMs);
   #sendProgress = 0;
-  #silenceCheckedAt = Number.NaN;
   #lastRequestId = 0;
   /** Messages that wait for the flush at the end of this event-loop turn. */
   #unsent: ClientMessage[] = [];
@@ -209,13 +208,10 @@ export class Connection {
   }
 
   checkSilence(now: number): number {
-    // A tick asks once for each pending call, and the socket's progress takes several native calls.
-    if (now === this.#silenceCheckedAt) return this.#silence.silentMs;
     const { bufferedBytes, sendProgress } = this.#socket;
     // A node that is still reading a large backlog has not received the ping yet.
     if (bufferedBytes > 0 && sendProgress !== this.#sendProgress) this.#resetSilence();
     this.#sendProgress = sendProgress;
-    this.#silenceCheckedAt = now;
     this.#loop.onTick(now, 0);
     const silentMs = this.#silence.check(this.#loop.listeningMs(now));
     if (this.isUnresponsive) this.avoidUntil = Number.POSITIVE_INFINITY;
@@ -225,7 +221,6 @@ export class Connection {
   #resetSilence(): void {
     if (this.isUnresponsive) this.avoidUntil = 0;
     this.#silence.reset();
-    this.#silenceCheckedAt = Number.NaN;
   }
 
   recordLatency(ms: number): void {

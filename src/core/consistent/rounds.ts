@@ -71,16 +71,17 @@ export class Rounds {
     }
   }
 
+  /** Skips rounds younger than `askAllAfterMs`, which neither ask more owners nor resend. */
   tick(now: Millis): void {
-    this.checkAll(now, true);
+    this.checkAll(now, askAllAfterMs);
     this.#traces.tick();
   }
 
   /** Call after a ring change. */
-  checkAll(now: Millis, skipsYoungRounds = false): void {
+  checkAll(now: Millis, ageMsMin = 0): void {
     for (const id of this.#running.keys()) {
       const round = this.#running.get(id);
-      if (round === undefined || (skipsYoungRounds && isYoung(now, round))) continue;
+      if (round === undefined || now - round.startedAt < ageMsMin) continue;
       this.#sendToNewOwners(now, round);
       for (const vote of round.votes) this.#resendIfDue(now, round, vote);
       this.#check(now, round);
@@ -193,12 +194,4 @@ export class Rounds {
     batch.requests.push(request);
     if (request.kind === "write") batch.bytes += payloadBytesOf(request);
   }
-}
-
-/**
- * A young round is not yet due to ask more owners or to resend, so a tick skips it. That saves a large batch
- * most checks of its writes. A write can therefore take `notReadyRetryMs` to notice that an owner is down.
- */
-function isYoung(now: Millis, { spec, startedAt }: Round): boolean {
-  return now - startedAt < (spec.request.kind === "write" ? notReadyRetryMs : askAllAfterMs);
 }
