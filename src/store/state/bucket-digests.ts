@@ -17,7 +17,7 @@ import { memoize } from "../../core/base/memoize.ts";
 import { isBallot, stampOf } from "../../core/versions/ballots.ts";
 import { digestOfWrites } from "../../core/versions/digest.ts";
 import { lockSiblingOf } from "../../core/versions/locks.ts";
-import { isSameDot, type Versions } from "../../core/versions/versions.ts";
+import type { Versions } from "../../core/versions/versions.ts";
 
 /**
  * Clients can use any number of bucket names, so the names hash to a fixed number of digests. If two
@@ -38,9 +38,7 @@ export class BucketDigests {
     // GC removes a dropped consistent bucket's stamp from an ordinary value without a write.
     const stamp = last === undefined || isBallot(last.dot.actor) ? stampOf(versions) : undefined;
     if (last === undefined && stamp === undefined) return;
-    // The stamp is usually the dot of the last sibling, which the digest covers anyway.
-    const otherStamp = stamp && isSameDot(stamp, last?.dot) ? undefined : stamp;
-    const { high, low } = digestOfWrites(key, otherStamp, siblings);
+    const { high, low } = digestOfWrites(key, stamp, siblings);
     const at = offsetOf(key.bucket);
     this.#words[at]! ^= high;
     this.#words[at + 1]! ^= low;
