@@ -21,13 +21,14 @@ if (values.long) process.env.TEST_LONG = "1";
 const steps = await import("./runner/steps.mjs");
 
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-test-"));
-const selected = paths.length > 0 ? ["--project=shared-system", ...paths] : [];
+const sharedSystem = "--project=shared-system --project=simulator";
+const selected = paths.length > 0 ? [sharedSystem, "--exclude=**/*.system.test.ts", ...paths] : [];
 const selection = ["--project=isolated", "--project=shared", ...selected].join(" ");
 const tests = steps.vitestStep("tests", selection, {
   minutes: 10,
   logPath: join(scratch, "tests.jsonl"),
 });
-const systemTests = steps.vitestStep("system tests", "--project=system --project=shared-system", {
+const systemTests = steps.vitestStep("system tests", `--project=system ${sharedSystem}`, {
   minutes: 45,
   logPath: join(scratch, "system.jsonl"),
 });

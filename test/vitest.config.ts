@@ -8,7 +8,7 @@ import { defineConfig, type Plugin } from "vitest/config";
 import { BaseSequencer, type ProjectConfig, type TestSpecification } from "vitest/node";
 import { tierTimeouts } from "./support/timeouts.mjs";
 
-/** Test files that spawn programs or are too slow for `npm test`. Each runs in its own process. */
+/** Test files that spawn programs or are too slow for `npm test`. */
 const system = ["test/**/*.system.test.ts"];
 /**
  * Test files that need their own process, because they fake time, mock modules or measure the
@@ -16,10 +16,15 @@ const system = ["test/**/*.system.test.ts"];
  */
 const isolated = ["test/**/*.isolated.test.ts"];
 /**
- * Test files of the system tier that share worker processes. Simulated clusters and disks need much
- * CPU time, but no particular platform. The other folders test the benchmarks and test tools.
+ * Test files of the system tier that share worker processes. Simulated disks need much CPU time,
+ * but no particular platform. The other folders test the benchmarks and test tools.
  */
-const sharedSystem = ["test/{simulator,crash,bench,nemesis,mutants}/**/*.test.ts"];
+const sharedSystem = ["test/{crash,bench,nemesis,mutants}/**/*.test.ts"];
+/**
+ * The simulator's tests share worker processes, so that V8 optimizes the cluster's code once. No
+ * other tests run in those workers, because simulated clients replace the global timers.
+ */
+const simulator = ["test/simulator/**/*.test.ts"];
 
 const sharedWorkers = {
   isolate: false,
@@ -117,17 +122,31 @@ export default defineConfig({
     fsModuleCache: true,
     sequence: { sequencer: SlowFirst },
     projects: [
-      project("system", "system", { include: system }),
+      project("system", "system", { include: system, exclude: simulator }),
       project("isolated", "default", { include: isolated }),
       project("shared", "default", {
         include: ["test/**/*.test.ts"],
-        exclude: [...system, ...isolated, ...sharedSystem],
+        exclude: [...system, ...isolated, ...sharedSystem, ...simulator],
         ...sharedWorkers,
       }),
       project("shared-system", "default", {
         include: sharedSystem,
         exclude: [...system, ...isolated],
         ...sharedWorkers,
+      }),
+      project("simulator", "system", {
+        include: simulator,
+        exclude: isolated,
+        isolate: false,
+        execArgv: [
+          ...sharedWorkers.execArgv,
+          "--initial-old-space-size=512",
+          "--no-flush-bytecode",
+        ],
+        // These tests never wait, so more workers than cores would only repeat the compilation.
+        maxWorkers: Math.min(4, availableParallelism()),
+        // Vitest requires a separate group for a different number of workers.
+        sequence: { groupOrder: 1 },
       }),
     ],
   },

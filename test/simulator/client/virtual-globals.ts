@@ -49,11 +49,6 @@ export class VirtualGlobals {
 
   /** Replaces the globals until `run` settles. */
   async install<T>(run: () => Promise<T>): Promise<T> {
-    // They would also capture the timers of whatever earlier files left in the worker.
-    if (process.env["TEST_SHARES_WORKER"] === "1")
-      throw new Error(
-        "cannot replace timers in a shared worker; rename the file to *.system.test.ts",
-      );
     const cancel = (timer: VirtualTimer | NodeJS.Timeout | undefined): void => {
       if (timer instanceof VirtualTimer) timer.isCancelled = true;
       else realClearTimeout(timer);
