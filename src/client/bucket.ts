@@ -451,7 +451,7 @@ export class ClusterBucket
     if (refusal !== undefined && names.length > 0) throw refusal;
     const convert = readsNumbers(options) ? numberFound : countingValues(decoded, memory);
     const codec = this.#codecOf(options);
-    const reads = await startReads(this.#deps, inputs.length, (i) => {
+    const reads = await startReads(this.#target, names, (i) => {
       const [key, name] = [inputs[i]!, names[i]!];
       const ofKey = withByteResolver(options, codec, key);
       const reader = this.#readerFor(name, ofKey);

@@ -47,10 +47,10 @@ export function isShortOfSpace(round: Round): boolean {
 export function mayBeRefusedByAll(
   now: Millis,
   { votes, startedAt }: Round,
-  isLive: (node: NodeId) => boolean,
+  peers: Pick<PeerView, "isUp">,
 ): boolean {
   if (now - startedAt >= refusalWaitMs || !votes.some(isDiskFull)) return false;
-  const isAwaited = (vote: Vote): boolean => vote.reply === undefined && isLive(vote.node);
+  const isAwaited = (vote: Vote): boolean => vote.reply === undefined && peers.isUp(vote.node);
   return votes.some(isAwaited) && votes.every((vote) => isDiskFull(vote) || isAwaited(vote));
 }
 

@@ -714,7 +714,7 @@ export class Leader {
       // A write that times out ends the term, so one short timeout must not cause an election.
       deadlineAt: Math.max(latestDeadlineOf(tasks), now + silentMsMax),
       isDone: (at, round) => {
-        if (mayBeRefusedByAll(at, round, (node) => peers.isUp(node))) return undefined;
+        if (mayBeRefusedByAll(at, round, peers)) return undefined;
         if (!isCommitted && hasMajority(round)) {
           isCommitted = true;
           this.dueExpiries.delete(queue.key);

@@ -132,12 +132,15 @@ function readRankOf(records: Records, peer: Peer): number {
 function leadRankOf(records: Records, peer: Peer, owners: readonly NodeId[]): number {
   if (peer.probes.draining !== undefined) return ranks.stopping;
   // A partition can leave every owner poorly connected, also those on the side of the majority.
-  if (peer.health.cause === "poorly-connected") {
-    const isReached = (owner: NodeId): boolean =>
-      routeTo(records, owner) !== undefined && reaches(records, peer.id, owner);
-    if (owners.filter(isReached).length < majorityOf(owners)) return ranks["cut-off"];
-  }
+  if (peer.health.cause === "poorly-connected" && !reachesMajority(records, peer, owners))
+    return ranks["cut-off"];
   return Math.max(rankOf(peer), peer.traffic.isRebuilding ? ranks.rebuilding : 0);
+}
+
+function reachesMajority(records: Records, peer: Peer, owners: readonly NodeId[]): boolean {
+  const isReached = (owner: NodeId): boolean =>
+    routeTo(records, owner) !== undefined && reaches(records, peer.id, owner);
+  return owners.filter(isReached).length >= majorityOf(owners);
 }
 
 function isFaster(peer: Peer, other: Peer): boolean {

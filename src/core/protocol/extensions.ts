@@ -87,8 +87,10 @@ function readField(reader: WireReader, tag: number, message: Message): boolean {
 function fieldSetOf(message: Message): FieldSet {
   const { kind } = message;
   const bodyKind = (commandOf(message) ?? resultOf(message))?.kind ?? "";
-  const known = fieldsByKinds.get(kind)?.get(bodyKind);
-  if (known !== undefined) return known;
+  return fieldsByKinds.get(kind)?.get(bodyKind) ?? addFieldSet(kind, bodyKind);
+}
+
+function addFieldSet(kind: MessageKind, bodyKind: string): FieldSet {
   const fields = sortedFields.filter(
     ({ kinds, bodyKinds }) => kinds.includes(kind) && (bodyKinds?.includes(bodyKind) ?? true),
   );

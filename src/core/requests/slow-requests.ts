@@ -87,8 +87,8 @@ export class SlowRequests {
   }
 
   /**
-   * Times the command until the returned function gets its result. `answer` receives the main cause, if the
-   * request ran long enough to be sampled. Polls and admin commands are not timed, because they wait by design.
+   * Times the command until the returned function gets its result. If the request was slow or forwarded,
+   * `answer` also receives its sampled main cause. Polls and admin commands are not timed: they wait by design.
    */
   track(
     command: Command,
@@ -98,7 +98,7 @@ export class SlowRequests {
     if (command.kind === "changes" || command.kind === "admin") return answer;
     const start = this.#begin();
     return (result) => {
-      const main = this.#end(start, subjectOf(command));
+      const main = this.#end(start, subjectOf(command), from !== undefined);
       const ms = this.#deps.loop.now - start.at;
       if (ms >= this.#thresholdMs)
         this.#report({
@@ -117,7 +117,7 @@ export class SlowRequests {
   trackPage(call: PageWrite): PageWrite {
     const start = this.#begin();
     const done: PageWrite["done"] = (result) => {
-      const main = this.#end(start, call.keys);
+      const main = this.#end(start, call.keys, false);
       const ms = this.#deps.loop.now - start.at;
       if (ms >= this.#thresholdMs) {
         const op = call.updates?.some(({ kind }) => kind === "set") ? "put" : "delete";
@@ -177,17 +177,20 @@ export class SlowRequests {
     return { at: this.#deps.loop.now, blockedMs: this.#blockedMsNow, interval };
   }
 
-  /** Returns the main cause, unless it is unknown. */
-  #end(start: Start, subject: object): TimedWait | undefined {
+  /** Returns the main cause, unless it is unknown or neither a report nor a forwarding node needs it. */
+  #end(start: Start, subject: object, isForwarded: boolean): TimedWait | undefined {
     const blockedMs = this.#blockedMsNow - start.blockedMs;
     const isNew = start.interval === this.#interval.interval;
     if (isNew) this.#newCount -= 1;
     else this.#oldCount -= 1;
     if (isNew && blockedMs === 0) return undefined;
-    const profile = this.#profiles.get(subject) ?? new Map<Wait, Millis>();
-    this.#profiles.delete(subject);
+    const sampled = this.#profiles.get(subject);
+    if (sampled !== undefined) this.#profiles.delete(subject);
+    const ms = this.#deps.loop.now - start.at;
+    if (ms < this.#thresholdMs && !isForwarded) return undefined;
+    const profile = sampled ?? new Map<Wait, Millis>();
     if (blockedMs > 0) profile.set(this.#localWait("event-loop"), blockedMs);
-    return mainCauseOf(profile, this.#deps.loop.now - start.at);
+    return mainCauseOf(profile, ms);
   }
 
   /** After a pause, a reply can come before the overdue tick. */

@@ -470,7 +470,8 @@ function writeOptionsFor(versions: Versions, usesReserve: boolean): WriteOptions
 /** True for a restamp of a consistent key, and for a step of a transaction that does not write it. */
 function keepsConsistentValue(before: Versions, after: Versions): boolean {
   if (stampOf(after) === undefined) return false;
-  const [old, stored] = [withoutLock(before).siblings, withoutLock(after).siblings];
+  const old = withoutLock(before).siblings;
+  const stored = withoutLock(after).siblings;
   return (
     old.length === stored.length &&
     // Compare the expiry times too. After a consistent bucket is dropped, its keys keep their stamps,

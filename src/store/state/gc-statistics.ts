@@ -199,7 +199,7 @@ export function adjustKeyCounts(stats: GcKeyCounts, versions: Versions, delta: n
 
 /** Returns the earliest time at which GC can remove an expired sibling or response, or 0 for never. */
 function earliestCollectableAt(versions: Versions): Millis {
-  if (lockSiblingOf(versions) !== undefined) return 0;
+  if (isLastingValue(versions) || lockSiblingOf(versions) !== undefined) return 0;
   const collectableAt = collectableTimesOf(versions.siblings);
   let first = responseExpiryOf(versions);
   for (const sibling of versions.siblings) {
@@ -207,4 +207,10 @@ function earliestCollectableAt(versions: Versions): Millis {
     if (end > 0 && (first === 0 || end < first)) first = end;
   }
   return first;
+}
+
+/** Most records have one plain value without an expiry time. */
+function isLastingValue({ siblings }: Versions): boolean {
+  const only = siblings.length === 1 ? siblings[0] : undefined;
+  return only?.expiresAt === 0 && only.role === undefined && only.field === undefined;
 }

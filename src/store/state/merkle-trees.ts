@@ -112,9 +112,14 @@ export class MerkleTrees {
 
   #applyUpdates(): void {
     const words = this.#updates;
+    // Reused, because V8 allocates a box for each unsigned word of a new object.
+    const token = { high: 0, low: 0 };
+    const digest = { high: 0, low: 0 };
     for (let at = 0; at < this.#updateWordCount; at += wordsPerUpdate) {
-      const token = { high: words[at]!, low: words[at + 1]! };
-      const digest = { high: words[at + 2]!, low: words[at + 3]! };
+      token.high = words[at]!;
+      token.low = words[at + 1]!;
+      digest.high = words[at + 2]!;
+      digest.low = words[at + 3]!;
       this.#trees[partitionOf(token, this.#trees.length)]?.replace(token, undefined, digest);
     }
     this.#updateWordCount = 0;
