@@ -22,7 +22,9 @@ const steps = await import("./runner/steps.mjs");
 
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-test-"));
 const sharedSystem = "--project=shared-system --project=simulator";
-const selected = paths.length > 0 ? [sharedSystem, "--exclude=**/*.system.test.ts", ...paths] : [];
+const selected = paths.length > 0 ? [sharedSystem, ...paths] : [];
+// Vitest does not pass `--exclude` on to its projects.
+if (paths.length > 0) process.env.TEST_OMITS_SYSTEM_FILES = "1";
 const selection = ["--project=isolated", "--project=shared", ...selected].join(" ");
 const tests = steps.vitestStep("tests", selection, {
   minutes: 10,

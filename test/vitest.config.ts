@@ -136,7 +136,7 @@ export default defineConfig({
       }),
       project("simulator", "system", {
         include: simulator,
-        exclude: isolated,
+        exclude: process.env["TEST_OMITS_SYSTEM_FILES"] ? [...isolated, ...system] : isolated,
         isolate: false,
         execArgv: [
           ...sharedWorkers.execArgv,

@@ -356,7 +356,7 @@ export interface Bucket<V = Uint8Array, K = Uint8Array> extends Transactional<V>
   ): Promise<Found<NoInfer<T>>[]>;
   /**
    * Reads several keys under one timeout. Returns the results in the order of `keys`, or rejects
-   * with the first error. `as: "number"` returns the totals of counters.
+   * if any read fails. `as: "number"` returns the totals of counters.
    */
   getMany(keys: readonly BytesInput[], options?: GetOptions<V>): Promise<Found<V>[]>;
   /**

@@ -33,7 +33,7 @@ interface ScanResults {
 }
 
 /** Raise this if a saved field or the key digest changes. The next start then scans the data. */
-const summaryVersion = 4;
+const summaryVersion = 5;
 /** The oldest summary whose change log this release reads. Watches resume across such an upgrade. */
 const changeLogVersionMin = 2;
 const lengthBytes = 4;

@@ -148,7 +148,7 @@ async function useEarlierLayout(disk: MemoryDisk): Promise<void> {
 }
 
 // If the fields change, raise `summaryVersion`. Otherwise a new build would load an earlier build's summary.
-test("version 4 of the summary has a fixed set of fields", async () => {
+test("version 5 of the summary has a fixed set of fields", async () => {
   const opened = await openFilled();
   await stop(opened);
   const { version, scanned } = readSummary(opened.disk).header;
@@ -187,7 +187,7 @@ test("version 4 of the summary has a fixed set of fields", async () => {
         "swept",
         "trees",
       ],
-      "version": 4,
+      "version": 5,
     }
   `);
 });
