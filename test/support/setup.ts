@@ -1,4 +1,5 @@
 /** Runs before each test file. */
+import timers from "node:timers";
 import { aroundAll, vi } from "vitest";
 // The equality tester is in a separate module, so that it is registered only once when test files
 // share a worker.
@@ -15,6 +16,8 @@ process.umask(0o022);
 
 // Fake timers would also capture the timers of whatever earlier files left in the worker.
 if (process.env["TEST_SHARES_WORKER"] === "1") {
+  if (globalThis.setTimeout !== timers.setTimeout)
+    throw new Error("an earlier test file of this worker has left setTimeout replaced");
   vi.useFakeTimers = () => {
     throw new Error("cannot fake time in a shared worker; rename the file to *.isolated.test.ts");
   };

@@ -5,7 +5,9 @@ import { runInBucket } from "./scenario.ts";
 
 test("a rerun that ends after the timeout starts no negative timer, for which Node.js prints a warning", () =>
   runInBucket("consistent", {}, async (s) => {
-    const spy = vi.spyOn(globalThis, "setTimeout");
+    // The scenario restores the real function. After the file, `vi.spyOn` would put back the virtual one.
+    const spy = vi.fn(globalThis.setTimeout);
+    Object.assign(globalThis, { setTimeout: spy });
     const unbind = bindToGlobals();
     const [bucket, rival] = [await s.via([1]), await s.via([2])];
     let runCount = 0;
@@ -21,7 +23,6 @@ test("a rerun that ends after the timeout starts no negative timer, for which No
     const error = await s.settle(bucket.transaction(lose).catch((one) => one));
     const delays = spy.mock.calls.map(([, ms]) => ms);
     unbind();
-    spy.mockRestore();
     expect([error.code, runCount]).toEqual(["CONFLICT", 2]);
     expect(delays.length).toBeGreaterThan(0);
     expect(delays.filter((ms) => ms < 0)).toEqual([]);
