@@ -691,10 +691,14 @@ export class Leader {
       this.#schedule(queue);
       return;
     }
-    for (const [index, task] of tasks.entries()) task.mayBeApplied = outcome.hasChanged[index]!;
+    const write = { stamp: stampOf(versions)!, waiters: undefined, isCommitted: false };
+    for (const [index, task] of tasks.entries()) {
+      task.mayBeApplied = outcome.hasChanged[index]!;
+      const step = stepOf(task.command);
+      if (step?.kind === "lock" && task.mayBeApplied) step.onWrite?.(write);
+    }
     elections.onWriteStarted(partition);
-    queue.uncommitted = { stamp: stampOf(versions)!, waiters: undefined };
-    let isCommitted = false;
+    queue.uncommitted = write;
     // Owners that accept in the first ring do so before a later move fences them, so it copies the write.
     const firstRing = ring();
     const hasMajority = (round: Round): boolean =>
@@ -715,18 +719,19 @@ export class Leader {
       deadlineAt: Math.max(latestDeadlineOf(tasks), now + silentMsMax),
       isDone: (at, round) => {
         if (mayBeRefusedByAll(at, round, peers)) return undefined;
-        if (!isCommitted && hasMajority(round)) {
-          isCommitted = true;
+        if (!write.isCommitted && hasMajority(round)) {
+          write.isCommitted = true;
           this.dueExpiries.delete(queue.key);
           this.#answer(at, batch, outcome);
           endWrite(queue, true);
         }
         // Only the key's next batch waits for the local write, because it reads the local record.
-        if (!isCommitted) return false;
+        if (!write.isCommitted) return false;
         const own = round.voteOf(self);
         return own === undefined || own.reply !== undefined || this.#hasSlowDisk;
       },
       onEnd: (at, round) => {
+        const { isCommitted } = write;
         // The record may now be on a minority, although it has this term's ballot.
         if (round.isFenced || (!isCommitted && !isRefusedByAll(round))) term.isEnded = true;
         endWrite(queue, false);

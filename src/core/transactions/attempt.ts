@@ -5,7 +5,7 @@ import type { Millis } from "../base/ids.ts";
 import { type Key, toMapKey } from "../base/key.ts";
 import type { Latch } from "../consistent/latches.ts";
 import { entryKeyOf, nextEntriesOf } from "../updates/append.ts";
-import type { AttemptId, LockedKey } from "../updates/transaction-step.ts";
+import type { AttemptId, LockedKey, LockWrite } from "../updates/transaction-step.ts";
 import type { Transaction } from "./transaction.ts";
 
 export class Attempt {
@@ -30,6 +30,8 @@ export class Attempt {
   /** The entries that each member writes if all appends succeed. */
   #entriesByMember: Map<Transaction, string[]> | undefined;
   requestedCount = 0;
+  /** Set if the other keys were requested during this write of the primary's lock. */
+  primaryWrite: LockWrite | undefined;
   oldValueBytes = 0;
   /** The duration of the latest lock without a wait or a ring change. A commit takes about as long. */
   stepMs: Millis = 0;

@@ -3,7 +3,7 @@
  * a member. The group stores nothing on this node: its durable state is in the locks of its keys.
  * An attempt is one try to lock and commit. It has its own ID, and four steps:
  *
- * 1. Lock the smallest key, the primary. Only after its reply, lock the others.
+ * 1. Lock the smallest key, the primary, and then the others. A primary without a lock counts as aborted.
  * 2. Compute the new values and the results, while holding every lock.
  * 3. Commit, by storing the new values in the primary's lock. Then reply.
  * 4. Unlock each key with its new value, the primary last.
@@ -17,6 +17,11 @@
  * then unlocks b with 10, and a with 90. If this node fails after the commit, the lock of b names a
  * as its primary, so another node can read the outcome there and finish the commit. That is why the
  * primary is unlocked last.
+ *
+ * If this node leads the primary, the other locks are requested as soon as it starts to write the primary's.
+ * That saves one of the three round trips before the reply. If a majority accepts that write, every leader
+ * that is asked for the outcome finds the lock: this one has it first in the key's queue, an earlier one is
+ * fenced, and a later one reads a majority. Otherwise the attempt aborts, even if the write is resumed.
  *
  * The key of an appended entry depends on its log's head (updates/append.ts). So step 1 ends by locking the
  * next entry for each append. These locks are out of key order, and therefore never wait.
@@ -41,7 +46,7 @@ import { bucketPending } from "../ring/bucket-changes.ts";
 import { findBucket, notConsistent } from "../ring/buckets.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { checkValueBytes } from "../updates/atomic.ts";
-import type { AttemptId, KeyWrite, LockedKey } from "../updates/transaction-step.ts";
+import type { AttemptId, KeyWrite, LockedKey, LockWrite } from "../updates/transaction-step.ts";
 import { Attempt } from "./attempt.ts";
 import { type Evaluate, type EvaluationDeps, GroupEvaluation } from "./group-evaluation.ts";
 import { LockOrder } from "./lock-order.ts";
@@ -265,6 +270,10 @@ export class Group {
       waits,
       valueBytesMax,
       ageMs: Math.max(0, Math.round(now - attempt.arrivedAt)),
+      onWrite:
+        index === 0
+          ? (write: LockWrite) => this.#deps.defer(() => this.#onPrimaryWrite(attempt, write))
+          : undefined,
     } as const;
     const timeoutMs = latest.lockDeadlineAt - now;
     const ring = this.#deps.ring();
@@ -292,6 +301,13 @@ export class Group {
       else if (this.#hasTime(latest.lockDeadlineAt)) this.#lock(attempt, index, waits);
       else this.#abort(attempt);
     });
+  }
+
+  #onPrimaryWrite(attempt: Attempt, write: LockWrite): void {
+    const { phase, requestedCount, names } = attempt;
+    if (phase !== "locking" || requestedCount > 1 || names.length === 1) return;
+    attempt.primaryWrite = write;
+    this.#lockNextKeys(attempt);
   }
 
   /** Most members can commit without the key. Among many keys, some would refuse every attempt. */
@@ -395,13 +411,18 @@ export class Group {
   }
 
   #onLocked(attempt: Attempt, index: number, key: LockedKey): void {
-    const { names, locked } = attempt;
+    const { names, locked, primaryWrite } = attempt;
     assert(!locked.has(names[index]!), "an attempt locks each key once");
-    assert(index === 0 || locked.has(names[0]!), "the primary is locked first");
+    assert(
+      index === 0 || primaryWrite !== undefined || locked.has(names[0]!),
+      "the primary is locked first",
+    );
     attempt.addLocked(index, key);
     if (index === 0) attempt.renewAt = this.#deps.now() + renewIntervalMs;
     const refusal = checkValueBytes("old", attempt.oldValueBytes);
-    if (refusal !== undefined) this.#onTooLarge(attempt, refusal);
+    // Another leader may have found no lock on the primary, and so have released another key.
+    if (index === 0 && primaryWrite?.isCommitted === false) this.#abort(attempt);
+    else if (refusal !== undefined) this.#onTooLarge(attempt, refusal);
     else this.#continueLocking(attempt);
   }
 

@@ -19,6 +19,8 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
       readonly valueBytesMax: number;
       /** The time since the transaction began. A free key goes to the oldest one that waits. */
       readonly ageMs: Millis;
+      /** Called when a leader has granted the lock, and starts to write it. Not sent to another node. */
+      readonly onWrite?: ((write: LockWrite) => void) | undefined;
     }
   /**
    * Goes to the primary, and returns the earlier decision if there is one. `renew` keeps the lock
@@ -41,6 +43,12 @@ export type TransactionStep = { readonly attempt: AttemptId } & (
       readonly valueBytesMax: number;
     }
 );
+
+/** One round that writes a granted lock. A write that is resumed in a later term is another round. */
+export interface LockWrite {
+  /** Becomes true when a majority has accepted this round. */
+  readonly isCommitted: boolean;
+}
 
 export interface KeyChange {
   /** Undefined if the transaction leaves the key unchanged. */
