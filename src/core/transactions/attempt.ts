@@ -36,7 +36,7 @@ export class Attempt {
   /** The duration of the latest lock without a wait or a ring change. A commit takes about as long. */
   stepMs: Millis = 0;
   phase: "locking" | "evaluating" | "committing" | "unlocking" | "aborted" = "locking";
-  /** Infinity until the primary is locked, and while a renewal is running. */
+  /** Infinity until the primary's lock is granted, and while a renewal is running. */
   renewAt: Millis = Infinity;
   /** When the running locks or unlocks count as stalled. Infinity once they do. */
   stallsAt: Millis = Infinity;

@@ -81,6 +81,10 @@ export interface GroupScheduler {
   requeue(member: Transaction): void;
   /** Lets other groups start on the group's keys, except on `kept`. */
   release(group: Group, kept: readonly string[]): void;
+  /** Lets other groups start on the group's keys, except on its primary, although they are still locked. */
+  releaseBeforeCommit(group: Group, primary: string): void;
+  /** True if a group that has called `releaseBeforeCommit` may still lock one of the keys. */
+  mayBeCommitting(names: readonly string[]): boolean;
   setStalled(names: readonly string[], isStalled: boolean): void;
   /** The group has no member left, and has released its locks or given up on them. */
   onEnd(group: Group): void;
@@ -306,7 +310,11 @@ export class Group {
   #onPrimaryWrite(attempt: Attempt, write: LockWrite): void {
     const { phase, requestedCount, names } = attempt;
     if (phase !== "locking" || requestedCount > 1 || names.length === 1) return;
+    // Those keys would refuse their locks now, but are usually free by the time of the primary's reply.
+    if (this.#scheduler.mayBeCommitting(names.slice(1))) return;
     attempt.primaryWrite = write;
+    // The other locks age from now on, and a request that finds one stale would abort the attempt.
+    attempt.renewAt = this.#deps.now() + renewIntervalMs;
     this.#lockNextKeys(attempt);
   }
 
@@ -418,7 +426,8 @@ export class Group {
       "the primary is locked first",
     );
     attempt.addLocked(index, key);
-    if (index === 0) attempt.renewAt = this.#deps.now() + renewIntervalMs;
+    if (index === 0 && primaryWrite === undefined)
+      attempt.renewAt = this.#deps.now() + renewIntervalMs;
     const refusal = checkValueBytes("old", attempt.oldValueBytes);
     // Another leader may have found no lock on the primary, and so have released another key.
     if (index === 0 && primaryWrite?.isCommitted === false) this.#abort(attempt);
@@ -465,7 +474,7 @@ export class Group {
       attempt.writers = new Set([...this.#members].filter((one) => evaluation.hasWritten(one)));
       // The next script can lock its own primary during this commit.
       if (attempt.latest.groupSizeMax === 1 && attempt.latch === undefined)
-        this.#scheduler.release(this, attempt.names.slice(0, 1));
+        this.#scheduler.releaseBeforeCommit(this, attempt.names[0]!);
       this.#commit(attempt, evaluation);
     });
   }

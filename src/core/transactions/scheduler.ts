@@ -34,6 +34,8 @@ interface Running {
   readonly limit: RunningLimit;
   readonly cost: number;
   reserved: readonly string[];
+  /** The keys that it has released before its commit. */
+  readonly committing: string[];
 }
 
 /** A search of a key's backlog ends after this many transactions that cannot run. */
@@ -55,6 +57,8 @@ export class Scheduler implements GroupScheduler {
   readonly #light = new Set<Transaction>();
   /** Keys are named by the result of `toMapKey`. */
   readonly #reserved = new Set<string>();
+  /** The group that has last released each key before its commit, until that group ends. */
+  readonly #committing = new Map<string, Group>();
   readonly #backlogs = new Map<string, Backlog>();
   /** The keys whose last lock failed or took long. */
   readonly #stalled = new Set<string>();
@@ -163,6 +167,17 @@ export class Scheduler implements GroupScheduler {
     });
   }
 
+  releaseBeforeCommit(group: Group, primary: string): void {
+    const { reserved, committing } = this.#running.get(group)!;
+    committing.push(...reserved);
+    for (const name of reserved) this.#committing.set(name, group);
+    this.release(group, [primary]);
+  }
+
+  mayBeCommitting(names: readonly string[]): boolean {
+    return this.#committing.size > 0 && names.some((name) => this.#committing.has(name));
+  }
+
   setStalled(names: readonly string[], isStalled: boolean): void {
     for (const name of names) {
       if (isStalled === this.#stalled.has(name)) continue;
@@ -173,7 +188,9 @@ export class Scheduler implements GroupScheduler {
   }
 
   onEnd(group: Group): void {
-    const { limit, cost, startedAt } = this.#running.get(group)!;
+    const { limit, cost, startedAt, committing } = this.#running.get(group)!;
+    for (const name of committing)
+      if (this.#committing.get(name) === group) this.#committing.delete(name);
     this.release(group, []);
     this.#running.delete(group);
     limit.onEnd(cost, this.#deps.now() - startedAt);
@@ -356,7 +373,13 @@ export class Scheduler implements GroupScheduler {
     const group = new Group(this.#deps, this, members);
     for (const name of reserved) this.#reserved.add(name);
     const [limit, cost] = [this.#limitOf(first), Math.max(keyCount, costOf(first))];
-    this.#running.set(group, { startedAt: this.#deps.now(), limit, cost, reserved });
+    this.#running.set(group, {
+      startedAt: this.#deps.now(),
+      limit,
+      cost,
+      reserved,
+      committing: [],
+    });
     limit.onStart(cost);
     group.start();
   }
