@@ -1,7 +1,7 @@
 /** The process that runs or calls one store of `bench bulk`. */
 import { childTask, serveCalls } from "../lib/child-calls.ts";
 import { type BulkStore, openStore, type StoreAddress } from "./stores.ts";
-import { load, type WorkloadName, workloads } from "./workloads.ts";
+import { loadIfEmpty, type WorkloadName, workloads } from "./workloads.ts";
 
 export interface BulkTask {
   readonly address: StoreAddress;
@@ -20,10 +20,7 @@ const calls = {
     store = await openStore(address);
   },
 
-  /** Writes the keys, unless the store has them. */
-  async fill() {
-    if ((await store.count()) < n) await load(store, n);
-  },
+  fill: () => loadIfEmpty(store, n),
 
   run: (name: WorkloadName) => workloads[name].run({ store, n, seconds, round: round++ }),
 

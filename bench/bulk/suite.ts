@@ -115,9 +115,9 @@ async function measureNewStores(
     cleanup.defer(child.close);
     return child;
   });
-  const callEach = async (name: "open" | "fill" | "close"): Promise<void> => {
-    for (const child of children) await child.call(name);
-  };
+  // The stores fill at the same time. A cluster that idles while another fills is slower afterwards.
+  const callEach = (name: "open" | "fill" | "close"): Promise<unknown> =>
+    Promise.all(children.map((child) => child.call(name)));
   const addRow = (label: string, rates: readonly (readonly (number | undefined)[])[]): void =>
     addRates(label, new Map(sides.map(({ name }, at) => [name, rates[at]!])));
   await callEach("open");

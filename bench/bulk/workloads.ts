@@ -86,7 +86,7 @@ export const workloads = {
     unit: "keys",
     isLong: true,
     async run({ store, n }) {
-      if ((await store.count()) < n) await load(store, n);
+      await loadIfEmpty(store, n);
       const rate = await once(n, () => store.clear());
       expectCount(await store.count(), 0);
       return rate;
@@ -96,8 +96,13 @@ export const workloads = {
 
 export type WorkloadName = keyof typeof workloads;
 
+/** Does not test with `count`, which would warm the caches of only those stores that count by scanning. */
+export async function loadIfEmpty(store: BulkStore, n: number): Promise<void> {
+  if ((await store.get(keyAt("key", 0))) === undefined) await load(store, n);
+}
+
 /** Writes the keys in random order. */
-export function load(store: BulkStore, n: number): Promise<void> {
+function load(store: BulkStore, n: number): Promise<void> {
   const keys = keysOf("key", n);
   for (let i = n - 1; i > 0; i--) {
     const other = randomBelow(i + 1);

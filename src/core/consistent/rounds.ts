@@ -3,7 +3,7 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import { ballotRequestsMax, frameBytesTarget } from "../base/limits.ts";
 import { NumberTable } from "../base/number-table.ts";
-import { notReadyRetryMs, roundResendMs } from "../base/timeouts.ts";
+import { notReadyRetryMs, retryMs, roundResendMs } from "../base/timeouts.ts";
 import type { BallotReply, BallotRequest } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { unionOf } from "../ring/check-ring.ts";
@@ -67,21 +67,29 @@ export class Rounds {
       vote.isInFlight = false;
       vote.epoch = epoch;
       if (round.asksOnlyFullOwners) this.#sendToNewOwners(now, round);
-      this.#check(now, round);
+      this.#check(now, round, reply.status === "ok");
     }
   }
 
-  /** Skips rounds younger than `askAllAfterMs`, which neither ask more owners nor resend. */
+  /** Skips the rounds that are too young to ask more owners or to resend. In a burst of writes, most are. */
   tick(now: Millis): void {
-    this.checkAll(now, askAllAfterMs);
+    this.#checkRounds(
+      now,
+      ({ spec, startedAt }) =>
+        now - startedAt >= (spec.request.kind === "write" ? retryMs : askAllAfterMs),
+    );
     this.#traces.tick();
   }
 
   /** Call after a ring change. */
-  checkAll(now: Millis, ageMsMin = 0): void {
+  checkAll(now: Millis): void {
+    this.#checkRounds(now, () => true);
+  }
+
+  #checkRounds(now: Millis, isDue: (round: Round) => boolean): void {
     for (const id of this.#running.keys()) {
       const round = this.#running.get(id);
-      if (round === undefined || now - round.startedAt < ageMsMin) continue;
+      if (round === undefined || !isDue(round)) continue;
       this.#sendToNewOwners(now, round);
       for (const vote of round.votes) this.#resendIfDue(now, round, vote);
       this.#check(now, round);
@@ -104,12 +112,14 @@ export class Rounds {
     }
   }
 
-  #check(now: Millis, round: Round): void {
+  /** After an acceptance, it leaves to the next tick the test whether too few owners are left. */
+  #check(now: Millis, round: Round, isAccepted = false): void {
     const { spec } = round;
     const ring = this.#deps.ring();
     const isMet = spec.isDone === undefined ? round.hasMajority(ring) : spec.isDone(now, round);
     const hasTime = !this.#deps.loop.hasExpired(now, spec.deadlineAt);
-    if (!isMet && hasTime && (isMet === undefined || this.#mayReachMajority(round))) return;
+    if (!isMet && hasTime && (isMet === undefined || isAccepted || this.#mayReachMajority(round)))
+      return;
     this.#running.take(spec.request.id);
     spec.onEnd(now, round, isMet === true);
   }
