@@ -27,7 +27,7 @@ test.each([
     forward: () => false,
     latches: { acquire: () => undefined },
   };
-  const scheduler = { release: () => {}, setStalled: () => {}, onEnd: () => {} };
+  const scheduler = { releaseBeforeCommit: () => {}, setStalled: () => {}, onEnd: () => {} };
   const command = { key: keys[0], operations: keys.map((key) => ({ key })), deadlineMs: 5_000 };
   const grantLock = (at, hasWaited) => {
     now = at;
