@@ -71,7 +71,10 @@ export class Rounds {
     }
   }
 
-  /** Skips the rounds that are too young to ask more owners or to resend. In a burst of writes, most are. */
+  /**
+   * Skips young rounds, which have nothing to resend. That saves checking most writes of a burst, and
+   * delays a write's reaction to an owner that goes down or comes up by at most `retryMs`.
+   */
   tick(now: Millis): void {
     this.#checkRounds(
       now,
@@ -112,7 +115,7 @@ export class Rounds {
     }
   }
 
-  /** After an acceptance, it leaves to the next tick the test whether too few owners are left. */
+  /** `isAccepted` skips `#mayReachMajority` after an owner's "ok". A later tick runs that test. */
   #check(now: Millis, round: Round, isAccepted = false): void {
     const { spec } = round;
     const ring = this.#deps.ring();

@@ -21,7 +21,8 @@
  * If this node leads the primary, the other locks are requested as soon as it starts to write the primary's.
  * That saves one of the three round trips before the reply. If a majority accepts that write, every leader
  * that is asked for the outcome finds the lock: this one has it first in the key's queue, an earlier one is
- * fenced, and a later one reads a majority. Otherwise the attempt aborts, even if the write is resumed.
+ * fenced, and a later one reads a majority. If the write misses its majority, the attempt aborts, even if
+ * a later term resumes the write.
  *
  * The key of an appended entry depends on its log's head (updates/append.ts). So step 1 ends by locking the
  * next entry for each append. These locks are out of key order, and therefore never wait.
