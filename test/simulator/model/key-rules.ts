@@ -155,7 +155,8 @@ class KeyRules {
       (one.isDegraded ||
         begun.some((other) => this.#mayExpire(other, read) && !this.#isReplacedBy(other, expire)));
     if (begun.some((one) => mayGiveTtl(one) || mayCreate(one))) return undefined;
-    const from = begun[0]!.start;
+    // Only the `expire` and the writes that it did not read can decide the TTL.
+    const from = begun.find((one) => !wasRead(one))!.start;
     const isExempt =
       this.#isExempt("stale-read", !this.#readsCopyOf(read, expire)) ||
       this.#mayLoseAny(begun, read) ||
