@@ -159,14 +159,23 @@ function singleSiblingOf({ siblings, receipts }: Versions): Sibling | undefined 
   return role === (followsExpiry ? undefined : "overwrite") ? only : undefined;
 }
 
-/** Decodes a key's versions. The values are views of `bytes` and keep its buffer alive. */
-export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedRecord {
-  reader.setRange(bytes, 0, bytes.length);
+/**
+ * Decodes the record in `bytes[start, end)`, so that a record in a block needs no copy or view. The
+ * values are views of `bytes` and keep its buffer alive.
+ */
+export function decodeRecord(
+  bytes: Uint8Array,
+  actors: ActorIndex,
+  start = 0,
+  end = bytes.length,
+): DecodedRecord {
+  reader.setRange(bytes, start, end);
   try {
     return { kind: "versions", versions: readRecord(actors) };
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;
-    return { kind: "invalid", why: `a damaged record (at byte ${error.offset}: ${error.message})` };
+    const why = `a damaged record (at byte ${error.offset - start}: ${error.message})`;
+    return { kind: "invalid", why };
   } finally {
     // The reader is reused, and must not keep the last record's buffer alive.
     reader.setRange(noBytes, 0, 0);
@@ -177,7 +186,7 @@ function readRecord(actors: ActorIndex): Versions {
   const header = reader.u8();
   const tag = header & headerTagMask;
   if ((tag === followerTag || tag === overwriteTag) && (header & isSingleSibling) === 0)
-    reader.fail(`unknown header byte ${header}`, 0);
+    reader.fail(`unknown header byte ${header}`, reader.offset - 1);
   const receipts = tag === receiptsTag ? reader.view(reader.varint()) : undefined;
   const vector = (header & hasVector) === 0 ? emptyVector : readVector(actors);
   const dots = (header & hasDots) === 0 ? noDots : readDots(actors);

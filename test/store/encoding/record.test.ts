@@ -48,3 +48,11 @@ test.each([
 test.each([0x00, 0x01, 0x80])("a record with the header byte %i is invalid", (header) => {
   expect(decodeRecord(Uint8Array.of(header, 0), actors).why).toContain("unknown header byte");
 });
+
+test("a record decodes from the middle of a buffer, and an error gives the offset in the record", () => {
+  const record = encode(written);
+  const block = new Uint8Array([9, 9, 9, ...record, 9]).subarray(1);
+  const decodeFirst = (length: number) => decodeRecord(block, actors, 2, 2 + length);
+  expect(decodeFirst(record.length)).toEqual(decodeRecord(record, actors));
+  expect(decodeFirst(2)).toEqual({ kind: "invalid", why: expect.stringContaining("at byte 2:") });
+});
