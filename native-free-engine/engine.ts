@@ -54,6 +54,7 @@ import {
 import { type EngineComponents, flushMemtables } from "./components.ts";
 import type { DiskSpace } from "./env/disk-space.ts";
 import { argumentError, EngineError, wrapSystemError } from "./errors.ts";
+import type { RawCursor } from "./iterator/raw-cursor.ts";
 import { toScanBounds } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
 import { liveBlobFiles } from "./manifest/version.ts";
@@ -78,8 +79,15 @@ import {
   writeOptionNames,
 } from "./options.ts";
 import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
-import { directGet, type HasDirectGet } from "./read/direct-get.ts";
-import { approximateBytes, openScan } from "./read/open-scan.ts";
+import {
+  borrowedGet,
+  directGet,
+  type HasDirectGet,
+  pendingSync,
+  type RawCursorOptions,
+  rawCursor,
+} from "./read/direct-get.ts";
+import { approximateBytes, openCursor, openScan } from "./read/open-scan.ts";
 import { type HasSummaryFile, type SummaryFile, summaryFile } from "./recovery/summary-file.ts";
 import type { TableInfo } from "./sstable/table-info.ts";
 import { EngineWatches } from "./watches.ts";
@@ -162,6 +170,25 @@ export class LsmEngine
     borrows: boolean,
   ): Uint8Array | undefined | Promise<Uint8Array | undefined> {
     return this.#components.reader.getDirect(key, this.#prepareRead(noOptions), borrows);
+  }
+
+  [borrowedGet](
+    key: Uint8Array,
+    snapshot: Snapshot | undefined,
+  ): ReturnType<HasDirectGet[typeof borrowedGet]> {
+    this.#checkOpen();
+    const { reader, snapshots } = this.#components;
+    return reader.borrow(key, snapshot && snapshots.resolve(snapshot));
+  }
+
+  [rawCursor](options: RawCursorOptions): RawCursor {
+    this.#checkOpen();
+    const bounds = { low: options.gte, high: options.lt };
+    return openCursor(this.#components, bounds, options.reverse, this.#resolveSnapshot(options));
+  }
+
+  [pendingSync](): Promise<void> | undefined {
+    return this.#components.commit.pendingSync;
   }
 
   [usableSpace](): Promise<number> {

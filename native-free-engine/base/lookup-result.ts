@@ -5,6 +5,13 @@ export const absent = 0;
 export const present = 1;
 export const needsDisk = 2;
 
+/** The `length` bytes that start at `bytes[at]`. */
+export interface ByteRange {
+  readonly bytes: Uint8Array;
+  readonly at: number;
+  readonly length: number;
+}
+
 /**
  * Output parameter of a lookup, reused to avoid allocation. The value is the `length` bytes
  * starting at `bytes[at]`. Copy the value before the next lookup, which may overwrite the buffer.

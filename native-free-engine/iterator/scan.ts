@@ -5,27 +5,22 @@
  */
 
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
-import { compare, compareBytes, prefixEnd, successorKey } from "../base/bytes.ts";
+import { compare, compareBytes, prefixEnd } from "../base/bytes.ts";
 import {
   allocateResultBytes,
   allocateScanValue,
   checkAttached,
   ScanValueCopier,
 } from "../base/copy-out.ts";
-import { atEnd, blocked, type CursorEntry, isBlobReference, isExpiring } from "../base/cursor.ts";
+import { atEnd, atEntry, type CursorEntry, isBlobReference, isExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import { iteratedTwiceError, refuseArrayUse, toArrayRemedy } from "../base/listings.ts";
 import { describeValue } from "../base/text.ts";
 import { BlobReadBatch } from "../blob/read-batch.ts";
-import type { BlobReader } from "../blob/reader.ts";
 import { readReference } from "../blob/reference.ts";
-import type { Clock } from "../env/clock.ts";
 import { type EventLoopBudget, log2BytesPerWorkUnit } from "../env/event-loop-budget.ts";
-import { retryWhileBusy } from "../env/retries.ts";
 import { argumentError, EngineError } from "../errors.ts";
-import { findLostRange, type LostKeys, LostKeysError } from "../manifest/lost-keys.ts";
-import type { KeySpan } from "../sstable/block-columns.ts";
-import type { MergingIterator } from "./merging-iterator.ts";
+import type { CursorSettings, RawCursor, ScanBounds } from "./raw-cursor.ts";
 
 /** CPU cost of starting a batch, as a multiple of one get(). Used to decide when to yield. */
 const workUnitsPerBatch = 8;
@@ -36,11 +31,9 @@ const entriesPerClockCheck = 64;
 const batchEntriesMax = 1024;
 const batchBytesMax = 1 << 20;
 
-export type ScanBounds = Required<KeySpan>;
+export type { ScanBounds };
 
-export interface ScanSettings {
-  readonly bounds: ScanBounds;
-  readonly reverse: boolean;
+export interface ScanSettings extends CursorSettings {
   readonly limit: number;
   /** `values` and `expiries` select whether results include values and expiry times. */
   readonly values: boolean;
@@ -48,20 +41,6 @@ export interface ScanSettings {
   /** Decides when the scan must yield to the event loop. */
   readonly budget: EventLoopBudget;
   readonly isLowPriority: boolean;
-  readonly blobs: BlobReader;
-  /** The scan fails when it reaches one of their ranges. */
-  readonly lostKeys: readonly LostKeys[] | undefined;
-  readonly clock: Clock;
-}
-
-/** The data that a scan reads. */
-export interface ScanSource {
-  /** Returns undefined while a memtable is still being sorted. Call again to continue. */
-  createIterator(): MergingIterator | undefined;
-  /** The number of deleted and expired entries that the iterator has stepped over. */
-  readonly tombstonesPassed: number;
-  /** Releases the scan's memtables and tables. Called once. */
-  close(): void;
 }
 
 /** Returns the number of deleted and expired entries that the scan has stepped over so far. */
@@ -75,21 +54,13 @@ export function isReverseScan(scan: Scan): boolean {
 
 export class EngineScan implements Scan {
   readonly #options: ScanSettings;
-  readonly #source: ScanSource;
-  #iterator: MergingIterator | undefined;
-  /** Target of a `seek` made before the iterator was created. */
-  #pendingSeekKey: Uint8Array | undefined;
+  readonly #cursor: RawCursor;
   /** The value of every entry in a keys-only scan. Undefined in other scans. */
   readonly #emptyValue: Uint8Array<ArrayBuffer> | undefined;
   readonly #valueCopier = new ScanValueCopier();
   /** The blob values of the current batch that are not read yet. */
   #blobReads: BlobReadBatch | undefined;
-  /** The scan's bounds, shortened to end at the next lost range. */
-  #readableBounds: ScanBounds;
-  /** The keys of that range. */
-  #lostKeysAhead: LostKeys | undefined;
   #remainingEntryCount: number;
-  #isPositioned = false;
   #isReading = false;
   #closed = false;
   #hasReachedEnd = false;
@@ -97,10 +68,9 @@ export class EngineScan implements Scan {
   /** The last read error. A failed read may skip entries, so reads rethrow it until a seek. */
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(options: ScanSettings, source: ScanSource) {
-    this.#source = source;
+  constructor(options: ScanSettings, cursor: RawCursor) {
+    this.#cursor = cursor;
     this.#options = options;
-    this.#readableBounds = options.bounds;
     this.#remainingEntryCount = options.limit;
     this.#emptyValue = options.values ? undefined : allocateResultBytes(0);
   }
@@ -110,7 +80,7 @@ export class EngineScan implements Scan {
   }
 
   get tombstonesPassed(): number {
-    return this.#source.tombstonesPassed;
+    return this.#cursor.tombstonesPassed;
   }
 
   nextMany(count: number, bytesMax = Number.POSITIVE_INFINITY): Promise<Pair[]> {
@@ -136,25 +106,22 @@ export class EngineScan implements Scan {
       const { budget, isLowPriority } = this.#options;
       if (budget.shouldYield(workUnitsPerBatch)) await budget.waitForBudget();
       if (this.#remainingEntryCount === 0 && !this.#closed) return [];
-      this.#iterator ??= this.#source.createIterator();
-      while (this.#iterator === undefined && !this.#closed) {
+      const cursor = this.#cursor;
+      while (!this.#closed && !cursor.prepare()) {
         if (isLowPriority) await budget.throttle();
         else if (budget.shouldYield(unitsPerClockCheck)) await budget.resolveNextTurn(undefined);
-        this.#iterator = this.#source.createIterator();
       }
-      const iterator = this.#iterator;
-      if (this.#closed || iterator === undefined) {
+      if (this.#closed)
         throw new EngineError("CLOSED", "the scan was closed while waiting to start");
-      }
       const pairs: Pair[] = [];
       const countMax = Math.min(count, this.#remainingEntryCount);
       for (let bytes = 0; ;) {
-        bytes += this.#fillBatch(iterator, pairs, countMax, bytesMax - bytes);
+        bytes += this.#fillBatch(pairs, countMax, bytesMax - bytes);
         const pendingReads = this.#blobReads?.read();
         this.#blobReads = undefined;
         if (pendingReads !== undefined) await pendingReads;
         if (pairs.length === countMax || bytes >= bytesMax || this.#hasReachedEnd) break;
-        if (iterator.state === blocked) await loadWithRetries(iterator, this.#options.clock);
+        if (cursor.isBlocked) await cursor.load();
         if (budget.shouldYield(entriesPerClockCheck)) await budget.resolveNextTurn(undefined);
         if (this.#closed) throw new EngineError("CLOSED", "the scan was closed while reading");
       }
@@ -167,7 +134,7 @@ export class EngineScan implements Scan {
       throw error;
     } finally {
       this.#isReading = false;
-      if (this.#closed) this.#source.close();
+      if (this.#closed) this.#cursor.close();
     }
   }
 
@@ -178,8 +145,7 @@ export class EngineScan implements Scan {
     const length = loadKey(key);
     this.#hasReachedEnd = false;
     try {
-      if (this.#iterator === undefined) this.#pendingSeekKey = keyBuffer.slice(0, length);
-      else this.#seek(this.#iterator, keyBuffer, length);
+      this.#cursor.seek(keyBuffer, length);
       this.#failure = undefined;
     } catch (error) {
       this.#failure = { error };
@@ -212,91 +178,44 @@ export class EngineScan implements Scan {
     if (this.#closed) return;
     this.#closed = true;
     this.#hasReachedEnd = true;
-    if (!this.#isReading) this.#source.close();
+    if (!this.#isReading) this.#cursor.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  #seek(iterator: MergingIterator, key: Uint8Array, length: number): void {
-    const { reverse, bounds } = this.#options;
-    const startBound = reverse ? bounds.high : bounds.low;
-    const order =
-      startBound === undefined ? 0 : compareBytes(key, 0, length, startBound, 0, startBound.length);
-    this.#isPositioned = true;
-    if (startBound !== undefined && (reverse ? order >= 0 : order < 0))
-      this.#seekToRangeStart(iterator);
-    else {
-      if (this.#options.lostKeys !== undefined) {
-        const target = key.subarray(0, length);
-        if (reverse) this.#findLostKeysAhead(bounds.low, successorKey(target));
-        else this.#findLostKeysAhead(target, bounds.high);
-      }
-      iterator.seek(key, 0, length, true);
-    }
-  }
-
-  /** `low` and `high` bound the keys that the scan has yet to read. */
-  #findLostKeysAhead(low: Uint8Array | undefined, high: Uint8Array | undefined): void {
-    const { lostKeys = [], bounds, reverse } = this.#options;
-    const range = findLostRange(lostKeys, low, high, reverse);
-    this.#lostKeysAhead = range?.lost;
-    if (range === undefined) this.#readableBounds = bounds;
-    else this.#readableBounds = reverse ? { low: range.lt, high } : { low, high: range.gte };
-  }
-
-  #seekToRangeStart(iterator: MergingIterator): void {
-    const { reverse, bounds } = this.#options;
-    this.#isPositioned = true;
-    const { low, high } = bounds;
-    if (this.#options.lostKeys !== undefined) this.#findLostKeysAhead(low, high);
-    const from = reverse ? high : low;
-    if (from === undefined) iterator.start();
-    else iterator.seek(from, 0, from.length, !reverse);
-  }
-
   /**
    * Appends entries to `pairs` until a limit is reached, the event-loop budget is spent or the
    * iterator blocks. Returns the size of their values, including omitted ones.
    */
-  #fillBatch(iterator: MergingIterator, pairs: Pair[], countMax: number, bytesMax: number): number {
+  #fillBatch(pairs: Pair[], countMax: number, bytesMax: number): number {
     const { budget } = this.#options;
-    if (!this.#isPositioned) {
-      const seekKey = this.#pendingSeekKey;
-      if (seekKey === undefined) this.#seekToRangeStart(iterator);
-      else this.#seek(iterator, seekKey, seekKey.length);
-    }
+    const cursor = this.#cursor;
     let bytes = 0;
-    for (let unchecked = 0; pairs.length < countMax && iterator.state !== blocked; unchecked++) {
+    for (let unchecked = 0; pairs.length < countMax && !cursor.isBlocked; unchecked++) {
       if (unchecked >= entriesPerClockCheck) {
         if (this.#blobReads !== undefined || budget.shouldYield(entriesPerClockCheck >> 1)) break;
         unchecked = 0;
       }
-      if (iterator.state === atEnd || this.#isPastEnd(iterator.current)) {
-        if (this.#lostKeysAhead !== undefined) throw new LostKeysError(this.#lostKeysAhead);
-        this.#hasReachedEnd = true;
+      const state = cursor.peek();
+      if (state !== atEntry) {
+        this.#hasReachedEnd = state === atEnd;
         break;
       }
-      const pair = this.#toPair(iterator.current);
-      if (this.#options.expiries && isExpiring(iterator.current.kind)) {
-        pair.expiresAtMs = iterator.current.expiry;
+      const { entry } = cursor;
+      const pair = this.#toPair(entry);
+      if (this.#options.expiries && isExpiring(entry.kind)) {
+        pair.expiresAtMs = entry.expiry;
       }
       pairs.push(pair);
-      bytes += this.#emptyValue === undefined ? pair[1].length : valueBytesAt(iterator.current);
+      bytes += this.#emptyValue === undefined ? pair[1].length : valueBytesAt(entry);
       unchecked += pair[1].length >>> log2BytesPerWorkUnit;
       // Do not advance the iterator once the scan has reached its `limit`.
-      if (pairs.length < this.#remainingEntryCount) iterator.next();
+      if (pairs.length < this.#remainingEntryCount) cursor.next();
       if (bytes >= bytesMax) break;
     }
     return bytes;
-  }
-
-  #isPastEnd(cursor: CursorEntry): boolean {
-    const bounds = this.#readableBounds;
-    if (this.#options.reverse)
-      return bounds.low !== undefined && compareEntryToKey(cursor, bounds.low) < 0;
-    return bounds.high !== undefined && compareEntryToKey(cursor, bounds.high) >= 0;
   }
 
   #toPair(cursor: CursorEntry): Pair {
@@ -327,23 +246,8 @@ export class EngineScan implements Scan {
 
 refuseArrayUse(EngineScan.prototype, "scan", toArrayRemedy);
 
-function loadWithRetries(iterator: MergingIterator, clock: Clock): Promise<void> {
-  return retryWhileBusy(clock, () => iterator.load());
-}
-
 function valueBytesAt({ kind, bytes, valueAt, valueLength }: CursorEntry): number {
   return isBlobReference(kind) ? readReference(bytes, valueAt).valueBytes : valueLength;
-}
-
-function compareEntryToKey(cursor: CursorEntry, key: Uint8Array): number {
-  const { bytes, prefixAt, prefixLength } = cursor;
-  checkAttached(bytes, prefixLength + cursor.suffixLength);
-  const head = Math.min(prefixLength, key.length);
-  const order = compareBytes(bytes, prefixAt, head, key, 0, head);
-  if (order !== 0) return order;
-  if (prefixLength > key.length) return 1;
-  const rest = key.length - prefixLength;
-  return compareBytes(bytes, cursor.suffixAt, cursor.suffixLength, key, prefixLength, rest);
 }
 
 /** Validates a range and copies it as [low, high). `gte` overrides `gt`; `lte` overrides `lt`. */

@@ -16,12 +16,12 @@ import {
   ReverseMergingIterator,
 } from "../iterator/merging-iterator.ts";
 import {
-  EngineScan,
+  type CursorSettings,
+  RawCursor,
   type ScanBounds,
-  type ScanSettings,
   type ScanSource,
-  toScanBounds,
-} from "../iterator/scan.ts";
+} from "../iterator/raw-cursor.ts";
+import { EngineScan, type ScanSettings, toScanBounds } from "../iterator/scan.ts";
 import { TombstoneSkipper } from "../iterator/tombstone-skipper.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { SortedRun, TableCache } from "../manifest/table-set.ts";
@@ -61,23 +61,38 @@ export function openScan(
     clock: deps.clock,
   };
   const source = new TreeScanSource(deps, settings, mark);
-  const scan = new EngineScan(settings, source);
+  const scan = new EngineScan(settings, new RawCursor(settings, source));
   source.registrySlot = deps.scans.add(scan);
   return scan;
+}
+
+/** The caller must not change the keys of `bounds` while the cursor is open. */
+export function openCursor(
+  deps: OpenScanDeps,
+  bounds: ScanBounds,
+  reverse: boolean,
+  mark: SnapshotMark | undefined,
+): RawCursor {
+  const { lostKeys } = deps.tree.tableSet.version;
+  const settings = { bounds, reverse, blobs: deps.tableCache.blobs, lostKeys, clock: deps.clock };
+  const source = new TreeScanSource(deps, settings, mark);
+  const cursor = new RawCursor(settings, source);
+  source.registrySlot = deps.scans.add(cursor);
+  return cursor;
 }
 
 /** Pins the memtables and tables that a scan reads, and owns its cursors. */
 class TreeScanSource implements ScanSource {
   registrySlot = 0;
   readonly #deps: OpenScanDeps;
-  readonly #settings: ScanSettings;
+  readonly #settings: CursorSettings;
   readonly #view: ReadView;
   readonly #readPoint: SnapshotMark;
   readonly #emptyRanges: EmptyRangeSet;
   #skipper: TombstoneSkipper | undefined;
   #cursors: readonly Cursor[] | undefined;
 
-  constructor(deps: OpenScanDeps, settings: ScanSettings, mark: SnapshotMark | undefined) {
+  constructor(deps: OpenScanDeps, settings: CursorSettings, mark: SnapshotMark | undefined) {
     this.#deps = deps;
     this.#settings = settings;
     this.#view = deps.tree.acquireView();

@@ -12,6 +12,7 @@ import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import { ListMemory } from "../base/list-memory.ts";
 import {
   absent,
+  type ByteRange,
   type LookupResult,
   needsDisk,
   newLookupResult,
@@ -32,6 +33,7 @@ import { BlobCache } from "./blob-cache.ts";
 import type { LsmTree } from "./tree.ts";
 
 type Value = Uint8Array | undefined;
+type Borrowed = ByteRange | undefined;
 type Key = string | Uint8Array;
 
 export interface StoredEntry {
@@ -110,6 +112,21 @@ export class PointReader {
       if (!isBusyError(error)) throw error;
     }
     return this.#readAsync([key], mark).then((values) => values[0]);
+  }
+
+  /** Like `getDirect`, but copies no value. See direct-get.ts for how long the result is valid. */
+  borrow(key: Key, mark: SnapshotMark | undefined): Borrowed | Promise<Borrowed> {
+    try {
+      const outcome = this.#find(key, mark, this.#readLatency);
+      if (!this.#mustReadAsync(outcome)) {
+        if (outcome !== present || this.#isDeletedOrExpired(sharedResult, mark)) return undefined;
+        if (!isBlobReference(sharedResult.kind)) return sharedResult;
+        return wholeRangeOf(this.#copyValue(sharedResult, mark, true));
+      }
+    } catch (error) {
+      if (!isBusyError(error)) throw error;
+    }
+    return this.#readAsync([key], mark).then(([value]) => wholeRangeOf(value));
   }
 
   /** Like `get`, but also returns the expiry time. */
@@ -358,6 +375,10 @@ function findInTable(
   const mayBlock = readLatency === undefined || readLatency.allowsSyncReads();
   if (!(mayBlock || handle.isOpen)) return needsDisk;
   return handle.table().find(keyBuffer, 0, length, hash, sequence, sharedResult, mayBlock);
+}
+
+function wholeRangeOf(bytes: Value): Borrowed {
+  return bytes && { bytes, at: 0, length: bytes.length };
 }
 
 function candidateTables(set: TableSet, key: Uint8Array): TableHandle[] {

@@ -3,13 +3,17 @@
  * slots, because adding to and deleting from a `Set` took a seventh of the time of a one-entry scan.
  */
 import type { CallMemory } from "../base/call-memory.ts";
-import type { EngineScan } from "../iterator/scan.ts";
+
+/** A scan, or a raw cursor that belongs to no scan. */
+interface OpenScan {
+  close(): Promise<void> | void;
+}
 
 /** The memory of an open scan that has a few cursors. */
 const scanBytes = 6 << 10;
 
 export class ScanRegistry {
-  readonly #slots: (EngineScan | undefined)[] = [];
+  readonly #slots: (OpenScan | undefined)[] = [];
   readonly #freeSlots: number[] = [];
   readonly #callMemory: CallMemory | undefined;
 
@@ -22,7 +26,7 @@ export class ScanRegistry {
   }
 
   /** Returns the scan's slot, which must be passed to `remove` exactly once. */
-  add(scan: EngineScan): number {
+  add(scan: OpenScan): number {
     const slot = this.#freeSlots.pop() ?? this.#slots.length;
     this.#slots[slot] = scan;
     this.#callMemory?.add(scanBytes);
@@ -35,7 +39,7 @@ export class ScanRegistry {
     this.#callMemory?.add(-scanBytes);
   }
 
-  list(): EngineScan[] {
+  list(): OpenScan[] {
     return this.#slots.filter((scan) => scan !== undefined);
   }
 }

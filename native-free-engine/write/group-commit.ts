@@ -102,7 +102,9 @@ export class GroupCommit {
   #currentGroup: WriteGroup | undefined;
   #isCommitScheduled = false;
   #pendingWalWrite: Promise<void> | undefined;
-  #hasSeenSyncWrite = false;
+  /** The latest visible group with `sync`, and the sequence number at its end. */
+  #lastSyncAck: Deferred | undefined;
+  #lastSyncSequence = 0;
   readonly #stalledWrites: StalledWrite[] = [];
   #stalledSince = 0;
   #finishedStallMs = 0;
@@ -287,6 +289,12 @@ export class GroupCommit {
     return this.#syncer.hasUnsyncedWrites;
   }
 
+  /** See `pendingSyncOf` in read/direct-get.ts. */
+  get pendingSync(): Promise<void> | undefined {
+    const isDurable = this.#host.durableSequence() >= this.#lastSyncSequence;
+    return isDurable ? undefined : this.#lastSyncAck?.promise;
+  }
+
   /** Makes everything written so far durable. */
   async syncAll(): Promise<void> {
     await this.waitForWrites();
@@ -465,7 +473,7 @@ export class GroupCommit {
       return;
     }
     try {
-      log.writeSync(memtable.arena, end, this.#hasSeenSyncWrite);
+      log.writeSync(memtable.arena, end, this.#lastSyncAck !== undefined);
       // Writes that wait for a sync are checked after that sync.
       if (group.writeAck !== undefined) log.throwIfUnlinked();
     } catch (error) {
@@ -482,7 +490,8 @@ export class GroupCommit {
     if (this.changeLog !== undefined) logKeys(this.changeLog, group, end);
     this.#syncer.markUnsynced(group.segment);
     if (group.syncAck !== undefined) {
-      this.#hasSeenSyncWrite = true;
+      this.#lastSyncAck = group.syncAck;
+      this.#lastSyncSequence = sequence;
       this.#syncer.requestSync(sequence, group.syncAck);
     }
     if (group.writeAck !== undefined)
