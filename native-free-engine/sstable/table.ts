@@ -42,8 +42,8 @@ export interface TableOptions extends Omit<BlockReaderOptions, "number" | "metad
  * the bypass adds one block read per 32 successful lookups.
  */
 const hitsBeforeFilterBypass = 32;
-/** Memory per block besides the stored metadata: two offsets, a key head and a cache slot. */
-const decodedBytesPerBlock = 20;
+/** Memory per block besides the stored metadata: three offsets, a key head and a cache slot. */
+const decodedBytesPerBlock = 22;
 
 export class Table {
   readonly info: TableInfo;

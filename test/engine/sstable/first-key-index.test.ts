@@ -12,12 +12,14 @@ describe("floor finds the last key at or below the target", () => {
     test(`seed ${seed}`, () => {
       const random = seededIntegers(seed);
       const prefix = ["", "k", "common/prefix/"][seed % 3] ?? "";
-      const count = [0, 1, 2, 40][seed % 4] ?? 0;
+      const count = [0, 1, 2, 40, 200][seed % 5] ?? 0;
+      // Only some keys share each of these, so a search skips them in its later steps.
+      const groups = ["", "user/", "user/0000/", "user/0001/", "zone/europe/"];
       const keys: Uint8Array[] = [];
       for (let i = 0; i < count; i++) {
         // Repeated bytes and zeros produce keys with equal leading bytes.
         const rest = random(2) === 0 ? new Uint8Array(random(9)) : randomBytes(random, random(9));
-        keys.push(new Uint8Array([...text(prefix), ...rest]));
+        keys.push(new Uint8Array([...text(prefix + groups[random(groups.length)]), ...rest]));
       }
       keys.sort(compare);
       const index = FirstKeyIndex.of(keys);
