@@ -1,4 +1,5 @@
 /** The commands of `npm run bench`. The package contains only those of run.ts. */
+import { localBenchmark } from "./calls/local-goals.ts";
 import { callsBenchmark } from "./calls/suite.ts";
 import { cpuBenchmark } from "./cluster/cpu/suite.ts";
 import { ycsbCommand } from "./cluster/endpoints.ts";
@@ -19,6 +20,7 @@ export const checkoutProgram: BenchProgram = {
   name: "npm run bench --",
   commands: [
     callsBenchmark,
+    localBenchmark,
     engineBenchmark(peerEngines),
     largeBenchmark,
     microBenchmark,

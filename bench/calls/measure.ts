@@ -29,6 +29,9 @@ export interface Plan extends DeploymentOptions {
   readonly turnMs: number;
 }
 
+/** One start of a process is too short to give a stable figure. */
+const processStartsPerRound = 5;
+
 interface Side extends TurnTaker {
   readonly deployment: Deployment;
 }
@@ -42,7 +45,7 @@ export async function measureRows(
 ): Promise<void> {
   // The rows of a group share their stores.
   const groups = Map.groupBy(rows, (row) => {
-    if (isProgram(row)) return "programs";
+    if (isProgram(row)) return isFirstWrite(row) ? row : "programs";
     return workloadOf(row).runsOnceOn === undefined ? "repeated" : row;
   });
   for (const group of groups.values()) {
@@ -67,7 +70,7 @@ async function prepareStores(deployments: readonly Deployment[], firstRow: RowKe
     allFinished(shuffled(deployments).map(step));
   const state = isProgram(firstRow) ? "closed" : workloadOf(firstRow).runsOnceOn;
   await forEach((one) => one.start());
-  if (state !== "empty") await forEach((one) => one.load());
+  if (state !== "empty" && !isFirstWrite(firstRow)) await forEach((one) => one.load());
   if (state === "closed" || state === "reopened") await forEach((one) => one.closeClient());
   if (state === "reopened") await forEach((one) => one.openClient());
 }
@@ -127,7 +130,8 @@ async function measureProgram(
     latencies.record(1000 * work.seconds);
     return toMeasurement(work, latencies.percentiles(), {});
   };
-  for (let round = 0; round < plan.rounds; round++)
+  const rounds = plan.rounds * (isFirstWrite(row) ? processStartsPerRound : 1);
+  for (let round = 0; round < rounds; round++)
     for (const deployment of shuffled(deployments))
       await results.record(deployment, row, measure(deployment));
 }
@@ -157,6 +161,11 @@ function toMeasurement(
 
 function isProgram({ workload }: RowKey): boolean {
   return workload in programWorkloads;
+}
+
+/** That workload creates its own stores, and so needs no data set. */
+function isFirstWrite({ workload }: RowKey): boolean {
+  return workload === "first-write";
 }
 
 function workloadOf({ workload }: RowKey) {

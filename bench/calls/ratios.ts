@@ -62,7 +62,11 @@ function baselineRatios(
 }
 
 /** Divides the first store's rate by that of `other`. A baseline is compared with its own counterpart. */
-function ratioTo(other: EngineRow, { engines }: ReportRow, starts: number): Ratio | undefined {
+export function ratioTo(
+  other: EngineRow,
+  { engines }: ReportRow,
+  starts: number,
+): Ratio | undefined {
   const counterpart = other.engine.replace(otherBuildName, everwriteName);
   const own = engines.find((one) => one !== other && one.engine === counterpart) ?? engines[0]!;
   if (own.absent !== undefined || other.absent !== undefined) return undefined;
@@ -75,7 +79,7 @@ function ratioTo(other: EngineRow, { engines }: ReportRow, starts: number): Rati
   return { mean, error: starts > 1 ? Math.sqrt(sum(squares) / (starts - 1) / starts) : undefined };
 }
 
-function formatRatio(ratio: Ratio | undefined): string {
+export function formatRatio(ratio: Ratio | undefined): string {
   if (ratio === undefined) return "—";
   const { mean, error } = ratio;
   const text = mean < 0.1 ? mean.toPrecision(2) : mean.toFixed(2);

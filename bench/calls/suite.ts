@@ -1,7 +1,7 @@
 /** `bench calls`: measures the calls of a directory or a cluster, beside other stores and another build. */
 import { InvalidArgumentError } from "commander";
 import { baselineOption, currentBuild } from "../lib/builds.ts";
-import type { RowLoad } from "../lib/measurement.ts";
+import type { ReportRow, RowLoad } from "../lib/measurement.ts";
 import {
   integer,
   listOf,
@@ -87,7 +87,9 @@ const parameters = {
   turnMs: option("--turn <ms>", "duration of a store's turn", integer(1, 60_000), "100"),
 };
 
-type Options = OptionsOf<typeof parameters>;
+type Comparison = Omit<OptionsOf<typeof parameters>, "tolerancePercent"> & {
+  readonly tolerancePercent?: number | undefined;
+};
 
 export const callsBenchmark = defineBenchmark({
   name: "calls",
@@ -105,22 +107,8 @@ export const callsBenchmark = defineBenchmark({
         throw new UsageError(`${name} runs only as a ${unfit}; use ${remedy}`);
   },
   async measure(options, run) {
-    const { n, valueBytes, rounds, turnMs, tolerancePercent } = options;
-    // The nodes of a cluster share the cores, so V8 takes longer to compile their code.
-    const { warmUpSeconds = options.nodes === 0 ? 2 : 8 } = options;
-    const contenders = contendersOf(options, run);
-    const keys = rowLoadsOf(options).map((load) => ({ ...load, n, valueBytes }));
-    const results = new Results(keys, contenders, run);
-    let starts = 0;
-    const needsStart = (): boolean =>
-      tolerancePercent !== undefined &&
-      starts < decidingStartsMax &&
-      (starts < decidingStartsMin || isUndecided(results.toRows(), starts, tolerancePercent));
-    // A process can be faster than an identical one for its whole life, for example because V8
-    // inlined other functions. More rounds cannot average that out, so the stores start again.
-    for (; starts < options.starts || needsStart(); starts++)
-      await measureRows(keys, { ...options, warmUpSeconds, contenders }, results, run);
-    const rows = results.toRows();
+    const { rounds, turnMs, tolerancePercent } = options;
+    const { rows, starts, contenders } = await compareStores(options, run);
     run.save({ rows });
     run.print(`\n${describeDataset(options)}\n${ratiosTable(rows, starts)}\n${costsTable(rows)}`);
     run.footnote(
@@ -133,8 +121,31 @@ export const callsBenchmark = defineBenchmark({
   },
 });
 
+/** Returns a row for each workload, with the number of starts that measured it. */
+export async function compareStores(
+  options: Comparison,
+  run: Run,
+): Promise<{ rows: ReportRow[]; starts: number; contenders: Contender[] }> {
+  const { n, valueBytes, tolerancePercent } = options;
+  // The nodes of a cluster share the cores, so V8 takes longer to compile their code.
+  const { warmUpSeconds = options.nodes === 0 ? 2 : 8 } = options;
+  const contenders = contendersOf(options, run);
+  const keys = rowLoadsOf(options).map((load) => ({ ...load, n, valueBytes }));
+  const results = new Results(keys, contenders, run);
+  let starts = 0;
+  const needsStart = (): boolean =>
+    tolerancePercent !== undefined &&
+    starts < decidingStartsMax &&
+    (starts < decidingStartsMin || isUndecided(results.toRows(), starts, tolerancePercent));
+  // A process can be faster than an identical one for its whole life, for example because V8
+  // inlined other functions. More rounds cannot average that out, so the stores start again.
+  for (; starts < options.starts || needsStart(); starts++)
+    await measureRows(keys, { ...options, warmUpSeconds, contenders }, results, run);
+  return { rows: results.toRows(), starts, contenders };
+}
+
 /** Parses NAME or NAME:CALLERS. A name alone gives one load for each default number of callers. */
-function parseWorkload(text: string): RowLoad[] {
+export function parseWorkload(text: string): RowLoad[] {
   const [name = "", count, ...rest] = text.split(":");
   const workload = oneOf(workloadNames)(name);
   if (count === undefined) {
@@ -148,7 +159,7 @@ function parseWorkload(text: string): RowLoad[] {
 }
 
 /** Returns each selected load once, in the order of `workloadNames`. */
-function rowLoadsOf({ loads }: Options): RowLoad[] {
+function rowLoadsOf({ loads }: Comparison): RowLoad[] {
   const selected = (loads.length > 0 ? loads : workloadNames.map(parseWorkload)).flat();
   return workloadNames.flatMap((workload) => {
     const counts = selected
@@ -158,13 +169,13 @@ function rowLoadsOf({ loads }: Options): RowLoad[] {
   });
 }
 
-function adaptersOf({ storeNames, nodes }: Options): StoreAdapter[] {
+function adaptersOf({ storeNames, nodes }: Comparison): StoreAdapter[] {
   const names = storeNames ?? [everwriteName, nodes === 0 ? "sqlite" : "etcd"];
   return [...new Set(names)].map(storeNamed);
 }
 
 /** With `--baseline`, each store of Everwrite is followed by the same store of the other build. */
-function contendersOf(options: Options, run: Run): Contender[] {
+function contendersOf(options: Comparison, run: Run): Contender[] {
   const { baseline } = options;
   return installPeers(adaptersOf(options), run).flatMap((adapter) => {
     const { name } = adapter;

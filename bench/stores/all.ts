@@ -3,6 +3,7 @@ import { cassandra } from "./cassandra.ts";
 import { denoKv } from "./deno-kv.ts";
 import { etcd } from "./etcd.ts";
 import { everwriteStores } from "./everwrite.ts";
+import { everwriteInterfaces } from "./everwrite-interfaces.ts";
 import { lmdb } from "./lmdb.ts";
 import { redis } from "./redis.ts";
 import { sqlite } from "./sqlite.ts";
@@ -10,6 +11,7 @@ import type { StoreAdapter } from "./store.ts";
 
 export const allStores: readonly StoreAdapter[] = [
   ...everwriteStores,
+  ...everwriteInterfaces,
   sqlite,
   lmdb,
   denoKv,

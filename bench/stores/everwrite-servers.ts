@@ -13,7 +13,7 @@ import {
   spawnBenchNode,
   withRedisPort,
 } from "../servers/nodes.ts";
-import { runningStore, startServer, waitUntilReady } from "../servers/servers.ts";
+import { freePorts, runningStore, startServer, waitUntilReady } from "../servers/servers.ts";
 import type { Servers, StartOptions } from "./store.ts";
 
 const rebuildPolling = { timeoutMs: 3_600_000, intervalMs: 100 };
@@ -70,15 +70,26 @@ async function rebuildLastNode(
   return (performance.now() - startedAt) / 1000;
 }
 
-/** Starts a process that opens the directory first, and so serves the calls of the client. */
-export async function startDirectoryHolder(options: StartOptions): Promise<Servers> {
-  const { directory, path, build } = options;
+/**
+ * Starts a process that opens the directory first, and so serves the calls of the client.
+ * `portSetting` also opens that TCP port.
+ */
+export async function startDirectoryHolder(
+  { directory, path, build }: StartOptions,
+  portSetting?: "listen" | "redis",
+): Promise<Servers> {
+  const [port] = await freePorts(1);
+  const address = `127.0.0.1:${port}`;
+  const node = portSetting && { [portSetting]: address };
   const source = `const { open } = await import(${JSON.stringify(build.clientUrl)});
-    globalThis.db = await open(process.argv[1]);
+    globalThis.db = await open(process.argv[1], ${JSON.stringify({ node })});
     console.log("ready");
     setInterval(() => {}, 60_000);`;
   const args = [...busyProcessFlags, "--input-type=module", "-e", source, path];
   const holder = startServer({ command: process.execPath, args, directory });
   await holder.firstLine;
-  return runningStore([], [holder]);
+  return {
+    ...runningStore(portSetting === "listen" ? [address] : [], [holder]),
+    redisPort: portSetting === "redis" ? port : undefined,
+  };
 }

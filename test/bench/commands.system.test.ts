@@ -29,6 +29,10 @@ test.runIf(isLongRun).for([
   [`calls ${tiny}`, /^restore +[1-9]/m],
   [`calls atomic-3:8 ${tiny} --stores everwrite-shared`, /^atomic-3 ×8 +[1-9]/m],
   [
+    `calls get:4 get-absent getMany keys count-bucket set ${tiny} --stores everwrite-http,everwrite-redis,everwrite-keyv`,
+    /^keys( +[\d.,]+){5}$/m,
+  ],
+  [
     `calls putMany watch redis-pipeline rebuild ${tiny} --nodes 3 --stores everwrite,everwrite-ordinary`,
     /^rebuild( +[\d.,]+){3}$/m,
   ],
@@ -38,6 +42,11 @@ test.runIf(isLongRun).for([
 ] as const)("bench %s prints its table and removes its data", ([line, output]) =>
   expectOutput(line, output),
 );
+
+test.runIf(isLongRun)("bench local prints each ratio beside its goal", async () => {
+  const { stdout } = await bench("local --quick --scale 1 --tables second-process");
+  expect(stdout).toMatch(/^get ×64( +[\d.,]+){3} +0\.1\b/m);
+});
 
 test.runIf(isLongRun)("bench cpu compares two builds", () =>
   expectOutput(`cpu set-64 ${warm}`, /^set-64 +1( +[\d.,]+){10}$/m, "--baseline", root),
