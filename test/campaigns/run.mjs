@@ -9,6 +9,8 @@ const usingBuild = {
   "batch-kills": "./batch-kills/main.mjs",
   checkpoints: "./transfers/checkpoints.mjs",
   "deploy-check": "./deploy.mjs",
+  growth: "./growth.mjs",
+  heap: "./heap/main.mjs",
   linearizability: "./linearizability/main.mjs",
   macos: "./macos/main.mjs",
   nemesis: "../nemesis/run.mjs",

@@ -11,26 +11,41 @@ function findLostWrite(rounds, acknowledged) {
   return oldest < acknowledged ? `round ${acknowledged} is lost: a key has ${oldest}` : undefined;
 }
 
+async function findTornTransaction(db, keys, acknowledged) {
+  const rounds = [...new Set(await roundsOf(db, keys))];
+  if (rounds.length > 1) return `a transaction is torn: its keys have the rounds ${rounds}`;
+  return findLostWrite(rounds, acknowledged);
+}
+
 function transactionLoad(keyCount, valueBytes) {
   const keys = keysOf(`transaction-${keyCount}`, keyCount);
   const padding = "x".repeat(valueBytes);
   return {
     write: (db, round) =>
       db.atomic(keys.map((key) => ({ type: "set", key, value: { round, padding } }))),
-    async check(db, acknowledged) {
-      const rounds = [...new Set(await roundsOf(db, keys))];
-      if (rounds.length > 1) return `a transaction is torn: its keys have the rounds ${rounds}`;
-      return findLostWrite(rounds, acknowledged);
-    },
+    check: (db, acknowledged) => findTornTransaction(db, keys, acknowledged),
   };
 }
 
+const singleKeys = keysOf("single", 16);
+const functionKeys = keysOf("function", 3);
 const batchKeys = keysOf("batch", 1_000);
 const accounts = keysOf("account", 10);
 const anyAccount = () => accounts[Math.floor(Math.random() * accounts.length)];
 const queueKeysOf = (round) => keysOf(`queue/${round}`, 300);
 
 export const loads = {
+  sets: {
+    write: (db, round) => Promise.all(singleKeys.map((key) => db.set(key, { round }))),
+    check: async (db, acknowledged) => findLostWrite(await roundsOf(db, singleKeys), acknowledged),
+  },
+  "transaction functions": {
+    write: (db, round) =>
+      db.transaction(async (tx) => {
+        for (const key of functionKeys) tx.set(key, { ...(await tx.get(key)).value, round });
+      }),
+    check: (db, acknowledged) => findTornTransaction(db, functionKeys, acknowledged),
+  },
   "small transactions": transactionLoad(3, 10),
   "wide transactions": transactionLoad(100, 100),
   // These fill a memtable in about 30 rounds.

@@ -1,7 +1,7 @@
 /**
- * `npm run campaign -- batch-kills [--kills 200]`: kills a process with SIGKILL while it writes batches and
- * transactions to a directory, and then opens the directory. Exits 1 if an acknowledged write is lost, or a
- * transaction is torn.
+ * `npm run campaign -- batch-kills [--kills 200]`: kills a process with SIGKILL while it writes keys, batches
+ * and transactions to a directory, and then opens the directory. Exits 1 if an acknowledged write is lost, a
+ * transaction is torn, or the bucket's count differs from its listing.
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -49,4 +49,6 @@ async function checkDirectory() {
     const problem = await check(db, lastRounds.get(name) ?? 0);
     if (problem !== undefined) problems.push(`${name}: ${problem}`);
   }
+  const [counted, listed] = [await db.count(), (await db.keys().toArray()).length];
+  if (counted !== listed) problems.push(`count returns ${counted}, but ${listed} keys are listed`);
 }
